@@ -10,7 +10,7 @@ use super::command::{self, Flags, Invocation};
 use super::image;
 use super::object::{ContainerSpec, EnvVar};
 use super::sourced::{Source, Sourced};
-use crate::common::dkron_args::{AGENT_SUBCOMMAND, is_env_var_for};
+use crate::common::dkron_args::{AGENT_SUBCOMMAND, is_env_var_for, summarize_query};
 use crate::common::names::{MAX_ARG_BYTES, path, port};
 use crate::injection::json::{Pointer, Text, add_steps};
 
@@ -124,7 +124,7 @@ impl<'a> Container<'a> {
 
     /// Returns the addresses in dkron's settings `join` and `retry-join`.
     ///
-    /// An item is `None` if the manifest does not show the address, or if dkron discovers it with a `provider=` query.
+    /// An item is `None` if the manifest does not show the address. A discovery query counts as one address.
     pub fn join_targets(&self) -> Vec<Option<String>> {
         let mut values = Vec::new();
         let mut budget = EXPANSION_BUDGET;
@@ -137,17 +137,16 @@ impl<'a> Container<'a> {
                 values.push(from_env.value);
             }
         }
-        let address_lists = values
-            .iter()
-            .map(|value| value.as_deref().filter(|value| value.len() <= MAX_ARG_BYTES && !value.contains("provider=")));
-        // Split each `join` or `retry-join` value into its comma-separated addresses. A value whose addresses are
-        // unknown yields a single `None`.
-        let targets = address_lists.flat_map(|list| {
-            let addresses = list.unwrap_or_default().split(',');
-            addresses.map(move |address| list.is_some().then_some(address.trim_matches(['"', ' '])))
-        });
-        let targets = targets.filter(|target| *target != Some("")).take(MAX_JOIN_TARGETS);
-        targets.map(|target| target.map(str::to_owned)).collect()
+        let to_targets = |value: &Option<String>| -> Vec<Option<String>> {
+            let Some(value) = value.as_deref().filter(|value| value.len() <= MAX_ARG_BYTES) else { return vec![None] };
+            if let Some(query) = summarize_query(value) {
+                return vec![Some(query)];
+            }
+            let addresses = value.split(',').map(|address| address.trim_matches(['"', ' ']));
+            let addresses = addresses.filter(|address| !address.is_empty()).take(MAX_JOIN_TARGETS);
+            addresses.map(|address| Some(address.to_owned())).collect()
+        };
+        values.iter().flat_map(to_targets).take(MAX_JOIN_TARGETS).collect()
     }
 
     /// Whether dkron may list the pods of `namespace` to find servers, through a `provider=k8s` query in `join` or

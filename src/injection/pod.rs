@@ -94,7 +94,9 @@ fn skip_pod_of_uninjected_set(analysis: Flow<Workload<'_>>, set: &str, namespace
         Break(_) => {}
         Continue(workload) => {
             let service = workload.spec().subdomain.non_empty_string();
-            join_targets::check(&workload, &OwnNames { set, service: service.as_deref().unwrap_or(set), namespace })?;
+            let (service, labels) =
+                (service.as_deref().unwrap_or(set), Some(workload.object.metadata.labels.iter().collect()));
+            join_targets::check(&workload, &OwnNames { set, service, namespace, labels })?;
         }
     }
     let text = format!("this pod's StatefulSet is not injected; to inject it: kubectl rollout restart sts/{set}");

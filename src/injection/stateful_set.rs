@@ -81,7 +81,8 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
         labels::validate(&template.metadata.labels, &template_path().key("metadata").key("labels")).or_reject()?;
         let name = &*set.metadata.name;
         let service = set.spec.service_name.non_empty_string();
-        let own_names = OwnNames { set: name, service: service.as_deref().unwrap_or(name), namespace };
+        let labels = Some(template.metadata.labels.iter().collect());
+        let own_names = OwnNames { set: name, service: service.as_deref().unwrap_or(name), namespace, labels };
         join_warning = join_targets::check(&workload, &own_names)?;
     }
     workload.validate_resources().or_reject()?;

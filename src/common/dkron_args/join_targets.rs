@@ -7,7 +7,8 @@ use core::net::IpAddr;
 pub enum Joins<'a> {
     /// Those of its own StatefulSet, or none.
     OwnServers,
-    /// The only address is this other Service in the namespace. It is assumed to select the StatefulSet's own pods.
+    /// The only address is this other Service in the namespace, or a query whose result cannot be predicted. It is assumed
+    /// to select the StatefulSet's own pods.
     UnknownService(&'a str),
     /// This address is outside the StatefulSet.
     OtherServers(&'a str),
@@ -20,6 +21,27 @@ pub struct OwnNames<'a> {
     /// The StatefulSet's headless Service.
     pub service: &'a str,
     pub namespace: &'a str,
+    /// The labels of the pod template, or `None` if they are unknown.
+    pub labels: Option<Vec<(&'a str, &'a str)>>,
+}
+
+/// The settings of a discovery query that decide which servers it finds. Any other one may hold a secret.
+const QUERY_KEYS: [&str; 4] = ["provider", "namespace", "label_selector", "kubeconfig"];
+
+/// The prefixes of the labels that a pod gets after it has been created from its template.
+const ADDED_LABELS: [&str; 4] =
+    ["dkron-ha.io/", "statefulset.kubernetes.io/", "apps.kubernetes.io/", "controller-revision-hash"];
+
+/// Turns a discovery query, such as `provider=k8s namespace=a`, into an address for [`OwnNames::judge`], which is safe to
+/// print. Returns `None` if `value` is no query.
+pub fn summarize_query(value: &str) -> Option<String> {
+    let query = value.contains("provider=").then_some(value)?.replace(['"', '\'', '\\'], "");
+    let settings = QUERY_KEYS.iter().filter_map(|key| Some(format!("{key}={}", query_setting(&query, key)?)));
+    Some(settings.collect::<Vec<_>>().join(" "))
+}
+
+fn query_setting<'a>(query: &'a str, key: &str) -> Option<&'a str> {
+    query.split_whitespace().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
 }
 
 /// What an address in dkron's setting `join` or `retry-join` refers to.
@@ -29,7 +51,7 @@ enum Target {
     Own,
     /// Something outside the StatefulSet.
     Foreign,
-    /// Another Service in the same namespace, which may or may not select the StatefulSet's pods.
+    /// Something that may or may not select the StatefulSet's pods.
     Ambiguous,
 }
 
@@ -51,8 +73,37 @@ impl OwnNames<'_> {
         foreign.first().copied().map_or(Joins::OwnServers, Joins::OtherServers)
     }
 
-    /// Classifies a hostname or IP address, which may have a port.
+    /// Classifies a query of the library go-discover. All providers but these two find machines, not pods.
+    fn classify_query(&self, provider: &str, query: &str) -> Target {
+        let namespace = query_setting(query, "namespace");
+        let is_elsewhere = namespace.is_some_and(|namespace| namespace != self.namespace)
+            || query_setting(query, "kubeconfig").is_some()
+            || query_setting(query, "label_selector").is_some_and(|selector| !self.may_match(selector));
+        match provider {
+            "mdns" => Target::Ambiguous,
+            "k8s" if is_elsewhere => Target::Foreign,
+            // Such a query searches the namespace `default`, which is more often a mistake than the user's intention.
+            "k8s" if namespace.is_none() && self.namespace != "default" => Target::Ambiguous,
+            "k8s" => Target::Own,
+            _ => Target::Foreign,
+        }
+    }
+
+    /// Whether a label selector may select the StatefulSet's pods. Only its terms of the form `key=value` are evaluated.
+    fn may_match(&self, selector: &str) -> bool {
+        let Some(labels) = &self.labels else { return true };
+        let terms = selector.split(',').filter_map(|term| term.split_once('='));
+        let is_known = |key: &str| !key.ends_with('!') && !ADDED_LABELS.iter().any(|prefix| key.starts_with(prefix));
+        terms
+            .filter(|(key, _)| is_known(key))
+            .all(|(key, value)| labels.contains(&(key, value.trim_start_matches('='))))
+    }
+
+    /// Classifies a discovery query, a hostname or an IP address. The last two may have a port.
     fn classify(&self, address: &str) -> Target {
+        if let Some(provider) = query_setting(address, "provider") {
+            return self.classify_query(provider, address);
+        }
         let is_port = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
         let parse_ip = |text: &str| text.trim_matches(['[', ']']).parse::<IpAddr>().ok();
         let host = match address.rsplit_once(':') {
@@ -94,7 +145,7 @@ mod tests {
 
     #[test]
     fn classifies_hostnames_and_ip_addresses() {
-        let own_names = OwnNames { set: "dkron", service: "peers", namespace: "jobs" };
+        let own_names = OwnNames { set: "dkron", service: "peers", namespace: "jobs", labels: None };
         for (address, expected) in [
             ("dkron-0", Target::Own),
             ("dkron-2.peers:8946", Target::Own),
@@ -113,5 +164,30 @@ mod tests {
         ] {
             assert_eq!(own_names.classify(address), expected, "{address}");
         }
+    }
+
+    #[test]
+    fn classifies_discovery_queries() {
+        let labels = Some(vec![("app", "dkron"), ("tier", "server")]);
+        let own_names = OwnNames { set: "dkron", service: "peers", namespace: "jobs", labels };
+        for (query, expected) in [
+            (r#""provider=k8s label_selector=""app=dkron,tier==server"" namespace=""jobs""""#, Target::Own),
+            ("provider=k8s namespace=jobs label_selector=app!=web,dkron-ha.io/server-of=dkron", Target::Own),
+            (r#"provider=k8s namespace=jobs label_selector="app in (dkron, cron)""#, Target::Own),
+            ("provider=k8s label_selector=app=dkron", Target::Ambiguous),
+            ("provider=mdns service=dkron", Target::Ambiguous),
+            ("provider=k8s namespace=legacy label_selector=app=dkron", Target::Foreign),
+            ("provider=k8s namespace=jobs label_selector=app=dkron,tier=old", Target::Foreign),
+            ("provider=k8s namespace=jobs kubeconfig=/etc/other", Target::Foreign),
+            ("provider=aws tag_key=role tag_value=dkron", Target::Foreign),
+        ] {
+            assert_eq!(own_names.classify(&summarize_query(query).unwrap()), expected, "{query}");
+        }
+    }
+
+    #[test]
+    fn the_summary_of_a_query_has_no_credentials() {
+        assert_eq!(summarize_query("secret_access_key=hunter2 provider=aws").as_deref(), Some("provider=aws"));
+        assert_eq!(summarize_query("dkron-0.peers"), None);
     }
 }

@@ -78,3 +78,17 @@ fn manages_a_server_that_joins_other_servers_if_its_own_cluster_has_formed() {
     assert!(launch.has_arg("--join=127.0.0.11") && launch.has_arg("--retry-join="), "{:?}", launch.args_and_env);
     assert!(!launch.wrapper_log.contains("DKHA-119"), "{}", launch.wrapper_log);
 }
+
+#[test]
+fn judges_a_discovery_query_only_if_the_webhook_could_not_see_it() {
+    let query = "provider=aws secret_access_key=hunter2";
+    let pod = TestPod::standalone(&[]).with_script(&JOIN_OTHER_SERVERS.replace("south-0.south", query));
+    pod.set_desired_state(1, &[0]);
+    let text = check_unmanaged(&pod, pod.wrapper_command(&[0]), "DKHA-119", &["agent", "--config=own.yml"]);
+    assert!(text.contains("provider=aws") && !text.contains("hunter2"), "{text}");
+
+    let pod = TestPod::standalone(&["--server", &format!("--retry-join={query}")]).with_data_dir();
+    pod.set_desired_state(1, &[0]);
+    let launch = pod.capture_launch_and_kill(pod.wrapper_command(&[0]).spawn());
+    assert!(launch.has_arg("--bootstrap-expect=1"), "{:?}", launch.args_and_env);
+}

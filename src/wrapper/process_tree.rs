@@ -13,8 +13,14 @@ use rustix::process::{Pid, Signal, geteuid, getpid};
 use super::child;
 use crate::common::dkron_args::{AGENT_SUBCOMMAND, Environment};
 
-/// The file names of dkron and of its plugins (`dkron-executor-…`, `dkron-processor-…`) all start with this.
+/// A program whose file name starts with this is taken for dkron even before it has started its plugins.
 const DKRON_PREFIX: &[u8] = b"dkron";
+
+/// dkron only loads external plugins whose file names start with one of these.
+const PLUGIN_PREFIXES: [&[u8]; 2] = [b"dkron-executor-", b"dkron-processor-"];
+
+/// The variable that dkron sets for its plugins. Jobs inherit it.
+const PLUGIN_VARIABLE: &str = "DKRON_PLUGIN_MAGIC_COOKIE";
 
 /// The subcommands with which dkron runs its built-in plugins.
 const BUILT_IN_PLUGINS: [&[u8]; 2] = [b"shell", b"http"];
@@ -34,6 +40,8 @@ struct Process {
     is_zombie: bool,
     threads: u32,
     started_after_boot: Duration,
+    /// Whether it has started a plugin, which shows that it is dkron whatever its name is.
+    has_plugin: bool,
 }
 
 impl Process {
@@ -49,7 +57,7 @@ impl Process {
         let started_after_boot = Duration::from_millis(start_ticks.saturating_mul(MILLIS_PER_TICK));
         let cmdline = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let argv = cmdline.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect();
-        Some(Self { pid, parent_pid, argv, is_zombie, threads, started_after_boot })
+        Some(Self { pid, parent_pid, argv, is_zombie, threads, started_after_boot, has_plugin: false })
     }
 
     /// Reads a variable from the environment that the process was started with. That of another user is unreadable.
@@ -65,7 +73,7 @@ impl Process {
     }
 
     fn is_dkron(&self) -> bool {
-        self.file_name().starts_with(DKRON_PREFIX)
+        self.has_plugin || self.file_name().starts_with(DKRON_PREFIX)
     }
 
     /// Whether this is `dkron agent`, the subcommand that runs both servers and agents.
@@ -83,15 +91,30 @@ impl Process {
 
     /// Whether this is a dkron plugin. Jobs do not match, since they are shells and the processes that those start.
     fn is_plugin(&self) -> bool {
-        let is_external = self.file_name().get(DKRON_PREFIX.len()) == Some(&b'-');
-        self.is_dkron() && (is_external || self.has_plugin_subcommand())
+        let was_started_as_plugin =
+            || self.variable(PLUGIN_VARIABLE).is_some() && self.variable(JOB_NAME_VARIABLE).is_none();
+        PLUGIN_PREFIXES.iter().any(|prefix| self.file_name().starts_with(prefix))
+            || (self.has_plugin_subcommand() && (self.is_dkron() || was_started_as_plugin()))
     }
 }
 
 fn list_processes() -> Vec<Process> {
     let Ok(entries) = fs::read_dir(Path::new("/proc")) else { return Vec::new() };
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter_map(Process::read).collect()
+    let mut processes: Vec<_> = pids.filter_map(Process::read).collect();
+    let parent_of = |child: &Process| processes.iter().find(|parent| parent.pid == child.parent_pid);
+    // The environment of another user's process is unreadable, so a built-in plugin is also known by its parent's name.
+    let is_own_copy = |child: &Process| {
+        child.has_plugin_subcommand() && parent_of(child).is_some_and(|parent| parent.file_name() == child.file_name())
+    };
+    let plugins = processes.iter().filter(|process| process.is_plugin() || is_own_copy(process));
+    // The wrapper adopts the plugins of a dkron that has exited.
+    let parents: BTreeSet<_> =
+        plugins.map(|plugin| plugin.parent_pid).filter(|pid| *pid != getpid().as_raw_pid()).collect();
+    for process in &mut processes {
+        process.has_plugin = parents.contains(&process.pid);
+    }
+    processes
 }
 
 /// Finds the `dkron agent` process: `child` itself, or its nearest descendant if `child` is a shell or a script.
@@ -127,16 +150,9 @@ pub struct RunningDkron {
 /// Finds a descendant of the wrapper that is certain to be `dkron agent`, and not the shim or a script.
 pub fn find_running_dkron() -> Option<RunningDkron> {
     let processes = list_processes();
-    // A renamed dkron is recognised by the plugins that it starts.
-    let has_plugin = |parent: &Process| {
-        let is_own_copy = |child: &Process| child.file_name() == parent.file_name() && child.has_plugin_subcommand();
-        let is_plugin = |child: &Process| is_own_copy(child) || (child.is_plugin() && !child.has_agent_argument());
-        processes.iter().any(|child| child.parent_pid == parent.pid && is_plugin(child))
-    };
     // The shim has dkron's command line, but only one thread. A Go program has several from its first milliseconds.
     let mut candidates = processes.iter().filter(|process| process.threads > 1 && process.has_agent_argument());
-    let dkron =
-        candidates.find(|process| is_descendant(process, &processes) && (process.is_dkron() || has_plugin(process)))?;
+    let dkron = candidates.find(|process| is_descendant(process, &processes) && process.is_dkron())?;
 
     let directory = PathBuf::from(format!("/proc/{}", dkron.pid));
     let mut argv: Vec<_> = dkron.argv.iter().cloned().map(OsString::from_vec).collect();
@@ -212,7 +228,7 @@ fn is_part_of_dkron(process: &Process, children: &BTreeMap<i32, Vec<&Process>>) 
         }
         pending.extend(children.get(&next.pid).into_iter().flatten().filter(|child| child.pid != process.pid));
     }
-    process.is_plugin() || process.file_name() == DKRON_PREFIX
+    process.is_plugin() || process.is_dkron()
 }
 
 /// Reads a variable from the environment of the running dkron, which a start script may have changed.

@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{ChildCommand, DkronCommand, EffectiveConfig, ServerStart, SettingSources};
-use super::config::{self, UserFile};
+use super::command::{
+    ChildCommand, DkronCommand, EffectiveConfig, ServerStart, SettingSources, TagSetting, rpc_addr_tag,
+};
+use super::config::{self, MergedFileError, RECONCILE_INTERVAL, Setting, UserFile};
 use super::log::info;
 use crate::common::dkron_args::{Environment, flag};
 
@@ -24,6 +26,7 @@ pub enum Changes {
         /// The `retry-join` setting for an agent that has none of its own.
         default_join: Option<String>,
         pod_ip: Option<IpAddr>,
+        config_dir: Option<PathBuf>,
     },
     Server {
         start: ServerStart,
@@ -64,25 +67,38 @@ impl DkronStart {
         EffectiveConfig { data_dir: config.data_dir.as_ref().map(|path| self.working_dir.join(path)), ..config }
     }
 
-    /// Returns `command` with the changes applied. That is this command itself, or the script that has started it. A
-    /// server's copy of the configuration file is written again for every call.
+    /// Returns `command` with the changes applied. That is this command itself, or the script that has started it. The
+    /// copy of the configuration file is written again for every call.
     pub fn apply(&self, changes: &Changes, command: &DkronCommand<'_>) -> ChildCommand {
         self.with_sources(|sources| match changes {
             Changes::None => ChildCommand::unmodified(command, &self.environment),
-            Changes::Agent { default_join, pod_ip } => {
-                ChildCommand::for_agent(command, sources, default_join.as_deref(), *pod_ip)
+            Changes::Agent { default_join, pod_ip, config_dir } => {
+                let tag = rpc_addr_tag(sources, *pod_ip);
+                let copy = config_dir.as_deref().and_then(|directory| self.write_copy(directory, None, tag).ok());
+                ChildCommand::for_agent(command, sources, default_join.as_deref(), *pod_ip, copy.as_deref())
             }
             Changes::Server { start, config_dir } => {
-                let copy = config_dir.as_deref().and_then(|directory| self.write_config_copy(directory));
+                let tag = rpc_addr_tag(sources, start.tagged_ip());
+                let copy = config_dir.as_deref().and_then(|directory| {
+                    self.write_copy(directory, Some(RECONCILE_INTERVAL), tag)
+                        .map_err(|reason| info(format_args!("leaving dkron's configuration unchanged: {reason}")))
+                        .ok()
+                });
                 ChildCommand::for_server(command, sources, start, copy.as_deref())
             }
         })
     }
 
-    fn write_config_copy(&self, directory: &Path) -> Option<PathBuf> {
-        config::write_merged_file(directory, &self.config_file)
-            .map_err(|reason| info(format_args!("leaving dkron's configuration unchanged: {reason}")))
-            .ok()
+    fn write_copy(
+        &self,
+        directory: &Path,
+        setting: Option<Setting<'_>>,
+        tag: Option<TagSetting>,
+    ) -> Result<PathBuf, MergedFileError> {
+        let tag = if let Some(TagSetting::File(tag)) = tag { Some(tag) } else { None };
+        let settings: Vec<_> =
+            setting.into_iter().chain(tag.as_deref().map(|value| Setting { key: flag::TAG, value })).collect();
+        config::write_merged_file(directory, &self.config_file, &settings)
     }
 
     /// Calls `read` with the three sources of dkron's settings: command line, environment and configuration file.

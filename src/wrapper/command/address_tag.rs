@@ -22,8 +22,11 @@ const TAG_MAP_KEY: &str = "tags";
 /// How the `rpc_addr` Serf tag is passed to dkron.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TagSetting {
-    /// An additional `--tag=…` argument.
+    /// The value of an additional `--tag`.
     Flag(String),
+    /// The value for `tag` in the copy of the configuration file. A flag would hide the tags that the user adds to the
+    /// file before a reload, so it is only used if there is no copy.
+    File(String),
     /// An environment variable (`DKRON_TAG`), whose value is any tags that the user had set in it, followed by the
     /// `rpc_addr` tag.
     EnvVar { name: String, value: String },
@@ -35,19 +38,18 @@ pub enum TagSetting {
 /// would replace all of them.
 pub fn rpc_addr_tag(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Option<TagSetting> {
     let tag = format!("{TAG_NAME}={}", advertised_rpc_address(sources, pod_ip)?);
-    let as_flag = || TagSetting::Flag(format!("--{}={tag}", flag::TAG));
 
     if sources.command.value(flag::TAG) != FlagValue::Absent {
         // The user passes tags with `--tag`, so `rpc_addr` must be a flag too: dkron ignores `DKRON_TAG` if there is a
         // `--tag` flag.
-        return Some(as_flag());
+        return Some(TagSetting::Flag(tag));
     }
     let name = env_var_name(flag::TAG);
     if let Some(user_tags) = sources.environment.get(&name) {
         // Append the tag after a space, because dkron splits `DKRON_TAG` at spaces.
         return Some(TagSetting::EnvVar { name, value: format!("{user_tags} {tag}") });
     }
-    (!may_have_other_tags(sources)).then(as_flag)
+    (!may_have_other_tags(sources)).then_some(TagSetting::File(tag))
 }
 
 /// Whether the user may have set Serf tags in the configuration file or in `DKRON_TAGS`. The wrapper cannot add its
@@ -83,7 +85,7 @@ mod tests {
     use crate::wrapper::command::dkron_command::DkronCommand;
     use crate::wrapper::config::{Value, Values};
 
-    /// Returns how the wrapper would pass the `rpc_addr` tag to the command `line`: as a flag, as `NAME=value` for an
+    /// Returns how the wrapper would pass the `rpc_addr` tag to the command `line`: as a flag, as a line of the file, as `NAME=value` for an
     /// environment variable, or as an empty string if it would not set the tag.
     fn tag_setting(line: &str, variables: &[(&str, &str)], config: &Values, pod_ip: &str) -> String {
         let argv: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
@@ -93,7 +95,8 @@ mod tests {
             &SettingSources { command: &command, environment: &environment, config },
             pod_ip.parse().ok(),
         ) {
-            Some(TagSetting::Flag(flag)) => flag,
+            Some(TagSetting::Flag(tag)) => format!("--tag={tag}"),
+            Some(TagSetting::File(tag)) => format!("tag: {tag}"),
             Some(TagSetting::EnvVar { name, value }) => format!("{name}={value}"),
             None => String::new(),
         }
@@ -101,13 +104,13 @@ mod tests {
 
     #[test]
     fn uses_the_address_that_dkron_will_advertise() {
-        // Each case is (dkron's flags, the pod IP, the `--tag` flag that the wrapper should add, if any).
+        // Each case is (dkron's flags, the pod IP, the setting that the wrapper should add, if any).
         let cases = [
-            ("", "10.0.0.2", "--tag=rpc_addr=10.0.0.2:6868"),
-            ("", "fd00::2", "--tag=rpc_addr=[fd00::2]:6868"),
-            ("--rpc-port=7000", "10.0.0.2", "--tag=rpc_addr=10.0.0.2:7000"),
-            ("--rpc-port=7000 --advertise-rpc-port 7001", "10.0.0.2", "--tag=rpc_addr=10.0.0.2:7001"),
-            ("--bind-addr=0.0.0.0:9000", "10.0.0.2", "--tag=rpc_addr=10.0.0.2:6868"),
+            ("", "10.0.0.2", "tag: rpc_addr=10.0.0.2:6868"),
+            ("", "fd00::2", "tag: rpc_addr=[fd00::2]:6868"),
+            ("--rpc-port=7000", "10.0.0.2", "tag: rpc_addr=10.0.0.2:7000"),
+            ("--rpc-port=7000 --advertise-rpc-port 7001", "10.0.0.2", "tag: rpc_addr=10.0.0.2:7001"),
+            ("--bind-addr=0.0.0.0:9000", "10.0.0.2", "tag: rpc_addr=10.0.0.2:6868"),
             ("", "", ""),
             ("--advertise-addr=192.0.2.1", "10.0.0.2", ""),
             ("--bind-addr=192.0.2.1", "10.0.0.2", ""),

@@ -31,6 +31,14 @@ pub struct ServerStart {
     pub pod_ip: Option<IpAddr>,
 }
 
+impl ServerStart {
+    /// The address for the `rpc_addr` tag. A bootstrapping server needs none, because no jobs run before the cluster
+    /// exists.
+    pub fn tagged_ip(&self) -> Option<IpAddr> {
+        self.pod_ip.filter(|_| self.bootstrap_expect.is_none())
+    }
+}
+
 /// The command for the wrapper's child process, and the changes to the environment that it inherits.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ChildCommand {
@@ -60,8 +68,10 @@ impl ChildCommand {
         sources: &SettingSources<'_>,
         default_join: Option<&str>,
         pod_ip: Option<IpAddr>,
+        merged_config: Option<&Path>,
     ) -> Self {
-        let overrides = bind_overrides(sources, pod_ip.filter(IpAddr::is_ipv6));
+        let mut overrides = bind_overrides(sources, pod_ip.filter(IpAddr::is_ipv6));
+        overrides.extend(config_override(merged_config));
         let mut child = Self::with_overrides(command, sources, overrides, rpc_addr_tag(sources, pod_ip));
         if let Some(join) = default_join
             && !sources.has_join_setting()
@@ -76,8 +86,8 @@ impl ChildCommand {
         child
     }
 
-    /// The command for a server. `merged_config` is the path of the wrapper's copy of dkron's configuration file, with
-    /// `reconcileinterval` added, if the wrapper could write one.
+    /// The command for a server. `merged_config` is the path of the wrapper's copy of dkron's configuration file, if
+    /// the wrapper could write one.
     pub fn for_server(
         command: &DkronCommand<'_>,
         sources: &SettingSources<'_>,
@@ -89,12 +99,8 @@ impl ChildCommand {
         let bootstrap_expect = start.bootstrap_expect.iter().map(ToString::to_string).collect();
         overrides.push(FlagOverride { name: flag::BOOTSTRAP_EXPECT, values: bootstrap_expect });
         overrides.extend(bind_overrides(sources, start.pod_ip));
-        if let Some(path) = merged_config.and_then(Path::to_str) {
-            overrides.push(FlagOverride { name: flag::CONFIG, values: vec![path.to_owned()] });
-        }
-        // A bootstrapping server does not need the `rpc_addr` tag, because no jobs run before the cluster exists.
-        let tag = rpc_addr_tag(sources, start.pod_ip).filter(|_| start.bootstrap_expect.is_none());
-        Self::with_overrides(command, sources, overrides, tag)
+        overrides.extend(config_override(merged_config));
+        Self::with_overrides(command, sources, overrides, rpc_addr_tag(sources, start.tagged_ip()))
     }
 
     /// Applies the overrides with flags, or with environment variables if the wrapper cannot change the flags.
@@ -112,7 +118,8 @@ impl ChildCommand {
         let mut new_args: Vec<String> = overrides.iter().flat_map(|flag| flag.to_args(sources)).collect();
         let mut tag_variable = None;
         match tag {
-            Some(TagSetting::Flag(arg)) => new_args.push(arg),
+            Some(TagSetting::File(_)) if overridden_names.contains(&flag::CONFIG) => {}
+            Some(TagSetting::Flag(tag) | TagSetting::File(tag)) => new_args.push(format!("--{}={tag}", flag::TAG)),
             Some(TagSetting::EnvVar { name, value }) => tag_variable = Some((name, value)),
             None => {}
         }
@@ -172,6 +179,10 @@ impl FlagOverride {
         };
         sources.may_be_in_file(self.name).then_some(value)
     }
+}
+
+fn config_override(merged_config: Option<&Path>) -> Option<FlagOverride> {
+    Some(FlagOverride { name: flag::CONFIG, values: vec![merged_config?.to_str()?.to_owned()] })
 }
 
 /// The overrides that make dkron listen on `pod_ip`, unless the user has chosen an address.

@@ -26,6 +26,7 @@ mod settings;
 mod sources;
 mod version;
 
+pub use address_tag::{TagSetting, rpc_addr_tag};
 pub use bypass::find_uncontrolled_setting;
 pub use dkron_command::{DkronCommand, OverrideMethod};
 pub use effective::EffectiveConfig;

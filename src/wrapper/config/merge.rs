@@ -1,32 +1,36 @@
-//! Inserts `reconcileinterval` into the text of dkron's configuration file, and preserves every byte of the original.
+//! Inserts a setting into the text of dkron's configuration file, and preserves every byte of the original.
 
 use super::format::Format;
 
-/// The setting for how often dkron's leader checks for servers that have joined, left or changed their address.
-///
-/// dkron has no flag for it, and the default is 60 s. A rejoining server cannot vote until the next check.
-pub const RECONCILE_INTERVAL_KEY: &str = "reconcileinterval";
+/// A top-level setting of dkron's configuration file.
+#[derive(Clone, Copy, Debug)]
+pub struct Setting<'a> {
+    /// In lower case.
+    pub key: &'a str,
+    /// It must not contain a quote or a backslash.
+    pub value: &'a str,
+}
 
-/// The value that the wrapper sets for `reconcileinterval`.
+/// How often dkron's leader checks for servers that have joined, left or changed their address.
 ///
-/// With 2 s, a rejoining server waits up to 2 s to become a voter, and one restart in seven takes longer than 6 s. Each
-/// check appends an entry to the Raft log, which costs every server a few kilobytes of writes and 2 ms of CPU time.
-pub const RECONCILE_INTERVAL: &str = "1s";
+/// dkron has no flag for it, and the default is 60 s. A rejoining server cannot vote until the next check. With 2 s, one
+/// restart in seven takes longer than 6 s. Each check appends an entry to the Raft log, which costs every server a few
+/// kilobytes of writes and 2 ms of CPU time.
+pub const RECONCILE_INTERVAL: Setting<'static> = Setting { key: "reconcileinterval", value: "1s" };
 
 /// How many non-blank, non-comment lines of a YAML file are tried as the position at which to insert
-/// `reconcileinterval`. Three are needed because a YAML directive and a `---` line can precede the file's first key.
+/// a setting. Three are needed because a YAML directive and a `---` line can precede the file's first key.
 const MAX_YAML_CANDIDATE_LINES: usize = 3;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MergeOutcome {
-    /// `reconcileinterval` was added. Holds the new text of the configuration file.
+    /// The setting was added. Holds the new text of the configuration file.
     Added(String),
-    /// The user's file already sets `reconcileinterval`.
+    /// The user's file already has the setting.
     AlreadySet,
-    /// `reconcileinterval` cannot be added, for the given reason. dkron still works, but a restarted server takes up to
-    /// a minute longer to rejoin.
+    /// The setting cannot be added, for the given reason.
     Unsupported(&'static str),
 }
 
@@ -36,26 +40,21 @@ struct Insertion {
     text: String,
 }
 
-/// A YAML file that only sets `reconcileinterval`, for users who have no configuration file.
-pub fn minimal_config() -> String {
-    format!("{RECONCILE_INTERVAL_KEY}: {RECONCILE_INTERVAL}\n")
-}
-
-/// Adds `reconcileinterval` to the text of a configuration file.
+/// Adds a setting to the text of a configuration file.
 ///
 /// Several positions are tried in turn. A result is only accepted if it parses to the original settings plus the new
 /// one.
-pub fn add_reconcile_interval(format: Format, text: &str) -> MergeOutcome {
+pub fn add_setting(format: Format, text: &str, setting: Setting<'_>) -> MergeOutcome {
     let mut settings = match format.parse(text) {
         Ok(settings) => settings,
         Err(reason) => return MergeOutcome::Unsupported(reason),
     };
-    // Look for an existing `reconcileinterval` in any letter case, because dkron's keys are case-insensitive.
-    if settings.keys().any(|key| key.to_lowercase() == RECONCILE_INTERVAL_KEY) {
+    // Look for the setting in any letter case, because dkron's keys are case-insensitive.
+    if settings.keys().any(|key| key.to_lowercase() == setting.key) {
         return MergeOutcome::AlreadySet;
     }
-    let insertions = candidate_insertions(format, text, settings.is_empty());
-    settings.insert(RECONCILE_INTERVAL_KEY.to_owned(), RECONCILE_INTERVAL.into());
+    let insertions = candidate_insertions(format, text, setting, settings.is_empty());
+    settings.insert(setting.key.to_owned(), setting.value.into());
     insertions
         .into_iter()
         .map(|insertion| [&text[..insertion.offset], &insertion.text, &text[insertion.offset..]].concat())
@@ -66,30 +65,32 @@ pub fn add_reconcile_interval(format: Format, text: &str) -> MergeOutcome {
         )
 }
 
-/// The edits that may add `reconcileinterval` correctly, the preferred one first. `has_no_keys` is true if the file
+/// The edits that may add the setting correctly, the preferred one first. `has_no_keys` is true if the file
 /// sets nothing.
-fn candidate_insertions(format: Format, text: &str, has_no_keys: bool) -> Vec<Insertion> {
+fn candidate_insertions(
+    format: Format,
+    text: &str,
+    Setting { key, value }: Setting<'_>,
+    has_no_keys: bool,
+) -> Vec<Insertion> {
     let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let start = if text.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len_utf8() } else { 0 };
     if format == Format::Toml {
         // In TOML, a top-level key must come before the first table.
-        return vec![Insertion {
-            offset: start,
-            text: format!("{RECONCILE_INTERVAL_KEY} = \"{RECONCILE_INTERVAL}\"{newline}"),
-        }];
+        return vec![Insertion { offset: start, text: format!("{key} = \"{value}\"{newline}") }];
     }
 
     let comma = if has_no_keys { "" } else { "," };
-    let after_opening_brace = text.find('{').map(|brace| Insertion {
-        offset: brace + 1,
-        text: format!("\"{RECONCILE_INTERVAL_KEY}\": \"{RECONCILE_INTERVAL}\"{comma}"),
-    });
+    let after_opening_brace =
+        text.find('{').map(|brace| Insertion { offset: brace + 1, text: format!("\"{key}\": \"{value}\"{comma}") });
     if format == Format::Json {
         return after_opening_brace.into_iter().collect();
     }
 
-    // In YAML, try to insert `reconcileinterval` before the first key, then inside a flow mapping (`{…}`), and then at
+    // In YAML, try to insert the setting before the first key, then inside a flow mapping (`{…}`), and then at
     // the end of the file.
+    let quote = if value.chars().all(char::is_alphanumeric) { "" } else { "\"" };
+    let entry = format!("{key}: {quote}{value}{quote}{newline}");
     let mut insertions = Vec::new();
     let mut offset = start;
     for line in text[start..].split_inclusive('\n') {
@@ -97,18 +98,12 @@ fn candidate_insertions(format: Format, text: &str, has_no_keys: bool) -> Vec<In
         let is_blank_or_comment = content.is_empty() || content.starts_with('#');
         if !is_blank_or_comment && insertions.len() < MAX_YAML_CANDIDATE_LINES {
             let indent = &line[..line.len() - content.len()];
-            insertions.push(Insertion {
-                offset,
-                text: format!("{indent}{RECONCILE_INTERVAL_KEY}: {RECONCILE_INTERVAL}{newline}"),
-            });
+            insertions.push(Insertion { offset, text: format!("{indent}{entry}") });
         }
         offset += line.len();
     }
     insertions.extend(after_opening_brace);
     let separator = if text.is_empty() || text.ends_with('\n') { "" } else { newline };
-    insertions.push(Insertion {
-        offset: text.len(),
-        text: format!("{separator}{RECONCILE_INTERVAL_KEY}: {RECONCILE_INTERVAL}{newline}"),
-    });
+    insertions.push(Insertion { offset: text.len(), text: format!("{separator}{entry}") });
     insertions
 }

@@ -1,4 +1,4 @@
-//! Finds and parses dkron's configuration file, and writes a copy of it that also sets `reconcileinterval`.
+//! Finds and parses dkron's configuration file, and writes a copy of it with the wrapper's own settings.
 //!
 //! | module | purpose | does I/O |
 //! | --- | --- | --- |
@@ -6,8 +6,8 @@
 //! | `user_file` | finds and reads the user's file | yes |
 //! | `format` | detects the file format, and parses YAML, JSON and TOML | no |
 //! | `values` | the top-level settings of a parsed file | no |
-//! | `merge` | inserts `reconcileinterval` into the text of a file | no |
-//! | `merged_file` | writes the copy, and links the user's plugins next to it | yes |
+//! | `merge` | inserts a setting into the text of a file | no |
+//! | `merged_file` | writes the copy, and replaces it with a link to the original | yes |
 
 mod format;
 mod merge;
@@ -17,7 +17,7 @@ mod user_file;
 mod values;
 
 pub use format::Format;
-pub use merge::{MergeOutcome, RECONCILE_INTERVAL, RECONCILE_INTERVAL_KEY, add_reconcile_interval};
-pub use merged_file::{MergedFileError, write_merged_file};
+pub use merge::{MergeOutcome, RECONCILE_INTERVAL, Setting, add_setting};
+pub use merged_file::{MergedFileError, link_to_original, write_merged_file};
 pub use user_file::{Content, UserFile};
 pub use values::{Value, Values};

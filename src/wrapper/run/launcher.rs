@@ -146,7 +146,9 @@ impl<'a> Launcher<'a> {
                 // The copy of the configuration file needs the flag `--config`, and another user could not read it.
                 let can_use_copy =
                     *runs_as_wrapper_user && given.command().override_method() == OverrideMethod::Arguments;
-                if let Changes::Server { config_dir, .. } = &mut changes
+                if let Changes::Agent { config_dir, .. } = &mut changes {
+                    config_dir.take_if(|_| !can_use_copy);
+                } else if let Changes::Server { config_dir, .. } = &mut changes
                     && config_dir.take_if(|_| !can_use_copy).is_some()
                 {
                     info(

@@ -17,6 +17,7 @@ use super::mode::Mode;
 use crate::common::clock;
 use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
 use crate::wrapper::child;
+use crate::wrapper::config;
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::dkron_start::Changes;
 use crate::wrapper::exit::Exit;
@@ -146,6 +147,10 @@ impl Supervisor<'_> {
                 self.step(Input::Stop)
             }
             Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
+                // An agent that has not joined yet still has the copy.
+                if signal == Signal::HUP {
+                    config::link_to_original(&self.context.settings.run_dir);
+                }
                 process_tree::signal_dkron(self.child, signal);
                 Ok(())
             }
@@ -166,7 +171,10 @@ impl Supervisor<'_> {
                     Action::Start => self.start_child()?,
                     Action::PollNow => self.requests.poll_now(),
                     Action::Introduce(server) => self.requests.introduce(server),
-                    Action::ReportJoined => join_probe::end_wait(&self.context.settings.run_dir),
+                    Action::ReportJoined => {
+                        config::link_to_original(&self.context.settings.run_dir);
+                        join_probe::end_wait(&self.context.settings.run_dir);
+                    }
                     Action::DelayExit => self.requests.delay_exit(),
                     Action::Terminate => process_tree::signal_dkron(self.child, Signal::TERM),
                     Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
@@ -199,7 +207,11 @@ impl Supervisor<'_> {
         }
         let changes = if self.mode == Mode::Agent {
             let default_join = self.context.settings.default_join.clone();
-            Changes::Agent { default_join, pod_ip: self.agent_ip }
+            Changes::Agent {
+                default_join,
+                pod_ip: self.agent_ip,
+                config_dir: Some(self.context.settings.run_dir.clone()),
+            }
         } else {
             Changes::None
         };

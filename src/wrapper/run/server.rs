@@ -20,6 +20,7 @@ use crate::common::protocol::notices::{AsEvent, NoticeKind, Notices};
 use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::child;
 use crate::wrapper::command::ServerStart;
+use crate::wrapper::config;
 use crate::wrapper::crash::ExitDetails;
 use crate::wrapper::disk::{self, DataDir};
 use crate::wrapper::dkron::local::LocalDkron;
@@ -247,6 +248,7 @@ impl<'a> Supervisor<'a> {
     /// Logs `reason`, counts it in the metrics, and queues it for the sidecar if it should become a Kubernetes Event.
     fn report_reason(&mut self, reason: &Reason) {
         match reason {
+            Reason::ApiUp(_) => config::link_to_original(&self.context.settings.run_dir),
             Reason::Restarting(RestartCause::EmptyRaft) => self.counters.stall_restarts += 1,
             Reason::Restarting(RestartCause::UnseenByPeers) => self.counters.zombie_restarts += 1,
             Reason::Crashed { code, .. } | Reason::CrashLooping(code) => return self.report_crash(reason, *code),

@@ -1,7 +1,7 @@
 //! A container can start dkron directly or from an inline shell script. In each case the wrapper must work out dkron's
 //! role and pass its own settings on to dkron. The module `shim` tests script files.
 
-use crate::test_pod::{BIND_FLAG, RPC_TAG_FLAG, TestPod, leader_state};
+use crate::test_pod::{BIND_FLAG, TestPod, leader_state};
 
 /// Sets how often an agent retries joining the cluster.
 const AGENT_RETRY_INTERVAL: &str = "DKRON_RETRY_INTERVAL=5s";
@@ -24,7 +24,7 @@ fn replaces_flags_in_an_inline_script() {
     let launch = pod.capture_launch(command.spawn());
     assert_eq!(
         launch.args_and_env,
-        ["agent", "--server", &pod.data_dir_flag(), "--join=127.0.0.11", BIND_FLAG, &pod.config_flag(), RPC_TAG_FLAG]
+        ["agent", "--server", &pod.data_dir_flag(), "--join=127.0.0.11", BIND_FLAG, &pod.config_flag()]
     );
 }
 
@@ -38,7 +38,10 @@ fn adds_only_missing_settings_to_an_agent_in_an_inline_script() {
         .env("DKRON_HA_JOIN", "a")
         .env("FLAGS", "--node-name=x --retry-join=own");
     let launch = pod.capture_launch(command.spawn());
-    assert_eq!(launch.args_and_env, ["agent", "--node-name=x", "--retry-join=own", RPC_TAG_FLAG, AGENT_RETRY_INTERVAL]);
+    assert_eq!(
+        launch.args_and_env,
+        ["agent", "--node-name=x", "--retry-join=own", &pod.config_flag(), AGENT_RETRY_INTERVAL]
+    );
 }
 
 #[test]
@@ -56,7 +59,7 @@ fn detects_the_server_role_from_a_flag_or_a_variable() {
     let launch = pod.capture_launch(with_auto_role(&pod).env("DKRON_SERVER", "false").spawn());
     assert_eq!(
         launch.args_and_env,
-        ["agent", &pod.data_dir_flag(), RPC_TAG_FLAG, "DKRON_SERVER=false", AGENT_RETRY_INTERVAL]
+        ["agent", &pod.data_dir_flag(), &pod.config_flag(), "DKRON_SERVER=false", AGENT_RETRY_INTERVAL]
     );
 }
 
@@ -66,7 +69,7 @@ fn agent_keeps_its_flags_and_gets_the_default_join_unless_it_has_its_own() {
     let default_join = "provider=k8s namespace=n label_selector=\"dkron-ha.io/server-of=a\"";
     let command = || pod.wrapper_command(&[0]).env("DKRON_HA_ROLE", "agent").env("DKRON_HA_JOIN", default_join);
     let expected = |join: &str| {
-        ["agent", "--node-name=x", RPC_TAG_FLAG, AGENT_RETRY_INTERVAL, &format!("DKRON_RETRY_JOIN={join}")]
+        ["agent", "--node-name=x", &pod.config_flag(), AGENT_RETRY_INTERVAL, &format!("DKRON_RETRY_JOIN={join}")]
             .map(str::to_owned)
     };
 

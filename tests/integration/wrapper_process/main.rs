@@ -30,6 +30,7 @@ mod merged_config;
 mod orphans;
 mod pid_one;
 mod probes;
+mod reload;
 mod renamed_binary;
 mod shim;
 mod signals;

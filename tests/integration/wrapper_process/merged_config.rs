@@ -10,9 +10,7 @@ use std::cell::RefCell;
 use std::ops::Range;
 
 use dkron_ha::common::k8s::manifest;
-use dkron_ha::wrapper::config::{
-    Format, MergeOutcome, RECONCILE_INTERVAL, RECONCILE_INTERVAL_KEY, Value, add_reconcile_interval,
-};
+use dkron_ha::wrapper::config::{Format, MergeOutcome, RECONCILE_INTERVAL, Value, add_setting};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -225,7 +223,7 @@ enum Outcome {
 fn check_against_parser(format: Format, text: &str) -> Outcome {
     // Run the wrapper's code before checking that the text is valid, so that invalid texts are also tested for panics.
     let values = format.parse_values(text);
-    let merge_outcome = add_reconcile_interval(format, text);
+    let merge_outcome = add_setting(format, text, RECONCILE_INTERVAL);
     let Some(original) = parse_with_reference(format, text) else { return Outcome::Invalid };
     for name in original.keys() {
         let key = name.to_lowercase();
@@ -240,16 +238,16 @@ fn check_against_parser(format: Format, text: &str) -> Outcome {
         MergeOutcome::Unsupported(_) => Outcome::Unsupported,
         MergeOutcome::AlreadySet => {
             assert!(
-                original.keys().any(|name| name.to_lowercase() == RECONCILE_INTERVAL_KEY),
-                "{RECONCILE_INTERVAL_KEY} is not actually set in\n{text}"
+                original.keys().any(|name| name.to_lowercase() == RECONCILE_INTERVAL.key),
+                "reconcileinterval is not actually set in\n{text}"
             );
             Outcome::AlreadySet
         }
         MergeOutcome::Added(merged) => {
             let mut expected = original;
             assert!(
-                expected.insert(RECONCILE_INTERVAL_KEY.to_owned(), RECONCILE_INTERVAL.into()).is_none(),
-                "{RECONCILE_INTERVAL_KEY} is set twice in\n{merged}"
+                expected.insert(RECONCILE_INTERVAL.key.to_owned(), RECONCILE_INTERVAL.value.into()).is_none(),
+                "reconcileinterval is set twice in\n{merged}"
             );
             let mut actual =
                 parse_with_reference(format, &merged).unwrap_or_else(|| panic!("the result is invalid:\n{merged}"));
@@ -347,7 +345,7 @@ fn adds_the_interval_to_typical_files() {
         (Format::Toml, "\u{feff}a = 1\n", "\u{feff}reconcileinterval = \"1s\"\na = 1\n"),
     ];
     for (format, text, expected) in cases {
-        assert_eq!(add_reconcile_interval(format, text), MergeOutcome::Added(expected.to_owned()), "{text}");
+        assert_eq!(add_setting(format, text, RECONCILE_INTERVAL), MergeOutcome::Added(expected.to_owned()), "{text}");
         check_against_parser(format, text);
     }
 }
@@ -364,7 +362,7 @@ fn gives_a_reason_when_a_file_cannot_be_merged_safely() {
     ];
     for (format, text) in cases {
         assert!(
-            matches!(add_reconcile_interval(format, text), MergeOutcome::Unsupported(reason) if !reason.is_empty()),
+            matches!(add_setting(format, text, RECONCILE_INTERVAL), MergeOutcome::Unsupported(reason) if !reason.is_empty()),
             "{text}"
         );
     }

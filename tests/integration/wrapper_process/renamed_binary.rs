@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use dkron_ha::common::protocol::run_activity::RunActivity;
+use dkron_ha::common::protocol::runs::RunActivity;
 
 use crate::http::get_json;
 use crate::test_pod::TestPod;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::fakes::{free_port, write_fake_dkron};
 use crate::http::{get_json, get_status};
 use crate::process_tree::{descendants, is_running};
-use crate::test_pod::{BIND_FLAG, RPC_TAG_FLAG, RecordedLaunch, TestPod, leader_state};
+use crate::test_pod::{BIND_FLAG, RecordedLaunch, TestPod, leader_state};
 use crate::wait::wait_until;
 use crate::wrapper::RunningWrapper;
 
@@ -61,7 +61,7 @@ fn replaces_flags_in_a_script_file_and_in_a_here_document() {
     let mut here_document = TestPod::with_peers(0, &[]);
     here_document.dkron_command = vec!["/bin/sh".into(), "-c".into(), format!("exec sh <<EOF\n{start}\nEOF\n")];
     for pod in [script_file, here_document] {
-        let expected = ["agent", "--server", "--join=127.0.0.11", BIND_FLAG, &pod.config_flag(), RPC_TAG_FLAG];
+        let expected = ["agent", "--server", "--join=127.0.0.11", BIND_FLAG, &pod.config_flag()];
         assert_eq!(launch_beside_leader(&pod).args_and_env, expected, "{:?}", pod.dkron_command);
     }
 }

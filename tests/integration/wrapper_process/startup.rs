@@ -6,7 +6,6 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use dkron_ha::common::names::port;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -24,18 +23,14 @@ const USER_FLAGS: [&str; 4] = ["--server", "--bootstrap-expect", "2", "--retry-j
 /// Returns all arguments that dkron should get, given the flag with which it should join or bootstrap.
 fn expected_args(pod: &TestPod, ordinal: u8, start_flag: &str) -> Vec<String> {
     let ip = pod_ip(ordinal);
-    let mut args = vec![
+    vec![
         "agent".to_owned(),
         "--server".to_owned(),
         pod.data_dir_flag(),
         start_flag.to_owned(),
         format!("--bind-addr={ip}:8946"),
         pod.config_flag(),
-    ];
-    if !start_flag.starts_with("--bootstrap-expect") {
-        args.push(format!("--tag=rpc_addr={ip}:{}", port::DKRON_RPC));
-    }
-    args
+    ]
 }
 
 #[test]

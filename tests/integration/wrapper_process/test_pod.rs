@@ -20,9 +20,6 @@ use crate::wrapper::{RunningWrapper, WrapperCommand, write_executable};
 /// The `--bind-addr` flag that the wrapper gives the server `a-0`.
 pub const BIND_FLAG: &str = "--bind-addr=127.0.0.10:8946";
 
-/// The `--tag` flag that the wrapper gives dkron in the pod `a-0`.
-pub const RPC_TAG_FLAG: &str = "--tag=rpc_addr=127.0.0.10:6868";
-
 pub fn pod_ip(ordinal: u8) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 0, 10 + ordinal)
 }

@@ -225,7 +225,7 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
     let join = "provider=k8s label_selector=\"a=b\"";
     let agent_env = |argv: &[OsString], variables: &[(&str, &str)], config: Values| {
         let setup = Setup { variables, config, ..Setup::default() };
-        with_sources(argv, &setup, |sources| ChildCommand::for_agent(sources.command, sources, Some(join), None))
+        with_sources(argv, &setup, |sources| ChildCommand::for_agent(sources.command, sources, Some(join), None, None))
             .set_env
     };
     let interval_only = env_vars(&[("DKRON_RETRY_INTERVAL", "5s")]);
@@ -242,6 +242,7 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
             sources.command,
             sources,
             None,
+            None,
             None
         ))
         .set_env,
@@ -254,7 +255,7 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
 fn sets_the_rpc_addr_tag_of_an_agent() {
     let agent = |argv: &[OsString]| {
         with_sources(argv, &Setup::default(), |sources| {
-            ChildCommand::for_agent(sources.command, sources, None, "10.0.0.2".parse().ok())
+            ChildCommand::for_agent(sources.command, sources, None, "10.0.0.2".parse().ok(), None)
         })
     };
     let flags = split("dkron agent --tag=a=b -- x");
@@ -267,7 +268,7 @@ fn sets_the_rpc_addr_tag_of_an_agent() {
 #[test]
 fn binds_an_agent_to_an_ipv6_address() {
     let argv = with_sources(&split("dkron agent"), &Setup::default(), |sources| {
-        ChildCommand::for_agent(sources.command, sources, None, "fd00::2".parse().ok()).argv
+        ChildCommand::for_agent(sources.command, sources, None, "fd00::2".parse().ok(), None).argv
     });
     assert_eq!(argv, split("dkron agent --bind-addr=[fd00::2]:8946 --tag=rpc_addr=[fd00::2]:6868"));
 }
@@ -278,7 +279,7 @@ fn always_removes_service_links() {
     let argv = split("dkron agent");
     let children = [
         with_sources(&argv, &setup, |sources| ChildCommand::unmodified(sources.command, sources.environment)),
-        with_sources(&argv, &setup, |sources| ChildCommand::for_agent(sources.command, sources, None, None)),
+        with_sources(&argv, &setup, |sources| ChildCommand::for_agent(sources.command, sources, None, None, None)),
         server(&argv, &bootstrapping(), &setup),
         server(&opaque(), &bootstrapping(), &setup),
     ];

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::*;
 use crate::common::dkron_args::FlagValue;
-use crate::wrapper::config::format::Format;
+use crate::wrapper::config::merge::RECONCILE_INTERVAL;
 use crate::wrapper::config::values::Value;
 
 /// A temporary directory for the user's files, with a subdirectory for the merged configuration file.
@@ -38,6 +38,10 @@ fn load(path: &Path) -> UserFile {
     UserFile::load(FlagValue::Known(path.to_str().expect("the path is UTF-8")), None, Path::new(""))
 }
 
+fn write_copy(run_dir: &Path, user_file: &UserFile) -> Result<PathBuf, MergedFileError> {
+    write_merged_file(run_dir, user_file, &[RECONCILE_INTERVAL])
+}
+
 fn read(path: &Path) -> String {
     fs::read_to_string(path).expect("read the copy")
 }
@@ -53,7 +57,7 @@ fn writes_a_private_copy_with_the_same_extension() {
         let user_file = fixture.user_file(name, text);
         // Write the merged file twice, to check that an existing copy is replaced.
         for _ in 0..2 {
-            let copy = write_merged_file(&fixture.run_dir, &user_file).expect("write the copy");
+            let copy = write_copy(&fixture.run_dir, &user_file).expect("write the copy");
             assert_eq!(copy, fixture.run_dir.join(name.replace('a', "dkron")));
             assert_eq!(read(&copy), expected);
             assert_eq!(copy.metadata().expect("read the metadata").permissions().mode() & 0o777, 0o600);
@@ -73,10 +77,7 @@ fn writes_a_minimal_file_if_dkron_would_read_none() {
     for user_file in user_files {
         assert_eq!(user_file.content, Content::Absent);
         assert_eq!(user_file.values.get("server"), None);
-        assert_eq!(
-            read(&write_merged_file(&fixture.run_dir, &user_file).expect("write the copy")),
-            "reconcileinterval: 1s\n"
-        );
+        assert_eq!(read(&write_copy(&fixture.run_dir, &user_file).expect("write the copy")), "reconcileinterval: 1s\n");
     }
 }
 
@@ -84,28 +85,24 @@ fn writes_a_minimal_file_if_dkron_would_read_none() {
 fn reports_why_a_file_is_not_copied() {
     let fixture = Fixture::new();
     let with_interval = fixture.user_file("own.yaml", "ReconcileInterval: 5s\n");
-    assert!(matches!(write_merged_file(&fixture.run_dir, &with_interval), Err(MergedFileError::AlreadySet)));
+    assert!(matches!(write_copy(&fixture.run_dir, &with_interval), Err(MergedFileError::AlreadySet)));
 
     for (name, text) in [("a.hcl", "server = true"), ("a.env", "SERVER=true"), ("a.yaml", "- server\n")] {
         let user_file = fixture.user_file(name, text);
         assert_eq!(user_file.values.get("server"), Some(&Value::Unknown), "{name}");
-        assert!(
-            matches!(write_merged_file(&fixture.run_dir, &user_file), Err(MergedFileError::Unsupported(_))),
-            "{name}"
-        );
+        assert!(matches!(write_copy(&fixture.run_dir, &user_file), Err(MergedFileError::Unsupported(_))), "{name}");
     }
 
     let latin1_path = fixture.directory.path().join("latin.yaml");
     fs::write(&latin1_path, b"node-name: \xe9\n").expect("write the user's file");
-    let error = write_merged_file(&fixture.run_dir, &load(&latin1_path)).expect_err("the file is not UTF-8");
+    let error = write_copy(&fixture.run_dir, &load(&latin1_path)).expect_err("the file is not UTF-8");
     assert!(error.to_string().contains("UTF-8"), "{error}");
 
     let unknown_path = UserFile::load(FlagValue::Unknown, None, Path::new(""));
-    assert!(matches!(write_merged_file(&fixture.run_dir, &unknown_path), Err(MergedFileError::Unsupported(_))));
+    assert!(matches!(write_copy(&fixture.run_dir, &unknown_path), Err(MergedFileError::Unsupported(_))));
 
     let missing_dir = fixture.directory.path().join("missing");
-    let error =
-        write_merged_file(&missing_dir, &fixture.simple_user_file()).expect_err("the run directory does not exist");
+    let error = write_copy(&missing_dir, &fixture.simple_user_file()).expect_err("the run directory does not exist");
     assert!(error.to_string().starts_with("failed to write a copy"), "{error}");
 }
 
@@ -113,7 +110,7 @@ fn reports_why_a_file_is_not_copied() {
 fn links_the_users_plugins_next_to_the_copy() {
     let fixture = Fixture::new();
     let user_file = fixture.simple_user_file();
-    write_merged_file(&fixture.run_dir, &user_file).expect("write the copy");
+    write_copy(&fixture.run_dir, &user_file).expect("write the copy");
     // The `plugins` symlink must work even if the user's plugin directory is created after it.
     let plugins = fixture.directory.path().join("plugins");
     fs::create_dir(&plugins).expect("create the plugin directory");
@@ -121,7 +118,24 @@ fn links_the_users_plugins_next_to_the_copy() {
     assert!(fixture.run_dir.join("plugins/dkron-executor-x").exists());
 
     let without_path = UserFile { path: None, ..user_file };
-    write_merged_file(&fixture.run_dir, &without_path).expect("write the copy");
+    write_copy(&fixture.run_dir, &without_path).expect("write the copy");
     let target = fs::read_link(fixture.run_dir.join("plugins")).expect("read the link");
     assert_eq!(target, Path::new("/etc/dkron/plugins"));
+}
+
+#[test]
+fn a_reload_reads_the_users_file_and_a_restart_leaves_that_file_alone() {
+    let fixture = Fixture::new();
+    let tag = Setting { key: "tag", value: "rpc_addr=[fd00::2]:6868" };
+    let user_file = fixture.user_file("own.yml", "reconcileinterval: 5s\n");
+    let copy = write_merged_file(&fixture.run_dir, &user_file, &[RECONCILE_INTERVAL, tag]).expect("write the copy");
+    assert_eq!(read(&copy), "tag: \"rpc_addr=[fd00::2]:6868\"\nreconcileinterval: 5s\n");
+
+    link_to_original(&fixture.run_dir);
+    let edited = fixture.user_file("own.yml", "tags: {duty: resting}\n");
+    assert_eq!(read(&copy), "tags: {duty: resting}\n");
+
+    write_copy(&fixture.run_dir, &edited).expect("write the copy again");
+    assert_eq!(read(&copy), "reconcileinterval: 1s\ntags: {duty: resting}\n");
+    assert_eq!(read(&fixture.directory.path().join("own.yml")), "tags: {duty: resting}\n");
 }

@@ -126,6 +126,7 @@ codes! {
     JOBS_REJECTED = 406, "dkron rejected some jobs during the restore";
     JOBS_INACCESSIBLE = 407, "cannot access dkron's jobs or the job backup Secret";
     JOBS_VANISHED = 408, "jobs disappeared during a change of leader";
+    ONE_OFF_JOBS_DISABLED = 409, "one-off jobs that may have run were restored as disabled";
 
     KUBERNETES_TOO_OLD = 501, "the Kubernetes version is too old";
     INSTALLATION_INCOMPLETE = 502, "part of the dkron-ha installation is missing";

@@ -10,15 +10,20 @@ use serde_json::value::RawValue;
 use super::BackupError;
 use super::items::Items;
 use super::list::{self, JobList, JobListBuilder};
+use super::one_off::Unobserved;
 
 /// The minimum time for which a job stays in the `kept` list.
 pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The `kept` list after jobs were added to it.
-pub struct Extended {
-    pub list: JobList,
+/// The jobs of `latest` that the cluster lacks.
+#[derive(Default)]
+pub struct Missing {
+    /// The new `kept` list, if jobs were added to it.
+    pub list: Option<JobList>,
     /// The names of the added jobs.
     pub added: Vec<String>,
+    /// The names of the one-off jobs that may have run. Restoring them could repeat that run, so they are not added.
+    pub one_off: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -38,25 +43,30 @@ pub struct Sources<'a> {
 }
 
 /// Adds the jobs of `latest` that are not in `existing` to `kept`, and drops the jobs whose retention has ended.
-/// Returns `None` if no job is missing.
 ///
 /// # Errors
 /// Fails if the result exceeds the size limit of a list.
 pub fn extend(
     sources: &Sources<'_>,
     existing: &BTreeSet<String>,
-    now: Timestamp,
-) -> Result<Option<Extended>, BackupError> {
+    unobserved: Unobserved,
+) -> Result<Missing, BackupError> {
+    let now = unobserved.now;
     let mut builder = JobListBuilder::new(list::MAX_JSON_BYTES);
-    let mut added = Vec::new();
+    let mut missing = Missing::default();
     for_each_job(sources.latest, |header, job| {
-        if !existing.contains(&header.name) && builder.add_kept(job, now)? {
-            added.push(header.name);
+        if existing.contains(&header.name) {
+            return Ok(());
+        }
+        if unobserved.may_have_run(job) {
+            missing.one_off.push(header.name);
+        } else if builder.add_kept(job, now)? {
+            missing.added.push(header.name);
         }
         Ok(())
     })?;
-    if added.is_empty() {
-        return Ok(None);
+    if missing.added.is_empty() {
+        return Ok(missing);
     }
     for_each_job(sources.kept, |header, job| {
         let kept_at = header.kept_at.or(sources.kept_since).unwrap_or(now);
@@ -65,7 +75,7 @@ pub fn extend(
         }
         Ok(())
     })?;
-    Ok(Some(Extended { list: builder.finish()?, added }))
+    Ok(Missing { list: Some(builder.finish()?), ..missing })
 }
 
 /// Visits the jobs of a compressed list. A damaged list ends at the damage, so that it cannot block new backups.

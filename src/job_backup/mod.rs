@@ -7,6 +7,7 @@
 //! | [`list`] | the format of one compressed job list | no |
 //! | [`items`] | reads a job list one job at a time | no |
 //! | [`kept`] | the list that retains jobs for a manual restore | no |
+//! | [`one_off`] | whether a job that deletes itself may have run since the backup | no |
 //! | [`order`] | the order in which jobs are restored | no |
 //! | [`pause`] | how a job is kept from running during a restore | no |
 //! | [`eligibility`] | which pods back up their jobs, and whether jobs can read the pod's token | no |
@@ -17,6 +18,7 @@ pub mod eligibility;
 pub mod items;
 pub mod kept;
 pub mod list;
+pub mod one_off;
 pub mod order;
 pub mod pause;
 pub mod restore;

@@ -11,6 +11,8 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::items::Items;
 use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD};
+use super::one_off::Unobserved;
+use super::pause::DISABLED_FIELD;
 use super::{BackupError, JobFields};
 use crate::common::diagnostics;
 use crate::common::text::list_names;
@@ -53,6 +55,9 @@ pub struct Job {
     /// have a different parent.
     #[serde(rename = "dependent_jobs", alias = "dkron_ha_dependent_jobs")]
     dependents: Option<Vec<Box<str>>>,
+    /// Whether the job is restored as disabled, because it is a one-off job that may have run.
+    #[serde(skip)]
+    pub is_held: bool,
     /// The job's index in the list.
     #[serde(skip)]
     index: usize,
@@ -66,7 +71,9 @@ impl Job {
     pub fn request_body(&self, definition: &RawValue) -> Result<String, BackupError> {
         let encode = || {
             let dependents = to_raw_value(&self.dependents.as_ref().filter(|names| !names.is_empty()))?;
+            let disabled = to_raw_value(&true)?;
             let mut fields: JobFields<'_> = serde_json::from_str(definition.get())?;
+            fields.extend(self.is_held.then(|| (DISABLED_FIELD.into(), &*disabled)));
             fields.remove(BACKUP_DEPENDENTS_FIELD);
             fields.remove(KEPT_AT_FIELD);
             fields.insert(DEPENDENTS_FIELD.into(), &dependents);
@@ -124,6 +131,14 @@ impl RestorePlan {
         assign_batches(&mut jobs);
         jobs.sort_unstable_by_key(|job| (job.batch, job.index));
         Ok(Self { jobs, list })
+    }
+
+    /// Sets [`Job::is_held`] for the one-off jobs that may have run.
+    pub fn hold_one_off_jobs(&mut self, unobserved: Unobserved) {
+        let held =
+            self.list.items().enumerate().filter(|(_, job)| job.as_ref().is_ok_and(|job| unobserved.may_have_run(job)));
+        let held: BTreeSet<_> = held.map(|(index, _)| index).collect();
+        self.jobs.iter_mut().for_each(|job| job.is_held = held.contains(&job.index));
     }
 
     pub fn definitions(&self) -> Definitions<'_> {

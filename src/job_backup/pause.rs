@@ -9,7 +9,7 @@ use serde_json::value::to_raw_value;
 use super::JobFields;
 use crate::common::names::RESTORE_MARK_KEY;
 
-const DISABLED_FIELD: &str = "disabled";
+pub const DISABLED_FIELD: &str = "disabled";
 const METADATA_FIELD: &str = "metadata";
 
 /// Says which restore has paused a job. Only that kind of restore enables it again.

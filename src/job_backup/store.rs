@@ -23,6 +23,8 @@
 //! 3. **In every other case the cause is unknown,** so the job moves to `kept` and is not restored. That covers a
 //!    change of leader, a job that dkron rejects, and a cluster that has another ID but is not new. The jobs also move
 //!    to `kept` when all of them are deleted.
+//! 4. **A [one-off job](super::one_off) that may have run must not run again.** It is restored as disabled, and does not
+//!    move to `kept`.
 //!
 //! If the Secret would exceed its size limit, lists are dropped: first `kept`, provided that the cluster has all of that
 //! list's jobs again, and then `previous`. If that is not enough, nothing is written, and the last complete backup stays.
@@ -38,6 +40,7 @@ use serde_json::Value;
 use super::BackupError;
 use super::kept;
 use super::list::{self, JobList};
+use super::one_off::Unobserved;
 use super::order::RestorePlan;
 use crate::common::diagnostics;
 use crate::common::protocol::cluster_id;
@@ -136,6 +139,14 @@ pub enum Retained {
     NotRestored(Vec<String>),
 }
 
+/// The missing jobs that the user must be told about after a backup.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Losses {
+    pub retained: Option<Retained>,
+    /// The one-off jobs that may have run.
+    pub one_off: Vec<String>,
+}
+
 /// What the caller must do after `ClusterBackup::reconcile`.
 #[derive(Debug, PartialEq, Eq)]
 pub enum BackupAction {
@@ -144,7 +155,7 @@ pub enum BackupAction {
     /// The jobs have changed, but the last backup is too recent to write another one. Reconcile again later.
     Wait,
     /// Write the Secret.
-    Write(Option<Retained>),
+    Write(Losses),
     /// Write the Secret, create the missing jobs of this plan, and then call `ClusterBackup::finish_restore`.
     Restore(RestorePlan, ListSummary),
 }
@@ -224,7 +235,8 @@ impl<'a> ClusterBackup<'a> {
         let needs_restore =
             if is_same_cluster { self.record.restoring } else { live.is_new(&self.record.cluster_id, now) };
         if let Some(summary) = latest.filter(|latest| needs_restore && latest.job_count > 0) {
-            let plan = self.plan_restore(Version::Latest)?;
+            let mut plan = self.plan_restore(Version::Latest)?;
+            plan.hold_one_off_jobs(Unobserved { backed_up_at: summary.created_at, now });
             self.record.cluster_id.clone_from(&live.id);
             self.record.restoring = true;
             self.save_record()?;
@@ -238,7 +250,7 @@ impl<'a> ClusterBackup<'a> {
                 return Ok(BackupAction::UpToDate);
             }
             self.save_record()?;
-            return Ok(BackupAction::Write(None));
+            return Ok(BackupAction::Write(Losses::default()));
         }
         // A new leader does not wait. Otherwise the jobs that a client deletes in the meantime would count as vanished.
         let is_too_soon = latest.is_some_and(|latest| !has_elapsed(latest.created_at, now, min_interval));
@@ -246,14 +258,14 @@ impl<'a> ClusterBackup<'a> {
             return Ok(BackupAction::Wait);
         }
 
-        let retained = if is_unchanged { None } else { self.replace_latest(live, now)? };
+        let losses = if is_unchanged { Losses::default() } else { self.replace_latest(live, now)? };
         if self.exceeds_size_limit() && self.has_all_kept_jobs(live) {
             self.remove_list(Version::Kept);
         }
         self.record.cluster_id.clone_from(&live.id);
         self.record.restoring = false;
         self.save_record()?;
-        Ok(BackupAction::Write(retained))
+        Ok(BackupAction::Write(losses))
     }
 
     /// Records that the restore to the cluster with this ID has created all jobs, so that none is created again.
@@ -269,10 +281,10 @@ impl<'a> ClusterBackup<'a> {
     }
 
     /// Saves the cluster's jobs as `latest`, and retains the jobs of the old `latest` that may have been lost.
-    fn replace_latest(&mut self, live: &LiveCluster, now: Timestamp) -> Result<Option<Retained>, BackupError> {
+    fn replace_latest(&mut self, live: &LiveCluster, now: Timestamp) -> Result<Losses, BackupError> {
         let is_same_cluster = self.record.cluster_id == live.id;
         let has_no_jobs = live.jobs.names.is_empty();
-        let mut missing = Vec::new();
+        let mut missing = kept::Missing::default();
         if !is_same_cluster || live.has_new_leader || has_no_jobs {
             missing = self.keep_missing(live, now)?;
         }
@@ -284,29 +296,29 @@ impl<'a> ClusterBackup<'a> {
         }
         let summary = ListSummary { created_at: now, job_count: live.jobs.names.len() };
         self.insert_list(Version::Latest, StoredList { summary, compressed: live.jobs.compressed.clone() });
-        Ok(if missing.is_empty() {
-            None
-        } else if is_same_cluster {
-            live.has_new_leader.then_some(Retained::Vanished(missing))
-        } else {
-            Some(Retained::NotRestored(missing))
-        })
+        if is_same_cluster && !live.has_new_leader {
+            return Ok(Losses::default());
+        }
+        let kind = if is_same_cluster { Retained::Vanished } else { Retained::NotRestored };
+        let retained = Some(missing.added).filter(|names| !names.is_empty()).map(kind);
+        Ok(Losses { retained, one_off: missing.one_off })
     }
 
-    /// Adds the jobs of `latest` that the cluster lacks to `kept`, and returns their names.
-    fn keep_missing(&mut self, live: &LiveCluster, now: Timestamp) -> Result<Vec<String>, BackupError> {
+    /// Adds the jobs of `latest` that the cluster lacks to `kept`.
+    fn keep_missing(&mut self, live: &LiveCluster, now: Timestamp) -> Result<kept::Missing, BackupError> {
         let sources = kept::Sources {
             latest: self.compressed_list(Version::Latest),
             kept: self.compressed_list(Version::Kept),
             kept_since: self.record.kept_since,
         };
-        let Some(kept::Extended { list, added }) = kept::extend(&sources, &live.jobs.names, now)? else {
-            return Ok(Vec::new());
-        };
-        let summary = ListSummary { created_at: now, job_count: list.names.len() };
-        self.insert_list(Version::Kept, StoredList { summary, compressed: list.compressed });
-        self.record.kept_since = Some(now);
-        Ok(added)
+        let backed_up_at = self.latest().map_or(now, |latest| latest.created_at);
+        let mut missing = kept::extend(&sources, &live.jobs.names, Unobserved { backed_up_at, now })?;
+        if let Some(list) = missing.list.take() {
+            let summary = ListSummary { created_at: now, job_count: list.names.len() };
+            self.insert_list(Version::Kept, StoredList { summary, compressed: list.compressed });
+            self.record.kept_since = Some(now);
+        }
+        Ok(missing)
     }
 
     /// Removes the `kept` list if the retention of all its jobs has ended, and returns whether it has.

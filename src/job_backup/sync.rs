@@ -15,7 +15,7 @@ use super::list::JobList;
 use super::order::RestorePlan;
 use super::pause::Mark;
 use super::restore::{self, Created};
-use super::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster, Retained};
+use super::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Retained};
 use crate::dkron::DkronTransport;
 
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.
@@ -57,16 +57,17 @@ pub enum Outcome {
     Saved {
         latest: Option<ListSummary>,
         retained: Option<Retained>,
+        /// See [`Losses::one_off`].
+        one_off: Vec<String>,
     },
     Restored {
         backup: ListSummary,
         created: Created,
+        /// The one-off jobs that were restored as disabled.
+        held: Vec<String>,
     },
     /// This many jobs of an interrupted restore were enabled.
-    Resumed {
-        backup: Option<ListSummary>,
-        enabled: usize,
-    },
+    Resumed { backup: Option<ListSummary>, enabled: usize },
 }
 
 /// The backup state of one leader. Create it when the scheduler has started, and drop it when leadership ends.
@@ -136,11 +137,15 @@ impl Synchronizer {
         let outcome = match backup.reconcile(&live, env.now(), min_interval)? {
             BackupAction::Wait => return Ok(Outcome::Postponed(latest)),
             BackupAction::UpToDate => Outcome::UpToDate(latest),
-            BackupAction::Write(retained) => {
+            BackupAction::Write(Losses { retained, one_off }) => {
                 drop(live);
                 let latest = open(&mut secret, cluster)?.latest();
                 env.write_secret(secret).await?;
-                Outcome::Saved { latest, retained: retained.and_then(|retained| self.without_rejected(retained)) }
+                Outcome::Saved {
+                    latest,
+                    retained: retained.and_then(|retained| self.without_rejected(retained)),
+                    one_off,
+                }
             }
             BackupAction::Restore(plan, backup) => {
                 self.is_restoring = true;
@@ -150,7 +155,8 @@ impl Synchronizer {
                 // Rejected jobs are missing without having been deleted, so the next round must retain them.
                 self.has_synced = created.rejected.is_empty();
                 self.rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
-                return Ok(Outcome::Restored { backup, created });
+                let held = plan.jobs.iter().filter(|job| job.is_held).map(|job| job.name.to_string()).collect();
+                return Ok(Outcome::Restored { backup, created, held });
             }
         };
         self.is_restoring = false;

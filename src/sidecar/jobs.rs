@@ -127,11 +127,12 @@ impl BackupLoop<'_> {
         {
             self.unreported.pop();
         }
-        // These two problems are detected only once. Keep showing them in the metric while their warning Event is
+        // These problems are detected only once. Keep showing them in the metric while their warning Event is
         // recent, so that an alert has time to fire.
-        let recent_restore_problem = [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED]
-            .into_iter()
-            .find(|code| self.has_warned_recently(*code));
+        let recent_restore_problem =
+            [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED, diagnostics::ONE_OFF_JOBS_DISABLED]
+                .into_iter()
+                .find(|code| self.has_warned_recently(*code));
         metrics.set_backup_problem(problem.as_ref().map(|problem| problem.code).or(recent_restore_problem));
 
         // A refusal may be transient too, because the controller grants access only once the first pod exists.
@@ -189,33 +190,45 @@ impl BackupLoop<'_> {
             Outcome::Unchanged => {}
             Outcome::UpToDate(latest) => self.set_saved(latest, true),
             Outcome::Postponed(latest) => self.set_saved(latest, false),
-            Outcome::Saved { latest, retained } => {
+            Outcome::Saved { latest, retained, one_off } => {
                 self.set_saved(latest, true);
                 self.context.metrics.record_backup();
                 let jobs = self.synchronizer.job_count;
                 tracing::info!(jobs, "backed up the jobs to Secret {}", object::JOB_BACKUP_SECRET);
                 self.unreported.extend(retained.as_ref().map(describe_retained));
+                if !one_off.is_empty() {
+                    let names = list_names(one_off.iter().map(String::as_str));
+                    let note =
+                        format!("one-off jobs that were due are gone, probably because they have succeeded: {names}");
+                    self.announce("OneOffJobsGone", &note).await;
+                }
             }
-            Outcome::Restored { backup, created } => {
+            Outcome::Restored { backup, created, held } => {
                 self.set_saved(Some(backup), created.count == backup.job_count);
                 self.unreported.extend(created.rejection());
+                let held = (!held.is_empty()).then(|| list_names(held.iter().map(String::as_str)));
+                self.unreported.extend(held.map(|names| BackupError::new(diagnostics::ONE_OFF_JOBS_DISABLED, names)));
                 let restored = count_of(backup.job_count.saturating_sub(created.rejected.len()), "job");
-                self.announce_restore(&format!(
-                    "restored {restored} from the backup taken at {:.0}",
-                    backup.created_at
-                ))
+                self.announce(
+                    "JobsRestored",
+                    &format!("restored {restored} from the backup taken at {:.0}", backup.created_at),
+                )
                 .await;
             }
             Outcome::Resumed { backup, enabled } => {
                 self.set_saved(backup, false);
-                self.announce_restore(&format!("enabled {} of an interrupted restore", count_of(enabled, "job"))).await;
+                self.announce(
+                    "JobsRestored",
+                    &format!("enabled {} of an interrupted restore", count_of(enabled, "job")),
+                )
+                .await;
             }
         }
     }
 
-    async fn announce_restore(&self, note: &str) {
+    async fn announce(&self, reason: &str, note: &str) {
         tracing::info!("{note}");
-        self.context.publish_event(EventType::Normal, EVENT_ACTION, "JobsRestored", note).await;
+        self.context.publish_event(EventType::Normal, EVENT_ACTION, reason, note).await;
     }
 
     fn set_status(&self, backup: BackupStatus) {
@@ -239,7 +252,9 @@ impl BackupLoop<'_> {
         }
         let reason = match problem.code {
             diagnostics::BACKUP_EXPOSED_TO_JOBS | diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
-            diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REJECTED => "JobsNotRestored",
+            diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REJECTED | diagnostics::ONE_OFF_JOBS_DISABLED => {
+                "JobsNotRestored"
+            }
             diagnostics::BACKUP_FROM_OTHER_CLUSTER | diagnostics::BACKUP_UNREADABLE => "JobsCopyRefused",
             diagnostics::JOBS_VANISHED => "JobsVanished",
             _ => "JobsCopyFailed",

@@ -22,6 +22,10 @@ fn names(letters: &str) -> Vec<String> {
     letters.chars().map(String::from).collect()
 }
 
+fn written(retained: Option<Retained>) -> BackupAction {
+    BackupAction::Write(Losses { retained, one_off: Vec::new() })
+}
+
 /// The ID of a cluster that was bootstrapped when the tests' clock started.
 fn id_with_time() -> String {
     cluster_id::new("3f2a9c1e-5b7d-4e8f-9a0b-1c2d3e4f5a6b", Duration::ZERO).unwrap()
@@ -31,7 +35,7 @@ impl FakeSecret {
     /// Returns a Secret with a backup of the jobs `a` and `b` from the cluster with the ID `first`.
     fn with_backup() -> Self {
         let mut secret = Self::default();
-        assert_eq!(secret.observe("first", "ab"), BackupAction::Write(None));
+        assert_eq!(secret.observe("first", "ab"), written(None));
         secret
     }
 
@@ -86,7 +90,7 @@ fn backs_up_changes_once_a_minute_and_keeps_the_previous_list() {
     assert_eq!(FakeSecret::default().observe("first", ""), BackupAction::UpToDate);
     let mut secret = FakeSecret::with_backup();
     assert_eq!(secret.reconcile_after(MINUTE / 2, &cluster("first", "abc")), Ok(BackupAction::Wait));
-    assert_eq!(secret.reconcile_after(MINUTE / 2, &cluster("first", "abc")), Ok(BackupAction::Write(None)));
+    assert_eq!(secret.reconcile_after(MINUTE / 2, &cluster("first", "abc")), Ok(written(None)));
     assert_eq!(secret.observe("first", "abc"), BackupAction::UpToDate);
     assert_eq!(secret.lists(), ["abc", "ab", "-"]);
 }
@@ -98,7 +102,7 @@ fn restores_to_a_new_cluster_only_once() {
     assert!(secret.finish_restore("first").is_err(), "the former cluster must not end this restore");
     secret.finish_restore("second").unwrap();
     assert_eq!(secret.observe("second", "ab"), BackupAction::UpToDate);
-    assert_eq!(secret.observe("second", ""), BackupAction::Write(None));
+    assert_eq!(secret.observe("second", ""), written(None));
 }
 
 #[test]
@@ -121,7 +125,7 @@ fn deleted_jobs_are_not_restored_but_kept_for_seven_days() {
         Ok(BackupAction::UpToDate)
     );
     assert_eq!(secret.lists(), ["", "-", "a"]);
-    assert_eq!(secret.observe("second", ""), BackupAction::Write(None));
+    assert_eq!(secret.observe("second", ""), written(None));
     assert_eq!(secret.lists(), ["", "-", "-"]);
 }
 
@@ -134,7 +138,7 @@ fn restores_to_a_new_cluster_in_which_a_client_has_created_jobs() {
 fn does_not_restore_to_an_earlier_cluster_whose_volumes_were_put_back() {
     let mut secret = FakeSecret::default();
     secret.observe(&cluster_id::postpone(&id_with_time(), MINUTE), "ab");
-    assert_eq!(secret.observe(&id_with_time(), "a"), BackupAction::Write(Some(Retained::NotRestored(names("b")))));
+    assert_eq!(secret.observe(&id_with_time(), "a"), written(Some(Retained::NotRestored(names("b")))));
 }
 
 #[test]
@@ -142,7 +146,7 @@ fn does_not_restore_to_a_cluster_that_has_long_had_other_jobs() {
     for id in [id_with_time(), "without a time".into()] {
         let mut secret = FakeSecret::with_backup();
         let action = secret.reconcile_after(NEW_CLUSTER_AGE, &cluster(&id, "ax"));
-        assert_eq!(action, Ok(BackupAction::Write(Some(Retained::NotRestored(names("b"))))));
+        assert_eq!(action, Ok(written(Some(Retained::NotRestored(names("b"))))));
         secret.observe(&id, "y");
         secret.observe(&id, "z");
         assert_eq!(secret.lists(), ["z", "y", "b"]);
@@ -154,8 +158,8 @@ fn does_not_restore_to_a_cluster_that_has_long_had_other_jobs() {
 #[test]
 fn retains_jobs_that_vanish_across_a_change_of_leader() {
     let mut secret = FakeSecret::with_backup();
-    assert_eq!(secret.change_leader("abc"), BackupAction::Write(None));
-    assert_eq!(secret.change_leader("a"), BackupAction::Write(Some(Retained::Vanished(names("bc")))));
+    assert_eq!(secret.change_leader("abc"), written(None));
+    assert_eq!(secret.change_leader("a"), written(Some(Retained::Vanished(names("bc")))));
     secret.observe("first", "ax");
     secret.observe("first", "ay");
     assert_eq!(secret.lists(), ["ay", "ax", "bc"]);
@@ -178,7 +182,7 @@ fn each_retained_job_stays_for_seven_days() {
 #[test]
 fn does_not_warn_if_a_user_has_restored_the_same_jobs() {
     let mut secret = FakeSecret::with_backup();
-    assert_eq!(secret.observe("second", "ab"), BackupAction::Write(None));
+    assert_eq!(secret.observe("second", "ab"), written(None));
     assert!(!secret.restores("second", ""));
 }
 
@@ -213,7 +217,7 @@ fn drops_the_previous_list_for_space_but_never_the_latest() {
     };
     let mut secret = FakeSecret::default();
     for bytes in [600_000, 700_000] {
-        assert_eq!(secret.reconcile_after(MINUTE, &cluster_of_size(bytes)), Ok(BackupAction::Write(None)));
+        assert_eq!(secret.reconcile_after(MINUTE, &cluster_of_size(bytes)), Ok(written(None)));
     }
     assert_eq!(secret.data.keys().collect::<Vec<_>>(), ["dkron_latest.json.gz", "dkron_record.json"]);
     assert_eq!(
@@ -225,7 +229,7 @@ fn drops_the_previous_list_for_space_but_never_the_latest() {
 #[test]
 fn clusters_in_one_namespace_have_separate_backups() {
     let mut secret = FakeSecret::with_backup();
-    for (names, action) in [("", BackupAction::UpToDate), ("x", BackupAction::Write(None))] {
+    for (names, action) in [("", BackupAction::UpToDate), ("x", written(None))] {
         let other = ClusterBackup::open(&mut secret.data, "billing", "other").unwrap();
         assert_eq!(other.reconcile(&cluster("other", names), secret.now, MINUTE), Ok(action));
     }
@@ -253,4 +257,30 @@ fn rejects_foreign_and_unreadable_backups() {
         secret.data.insert(key.into(), ByteString(content.into()));
         assert_eq!(secret.reconcile_after(MINUTE, &cluster("second", "")).unwrap_err().code, code);
     }
+}
+
+/// Returns a Secret with a backup of `a`, and of two one-off jobs: `b` is due 10 s later, and `c` in an hour.
+fn with_one_off_jobs() -> FakeSecret {
+    let once = |name, time| json!({"name": name, "schedule": format!("@at 1970-01-01T{time}Z"), "ephemeral": true});
+    let jobs = job_list(&[json!({"name": "a"}), once("b", "00:01:10"), once("c", "01:00:00")]);
+    let mut secret = FakeSecret::default();
+    secret.reconcile_after(MINUTE, &LiveCluster { jobs, ..cluster("first", "") }).unwrap();
+    secret.now += MINUTE;
+    secret
+}
+
+#[test]
+fn a_one_off_job_that_may_have_run_is_reported_instead_of_being_kept() {
+    let mut secret = with_one_off_jobs();
+    let losses = Losses { retained: Some(Retained::Vanished(names("c"))), one_off: names("b") };
+    assert_eq!(secret.change_leader("a"), BackupAction::Write(losses));
+    assert_eq!(secret.lists(), ["a", "abc", "c"]);
+}
+
+#[test]
+fn a_one_off_job_that_may_have_run_is_restored_as_disabled() {
+    let BackupAction::Restore(plan, _) = with_one_off_jobs().observe("second", "") else { panic!("no restore") };
+    let mut definitions = plan.definitions();
+    let bodies = plan.jobs.iter().map(|job| job.request_body(&definitions.take(job).unwrap()).unwrap());
+    assert_eq!(bodies.map(|body| body.contains("\"disabled\":true")).collect::<Vec<_>>(), [false, true, false]);
 }

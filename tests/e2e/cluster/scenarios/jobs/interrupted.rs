@@ -93,14 +93,14 @@ pub fn resumes_a_large_restore(cluster: &Cluster) -> Result<()> {
     fixture.check_jobs_return(row)?.finish()
 }
 
-/// Refuses the write that marks a restore as finished, and replaces the leader meanwhile. An ephemeral job, which dkron
-/// deletes after its first success, must succeed exactly once. A parent that is due every second must never run without
+/// Refuses the write that marks a restore as finished, and replaces the leader meanwhile. An ephemeral job that has been
+/// due may have run, so it must come back disabled. A parent that is due every second must never run without
 /// its child.
 pub fn resumes_without_repeating_runs(cluster: &Cluster) -> Result<()> {
     let job_count = if cluster.assets.is_real_dkron { 1_500 } else { 500 };
     let all_jobs = (0..job_count).map(generate_job).chain(gated_jobs());
     let mut fixture = BackedUpCluster::start_with(cluster, &ledger::manifest_without_volumes()?, all_jobs)?;
-    fixture.jobs.retain(|job| job["name"] != EPHEMERAL);
+    fixture.jobs.iter_mut().filter(|job| job["name"] == EPHEMERAL).for_each(|job| job["disabled"] = json!(true));
     let servers = &fixture.servers;
 
     let policy = policy_against_second_write(servers)?.to_string();
@@ -112,10 +112,11 @@ pub fn resumes_without_repeating_runs(cluster: &Cluster) -> Result<()> {
     let row = Row::new(
         cluster,
         "the restore's last write is refused, and the leader is replaced meanwhile",
-        "all jobs <= 30 s after writes are allowed; an ephemeral job runs once; no parent runs without its child",
+        "all jobs <= 30 s after writes are allowed; an ephemeral job is not repeated; no parent runs without its child",
     );
     let row = fixture.check_jobs_return(row)?;
-    fixture.wait_for_event("JobsRestored", &format!("restored {} jobs", fixture.jobs.len() + 1))?;
+    fixture.wait_for_event("JobsRestored", &format!("restored {} jobs", fixture.jobs.len()))?;
+    fixture.wait_for_event("JobsNotRestored", EPHEMERAL)?;
     // Stop the parent, and give its last child time to run, so that the two counts can be compared.
     jobs::send(wait_for_leader(servers)?, &gated_job(FREQUENT_PARENT, json!({"disabled": true})))?;
     thread::sleep(seconds(10));
@@ -124,7 +125,7 @@ pub fn resumes_without_repeating_runs(cluster: &Cluster) -> Result<()> {
     row.measure("runs of the ephemeral job", ephemeral_runs)
         .measure("of the parent", parent_runs)
         .measure("of its child", child_runs)
-        .check(ephemeral_runs == 1, "the ephemeral job did not run exactly once")
+        .check(ephemeral_runs == 0, "the ephemeral job ran again")
         .check(parent_runs > 0 && parent_runs == child_runs, "the child did not run once for each run of its parent")
         .finish()
 }

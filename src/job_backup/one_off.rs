@@ -1,0 +1,75 @@
+//! Tells whether a one-off job in a backup may have run since. Does no I/O.
+//!
+//! dkron deletes a job with `ephemeral: true` after its first success, together with its executions. If such a job is
+//! missing, nothing shows whether it has run or was lost.
+
+use k8s_openapi::jiff::tz::TimeZone;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::dkron::types::Job;
+use crate::job_runs::schedule::Schedule;
+
+/// A run that was due this long before the backup may still have been in progress.
+const MAX_RUN_TIME: SignedDuration = SignedDuration::from_hours(24);
+
+/// The time in which a backup has not seen what became of its jobs.
+#[derive(Clone, Copy, Debug)]
+pub struct Unobserved {
+    pub backed_up_at: Timestamp,
+    pub now: Timestamp,
+}
+
+#[derive(Deserialize)]
+struct Lifetime {
+    ephemeral: bool,
+}
+
+impl Unobserved {
+    /// Whether `definition` is a one-off job that dkron may have started by itself, and would start again.
+    pub fn may_have_run(self, definition: &RawValue) -> bool {
+        if !serde_json::from_str(definition.get()).is_ok_and(|Lifetime { ephemeral }| ephemeral) {
+            return false;
+        }
+        let Ok(job) = serde_json::from_str::<Job>(definition.get()) else { return true };
+        if job.disabled || job.starts_at.is_some_and(|start| start > self.now) {
+            return false;
+        }
+        let since = self.backed_up_at.saturating_sub(MAX_RUN_TIME).unwrap_or(Timestamp::MIN);
+        match Schedule::of(&job, Some(&TimeZone::UTC)) {
+            Ok(Schedule::Never) => !job.parent_job.is_empty(),
+            Ok(Schedule::Once(due)) => due <= self.now,
+            Ok(schedule @ Schedule::Cron { .. }) => schedule.next_after(since).is_some_and(|due| due <= self.now),
+            Ok(Schedule::Every(_)) | Err(_) => true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use serde_json::value::to_raw_value;
+
+    use super::*;
+
+    #[test]
+    fn only_a_one_off_job_that_has_been_due_may_have_run() {
+        let [backed_up_at, now] = ["2026-06-10T12:00:00Z", "2026-06-10T12:05:00Z"].map(|time| time.parse().unwrap());
+        for (mut job, expected) in [
+            (json!({"schedule": "@at 2026-06-10T12:01:00Z"}), true),
+            (json!({"schedule": "@at 2026-06-10T12:06:00Z"}), false),
+            (json!({"schedule": "0 0 11 10 6 *"}), true),
+            (json!({"schedule": "0 0 11 11 6 *"}), false),
+            (json!({"schedule": "@every 1h"}), true),
+            (json!({"parent_job": "bill"}), true),
+            (json!({"schedule": "@manually"}), false),
+            (json!({"schedule": "@hourly", "disabled": true}), false),
+            (json!({"schedule": "@hourly", "starts_at": "2026-07-01T00:00:00Z"}), false),
+            (json!({"schedule": "@hourly", "ephemeral": false}), false),
+        ] {
+            job.as_object_mut().unwrap().entry("ephemeral").or_insert(true.into());
+            assert_eq!(Unobserved { backed_up_at, now }.may_have_run(&to_raw_value(&job).unwrap()), expected, "{job}");
+        }
+    }
+}

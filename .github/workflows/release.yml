@@ -61,6 +61,13 @@ jobs:
         run: |
           printenv REGISTRY_PASSWORD | skopeo login --username "$REGISTRY_USERNAME" --password-stdin "${DKRON_HA_RELEASE_IMAGE%%/*}"
           skopeo copy --all --preserve-digests oci-archive:dkron-ha.oci.tar "docker://$DKRON_HA_RELEASE_IMAGE:${GITHUB_REF_NAME#v}"
+      - name: Push the chart
+        env:
+          REGISTRY_USERNAME: ${{ secrets.REGISTRY_USERNAME }}
+          REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+        run: |
+          printenv REGISTRY_PASSWORD | helm registry login --username "$REGISTRY_USERNAME" --password-stdin "${DKRON_HA_RELEASE_IMAGE%%/*}"
+          helm push "dkron-ha-${GITHUB_REF_NAME#v}.tgz" "oci://${DKRON_HA_RELEASE_IMAGE%/*}/charts"
       - name: Create the GitHub release
         env:
           GH_TOKEN: ${{ github.token }}

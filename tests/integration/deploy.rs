@@ -60,13 +60,28 @@ fn the_cert_manager_overlay_matches_the_rendered_manifests() {
     assert_eq!(cert_manager_objects(read_files(&deploy_path("overlays/cert-manager"))), rendered);
 }
 
+/// The chart cannot link to these files, because Flux drops the symbolic links of a Git repository.
 #[test]
-fn the_chart_has_the_crate_version_and_links_to_the_kustomize_files() {
-    let chart = deploy_path("helm/dkron-ha");
-    for (link, directory) in [("objects", "base"), ("cert-manager", "overlays/cert-manager")] {
-        let target = fs::canonicalize(chart.join(link)).expect("a valid symlink");
-        assert_eq!(target, fs::canonicalize(deploy_path(directory)).expect("a directory"), "{link}");
+fn the_chart_has_copies_of_the_kustomize_files() {
+    for (name, source) in [("objects", "base"), ("cert-manager", "overlays/cert-manager"), ("monitoring", "monitoring")]
+    {
+        let copy = deploy_path("helm/dkron-ha").join(name);
+        let mut expected = read_files(&deploy_path(source));
+        expected.remove("kustomization.yaml");
+        if std::env::var_os("UPDATE_GOLDEN").is_some() {
+            for stale in read_files(&copy).keys().filter(|file| !expected.contains_key(*file)) {
+                fs::remove_file(copy.join(stale)).expect("a removable file");
+            }
+            expected.iter().try_for_each(|(file, text)| fs::write(copy.join(file), text)).expect("writable files");
+        }
+        assert!(!copy.is_symlink() && expected.keys().all(|file| !copy.join(file).is_symlink()), "{name} has a link");
+        assert!(read_files(&copy) == expected, "{name} is outdated; run UPDATE_GOLDEN=1 cargo test --test deploy");
     }
+}
+
+#[test]
+fn the_chart_has_the_crate_version() {
+    let chart = deploy_path("helm/dkron-ha");
     let text = fs::read_to_string(chart.join("Chart.yaml")).expect("Chart.yaml");
     for key in ["version", "appVersion"] {
         let expected = format!("{key}: {}", env!("CARGO_PKG_VERSION"));

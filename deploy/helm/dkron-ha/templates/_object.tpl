@@ -1,5 +1,5 @@
 {{/*
-Loads a manifest from objects/ (a symlink to deploy/base) and moves it into the release's namespace. The other templates
+Loads a manifest from objects/ (a copy of deploy/base) and moves it into the release's namespace. The other templates
 then change only the fields that depend on values.
 
 Argument: a list of the root context and the manifest's file name without ".yaml".

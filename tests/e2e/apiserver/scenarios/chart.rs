@@ -107,8 +107,7 @@ pub fn ca_bundle_value_matches_the_cert_dir_flag(cluster: &Cluster) -> Result<()
     Ok(())
 }
 
-/// A chart packaged with `helm package` renders the same objects as the chart's directory. The directory shares files
-/// with the rest of `deploy/` through symlinks, so the package must contain those files too.
+/// A chart packaged with `helm package` renders the same objects as the chart's directory.
 pub fn packaged_chart_renders_the_same_output(cluster: &Cluster) -> Result<()> {
     let helm = cluster.helm()?;
     let temp_dir = tempfile::tempdir()?;

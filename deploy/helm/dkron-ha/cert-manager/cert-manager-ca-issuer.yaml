@@ -1,0 +1,10 @@
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  name: dkron-ha-cert-manager-ca
+  namespace: dkron-ha
+  labels:
+    app.kubernetes.io/name: dkron-ha
+    app.kubernetes.io/part-of: dkron-ha
+spec:
+  selfSigned: {}

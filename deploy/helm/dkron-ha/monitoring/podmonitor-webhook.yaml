@@ -1,0 +1,16 @@
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: dkron-ha
+  namespace: dkron-ha
+  labels:
+    app.kubernetes.io/name: dkron-ha
+    app.kubernetes.io/part-of: dkron-ha
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: dkron-ha
+  podMetricsEndpoints:
+  - port: admin
+    relabelings:
+    - {targetLabel: job, replacement: dkron-ha-webhook}

@@ -1,0 +1,139 @@
+# Alerts for dkron clusters and the webhook. Without the Prometheus Operator, use the contents of `spec` as a rule file.
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: dkron-ha
+  namespace: dkron-ha
+  labels:
+    app.kubernetes.io/name: dkron-ha
+    app.kubernetes.io/part-of: dkron-ha
+spec:
+  groups:
+  - name: dkron-ha
+    rules:
+    - alert: DkronNoLeader
+      expr: max by (namespace, dkron_cluster) (dkron_ha_wrapper_leader_known or up{job="dkron-ha-wrapper"} * 0) == 0
+      for: 1m
+      labels: {severity: critical}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has no leader, so no jobs are running.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see what each server is waiting for.
+    - alert: DkronTwoLeaders
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_wrapper_leads) > 1
+      for: 2m
+      labels: {severity: critical}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has more than one leader, so jobs may run twice.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which servers are leaders.
+    - alert: DkronVoterMissing
+      expr: max by (namespace, dkron_cluster) (dkron_ha_wrapper_raft_servers{voter="true"}) > sum by (namespace, dkron_cluster) (dkron_ha_wrapper_ready)
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} is missing a Raft voter. Another failure may break quorum.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which server is missing.
+    # A drained server leaves Raft, and is not scraped while its new pod is Pending, so no other alert notices it.
+    - alert: DkronTooFewVoters
+      expr: max by (namespace, dkron_cluster) (dkron_ha_wrapper_raft_servers{voter="true"}) < max by (namespace, dkron_cluster) (dkron_ha_label_desired_replicas)
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has fewer Raft voters than its StatefulSet has replicas. Another failure may break quorum.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which server is missing, and "kubectl describe pod" if its pod is Pending.
+    - alert: DkronServerNotReady
+      expr: dkron_ha_wrapper_ready == 0 or up{job="dkron-ha-wrapper"} == 0
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron server {{ $labels.namespace }}/{{ $labels.pod }} is not ready, or cannot be scraped.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the state of the server.
+    - alert: DkronDied
+      expr: increase(dkron_ha_wrapper_dkron_deaths_total[10m]) > 0
+      for: 0m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron exited unexpectedly in pod {{ $labels.namespace }}/{{ $labels.pod }} and was restarted.
+        description: Run "kubectl logs -n {{ $labels.namespace }} {{ $labels.pod }}" to find the cause.
+    # Only the leader's gauge counts. Followers report 0, and the leader's sidecar may be too old to have the metric.
+    - alert: DkronSchedulerStopped
+      expr: max by (namespace, dkron_cluster) (dkron_ha_label_scheduler_running and on (namespace, pod) dkron_ha_wrapper_leads == 1) == 0
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has a leader, but its scheduler is not running, so no jobs are starting.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to find the leader, and read its log with "kubectl logs".
+    - alert: DkronJobBlocked
+      expr: max by (namespace, dkron_cluster) (dkron_ha_label_jobs_blocked) > 0
+      for: 1m
+      labels: {severity: warning}
+      annotations:
+        summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot run, because an unfinished execution blocks it.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which jobs are blocked, and "dkron-ha explain DKHA-601" for the fix.
+    # The next four alerts fire for the findings that "dkron-ha status" shows. Only the leader's sidecar reports them.
+    - alert: DkronJobsWithoutNode
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-616"}) > 0
+      for: 1m
+      labels: {severity: critical}
+      annotations:
+        summary: Jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot run, because no live node has their tags.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs, their tags, and the tags of the live nodes.
+    - alert: DkronJobsFailing
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-617"}) > 0
+      for: 15m
+      labels: {severity: warning}
+      annotations:
+        summary: The last run of a job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has failed.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and their last output.
+    - alert: DkronAgentsNotJoined
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-312"}) > 0
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: Agents of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} are not members, so they receive no runs.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the agents and the cause.
+    # This covers every error that has no alert of its own.
+    - alert: DkronUnhealthy
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(601|610|611|614|616)"}) > 0
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has the problem {{ $labels.code }}.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause and the fix.
+    - alert: DkronSidecarNotScraped
+      expr: up{job="dkron-ha-wrapper"} == 1 unless on (namespace, pod) up{job="dkron-ha-label-updater"} == 1
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: The sidecar of dkron server {{ $labels.namespace }}/{{ $labels.pod }} is not being scraped, so no alert about jobs can fire while it is the leader.
+        description: Check that the sidecar is running, and that NetworkPolicies let Prometheus reach its port 8948.
+    # A timestamp also works for a new pod, whose series has no earlier sample to compare with. max_over_time keeps the
+    # alert firing if the leader that reported the loss is replaced. `or` takes the second metric only from the sidecars of
+    # earlier releases, which lack the first.
+    - alert: DkronRunsMissed
+      expr: time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) or max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600
+      for: 0m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has lost runs within the last hour.
+        description: Run "dkron-ha jobs missed -n {{ $labels.namespace }} {{ $labels.dkron_cluster }}" to list them. They will not be caught up; "dkron-ha jobs run" starts a job.
+    - alert: DkronJobsNotCopied
+      expr: dkron_ha_label_jobs_copy_problem == 1
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: The jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot be backed up or restored.
+        description: Run "dkron-ha explain {{ $labels.code }}" for the cause and the fix.
+    - alert: DkronHaWebhookDown
+      expr: absent(up{job="dkron-ha-webhook"} == 1 unless on (pod) dkron_ha_not_ready == 1)
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: No replica of the dkron-ha webhook is ready, so dkron pods cannot be created.
+        description: Run "dkron-ha check" to diagnose the installation.
+    - alert: DkronHaCertificateExpires
+      expr: dkron_ha_certificate_expiry_seconds - time() < 2 * 86400
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: The serving certificate of webhook pod {{ $labels.namespace }}/{{ $labels.pod }} expires within two days.
+        description: Run "dkron-ha explain DKHA-504" for the causes and the fix.

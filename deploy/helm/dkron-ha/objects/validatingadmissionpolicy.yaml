@@ -1,0 +1,55 @@
+# Restricts the sidecar to changing the label dkron-ha.io/leader and the annotation dkron-ha.io/formed on pods. This
+# needs a policy, because RBAC can only allow patching a pod as a whole. The policy applies to any ServiceAccount named
+# dkron-ha-server, in any namespace.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: dkron-ha-server
+  labels:
+    app.kubernetes.io/name: dkron-ha
+    app.kubernetes.io/part-of: dkron-ha
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      resources:
+      - pods
+      - pods/*
+      operations:
+      - UPDATE
+      scope: Namespaced
+  matchConditions:
+  - name: dkron-ha.io/server-account
+    expression: request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith(':dkron-ha-server')
+  variables:
+  - name: labels
+    expression: object.metadata.?labels.orValue({})
+  - name: oldLabels
+    expression: oldObject.metadata.?labels.orValue({})
+  - name: annotations
+    expression: object.metadata.?annotations.orValue({})
+  - name: oldAnnotations
+    expression: oldObject.metadata.?annotations.orValue({})
+  validations:
+  - expression: >-
+      variables.labels.all(k, k == 'dkron-ha.io/leader' || (k in variables.oldLabels && variables.oldLabels[k] == variables.labels[k])) &&
+      variables.oldLabels.all(k, k == 'dkron-ha.io/leader' || k in variables.labels)
+    message: dkron-ha-server may not change any pod label except dkron-ha.io/leader
+    reason: Forbidden
+  - expression: >-
+      variables.annotations.all(k, k == 'dkron-ha.io/formed' || (k in variables.oldAnnotations &&
+      variables.oldAnnotations[k] == variables.annotations[k])) && variables.oldAnnotations.all(k, k == 'dkron-ha.io/formed' || k in variables.annotations)
+    message: dkron-ha-server may not change any pod annotation except dkron-ha.io/formed
+    reason: Forbidden
+  - expression: >-
+      object.spec == oldObject.spec && object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+      object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences
+    message: dkron-ha-server may not change a pod's spec, finalizers or owner references
+    reason: Forbidden

@@ -29,7 +29,7 @@ impl Assets {
             api_server: find("kube-apiserver")?,
             controller_manager: find("kube-controller-manager")?,
             kubectl: find("kubectl")?,
-            helm: find("helm").ok(),
+            helm: std::env::var_os("DKRON_HA_HELM").map(PathBuf::from).or_else(|| find("helm").ok()),
         })
     }
 

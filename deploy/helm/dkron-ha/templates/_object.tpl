@@ -29,3 +29,22 @@ Argument: a dict with the keys "selector" and "namespace".
 {{- end -}}
 {{- end -}}
 {{- end -}}
+
+{{/*
+Edits a webhook in place, so that its namespace selector keeps the expressions that the platform has added, as AKS does.
+Helm 4 uses server-side apply, which fails if the selector differs from the one that another field manager has written.
+
+Argument: a dict with the keys "webhook" and "live". The latter is the stored MutatingWebhookConfiguration, or empty.
+*/}}
+{{- define "dkron-ha.keepAddedExpressions" -}}
+{{- $selector := .webhook.namespaceSelector -}}
+{{- range .live.webhooks -}}
+{{- if eq .name $.webhook.name -}}
+{{- range (.namespaceSelector | default dict).matchExpressions -}}
+{{- if not (or (hasPrefix "dkron-ha.io/" .key) (eq .key "kubernetes.io/metadata.name")) -}}
+{{- $_ := set $selector "matchExpressions" (append $selector.matchExpressions .) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::deployment::{disable_admission, stored_installation, uninstall};
 use super::rendered::{manifests_objects, manifests_yaml};
@@ -151,7 +151,7 @@ pub fn passes_lint_and_rejects_invalid_values(cluster: &Cluster) -> Result<()> {
 }
 
 /// `helm install` stores the same objects as `kubectl apply` of the output of `dkron-ha manifests`. An upgrade changes
-/// only the fields that its values affect, and keeps the `caBundle`. A rollback reverts the upgrade, and an uninstall
+/// only the fields that its values affect, and keeps the `caBundle` and what the platform has added. A rollback reverts the upgrade, and an uninstall
 /// leaves no objects.
 pub fn release_installs_upgrades_rolls_back_and_uninstalls(cluster: &Cluster) -> Result<()> {
     let helm = cluster.helm()?;
@@ -174,6 +174,12 @@ pub fn release_installs_upgrades_rolls_back_and_uninstalls(cluster: &Cluster) ->
     // No webhook runs on this control plane, so set a `caBundle` as the built-in CA would.
     let patch = r#"[{"op": "add", "path": "/webhooks/0/clientConfig/caBundle", "value": "eA=="}]"#;
     kubectl.run(&["patch", "mutatingwebhookconfiguration", DKRON_HA, "--type=json", "-p", patch], None)?.ok()?;
+    // AKS adds an expression to the namespace selector of every webhook.
+    let exclusion = json!({"key": "kubernetes.azure.com/managedby", "operator": "NotIn", "values": ["aks"]});
+    let patch = json!([{"op": "add", "path": "/webhooks/1/namespaceSelector/matchExpressions/-", "value": exclusion}]);
+    let as_aks =
+        ["patch", "mutatingwebhookconfiguration", DKRON_HA, "--field-manager=admissionsenforcer", "--type=json"];
+    kubectl.run(&[&as_aks[..], &["-p", &patch.to_string()]].concat(), None)?.ok()?;
     let before_upgrade = stored_release(&[])?;
     run_helm(&["upgrade", DKRON_HA, CHART], &[])?;
     let differences = compare(&stored_release(&[])?, &before_upgrade);
@@ -191,7 +197,7 @@ pub fn release_installs_upgrades_rolls_back_and_uninstalls(cluster: &Cluster) ->
     let compact_changes = changes.iter().map(|change| change.replace("\", \"", "\",\""));
     ensure!(compact_changes.eq(expected_changes), "the upgrade made unexpected changes: {changes:#?}");
 
-    run_helm(&["rollback", DKRON_HA, "1"], &[])?;
+    run_helm(&["rollback", DKRON_HA, "2"], &[])?;
     let differences = compare(&stored_release(&[])?, &before_upgrade);
     ensure!(differences.is_empty(), "the rollback did not revert everything:\n{}", differences.join("\n"));
 

@@ -140,6 +140,7 @@ codes! {
     IMAGE_PULL_FAILED = 510, "an image cannot be pulled";
     REJECTED_BY_POLICY = 511, "an admission policy rejects the pod";
     WRAPPER_PORT_BLOCKED = 512, "the servers cannot reach each other on the wrapper's port";
+    MONITORING_NOT_SELECTED = 513, "no Prometheus loads the monitors or the alert rules";
 
     JOB_BLOCKED = 601, "a job is blocked by an execution whose result was lost";
     RUNS_MISSED = 602, "runs were due but did not start";

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::cli::api_client::{PodProxy, get, send};
 use crate::cli::check::installation::{FIX_INSTALL_AS_ADMIN, FIX_REINSTALL};
+use crate::cli::check::monitoring::{self, Monitors};
 use crate::cli::check::namespace::{self, NamespaceSnapshot};
 use crate::cli::check::{
     ApiError, ApiResult, CheckResult, Outcome, Topic, cluster, installation, list_items, object_name, str_or_empty,
@@ -58,6 +59,7 @@ pub async fn run_checks(
     let service = &configuration["webhooks"][0]["clientConfig"]["service"];
     let install_namespace = service["namespace"].as_str().unwrap_or(INSTALLATION);
     results.extend(check_installation(client, install_namespace, &configuration).await);
+    results.extend(check_monitoring(client, install_namespace).await);
     results.extend(match namespace {
         Some(name) => {
             let object = get(client, &format!("/api/v1/namespaces/{name}")).await;
@@ -67,6 +69,25 @@ pub async fn run_checks(
         None => check_opted_in_namespaces(client, install_namespace).await,
     });
     Ok(results)
+}
+
+/// Returns `None` without the Prometheus Operator, or without the permission to read its objects.
+async fn check_monitoring(client: &Client, namespace: &str) -> Option<CheckResult> {
+    let list = async |path: String| -> Option<Vec<Value>> {
+        let response = get(client, &format!("/apis/monitoring.coreos.com/v1/{path}")).await;
+        Some(list_items(&response).ok()?.cloned().collect())
+    };
+    let own =
+        |plural| list(format!("namespaces/{namespace}/{plural}?labelSelector=app.kubernetes.io/part-of%3Ddkron-ha"));
+    let (monitors, rules) = (own("podmonitors").await?, own("prometheusrules").await?);
+    let kinds = [
+        Monitors { kind: "PodMonitor", field: "podMonitor", objects: &monitors },
+        Monitors { kind: "PrometheusRule", field: "rule", objects: &rules },
+    ];
+    let namespace = get(client, &format!("/api/v1/namespaces/{namespace}")).await.ok()?;
+    // Without any Prometheus, another program may read the objects.
+    let prometheuses = list("prometheuses".into()).await.filter(|found| !found.is_empty())?;
+    monitoring::check_selected(&kinds, &namespace, &prometheuses)
 }
 
 async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<CheckResult> {

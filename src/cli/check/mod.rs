@@ -1,13 +1,14 @@
 //! `dkron-ha check`: finds problems in an installation and in the namespaces that run dkron.
 //!
-//! `fetch` sends the API requests. [`installation`], [`namespace`], `wrapper_port` and `cluster` evaluate the responses,
-//! and `summary` formats the results; they do no I/O. This file has the result types, whose serialized form is the
+//! `fetch` sends the API requests. [`installation`], [`namespace`], `wrapper_port`, `monitoring` and `cluster` evaluate
+//! the responses, and `summary` formats the results; they do no I/O. This file has the result types, whose serialized form is the
 //! stable output of `check -o json`, and helpers for untyped JSON.
 
 mod cluster;
 pub(super) mod command;
 mod fetch;
 pub mod installation;
+mod monitoring;
 pub mod namespace;
 mod summary;
 mod wrapper_port;

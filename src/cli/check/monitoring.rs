@@ -1,0 +1,95 @@
+//! Checks that a Prometheus loads the objects of `deploy/monitoring`. Does no I/O.
+//!
+//! The Prometheus Operator accepts any `PodMonitor` or `PrometheusRule`, and silently ignores those that no Prometheus
+//! selects.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{CheckResult, Fault, object_name, str_or_empty};
+use crate::common::diagnostics::MONITORING_NOT_SELECTED;
+use crate::controller::cluster::{Labels, selects};
+
+/// The objects of one kind in dkron-ha's namespace.
+pub struct Monitors<'a> {
+    pub kind: &'static str,
+    /// The start of the names of the two selectors for this kind in a Prometheus.
+    pub field: &'static str,
+    pub objects: &'a [Value],
+}
+
+/// Returns `None` if there is nothing to load. `namespace` is dkron-ha's own.
+pub fn check_selected(kinds: &[Monitors<'_>], namespace: &Value, prometheuses: &[Value]) -> Option<CheckResult> {
+    let mut warnings = Vec::new();
+    for Monitors { kind, field, objects } in kinds {
+        let selector = |prometheus: &Value, suffix| {
+            LabelSelector::deserialize(&prometheus["spec"][format!("{field}{suffix}")]).ok()
+        };
+        let watches_namespace = |prometheus: &&Value| match selector(prometheus, "NamespaceSelector") {
+            Some(selector) => selects(Some(&selector), &labels_of(namespace)),
+            None => str_or_empty(&prometheus["metadata"]["namespace"]) == object_name(namespace),
+        };
+        let selectors: Vec<_> =
+            prometheuses.iter().filter(watches_namespace).filter_map(|it| selector(it, "Selector")).collect();
+        let is_ignored =
+            |object: &&Value| !selectors.iter().any(|selector| selects(Some(selector), &labels_of(object)));
+        let wanted =
+            selectors.iter().filter_map(|selector| selector.match_labels.as_ref()).find(|labels| !labels.is_empty());
+        for name in objects.iter().filter(is_ignored).map(object_name) {
+            let fix = match wanted {
+                Some(labels) => {
+                    let labels: Vec<_> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+                    format!(
+                        "kubectl -n {} label {} {name} {}",
+                        object_name(namespace),
+                        kind.to_lowercase(),
+                        labels.join(" ")
+                    )
+                }
+                None => format!("let {field}Selector and {field}NamespaceSelector of your Prometheus match it"),
+            };
+            warnings.push(Fault::new(MONITORING_NOT_SELECTED, format!("no Prometheus loads the {kind} {name}"), fix));
+        }
+    }
+    let result = CheckResult::passed("Prometheus loads dkron-ha's monitors and alerts".into()).with_warnings(warnings);
+    kinds.iter().any(|kind| !kind.objects.is_empty()).then_some(result)
+}
+
+fn labels_of(object: &Value) -> Labels {
+    Labels::deserialize(&object["metadata"]["labels"]).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn check(labels: &Value, spec: &Value) -> String {
+        let objects = [json!({"metadata": {"name": "dkron-ha", "labels": labels}})];
+        let kinds = [Monitors { kind: "PrometheusRule", field: "rule", objects: &objects }];
+        let prometheus = json!({"metadata": {"namespace": "monitoring"}, "spec": spec});
+        check_selected(&kinds, &json!({"metadata": {"name": "dkron-ha"}}), &[prometheus]).unwrap().to_string()
+    }
+
+    #[test]
+    fn names_the_label_by_which_prometheus_selects() {
+        let spec = json!({"ruleSelector": {"matchLabels": {"release": "kps"}}, "ruleNamespaceSelector": {}});
+        let text = check(&json!({}), &spec);
+        assert!(text.starts_with("warning") && text.contains("label prometheusrule dkron-ha release=kps"), "{text}");
+        assert!(check(&json!({"release": "kps"}), &spec).starts_with("ok"));
+    }
+
+    #[test]
+    fn a_missing_selector_matches_no_object_and_no_other_namespace() {
+        for spec in [json!({"ruleSelector": {}}), json!({"ruleNamespaceSelector": {}})] {
+            assert!(check(&json!({}), &spec).contains("DKHA-513"), "{spec}");
+        }
+    }
+
+    #[test]
+    fn says_nothing_without_monitors() {
+        assert!(check_selected(&[], &Value::Null, &[]).is_none());
+    }
+}

@@ -140,8 +140,14 @@ impl ClusterView {
         // the list of Raft members, so that its first start can already use a Raft configuration with the new IPs.
         let awaits_member_agreement =
             self.has_raft_state() && self.has_stale_raft_address() && !self.all_agree_on_members();
-        let lacks_information = awaits_member_agreement || !self.has_polled_all_since_first_desired();
-        if !self.has_serving_peer() && lacks_information && waited < times::DESIRED_STATE_TIMEOUT {
+        let lacks_information = awaits_member_agreement || !self.has_polled_all_since_published();
+        // A kubelet can take seconds to publish an IP. Servers that start before then would each join no peer.
+        let awaits_publication = self.has_raft_state()
+            && self.fresh_desired().is_some()
+            && !self.has_polled_all_since_published()
+            && self.peers().any(|peer| !peer.is_reachable());
+        let limit = if awaits_publication { times::STARTUP_TIMEOUT } else { times::DESIRED_STATE_TIMEOUT };
+        if !self.has_serving_peer() && lacks_information && waited < limit {
             return StartupDecision::WaitSilently;
         }
 

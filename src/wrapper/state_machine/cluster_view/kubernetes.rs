@@ -19,7 +19,9 @@ impl ClusterView {
         if self.has_desired_newer_than(written_at) {
             return;
         }
-        self.first_desired_at.get_or_insert(self.now.at);
+        if find_pod_ip(&desired.pods, &self.local.pod).is_some() {
+            self.published_at.get_or_insert(self.now.at);
+        }
 
         let mut pods: Vec<Name> = desired.pods.iter().map(|pod| pod.name.clone()).collect();
         if let Some(set) = set_name(&self.local.pod) {
@@ -53,11 +55,11 @@ impl ClusterView {
         self.desired.as_ref().is_some_and(|snapshot| snapshot.written_at > moment)
     }
 
-    /// Whether the sidecar has reported the StatefulSet's state in `desired.json`, and every peer has been polled since
-    /// the first such report arrived.
-    pub fn has_polled_all_since_first_desired(&self) -> bool {
-        let Some(first_desired_at) = self.first_desired_at else { return false };
-        self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at >= first_desired_at))
+    /// Whether Kubernetes has published this pod's IP, and every peer has been polled since `desired.json` first showed
+    /// that. Of two servers, the one that is published later is then sure to have found the other.
+    pub fn has_polled_all_since_published(&self) -> bool {
+        let Some(published_at) = self.published_at else { return false };
+        self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at >= published_at))
     }
 
     /// The pod's IP according to the sidecar's latest report (`desired.json`), however old that report is.

@@ -53,8 +53,8 @@ pub struct ClusterView {
     pub incompatible_leader: Option<Name>,
     /// The sidecar's latest report of the StatefulSet's state (`desired.json`), however old.
     desired: Option<DesiredSnapshot>,
-    /// When the sidecar's first report of the StatefulSet's state (`desired.json`) was received.
-    first_desired_at: Option<Moment>,
+    /// When the first `desired.json` with this pod's IP was received.
+    published_at: Option<Moment>,
     /// The servers in the local dkron's Serf member list, by node name.
     serf_members: BTreeMap<Name, TrackedMember>,
 }
@@ -125,7 +125,7 @@ impl ClusterView {
             incompatible_leader: None,
             peers: BTreeMap::new(),
             desired: None,
-            first_desired_at: None,
+            published_at: None,
             serf_members: BTreeMap::new(),
             local,
         };

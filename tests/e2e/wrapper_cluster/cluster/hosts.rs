@@ -6,6 +6,7 @@ use std::fs::{File, OpenOptions};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result};
@@ -14,6 +15,7 @@ pub struct Hosts {
     path: PathBuf,
     file: File,
     names: Arc<Mutex<BTreeMap<String, Ipv4Addr>>>,
+    is_hidden: AtomicBool,
 }
 
 impl Hosts {
@@ -21,7 +23,7 @@ impl Hosts {
     pub fn create(path: &Path) -> Result<Self> {
         let file = OpenOptions::new().create(true).write(true).truncate(true).open(path);
         let file = file.with_context(|| format!("creating {}", path.display()))?;
-        let hosts = Self { path: path.to_owned(), file, names: Arc::default() };
+        let hosts = Self { path: path.to_owned(), file, names: Arc::default(), is_hidden: AtomicBool::new(false) };
         hosts.update(|_| ())?;
         Ok(hosts)
     }
@@ -48,11 +50,16 @@ impl Hosts {
         })
     }
 
+    pub fn hide_addresses(&self, is_hidden: bool) -> Result<()> {
+        self.update(|_| self.is_hidden.store(is_hidden, Ordering::Relaxed))
+    }
+
     fn update(&self, update: impl FnOnce(&mut BTreeMap<String, Ipv4Addr>)) -> Result<()> {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         update(&mut names);
         // List each name both with and without the trailing dot, because clients look up both forms.
-        let lines = names.iter().map(|(name, address)| format!("{address} {name} {name}.\n"));
+        let visible = names.iter().filter(|_| !self.is_hidden.load(Ordering::Relaxed));
+        let lines = visible.map(|(name, address)| format!("{address} {name} {name}.\n"));
         let text = format!("127.0.0.1 localhost\n{}", lines.collect::<String>());
         self.file.write_all_at(text.as_bytes(), 0).context("writing the hosts file")?;
         self.file.set_len(text.len() as u64).context("writing the hosts file")

@@ -76,6 +76,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// Keeps the pods' addresses out of DNS and `desired.json`, as if the kubelets had not reported them yet.
+    pub fn hide_addresses(&self, is_hidden: bool) -> Result<()> {
+        self.sidecar.hide_addresses(is_hidden);
+        self.hosts.hide_addresses(is_hidden)
+    }
+
     /// Creates the namespaces and the network link that the pod needs each time it is created, and opens the pod's log.
     pub(super) fn create_sandbox(&self, pod: &Pod) -> Result<(Sandbox, Log)> {
         let sandbox = Sandbox::build(pod.name(), self.hosts.path(), &self.resolv_conf, &self.network)?;

@@ -36,6 +36,7 @@ struct WriteTime<'a> {
 struct State {
     desired: DesiredState,
     readers: Vec<Reader>,
+    hides_addresses: bool,
 }
 
 /// A pod for which the simulated sidecar writes a `desired.json`, from which the pod's wrapper reads the StatefulSet's
@@ -68,7 +69,7 @@ impl FakeSidecar {
             pods: Vec::new(),
         };
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").context("reading the boot ID")?;
-        let state = Arc::new(Mutex::new(State { desired, readers: Vec::new() }));
+        let state = Arc::new(Mutex::new(State { desired, readers: Vec::new(), hides_addresses: false }));
         let stopped = Arc::new(AtomicBool::new(false));
         let (wake, wakeups) = mpsc::channel();
         let writer_state = Arc::clone(&state);
@@ -85,6 +86,10 @@ impl FakeSidecar {
     /// Changes the StatefulSet's replica count that is reported to the wrappers.
     pub fn set_replicas(&self, replicas: u32) {
         self.update(|state| state.desired.replicas = replicas);
+    }
+
+    pub fn hide_addresses(&self, is_hidden: bool) {
+        self.update(|state| state.hides_addresses = is_hidden);
     }
 
     /// Adds a pod, and starts writing `desired.json` to its shared volume.
@@ -149,7 +154,8 @@ fn write_loop(state: &Mutex<State>, stopped: &AtomicBool, boot: &str, wakeups: &
         if !stopped.load(Ordering::Relaxed) {
             let state = lock(state);
             for reader in &state.readers {
-                let desired = DesiredState { grace_seconds: reader.grace_seconds, ..state.desired.clone() };
+                let mut desired = DesiredState { grace_seconds: reader.grace_seconds, ..state.desired.clone() };
+                desired.pods.iter_mut().for_each(|pod| pod.ip = pod.ip.filter(|_| !state.hides_addresses));
                 // Ignore errors, because the pod's shared directory may have been removed together with the pod.
                 let _ = write_file(&desired, &reader.path, boot);
             }

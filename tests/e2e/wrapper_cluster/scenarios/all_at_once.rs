@@ -50,6 +50,33 @@ pub fn scaled_with_one_disk_lost_v3() -> Result<()> {
     restart_all("all servers at once: scaled to 0 and back, one disk lost", &Dkron::v3()?, Outage::OneDiskLost)
 }
 
+/// The containers start 4 s before Kubernetes publishes the addresses of their pods.
+pub fn addresses_published_late() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 10);
+    let mut election_times = Times::default();
+    Cluster::with(ClusterSpec::new(&dkron, 3), "late-addresses", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
+        for _ in 0..runs {
+            cluster.set_replicas(0);
+            in_parallel(&servers, &[], |server| cluster.delete(server).map(drop))?;
+            cluster.hide_addresses(true)?;
+            cluster.set_replicas(3);
+            let start = cluster.now();
+            in_parallel(&servers, &[], |server| cluster.start(server))?;
+            pause(seconds(4))?;
+            cluster.hide_addresses(false)?;
+            election_times.push(cluster.wait_for_leader(start, seconds(120))?);
+            cluster.wait_until_settled(&servers, start, seconds(120))?;
+        }
+        Ok(())
+    })?;
+    Row::new("all servers at once: addresses published 4 s late", &dkron, runs, "leader <= 10 s after the start")
+        .measure("leader after", &election_times)
+        .at_most(election_times.longest(), seconds(10), "electing a leader")
+        .finish()
+}
+
 /// Scales from three servers to zero and then to one. That server is not a majority of the old voters, but must still
 /// become the leader. The other two must be able to rejoin later.
 pub fn one_returns() -> Result<()> {

@@ -33,7 +33,7 @@ use crate::cluster::{Cluster, Ordinal, Rng, log_dirs};
 type Scenario = fn() -> Result<()>;
 
 /// All scenarios except those in the lists below.
-const SCENARIOS: [(&str, Scenario); 53] = [
+const SCENARIOS: [(&str, Scenario); 54] = [
     ("first_start_of_3", first_start::three_servers),
     ("first_start_of_5", first_start::five_servers),
     ("first_start_of_2", first_start::two_servers),
@@ -66,6 +66,7 @@ const SCENARIOS: [(&str, Scenario); 53] = [
     ("all_at_once_disk_lost_v3", all_at_once::scaled_with_one_disk_lost_v3),
     ("all_at_once_scaled_v3", all_at_once::scaled_v3),
     ("all_at_once_deleted_v3", all_at_once::deleted_v3),
+    ("all_at_once_late_addresses", all_at_once::addresses_published_late),
     ("all_at_once_one_returns", all_at_once::one_returns),
     ("kill_same_address", kill::with_the_same_address),
     ("kill_new_address", kill::with_a_new_address),

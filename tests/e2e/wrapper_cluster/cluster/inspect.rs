@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::pod::Pod;
@@ -46,6 +47,15 @@ impl Cluster {
     /// The directory that serves as the pod's data volume.
     pub fn volume_of(&self, pod: &str) -> Result<PathBuf> {
         Ok(self.pod_named(pod)?.data_dir())
+    }
+
+    /// Changes a file of the pod's manifest container, as an update of its ConfigMap would, and sends PID 1 SIGHUP.
+    pub fn reload_with(&self, pod: &str, file: &str, content: &str) -> Result<()> {
+        let pod = self.pod_named(pod)?;
+        let run_dir = pod.run_dir().context("the pod is not running")?;
+        std::fs::write(run_dir.with_file_name("files").join(file), content)?;
+        pod.container()?.signal(Signal::HUP);
+        Ok(())
     }
 
     /// The TCP ports on which any process in the pod listens.

@@ -14,6 +14,7 @@ use signal_hook::iterator::Signals;
 
 use super::address::{self, DEFAULT_SERF_PORT};
 use super::faults::Faults;
+use super::flags::ParsedArgs;
 use super::jobs::plugin::Plugins;
 use super::jobs::scheduler::Scheduler;
 use super::log::{self, Logger};
@@ -29,13 +30,16 @@ use super::{events, http, leadership, rpc_server};
 ///
 /// # Errors
 /// Returns dkron's error message if the node cannot start.
-pub fn run(settings: Settings) -> Result<u8, String> {
+pub fn run(settings: Settings, args: &ParsedArgs) -> Result<u8, String> {
     settings.log_config_file_error();
     let node = start_node(settings)?;
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP]).map_err(|error| error.to_string())?;
     for signal in signals.forever() {
         let signal_name = if signal == SIGINT { "interrupt" } else { "terminated" };
         println!("{}", log::format_line("info", &format!("Caught signal: {signal_name}"), &[]));
+        if signal == SIGHUP {
+            reload_tags(&node, args);
+        }
         if signal == SIGHUP || node.faults.hang_on_sigterm {
             continue;
         }
@@ -55,6 +59,15 @@ pub fn run(settings: Settings) -> Result<u8, String> {
         return Ok(0);
     }
     Ok(1)
+}
+
+/// Like real dkron, reads all settings again, but applies only the tags, and keeps those that dkron sets itself.
+fn reload_tags(node: &Node, args: &ParsedArgs) {
+    const RESERVED: [&str; 9] =
+        ["role", "version", "server", "bootstrap", "expect", "port", "rpc_addr", "dc", "region"];
+    let Ok(Settings { mut tags, .. }) = Settings::load(args.clone()) else { return };
+    tags.extend(node.serf.local_member().tags.into_iter().filter(|(key, _)| RESERVED.contains(&key.as_str())));
+    node.serf.set_tags(tags);
 }
 
 fn start_node(mut settings: Settings) -> Result<Arc<Node>, String> {

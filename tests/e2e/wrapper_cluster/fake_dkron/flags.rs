@@ -74,7 +74,7 @@ pub const AGENT_FLAGS: [Flag; 44] = [
 ];
 
 /// A parsed command line.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ParsedArgs {
     /// The values by flag name. A list flag has all its items, and any other flag only its last value.
     pub values: BTreeMap<String, Vec<String>>,

@@ -86,9 +86,9 @@ fn run_agent(args: &[String]) -> ExitCode {
             println!("Start a dkron agent\n\nUsage:\n  {usage}");
             return ExitCode::SUCCESS;
         }
-        Ok(parsed) => match Settings::load(parsed) {
+        Ok(parsed) => match Settings::load(parsed.clone()) {
             Err(error) if MajorVersion::from_environment() == MajorVersion::V3 => cli::exit_with_config_error(&error),
-            settings => settings.and_then(agent::run),
+            settings => settings.and_then(|settings| agent::run(settings, &parsed)),
         },
         Err(error) => Err(error),
     };

@@ -33,7 +33,7 @@ use crate::cluster::{Cluster, Ordinal, Rng, log_dirs};
 type Scenario = fn() -> Result<()>;
 
 /// All scenarios except those in the lists below.
-const SCENARIOS: [(&str, Scenario); 54] = [
+const SCENARIOS: [(&str, Scenario); 55] = [
     ("first_start_of_3", first_start::three_servers),
     ("first_start_of_5", first_start::five_servers),
     ("first_start_of_2", first_start::two_servers),
@@ -78,6 +78,7 @@ const SCENARIOS: [(&str, Scenario); 54] = [
     ("plain_stalled_set", plain::stalled_set_gets_the_wrapper),
     ("mixed_start", plain::mixed_start),
     ("start_styles", start_styles::plain_and_injected),
+    ("running_dkron", start_styles::same_behaviour),
     ("peer_never_starts", missing_peer::never_starts),
     ("storage_corrupt_header", damaged_storage::overwritten_header),
     ("storage_corrupt_in_new_pod", damaged_storage::overwritten_header_in_a_new_pod),

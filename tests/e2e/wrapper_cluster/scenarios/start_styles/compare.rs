@@ -59,7 +59,7 @@ fn run_plain(dkron: &Dkron, combination: &Combination, container: ManifestContai
     })
 }
 
-fn spec(dkron: &Dkron, combination: &Combination, container: ManifestContainer) -> ClusterSpec {
+pub fn spec(dkron: &Dkron, combination: &Combination, container: ManifestContainer) -> ClusterSpec {
     let standard = ClusterSpec {
         encrypted: combination.has(Setting::Encryption),
         http_port: combination.server_ports().http,
@@ -82,6 +82,11 @@ fn may_be_unmanaged(combination: &Combination) -> bool {
 
 /// Starts all pods, and observes those that use the start style.
 fn start(cluster: &Cluster, combination: &Combination, dkron_bootstraps_itself: bool) -> Result<Nodes> {
+    start_pods(cluster, combination, dkron_bootstraps_itself)?;
+    observe::nodes(cluster, combination, "first")
+}
+
+pub fn start_pods(cluster: &Cluster, combination: &Combination, dkron_bootstraps_itself: bool) -> Result<()> {
     cluster.note(&combination.to_string());
     if dkron_bootstraps_itself {
         start_unmanaged_servers(cluster, combination)?;
@@ -93,7 +98,7 @@ fn start(cluster: &Cluster, combination: &Combination, dkron_bootstraps_itself: 
         cluster.start_agents(1)?;
         observe::wait_for_member(cluster, &agent_name(0))?;
     }
-    observe::nodes(cluster, combination, "first")
+    Ok(())
 }
 
 fn start_unmanaged_servers(cluster: &Cluster, combination: &Combination) -> Result<()> {

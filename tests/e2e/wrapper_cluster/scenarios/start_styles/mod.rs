@@ -14,6 +14,7 @@
 //! | `inject` | the same container after injection |
 //! | `observe` | how its pods really run |
 //! | `compare` | the checks |
+//! | `running` | a second test, of reloads, jobs' environment and exit codes |
 
 mod combination;
 mod compare;
@@ -21,6 +22,7 @@ mod containers;
 mod inject;
 mod observe;
 mod options;
+mod running;
 
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -36,6 +38,7 @@ use crate::report::Row;
 use super::repetitions;
 use combination::{Combination, Role, Style};
 use compare::Outcome;
+pub use running::same_behaviour;
 
 const DEFAULT_SEED: u64 = 1;
 

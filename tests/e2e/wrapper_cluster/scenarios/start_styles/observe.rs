@@ -90,11 +90,10 @@ pub fn nodes(cluster: &Cluster, combination: &Combination, job: &str) -> Result<
         ensure!(member["Tags"][JOB_TAG.key] == JOB_TAG.value, "{pod} has lost the job's tag: {}", member["Tags"]);
     }
     cluster.note(&format!("running the job {job}"));
-    let outputs = run_tagged_job(cluster, job, &pods)?;
+    let outputs = run_tagged_job(cluster, job, JOB_COMMAND, &pods)?;
     cluster.note(&format!("the job has printed {outputs:?}"));
     let node = |((pod, member), job_output): ((&String, &Value), String)| {
-        let mut tags: BTreeMap<String, String> = serde_json::from_value(member["Tags"].clone())?;
-        tags.retain(|key, _| !VARYING_TAGS.contains(&key.as_str()));
+        let tags = stable_tags(member)?;
         let mut listening_ports = cluster.listening_ports(pod)?;
         listening_ports.remove(&port::WRAPPER);
         let node = Node {
@@ -110,12 +109,19 @@ pub fn nodes(cluster: &Cluster, combination: &Combination, job: &str) -> Result<
     pods.iter().zip(&members).zip(outputs).map(node).collect()
 }
 
+/// A member's tags, without those that injection may change.
+pub fn stable_tags(member: &Value) -> Result<BTreeMap<String, String>> {
+    let mut tags: BTreeMap<String, String> = serde_json::from_value(member["Tags"].clone())?;
+    tags.retain(|key, _| !VARYING_TAGS.contains(&key.as_str()));
+    Ok(tags)
+}
+
 /// Runs a job until it has succeeded in each of these pods, and returns their outputs. The job then stays, disabled.
-fn run_tagged_job(cluster: &Cluster, name: &str, pods: &[String]) -> Result<Vec<String>> {
+pub fn run_tagged_job(cluster: &Cluster, name: &str, command: &str, pods: &[String]) -> Result<Vec<String>> {
     let save = |disabled: bool| {
         let job = json!({
             "name": name, "schedule": "*/2 * * * * *", "disabled": disabled, "tags": {JOB_TAG.key: JOB_TAG.value},
-            "executor": "shell", "executor_config": {"shell": "true", "command": JOB_COMMAND},
+            "executor": "shell", "executor_config": {"shell": "true", "command": command},
         });
         retry("the job to be saved", STEP_TIMEOUT, || cluster.call_api(0, "POST", "/v1/jobs", Some(&job)))
     };

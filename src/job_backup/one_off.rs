@@ -6,6 +6,7 @@
 use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use crate::dkron::types::Job;
@@ -24,12 +25,17 @@ pub struct Unobserved {
 #[derive(Deserialize)]
 struct Lifetime {
     ephemeral: bool,
+    /// dkron does not delete a job that has children.
+    #[serde(rename = "dkron_ha_dependent_jobs")]
+    children: Option<Vec<IgnoredAny>>,
 }
 
 impl Unobserved {
     /// Whether `definition` is a one-off job that dkron may have started by itself, and would start again.
     pub fn may_have_run(self, definition: &RawValue) -> bool {
-        if !serde_json::from_str(definition.get()).is_ok_and(|Lifetime { ephemeral }| ephemeral) {
+        if !serde_json::from_str(definition.get())
+            .is_ok_and(|job: Lifetime| job.ephemeral && job.children.is_none_or(|all| all.is_empty()))
+        {
             return false;
         }
         let Ok(job) = serde_json::from_str::<Job>(definition.get()) else { return true };
@@ -67,6 +73,7 @@ mod tests {
             (json!({"schedule": "@hourly", "disabled": true}), false),
             (json!({"schedule": "@hourly", "starts_at": "2026-07-01T00:00:00Z"}), false),
             (json!({"schedule": "@hourly", "ephemeral": false}), false),
+            (json!({"schedule": "@hourly", "dkron_ha_dependent_jobs": ["remind"]}), false),
         ] {
             job.as_object_mut().unwrap().entry("ephemeral").or_insert(true.into());
             assert_eq!(Unobserved { backed_up_at, now }.may_have_run(&to_raw_value(&job).unwrap()), expected, "{job}");

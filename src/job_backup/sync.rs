@@ -155,7 +155,9 @@ impl Synchronizer {
                 // Rejected jobs are missing without having been deleted, so the next round must retain them.
                 self.has_synced = created.rejected.is_empty();
                 self.rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
-                let held = plan.jobs.iter().filter(|job| job.is_held).map(|job| job.name.to_string()).collect();
+                let held = plan.jobs.iter().filter(|job| job.is_held).map(|job| job.name.to_string());
+                let held =
+                    held.filter(|name| !live.jobs.names.contains(name) && !self.rejected.contains(name)).collect();
                 return Ok(Outcome::Restored { backup, created, held });
             }
         };

@@ -40,8 +40,8 @@ struct Process {
     is_zombie: bool,
     threads: u32,
     started_after_boot: Duration,
-    /// Whether it has started a plugin, which shows that it is dkron whatever its name is.
-    has_plugin: bool,
+    /// Whether its relatives show that it runs dkron's program, whatever that is named.
+    is_known_as_dkron: bool,
 }
 
 impl Process {
@@ -57,7 +57,7 @@ impl Process {
         let started_after_boot = Duration::from_millis(start_ticks.saturating_mul(MILLIS_PER_TICK));
         let cmdline = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let argv = cmdline.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect();
-        Some(Self { pid, parent_pid, argv, is_zombie, threads, started_after_boot, has_plugin: false })
+        Some(Self { pid, parent_pid, argv, is_zombie, threads, started_after_boot, is_known_as_dkron: false })
     }
 
     /// Reads a variable from the environment that the process was started with. That of another user is unreadable.
@@ -73,7 +73,7 @@ impl Process {
     }
 
     fn is_dkron(&self) -> bool {
-        self.has_plugin || self.file_name().starts_with(DKRON_PREFIX)
+        self.is_known_as_dkron || self.file_name().starts_with(DKRON_PREFIX)
     }
 
     /// Whether this is `dkron agent`, the subcommand that runs both servers and agents.
@@ -102,17 +102,22 @@ fn list_processes() -> Vec<Process> {
     let Ok(entries) = fs::read_dir(Path::new("/proc")) else { return Vec::new() };
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let mut processes: Vec<_> = pids.filter_map(Process::read).collect();
-    let parent_of = |child: &Process| processes.iter().find(|parent| parent.pid == child.parent_pid);
-    // The environment of another user's process is unreadable, so a built-in plugin is also known by its parent's name.
-    let is_own_copy = |child: &Process| {
-        child.has_plugin_subcommand() && parent_of(child).is_some_and(|parent| parent.file_name() == child.file_name())
-    };
-    let plugins = processes.iter().filter(|process| process.is_plugin() || is_own_copy(process));
-    // The wrapper adopts the plugins of a dkron that has exited.
-    let parents: BTreeSet<_> =
-        plugins.map(|plugin| plugin.parent_pid).filter(|pid| *pid != getpid().as_raw_pid()).collect();
+    let mut known = BTreeSet::new();
+    // The wrapper's own command line also ends in `agent`, and it adopts the plugins of a dkron that has exited.
+    for parent in
+        processes.iter().filter(|process| process.has_agent_argument() && process.pid != getpid().as_raw_pid())
+    {
+        // The environment of another user's process is unreadable, so a built-in plugin is also known by its name.
+        let is_own_copy = |child: &Process| child.has_plugin_subcommand() && child.file_name() == parent.file_name();
+        let children = processes.iter().filter(|child| child.parent_pid == parent.pid);
+        known.extend(
+            children
+                .filter(|child| child.is_plugin() || is_own_copy(child))
+                .flat_map(|plugin| [parent.pid, plugin.pid]),
+        );
+    }
     for process in &mut processes {
-        process.has_plugin = parents.contains(&process.pid);
+        process.is_known_as_dkron = known.contains(&process.pid);
     }
     processes
 }

@@ -16,7 +16,8 @@ fn count_runs(program_name: &str) -> usize {
     let program = pod.path(program_name);
     symlink("/bin/sh", &program).expect("a link");
     let write = |name, script: &str| fs::write(pod.path(name), script).expect("a script");
-    write("agent", &format!("DKRON_PLUGIN_MAGIC_COOKIE=1 '{}' shell & wait", program.display()));
+    // The plugin lacks dkron's variable for plugins, as if its environment were unreadable.
+    write("agent", &format!("'{}' shell & wait", program.display()));
     write("shell", "ENV_JOB_NAME=bill sh -c 'touch started; exec sleep 600' & wait");
     let start = format!("cd '{}' && exec '{}' agent", pod.path("").display(), program.display());
     pod.dkron_command = vec!["/bin/sh".into(), "-c".into(), start];

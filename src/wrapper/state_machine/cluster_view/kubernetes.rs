@@ -19,7 +19,10 @@ impl ClusterView {
         if self.has_desired_newer_than(written_at) {
             return;
         }
-        if find_pod_ip(&desired.pods, &self.local.pod).is_some() {
+        // After a node's reboot, the pod's status still has the old IP. A dual-stack pod may use its other IP.
+        let is_current =
+            |listed: IpAddr| self.local.ip.is_none_or(|own| own == listed || own.is_ipv4() != listed.is_ipv4());
+        if find_pod_ip(&desired.pods, &self.local.pod).is_some_and(is_current) {
             self.published_at.get_or_insert(self.now.at);
         }
 

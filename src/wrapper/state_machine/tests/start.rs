@@ -121,19 +121,19 @@ fn one_server_with_raft_state_starts_first_and_the_others_join_it() {
 
 #[test]
 fn waits_for_its_own_address_to_be_published_before_it_starts_alone() {
-    let unpublished = || {
+    let unpublished = |listed| {
         let mut harness = Harness::new(1, 3, Some(marker(&[0, 1, 2])));
-        harness.desired.iter_mut().flat_map(|desired| &mut desired.pods).for_each(|pod| pod.ip = None);
+        harness.desired.iter_mut().flat_map(|desired| &mut desired.pods).for_each(|pod| pod.ip = listed);
         harness.advance(8_000);
         assert_eq!(harness.take_launch(), None);
         harness
     };
-    let mut published = unpublished();
+    let mut published = unpublished(Some(ip(50)));
     published.set_desired(3, &[0, 1, 2]);
     published.peers.insert(0, WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(0, &[0, 1, 2]) });
     published.advance(500);
     assert_eq!(published.take_launch(), Some(joining(&[0])));
-    let mut never_published = unpublished();
+    let mut never_published = unpublished(None);
     never_published.advance(2_500);
     assert_eq!(never_published.take_launch(), Some(joining(&[])));
 }

@@ -166,6 +166,8 @@ pub mod env {
     pub const WRAPPER_PORT: &str = "DKRON_HA_WRAPPER_PORT";
     /// `false` keeps an agent's wrapper from listening on its port. The webhook sets it if the port may be taken.
     pub const REPORT_RUNS: &str = "DKRON_HA_REPORT_RUNS";
+    /// Set to `true` if the webhook has seen a server's discovery query, and the StatefulSet is injected all the same.
+    pub const QUERY_ACCEPTED: &str = "DKRON_HA_QUERY_ACCEPTED";
     /// Overrides `port::SIDECAR`.
     pub const SIDECAR_PORT: &str = "DKRON_HA_LABEL_PORT";
     /// Overrides [`port::DKRON_HTTP`](super::port::DKRON_HTTP).

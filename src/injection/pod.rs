@@ -193,6 +193,9 @@ impl PodInjection<'_, '_> {
         let overrides_user_size =
             self.workload.container.env_var(env::INITIAL_CLUSTER_SIZE).is_some() && sizes.env_var != size;
         let size = size.map(|size| size.to_string());
+        // The wrapper must not judge this query again. An earlier release has injected StatefulSets whatever it was.
+        let targets = self.workload.container.join_targets();
+        let has_query = !is_bare_pod && targets.iter().flatten().any(|target| target.starts_with("provider="));
         let server_env = [
             (env::INITIAL_CLUSTER_SIZE, size.as_deref()),
             (env::SIZE_OVERRIDE, size.as_deref().filter(|_| overrides_user_size)),
@@ -200,6 +203,7 @@ impl PodInjection<'_, '_> {
             (env::PEERS, Some(&peers)),
             (env::CLUSTER, Some(&identity.cluster)),
             (env::API_PROXY_SOCKET, (!self.workload.dkron_pro_env.is_empty()).then_some(path::API_PROXY_SOCKET)),
+            (env::QUERY_ACCEPTED, has_query.then_some("true")),
         ];
         self.add_env(&mut edit, &server_env, self.workload.storage.value);
 

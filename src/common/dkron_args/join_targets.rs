@@ -35,13 +35,19 @@ const ADDED_LABELS: [&str; 4] =
 /// Turns a discovery query, such as `provider=k8s namespace=a`, into an address for [`OwnNames::judge`], which is safe to
 /// print. Returns `None` if `value` is no query.
 pub fn summarize_query(value: &str) -> Option<String> {
-    let query = value.contains("provider=").then_some(value)?.replace(['"', '\'', '\\'], "");
+    let query = value
+        .contains("provider=")
+        .then_some(value)?
+        .replace(",provider=", " provider=")
+        .replace(['"', '\'', '\\'], "");
     let settings = QUERY_KEYS.iter().filter_map(|key| Some(format!("{key}={}", query_setting(&query, key)?)));
     Some(settings.collect::<Vec<_>>().join(" "))
 }
 
 fn query_setting<'a>(query: &'a str, key: &str) -> Option<&'a str> {
-    query.split_whitespace().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
+    let value = query.split_whitespace().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))?;
+    // Except in a selector, a comma begins the next address of the list.
+    if key == "label_selector" { Some(value) } else { value.split(',').next() }
 }
 
 /// What an address in dkron's setting `join` or `retry-join` refers to.
@@ -179,7 +185,8 @@ mod tests {
             ("provider=k8s namespace=legacy label_selector=app=dkron", Target::Foreign),
             ("provider=k8s namespace=jobs label_selector=app=dkron,tier=old", Target::Foreign),
             ("provider=k8s namespace=jobs kubeconfig=/etc/other", Target::Foreign),
-            ("provider=aws tag_key=role tag_value=dkron", Target::Foreign),
+            ("dkron-0.peers,provider=aws tag_key=role tag_value=dkron", Target::Foreign),
+            ("provider=k8s namespace=jobs,dkron-0.peers", Target::Own),
         ] {
             assert_eq!(own_names.classify(&summarize_query(query).unwrap()), expected, "{query}");
         }

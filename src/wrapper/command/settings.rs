@@ -60,6 +60,8 @@ pub struct WrapperSettings {
     pub wrapper_port: u16,
     /// Whether an agent's wrapper may listen on its port to report job runs. A server's wrapper always listens.
     pub reports_runs: bool,
+    /// Whether the webhook has accepted dkron's discovery query.
+    pub is_query_accepted: bool,
     /// The port of dkron's HTTP API, in this pod and in its peers.
     pub dkron_http_port: u16,
     /// The Unix socket on which the sidecar proxies the wrapper's requests to dkron. It is set if dkron's HTTP API
@@ -131,6 +133,7 @@ impl WrapperSettings {
             default_join: string(env::DEFAULT_JOIN),
             servers_host: string(env::SERVERS_HOST),
             reports_runs: environment.get(env::REPORT_RUNS) != Some("false"),
+            is_query_accepted: environment.get(env::QUERY_ACCEPTED) == Some("true"),
             json_log: match environment.get(env::LOG_FORMAT) {
                 None | Some("text") => false,
                 Some("json") => true,
@@ -237,6 +240,7 @@ mod tests {
             servers_host: Some("s.n.svc".into()),
             json_log: true,
             reports_runs: true,
+            is_query_accepted: false,
             wrapper_port: 9947,
             dkron_http_port: 9080,
             api_proxy_socket: Some("/dkron-ha/dkron.sock".into()),

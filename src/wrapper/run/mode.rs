@@ -55,21 +55,13 @@ fn find_other_servers(context: &RunContext<'_>) -> Option<UnmanagedServer> {
     let own_names = OwnNames { set, service, namespace: settings.namespace.as_deref()?, labels: None };
     let hosts = parse_join_hosts(&context.dkron.joins);
     let hosts = hosts.into_iter().map(|host| (!is_own_address(context, host)).then(|| host.to_owned()));
-    // An earlier release has injected StatefulSets whatever their query was, and those must stay managed.
-    let hidden_queries = context.dkron.joins.iter().filter(|value| !is_in_manifest(value));
+    let hidden_queries = context.dkron.joins.iter().filter(|_| !settings.is_query_accepted);
     let addresses: Vec<_> = hosts.chain(hidden_queries.filter_map(|value| summarize_query(value)).map(Some)).collect();
     let Joins::OtherServers(address) = own_names.judge(&addresses) else { return None };
     // A cluster that dkron-ha has already formed stays managed. The address is then a leftover.
     let has_marker = context.data_dir().is_some_and(|directory| directory.inspect().marker.is_some());
     let is_formed = has_marker || context.survey_peers().iter().any(|peer| peer.is_formed);
     (!is_formed).then(|| UnmanagedServer::JoinsOtherServers(address.to_owned()))
-}
-
-/// Whether the container's command or environment contains `value`, so that the webhook has seen it.
-fn is_in_manifest(value: &str) -> bool {
-    let mut texts = std::env::args_os().chain(std::env::vars_os().map(|(_, text)| text));
-    let without_quotes = |text: &str| text.replace(['"', '\'', '\\'], "");
-    texts.any(|text| without_quotes(&text.to_string_lossy()).contains(&without_quotes(value)))
 }
 
 /// Whether `host` is an IP address that a script may have looked up for a server of this StatefulSet, or for a Service.

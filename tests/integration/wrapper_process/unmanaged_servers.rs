@@ -80,6 +80,14 @@ fn manages_a_server_that_joins_other_servers_if_its_own_cluster_has_formed() {
 }
 
 #[test]
+fn judges_a_discovery_query_from_a_config_map() {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    pod.set_desired_state(1, &[0]);
+    let wrapper = pod.wrapper_command(&[0]).env("DKRON_RETRY_JOIN", "provider=k8s namespace=legacy").spawn();
+    wrapper.wait_for_text("stderr", "DKHA-119");
+}
+
+#[test]
 fn judges_a_discovery_query_only_if_the_webhook_could_not_see_it() {
     let query = "provider=aws secret_access_key=hunter2";
     let pod = TestPod::standalone(&[]).with_script(&JOIN_OTHER_SERVERS.replace("south-0.south", query));
@@ -89,6 +97,6 @@ fn judges_a_discovery_query_only_if_the_webhook_could_not_see_it() {
 
     let pod = TestPod::standalone(&["--server", &format!("--retry-join={query}")]).with_data_dir();
     pod.set_desired_state(1, &[0]);
-    let launch = pod.capture_launch_and_kill(pod.wrapper_command(&[0]).spawn());
+    let launch = pod.capture_launch_and_kill(pod.wrapper_command(&[0]).env("DKRON_HA_QUERY_ACCEPTED", "true").spawn());
     assert!(launch.has_arg("--bootstrap-expect=1"), "{:?}", launch.args_and_env);
 }

@@ -14,7 +14,11 @@ SECTIONS
     *(.text.*serde_json5value2de* .text.*serde_json..value..de* .text.*serde_json..value..Value*Deserializer*)
     *(.text.*k8s_openapi*Serialize* .text.*k8s_openapi*Debug* .text.*k8s_openapi*PartialEq* .text.*flate* .text.*miniz* .text.*prost*)
     *(.text.*regex* .text.*backtrace* .text.*gimli* .text.*addr2line* .text.*multi_thread*)
-    *(.text.*serde*private*de* .text.*rustls*server*)
+    *(.text.*serde*private*de* .text.*rustls*server* .text.*tls12* .text.*core..fmt..Debug*)
+    *(.text.*jsonpath* .text.*pest* .text.*aho_corasick* .text.*annotate_snippets* .text.*nom..* .text.*data_encoding*)
+    *(.text.*k8s_openapi*admissionregistration* .text.*k8s_openapi*networking* .text.*k8s_openapi*rbac* .text.*k8s_openapi*affinity*)
+    *(.text.*clap_builder*help* .text.*clap_builder*usage* .text.*clap_builder*error* .text.*dkron_ha*manifest*)
+    *(.text.*dkron_ha*job_backup*order* .text.*dkron_ha*job_backup*restore* .text.*dkron_ha*common*config*)
   }
 }
 INSERT AFTER .text;

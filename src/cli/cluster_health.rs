@@ -99,8 +99,9 @@ struct ProxiedWrappers<'a> {
 }
 
 impl Wrappers for ProxiedWrappers<'_> {
-    async fn get(&self, pod: &PodSummary, path: &str) -> Result<Value, String> {
+    async fn get(&self, pod: &PodSummary, path: &str) -> Result<String, String> {
         let port = pod.wrapper_port.ok_or("its wrapper does not listen")?;
-        PodProxy::to_port(self.client, self.namespace, &pod.name, port).get(path).await.map_err(|error| error.message)
+        let body = PodProxy::to_port(self.client, self.namespace, &pod.name, port).get(path).await;
+        body.map(|body| body.to_string()).map_err(|error| error.message)
     }
 }

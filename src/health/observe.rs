@@ -3,7 +3,6 @@
 use futures_util::future::{join, join_all};
 use k8s_openapi::jiff::SignedDuration;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use super::cluster::{Agent, Server};
 use super::pod::PodSummary;
@@ -19,8 +18,8 @@ const MAX_ASKED_AGENTS: usize = 10;
 
 /// Sends requests to wrappers. The sidecar connects directly, and the CLI through the API server's pod proxy.
 pub trait Wrappers: Sync {
-    /// Returns the body of a successful response. One that is not JSON is returned as a string.
-    fn get(&self, pod: &PodSummary, path: &str) -> impl Future<Output = Result<Value, String>> + Send;
+    /// Returns the body of a successful response.
+    fn get(&self, pod: &PodSummary, path: &str) -> impl Future<Output = Result<String, String>> + Send;
 }
 
 /// Observes those of a namespace's `pods` that are servers of `cluster`.
@@ -53,7 +52,7 @@ pub async fn observe_agents(
             requests.push(async move {
                 // An agent whose wrapper is ready has joined since the survey, or belongs to another cluster.
                 let (ready, diagnosis) =
-                    join(get::<Value>(wrappers, pod, path::PROBE_READY), get(wrappers, pod, path::DIAGNOSIS)).await;
+                    join(wrappers.get(pod, path::PROBE_READY), get(wrappers, pod, path::DIAGNOSIS)).await;
                 Agent { is_outside: ready.is_err(), diagnosis: diagnosis.unwrap_or_default(), ..agent }
             });
         } else {
@@ -80,5 +79,5 @@ async fn get<V: DeserializeOwned>(wrappers: &impl Wrappers, pod: &PodSummary, pa
     if pod.running_since.is_none() {
         return Err("its container is not running".into());
     }
-    serde_json::from_value(wrappers.get(pod, path).await?).map_err(|_| "invalid response".into())
+    serde_json::from_str(&wrappers.get(pod, path).await?).map_err(|_| "invalid response".into())
 }

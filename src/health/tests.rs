@@ -89,8 +89,8 @@ impl Case {
 }
 
 impl Wrappers for Case {
-    async fn get(&self, pod: &PodSummary, path: &str) -> Result<Value, String> {
-        self.0["pods"][&pod.name].get(path).cloned().ok_or_else(|| "refused".into())
+    async fn get(&self, pod: &PodSummary, path: &str) -> Result<String, String> {
+        self.0["pods"][&pod.name].get(path).map(Value::to_string).ok_or_else(|| "refused".into())
     }
 }
 

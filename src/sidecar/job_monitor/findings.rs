@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use hyper::Method;
 use k8s_openapi::jiff::Timestamp;
-use serde_json::Value;
 use tokio::time::sleep;
 
 use super::pods::Pods;
@@ -64,13 +63,10 @@ async fn observe(context: &Context, pods: &Pods) -> Option<Cluster> {
 }
 
 impl Wrappers for Context {
-    async fn get(&self, pod: &PodSummary, path: &str) -> Result<Value, String> {
+    async fn get(&self, pod: &PodSummary, path: &str) -> Result<String, String> {
         let ip = pod.ips.first().filter(|_| pod.wrapper_port.is_some()).ok_or("its wrapper does not listen")?;
         let response = wrapper_client::request(&self.config, *ip, Method::GET, path).await;
         let response = response.map_err(|error| error.to_string())?;
-        if response.status != 200 {
-            return Err(response.body);
-        }
-        Ok(response.json().unwrap_or(Value::String(response.body)))
+        if response.status == 200 { Ok(response.body) } else { Err(response.body) }
     }
 }

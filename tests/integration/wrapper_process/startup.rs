@@ -38,7 +38,9 @@ fn lowest_ordinal_bootstraps_alone_when_all_disks_are_empty() {
     let pod = TestPod::with_peers(0, &USER_FLAGS).with_data_dir();
     let _peers = [1, 2].map(|ordinal| pod.start_peer(ordinal, &peer_state(ordinal, json!({}))));
     pod.set_desired_state(3, &[0, 1, 2]);
-    let launch = pod.capture_launch(pod.wrapper_command(&[0, 1, 2]).env("DKRON_JOIN", "x").spawn());
+    let launch = pod.capture_launch(
+        pod.wrapper_command(&[0, 1, 2]).env("DKRON_JOIN", "x").env("DKRON_HA_QUERY_ACCEPTED", "true").spawn(),
+    );
     assert_eq!(launch.args_and_env, expected_args(&pod, 0, "--bootstrap-expect=1"));
     assert!(launch.wrapper_log.contains("all servers are up with empty disks"), "{}", launch.wrapper_log);
     let config = fs::read_to_string(pod.path("run/dkron.yaml")).expect("read dkron's configuration file");

@@ -30,11 +30,12 @@ pub fn common_manifests_cause_no_warning(cluster: &Cluster) -> Result<()> {
 }
 
 /// Removes every `namespace` field from the manifest, so that kubectl's default namespace applies. The ServiceAccount
-/// subjects of an RBAC binding need an explicit namespace, so they get the argument `namespace`.
+/// subjects of an RBAC binding need an explicit namespace, so they get the argument `namespace`, as do discovery
+/// queries.
 fn move_to_namespace(manifest: &str, namespace: &str) -> String {
     let lines: Vec<&str> = manifest.lines().filter(|line| !line.trim_start().starts_with("namespace: ")).collect();
     let subject = "  - kind: ServiceAccount\n";
-    lines.join("\n").replace(subject, &format!("{subject}    namespace: {namespace}\n"))
+    lines.join("\n").replace("billing", namespace).replace(subject, &format!("{subject}    namespace: {namespace}\n"))
 }
 
 /// An even number of servers causes a warning in a dry run and on creation, but not when the manifest is reapplied. The

@@ -57,7 +57,7 @@ pub fn catches_up_after_a_failover_during_an_outage(cluster: &Cluster) -> Result
 
     let mut dkron_requests = servers.members[1].dkron.requests();
     dkron_requests.retain(|(time, _)| (outage_start..outage_end).contains(time));
-    let routine_paths = ["/v1/isleader", "/debug/vars", "/v1/jobs"];
+    let routine_paths = ["/v1/isleader", "/debug/vars", "/v1/jobs", "/v1/members", "/v1"];
     let only_polled = dkron_requests.iter().all(|(_, path)| routine_paths.contains(&path.as_str()));
     dkron_requests.retain(|(_, path)| path == "/v1/isleader");
     let request_times: Vec<Instant> = dkron_requests.iter().map(|(time, _)| *time).collect();

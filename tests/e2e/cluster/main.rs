@@ -163,7 +163,8 @@ struct Skip {
 }
 
 fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
-    let policies = policy_enforcer::skip_reason(assets).map(|reason| Skip { name_prefix: "policies::", reason });
+    let policies = ["policies::", "production::survives_maintenance"]
+        .map(|name_prefix| policy_enforcer::skip_reason(assets).map(|reason| Skip { name_prefix, reason }));
     let certificates = cert_manager::skip_reason(assets).map(|reason| Skip { name_prefix: "certificates::", reason });
     let alerts = prometheus::program()
         .is_none()
@@ -178,6 +179,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         "idle::cpu",
         "job_recovery::benchmark",
         "jobs::survives_a_slow_log_replay",
+        "sizing::",
     ]
     .into_iter()
     .filter(|_| !assets.is_real_dkron)
@@ -190,6 +192,6 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         name_prefix: "upgrade::from_the_previous_release",
         reason: "DKRON_HA_PREVIOUS_IMAGE_TAR is not set",
     });
-    let single = [policies, certificates, alerts, previous_release].into_iter().flatten();
+    let single = policies.into_iter().chain([certificates, alerts, previous_release]).flatten();
     single.chain(real_dkron_only).chain(first_release).collect()
 }

@@ -98,7 +98,7 @@ impl ControlPlane {
                 "kind": "PersistentVolume",
                 "metadata": {"name": name},
                 "spec": {
-                    "capacity": {"storage": "1Gi"},
+                    "capacity": {"storage": "10Gi"},
                     "accessModes": ["ReadWriteOnce"],
                     "storageClassName": STORAGE_CLASS,
                     "local": {"path": path},

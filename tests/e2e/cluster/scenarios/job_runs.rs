@@ -153,16 +153,16 @@ pub fn restart_servers(servers: &Servers<'_>) -> Result<()> {
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)
 }
 
-fn restart_agents(servers: &Servers<'_>) -> Result<()> {
+pub fn restart_agents(servers: &Servers<'_>) -> Result<()> {
     agent_deployments::redeploy(servers)?;
     servers.wait_for_members(5, STARTUP_TIMEOUT)
 }
 
 /// A dkron cluster of three servers and two agents that is running the test jobs of `jobs::full`, which take up to 45 s
 /// each.
-struct LoadedCluster<'c> {
-    cluster: &'c Cluster,
-    workload: Workload,
+pub struct LoadedCluster<'c> {
+    pub cluster: &'c Cluster,
+    pub workload: Workload,
 }
 
 impl<'c> LoadedCluster<'c> {
@@ -180,7 +180,7 @@ impl<'c> LoadedCluster<'c> {
 
     /// Runs `operation` for each input, and adds a row to the results table with what happened to the job runs in the
     /// meantime.
-    fn measure<T>(
+    pub fn measure<T>(
         &mut self,
         name: &str,
         inputs: impl IntoIterator<Item = T>,

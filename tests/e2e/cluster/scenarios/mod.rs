@@ -20,11 +20,13 @@ mod outage;
 mod plain;
 mod policies;
 mod pro;
+mod production;
 mod quick_start;
 mod restart;
 mod rollout;
 mod scale;
 mod shapes;
+mod sizing;
 mod stops;
 mod upgrade;
 
@@ -38,7 +40,10 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 40] = [
+pub const SLOW: [(&str, Scenario); 43] = [
+    ("sizing::small_outputs", sizing::small_outputs),
+    ("sizing::medium_outputs", sizing::medium_outputs),
+    ("sizing::large_outputs", sizing::large_outputs),
     ("agent_deployments::idle", agent_deployments::idle),
     ("job_recovery::audit::two_faults", job_recovery::audit::two_faults),
     ("findings::jobs::stuck_start_notification", findings::jobs::stuck_start_notification),
@@ -82,7 +87,7 @@ pub const SLOW: [(&str, Scenario); 40] = [
 ];
 
 /// Scenarios that only use their own namespaces, and so can run at the same time.
-pub const CONCURRENT: [(&str, Scenario); 23] = [
+pub const CONCURRENT: [(&str, Scenario); 24] = [
     ("job_recovery::unblocks::automatically", job_recovery::unblocks::automatically),
     ("job_recovery::unblocks::manually", job_recovery::unblocks::manually),
     ("restart::recovers_from_forced_deletion", restart::recovers_from_forced_deletion),
@@ -92,6 +97,7 @@ pub const CONCURRENT: [(&str, Scenario); 23] = [
     ("on_call::status_shows_each_state", on_call::status_shows_each_state),
     ("plain::forms_a_cluster", plain::forms_a_cluster),
     ("plain::limits_service_account_tokens", plain::limits_service_account_tokens),
+    ("production::passes_check", production::passes_check),
     ("job_runs::kill_is_reported", job_runs::kill_is_reported),
     ("scale::to_zero_and_back", scale::to_zero_and_back),
     ("scale::deleted_and_applied_again", scale::deleted_and_applied_again),
@@ -124,7 +130,7 @@ pub const MULTI_NODE: [(&str, Scenario); 10] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 40] = [
+pub const EXCLUSIVE: [(&str, Scenario); 42] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
@@ -136,6 +142,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 40] = [
     ("job_runs::run_longer_than_the_grace_period", job_runs::run_longer_than_the_grace_period),
     ("job_runs::rolling_restarts_with_a_history", job_runs::rolling_restarts_with_a_history),
     ("stops::node_shutdown", stops::node_shutdown),
+    ("stops::leader_crash", stops::leader_crash),
     ("stops::loss_window", stops::loss_window),
     ("agent_discovery::official_chart", agent_discovery::official_chart),
     ("comparison::agents_deployed", comparison::agents_deployed),
@@ -154,6 +161,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 40] = [
     ("jobs::survives_a_slow_log_replay", jobs::survives_a_slow_log_replay),
     ("job_recovery::benchmark::many_jobs", job_recovery::benchmark::many_jobs),
     ("job_recovery::benchmark::many_jobs_with_a_history", job_recovery::benchmark::many_jobs_with_a_history),
+    ("production::survives_maintenance", production::survives_maintenance),
     ("policies::default_deny", policies::default_deny),
     ("outage::webhook_down", outage::webhook_down),
     ("check::reports_each_fault", check::reports_each_fault),

@@ -197,6 +197,6 @@ fn can_connect(servers: &Servers<'_>, pod: &str, address: Ipv4Addr, port: u16) -
     Ok(!is_denied)
 }
 
-fn network_policy(name: &str, spec: &Value) -> Value {
+pub fn network_policy(name: &str, spec: &Value) -> Value {
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name}, "spec": spec})
 }

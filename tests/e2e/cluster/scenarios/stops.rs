@@ -53,6 +53,20 @@ pub fn node_shutdown(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
+/// Kills the leader's pod while a job is due on the agents every second.
+pub fn leader_crash(cluster: &Cluster) -> Result<()> {
+    let servers = start_with_agents(cluster)?;
+    let mut workload = servers.start_workload(vec![jobs::tick("tick", &Tag::agent())])?;
+    let leader = servers.leader()?;
+    let killed_at = Instant::now();
+    servers.kill(&[&leader.name])?;
+    servers.wait_until_healthy(3, 2 * STARTUP_TIMEOUT)?;
+    Row::new(cluster, "the leader's pod is killed", "no run duplicated")
+        .measure_time("a voter again after", killed_at.elapsed())
+        .no_run_duplicated(&workload.report()?)
+        .finish()
+}
+
 /// Agents always have a young ten-minute run. The leader is not the server that a rollout replaces last.
 pub fn rollout_during_long_runs(cluster: &Cluster) -> Result<()> {
     let servers = start_with_agents(cluster)?;

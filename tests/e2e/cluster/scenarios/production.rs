@@ -1,0 +1,131 @@
+//! Deploys `deploy/example/production` with the commands of `docs/production.md`.
+
+use std::fs;
+use std::path::Path;
+use std::thread;
+
+use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::port::{DKRON_HTTP, DKRON_RPC};
+use serde_json::json;
+
+use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
+use crate::images::DKRON;
+use crate::kubernetes::wait::wait_until;
+use crate::markdown;
+use crate::network::CONTROL_PLANE_IP;
+use crate::pod_client::jobs;
+use crate::policy_enforcer::PolicyEnforcer;
+use crate::servers::Servers;
+use crate::workload::jobs::{Tag, full};
+
+use super::job_recovery::run_cli;
+use super::job_runs::{LoadedCluster, restart_agents, restart_servers};
+use super::{STARTUP_TIMEOUT, nodes, policies, seconds};
+
+const GUIDE: &str = include_str!("../../../../docs/production.md");
+const EXAMPLE_DIR: &str = "deploy/example/production";
+
+/// The example's placeholder for the addresses of the API servers.
+const API_SERVER_PLACEHOLDER: &str = "192.0.2.0/28";
+
+/// The guide's job must run on an agent, and `check` must have nothing to report.
+pub fn passes_check(cluster: &Cluster) -> Result<()> {
+    let servers = deploy(cluster)?;
+    for command in markdown::commands(GUIDE, "production-job")? {
+        servers.run_shell(&command.replace(EXAMPLE_NAMESPACE, &servers.namespace))?;
+    }
+    wait_until("the guide's job to succeed on an agent", STARTUP_TIMEOUT, || {
+        let mut executions = jobs::Executions::new();
+        jobs::executions(servers.leader_address()?, "invoices", &mut executions)?;
+        Ok(executions.values().any(|run| run.success && run.node.starts_with("dkron-agent-")).then_some(()))
+    })?;
+    wait_for_clean_check(&servers)
+}
+
+/// Enforces the network policies, and then restarts the servers and the agents and drains each node under the job
+/// workload.
+pub fn survives_maintenance(cluster: &Cluster) -> Result<()> {
+    nodes::ensure_three_nodes(cluster)?;
+    let _enforcer = PolicyEnforcer::start(cluster)?;
+    let servers = deploy(cluster)?;
+    admits_only_labelled_clients(&servers)?;
+    let mut loaded = LoadedCluster { cluster, workload: servers.start_workload(full(&Tag::agent()))? };
+    wait_for_clean_check(&servers)?;
+    let results = [
+        loaded.measure("production example: a rolling restart of the servers", [&servers], restart_servers),
+        loaded.measure("production example: a rolling restart of the agents", [&servers], restart_agents),
+        loaded.measure("production example: a drain of each node", nodes::node_numbers(cluster), |node| {
+            nodes::drain_and_uncordon(cluster, node)?;
+            servers.wait_until_healthy(3, STARTUP_TIMEOUT)
+        }),
+        wait_for_clean_check(&servers),
+    ];
+    results.into_iter().collect()
+}
+
+/// Copies the example, fills in its placeholder and a new namespace, and runs the guide's commands on that copy.
+fn deploy(cluster: &Cluster) -> Result<Servers<'_>> {
+    let servers = Servers::in_namespace(cluster, &cluster.new_namespace_name("production"))?;
+    let test_process = format!("{CONTROL_PLANE_IP}/32");
+    let copy = tempfile::tempdir()?;
+    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(EXAMPLE_DIR))? {
+        let entry = entry?;
+        let text = fs::read_to_string(entry.path())?
+            .replace(EXAMPLE_NAMESPACE, &servers.namespace)
+            .replace(API_SERVER_PLACEHOLDER, &test_process);
+        fs::write(copy.path().join(entry.file_name()), text)?;
+    }
+    for command in markdown::commands(GUIDE, "production")? {
+        let command = command.replace(EXAMPLE_NAMESPACE, &servers.namespace);
+        let output = servers.run_shell(&command.replace(EXAMPLE_DIR, &copy.path().to_string_lossy()))?;
+        ensure!(!output.stderr.contains("Warning"), "{output}");
+    }
+    // The test reads the Raft configuration itself, which the example allows no client to do.
+    let from_test = json!({"from": [{"ipBlock": {"cidr": test_process}}], "ports": [{"port": DKRON_RPC}]});
+    let policy = policies::network_policy("seen-from-here", &json!({"podSelector": {}, "ingress": [from_test]}));
+    servers.kubectl.apply(&policy.to_string(), &[])?.ok()?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    servers.wait_for_members(5, STARTUP_TIMEOUT)?;
+    Ok(servers)
+}
+
+/// Waits, because a new leader's sidecar needs a moment to read the jobs, and `check` cannot judge them until then.
+fn wait_for_clean_check(servers: &Servers<'_>) -> Result<()> {
+    let mut report = String::new();
+    let result = wait_until("`check` to pass without a warning", STARTUP_TIMEOUT, || {
+        thread::sleep(seconds(1));
+        let output = run_cli(servers, &["check"])?;
+        report = output.stdout;
+        Ok((output.status.success() && !report.lines().any(|line| line.starts_with("warning"))).then_some(()))
+    });
+    result.context(report)
+}
+
+/// A pod must reach dkron's API through the Service `dkron-api` only once it has the clients' label.
+fn admits_only_labelled_clients(servers: &Servers<'_>) -> Result<()> {
+    let pod = json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "client"},
+        "spec": {
+            "terminationGracePeriodSeconds": 0,
+            "securityContext": {"runAsNonRoot": true, "runAsUser": 1000, "seccompProfile": {"type": "RuntimeDefault"}},
+            "containers": [{
+                "name": "dkron", "image": DKRON, "command": ["sleep", "3600"],
+                "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
+            }],
+        },
+    });
+    servers.kubectl.apply(&pod.to_string(), &[])?.ok()?;
+    servers.run_kubectl(&["wait", "--for=condition=Ready", "--timeout=60s", "pod/client"])?;
+    let leader = servers.leader_address()?;
+    ensure!(!policies::can_connect(servers, "client", leader, DKRON_HTTP)?, "a pod without the label reaches dkron");
+    servers.run_kubectl(&["label", "pod/client", "dkron-client=true"])?;
+    wait_until("the labelled client to reach dkron's API", STARTUP_TIMEOUT, || {
+        let request =
+            ["exec", "client", "--", "busybox", "timeout", "5", "wget", "-qO-", "http://dkron-api:8080/v1/jobs"];
+        Ok(servers.kubectl.run(&request, None)?.status.success().then_some(()))
+    })?;
+    // A drain refuses to evict a pod that has no controller.
+    servers.run_kubectl(&["delete", "pod/client"]).map(drop)
+}

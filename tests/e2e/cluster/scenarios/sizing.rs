@@ -1,0 +1,82 @@
+//! Measures how much memory and disk a dkron server needs for its execution history. It needs real dkron.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::port::DKRON_HTTP;
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::kubernetes::wait::wait_until;
+use crate::ledger::MANIFEST_WITH_VOLUMES;
+use crate::pod_client::{self, jobs};
+use crate::report::Row;
+use crate::servers::Servers;
+
+use super::jobs::{single_server, start_servers};
+use super::seconds;
+
+/// How many executions dkron keeps for each job.
+const KEPT_EXECUTIONS: usize = 100;
+
+struct History {
+    jobs: usize,
+    runs_per_job: usize,
+    output_bytes: usize,
+}
+
+pub fn small_outputs(cluster: &Cluster) -> Result<()> {
+    measure(cluster, &History { jobs: 50, runs_per_job: 160, output_bytes: 1_000 })
+}
+
+pub fn medium_outputs(cluster: &Cluster) -> Result<()> {
+    measure(cluster, &History { jobs: 20, runs_per_job: 100, output_bytes: 20_000 })
+}
+
+/// dkron keeps at most 256,000 bytes of a run's output.
+pub fn large_outputs(cluster: &Cluster) -> Result<()> {
+    measure(cluster, &History { jobs: 3, runs_per_job: 110, output_bytes: 250_000 })
+}
+
+/// Runs the jobs one after another on a single server. The history must really be stored, or the figures mean nothing.
+fn measure(cluster: &Cluster, history: &History) -> Result<()> {
+    let History { jobs, runs_per_job, output_bytes } = *history;
+    let servers = start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
+    let address = servers.leader_address()?;
+    let pid = servers.find_dkron_process(&servers.leader()?)?;
+    let empty_mib = private_memory_mib(&pid)?;
+    let names: Vec<_> = (0..jobs).map(|number| format!("report-{number:03}")).collect();
+    for name in &names {
+        jobs::create(address, name, "@manually", &format!("printf %{output_bytes}s x"), &json!({"server": "true:1"}))?;
+    }
+    let mut peak_mib = empty_mib;
+    for name in names.iter().cycle().take(jobs * runs_per_job) {
+        pod_client::request((address, DKRON_HTTP), "POST", &format!("/v1/jobs/{name}/run"), None, seconds(60))?
+            .json()?;
+        peak_mib = peak_mib.max(private_memory_mib(&pid)?);
+    }
+    let stored = wait_until("the executions", seconds(60), || {
+        let mut stored = jobs::Executions::new();
+        Ok(jobs::executions(address, &names[0], &mut stored).ok().map(|()| stored))
+    })?;
+    ensure!(stored.len() >= KEPT_EXECUTIONS && stored.values().all(|run| run.output.len() == output_bytes));
+    let name = format!("{jobs} jobs with {runs_per_job} runs of {output_bytes} bytes each");
+    Row::new(cluster, &name, "no limit")
+        .measure("private MiB when empty", empty_mib)
+        .measure("at the peak", peak_mib)
+        .measure("MiB on disk", disk_usage(&servers)?)
+        .finish()
+}
+
+/// Leaves out mapped files, such as the Raft log, because Linux reclaims those before it kills a container.
+fn private_memory_mib(pid: &str) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let kib = status.split_once("RssAnon:").and_then(|(_, rest)| rest.split_whitespace().next());
+    Ok(kib.context("no RssAnon")?.parse::<u64>()? >> 10)
+}
+
+fn disk_usage(servers: &Servers<'_>) -> Result<String> {
+    let script = "cd /data/raft && busybox du -sm raft.db snapshots/* 2>/dev/null || true";
+    let output = servers.run_kubectl(&["exec", "dkron-0", "-c=dkron", "--", "sh", "-c", script])?;
+    Ok(output.stdout.lines().map(|line| line.replace('\t', " in ")).collect::<Vec<_>>().join(", "))
+}

@@ -13,7 +13,7 @@ const CODES_PAGE: &str = include_str!("../../docs/codes.md");
 
 /// The pages with the tables of Event reasons and of alerts.
 const PAGES_WITH_NAMES: [Page; 2] = [
-    Page { file: "operations.md", text: include_str!("../../docs/operations.md") },
+    Page { file: "monitoring.md", text: include_str!("../../docs/monitoring.md") },
     Page { file: "wrapper.md", text: include_str!("../../docs/wrapper.md") },
 ];
 

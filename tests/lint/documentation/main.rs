@@ -1,6 +1,7 @@
 //! Checks that the manual matches the programs: its codes, options, names, examples and links.
 
 mod codes;
+mod example;
 #[path = "../../support/expositions.rs"]
 mod expositions;
 mod generated;
@@ -145,14 +146,9 @@ fn ci_runs_the_test_commands_of_the_readme() {
 }
 
 #[test]
-fn the_readme_repeats_whole_rows_of_the_measurements() {
-    for name in ["daily-jobs", "comparison"] {
-        let table = |page| markdown::table(&read(page), name).expect("the table");
-        let measured = table("docs/measured.md");
-        for row in table("README.md") {
-            assert!(measured.contains(&row), "not in docs/measured.md: {row:?}");
-        }
-    }
+fn the_readme_repeats_the_table_of_the_measurements() {
+    let table = |page| markdown::table(&read(page), "daily-jobs").expect("the table");
+    assert_eq!(table("README.md"), table("docs/measured.md"));
 }
 
 #[test]
@@ -179,11 +175,27 @@ fn every_link_has_a_target() {
     assert_eq!(diagnostics::ALL.iter().find(is_missing), None, "a code's link has no heading");
 }
 
-/// The anchors of a page's headings, as GitHub generates them.
+/// `dkron-ha explain` and the error messages of a release link to the current manual.
+#[test]
+fn the_links_that_releases_print_have_a_target() {
+    for file in files("tests/fixtures/releases", "links.txt") {
+        for link in read(&file).lines() {
+            let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let anchors = anchors(&read(Path::new("docs").join(path)));
+            assert!(anchor.is_empty() || anchors.contains(anchor), "{}: no target for {link}", file.display());
+        }
+    }
+}
+
+/// The explicit anchors of a page, and those that GitHub generates for its headings.
 fn anchors(text: &str) -> BTreeSet<String> {
+    let explicit = text.split("<a id=\"").skip(1).filter_map(|rest| rest.split('"').next()).map(str::to_owned);
     let headings = prose(text);
     let headings =
         headings.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim());
     let kept = |c: &char| c.is_alphanumeric() || " -_".contains(*c);
-    headings.map(|heading| heading.to_lowercase().chars().filter(kept).collect::<String>().replace(' ', "-")).collect()
+    headings
+        .map(|heading| heading.to_lowercase().chars().filter(kept).collect::<String>().replace(' ', "-"))
+        .chain(explicit)
+        .collect()
 }

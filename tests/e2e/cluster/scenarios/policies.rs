@@ -22,7 +22,7 @@ use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-const INSTALL_PAGE: &str = include_str!("../../../../docs/install.md");
+const NETWORKING_PAGE: &str = include_str!("../../../../docs/networking.md");
 
 const SERVER_PORTS: [u16; 4] = [DKRON_RPC, DKRON_HTTP, DKRON_SERF, WRAPPER];
 
@@ -101,10 +101,10 @@ fn apply_with_default_deny(cluster: &Cluster) -> Result<Servers<'_>> {
     Servers::apply(cluster, "closed", &format!("{deny_all}\n---\n{allow_tests}\n---\n{PLAIN_MANIFEST}"))
 }
 
-/// Generates and applies the network policies with the command from docs/install.md. `--api-server-address` is added to
+/// Generates and applies the network policies with the command from docs/networking.md. `--api-server-address` is added to
 /// get the strictest policies. Without that flag, the API server's ports are allowed for every address.
 fn apply_generated_policies(servers: &Servers<'_>) -> Result<()> {
-    for command in markdown::commands(INSTALL_PAGE, "default-deny")? {
+    for command in markdown::commands(NETWORKING_PAGE, "default-deny")? {
         let command = command
             .replace(EXAMPLE_NAMESPACE, &servers.namespace)
             .replace("both", &format!("both --api-server-address {CONTROL_PLANE_IP}"));
@@ -113,13 +113,13 @@ fn apply_generated_policies(servers: &Servers<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Applies the example network policy from docs/install.md that opens dkron's API to pods with a certain label. Also
+/// Applies the example network policy from docs/networking.md that opens dkron's API to pods with a certain label. Also
 /// gives that label to `UNRELATED_POD`, a pod that is not part of the dkron cluster.
 fn allow_api_access(servers: &Servers<'_>) -> Result<()> {
-    let mut examples = INSTALL_PAGE.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
+    let mut examples = NETWORKING_PAGE.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
     let policy =
-        examples.find(|yaml| yaml.contains("name: dkron-api")).context("docs/install.md has no example policy")?;
-    servers.run_kubectl(&["label", "pod", UNRELATED_POD, "may-make-jobs=yes"])?;
+        examples.find(|yaml| yaml.contains("name: dkron-api")).context("docs/networking.md has no example policy")?;
+    servers.run_kubectl(&["label", "pod", UNRELATED_POD, "dkron-client=true"])?;
     servers.kubectl.apply(policy, &[])?.ok().map(drop)
 }
 
@@ -186,7 +186,7 @@ fn reachable_ports(servers: &Servers<'_>, pod: &str, server: Ipv4Addr) -> Result
     Ok(reachable)
 }
 
-fn can_connect(servers: &Servers<'_>, pod: &str, address: Ipv4Addr, port: u16) -> Result<bool> {
+pub fn can_connect(servers: &Servers<'_>, pod: &str, address: Ipv4Addr, port: u16) -> Result<bool> {
     let address = address.to_string();
     let port = port.to_string();
     let arguments = ["exec", pod, "-c=dkron", "--", "busybox", "nc", "-w", "2", &address, &port];

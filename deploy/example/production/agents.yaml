@@ -5,7 +5,7 @@ metadata:
   name: dkron-agent
 spec:
   replicas: 2
-  minReadySeconds: 10 # A new agent that crashes at once then replaces no working one.
+  minReadySeconds: 10 # Stops the rollout if new agents crash soon after they start.
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
   selector:

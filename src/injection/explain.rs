@@ -5,15 +5,17 @@ use std::fmt::Write as _;
 
 use serde::Deserialize;
 
-use super::backup::SharedToken;
-use super::find_dkron::Hints;
-use super::identity::Owner;
-use super::labels::inject_label;
+use super::analysis::backup::SharedToken;
+use super::analysis::identity::Owner;
+use super::analysis::labels::inject_label;
+use super::analysis::workload::Workload;
+use super::container::entry_point;
+use super::container::find_dkron::Hints;
+use super::container::probes::ProbeTarget;
+use super::container::sourced::{Source, Sourced};
+use super::edit::service_account;
 use super::object::Object;
-use super::probes::ProbeTarget;
-use super::sourced::{Source, Sourced};
-use super::workload::Workload;
-use super::{Decision, Engine, Kind, Request, entry_point, pod, service_account};
+use super::{Decision, Engine, Kind, Request, pod};
 use crate::common::config::options::Role;
 use crate::common::diagnostics::{BACKUP_NEEDS_OPT_IN, INFORMATIONAL};
 use crate::common::names::label;

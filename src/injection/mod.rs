@@ -2,48 +2,25 @@
 //!
 //! [`Engine::decide`] is the entry point. It takes an object and returns a [`Verdict`] in three steps:
 //!
-//! 1. `workload` analyzes the pod or pod template: which container runs dkron, in which role and with which settings.
+//! 1. `container` finds dkron and reads its role and settings, and `analysis` works out its cluster.
 //! 2. `stateful_set` or `pod` decides on the changes, and records them through `edit`.
 //! 3. `warnings` collects what the user should know about the result.
 //!
 //! [`uninject`] reverts an injection.
 
-mod annotations;
-mod argument_mistakes;
-mod backup;
-mod cluster_size;
+mod analysis;
 mod clusters;
-mod command;
 mod container;
-mod discovery;
-mod dkron_pro;
 mod edit;
-mod entry_point;
 mod explain;
-mod find_dkron;
-mod identity;
-mod image;
-mod injected_containers;
-mod join_targets;
 pub mod json;
-mod labels;
 mod object;
 mod other_workload;
-mod platform;
 mod pod;
-mod probes;
-mod repair;
-mod resources;
-mod role;
-mod service_account;
-mod sourced;
 mod stateful_set;
-mod storage;
 pub mod uninject;
 mod verdict;
-mod volumes;
 mod warnings;
-mod workload;
 
 use std::borrow::Cow;
 use std::ops::ControlFlow::{Break, Continue};
@@ -55,9 +32,9 @@ pub use verdict::{Decision, MAX_WARNING_LENGTH, Rejection, Verdict, Warning};
 use crate::common::config::options::is_dns_name;
 use crate::common::config::settings::Settings;
 use crate::common::names::EXCLUDED_NAMESPACES;
-use injected_containers::{CachedContainers, ContainerInputs, InjectedContainers};
 use json::Pointer;
-use resources::ResourcePolicy;
+use pod::injected_containers::{CachedContainers, ContainerInputs, InjectedContainers};
+use pod::resources::ResourcePolicy;
 
 /// The kinds of object that the webhook receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,10 +4,10 @@
 
 use std::ops::ControlFlow::Continue;
 
-use super::find_dkron::Hints;
-use super::labels::inject_label;
+use super::analysis::labels::inject_label;
+use super::analysis::workload::Workload;
+use super::container::find_dkron::Hints;
 use super::verdict::Verdict;
-use super::workload::Workload;
 use super::{Engine, Request};
 use crate::common::config::options::Role;
 use crate::common::diagnostics;

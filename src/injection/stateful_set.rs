@@ -6,19 +6,19 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use super::annotations::Annotations;
-use super::backup::SharedToken;
-use super::discovery;
-use super::edit::{Edit, is_same_json};
-use super::find_dkron::Hints;
-use super::join_targets;
-use super::labels::{self, inject_label};
+use super::analysis::annotations::Annotations;
+use super::analysis::backup::SharedToken;
+use super::analysis::labels::{self, inject_label};
+use super::analysis::workload::Workload;
+use super::analysis::{discovery, identity, join_targets};
+use super::container::entry_point;
+use super::container::find_dkron::Hints;
+use super::container::sourced::Source;
+use super::edit::{Edit, is_same_json, service_account, volumes};
 use super::object::{Metadata, Object, Spec, UpdateStrategy};
-use super::sourced::Source;
 use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
-use super::workload::Workload;
-use super::{Engine, KnownClusters, Request, entry_point, identity, service_account, volumes};
+use super::{Engine, KnownClusters, Request};
 use crate::common::config::defaults_version;
 use crate::common::config::options::{Options, Role, RolloutMode};
 use crate::common::diagnostics;

@@ -2,12 +2,12 @@
 //!
 //! No user sees the warnings for a pod that a controller creates. So a StatefulSet gets the warnings for its pods too.
 
-use super::cluster_size::SizeSources;
-use super::container::Container;
-use super::probes::ProbeTarget;
+use super::analysis::cluster_size::SizeSources;
+use super::analysis::workload::Workload;
+use super::container::probes::ProbeTarget;
+use super::container::{Container, image, storage};
+use super::edit::service_account;
 use super::verdict::Warning;
-use super::workload::Workload;
-use super::{image, service_account, storage};
 use crate::common::config::options::{Role, Storage};
 use crate::common::config::settings::Ports;
 use crate::common::diagnostics;

@@ -1,6 +1,6 @@
 //! Determines whether dkron runs as a server or as an agent.
 
-use super::container::Container;
+use super::Container;
 use super::sourced::{Source, Sourced};
 use crate::common::config::options::{Options, Role};
 use crate::common::dkron_args::parse_go_bool;

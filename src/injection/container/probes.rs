@@ -7,12 +7,11 @@ use std::sync::LazyLock;
 
 use k8s_openapi::api::core::v1 as core;
 
-use super::command;
-use super::container::Container;
-use super::edit::Edit;
-use super::object::{ExecAction, Handler, NetworkAction};
+use super::{Container, command};
 use crate::common::names::{join_probe, path, port};
+use crate::injection::edit::Edit;
 use crate::injection::json::Raw;
+use crate::injection::object::{ExecAction, Handler, NetworkAction};
 
 /// The liveness, readiness or startup probe of the dkron container.
 #[derive(Clone, Copy, Debug)]

@@ -1,12 +1,12 @@
 //! Determines the initial cluster size: the number of servers that the first bootstrap waits for.
 
-use super::container::Container;
-use super::sourced::{Source, Sourced};
-use super::verdict::Rejection;
 use crate::common::config::options::{is_valid_cluster_size, parse_cluster_size};
 use crate::common::diagnostics;
 use crate::common::names::env;
+use crate::injection::container::Container;
+use crate::injection::container::sourced::{Source, Sourced};
 use crate::injection::json::Pointer;
+use crate::injection::verdict::Rejection;
 
 /// The settings that can determine the initial cluster size, in order of precedence.
 #[derive(Clone, Copy, Debug, Default)]

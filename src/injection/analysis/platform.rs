@@ -2,10 +2,10 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use super::object::Object;
-use super::verdict::{Flow, Verdict};
 use crate::common::diagnostics;
 use crate::injection::json::{List, Text, objects};
+use crate::injection::object::Object;
+use crate::injection::verdict::{Flow, Verdict};
 
 const OS_LABEL: &str = "kubernetes.io/os";
 const ARCHITECTURE_LABEL: &str = "kubernetes.io/arch";

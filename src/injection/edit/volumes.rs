@@ -1,13 +1,13 @@
 //! Adds dkron-ha's volumes and mounts to a pod, and checks that their names and paths are not already in use.
 
-use super::container::Container;
-use super::edit::Edit;
-use super::object::Spec;
-use super::verdict::Rejection;
+use super::Edit;
 use crate::common::config::options::Role;
 use crate::common::diagnostics;
 use crate::common::names::{injected, path};
+use crate::injection::container::Container;
 use crate::injection::json::Pointer;
+use crate::injection::object::Spec;
+use crate::injection::verdict::Rejection;
 
 /// The volume that holds the wrapper binary and `desired.json`, the file in which the sidecar passes the StatefulSet's
 /// desired state to the wrapper. Together they take a little over half a megabyte. The size limit keeps a bug from

@@ -1,10 +1,10 @@
 //! Parses the `dkron-ha.io/` annotations of an object. Unknown names and invalid values are errors.
 
-use super::verdict::{Rejection, truncate};
 use crate::common::config::options::{InvalidOptionValue, Options, TABLE};
 use crate::common::diagnostics;
 use crate::common::names::{DOMAIN, annotation};
 use crate::injection::json::{Pointer, StringMap};
+use crate::injection::verdict::{Rejection, truncate};
 
 /// Annotations that only dkron-ha writes. Users cannot configure anything with them.
 const INTERNAL_ANNOTATIONS: [&str; 4] =

@@ -4,11 +4,11 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use super::verdict::{Flow, Verdict, Warning};
 use super::workload::Workload;
 use crate::common::config::options::Role;
 use crate::common::diagnostics;
 use crate::common::dkron_args::{Joins, OwnNames};
+use crate::injection::verdict::{Flow, Verdict, Warning};
 
 /// Returns `Break` with a verdict that skips injection if the servers are configured to join servers outside their
 /// StatefulSet.

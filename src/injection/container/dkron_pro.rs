@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use super::container::Container;
-use super::object::EnvVar;
+use super::Container;
 use crate::common::dkron_args::{is_env_var_for, parse_go_bool};
 use crate::common::names::{env, path};
 use crate::injection::json::{Raw, quoted};
+use crate::injection::object::EnvVar;
 
 /// Settings that only dkron Pro has.
 const PRO_SETTINGS: [&str; 4] = ["username", "cert-file", "auto-tls", "disable-http-tls"];

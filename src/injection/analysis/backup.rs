@@ -3,14 +3,14 @@
 //! The controller makes the real decision, in `controller::backup_access`. It also sees the ServiceAccount and the other
 //! pods that use it, which an admission request does not show.
 
-use super::object::VolumeMount;
-use super::verdict::Warning;
 use super::workload::Workload;
-use super::{Engine, Kind, KnownClusters, Request};
 use crate::common::config::defaults_version;
 use crate::common::config::options::JobBackupMode;
 use crate::common::diagnostics;
 use crate::common::names::{annotation, label, object, path};
+use crate::injection::object::VolumeMount;
+use crate::injection::verdict::Warning;
+use crate::injection::{Engine, Kind, KnownClusters, Request};
 
 /// What follows for the job backup from jobs being able to read the servers' token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,17 +6,18 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use super::annotations::Annotations;
 use super::cluster_size::SizeSources;
-use super::container::Container;
-use super::find_dkron::{Criteria, Hints, find_dkron_container};
-use super::object::{Object, Spec};
-use super::probes::{self, Probe};
-use super::sourced::{Source, Sourced};
-use super::verdict::{Decision, Flow, Rejection, Verdict};
-use super::{Engine, dkron_pro, platform, role, storage};
+use super::platform;
 use crate::common::config::options::{JobBackupMode, Options, Role, Storage, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::names::annotation;
+use crate::injection::Engine;
+use crate::injection::container::find_dkron::{Criteria, Hints, find_dkron_container};
+use crate::injection::container::probes::{self, Probe};
+use crate::injection::container::sourced::{Source, Sourced};
+use crate::injection::container::{Container, dkron_pro, role, storage};
 use crate::injection::json::{Pointer, Raw};
+use crate::injection::object::{Object, Spec};
+use crate::injection::verdict::{Decision, Flow, Rejection, Verdict};
 
 /// What is known about a pod or pod template that runs dkron.
 #[derive(Debug)]

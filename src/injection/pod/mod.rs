@@ -1,30 +1,35 @@
 //! Injects a Pod: wraps dkron's command, and adds the containers, volumes, variables and labels that dkron-ha needs.
 
+pub mod injected_containers;
+pub mod repair;
+pub mod resources;
+
 use std::ops::ControlFlow::{Break, Continue};
 
-use super::backup::SharedToken;
-use super::discovery::{self, JoinPlan};
-use super::edit::Edit;
-use super::entry_point::{self, EntryPoint};
-use super::find_dkron::Hints;
-use super::identity::{self, Owner, ServerIdentity, split_ordinal};
-use super::injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_port};
-use super::join_targets;
-use super::labels::{self, inject_label};
+use super::analysis::backup::SharedToken;
+use super::analysis::discovery::{self, JoinPlan};
+use super::analysis::identity::{self, Owner, ServerIdentity, split_ordinal};
+use super::analysis::join_targets;
+use super::analysis::labels::{self, inject_label};
+use super::analysis::workload::{LeaveHook, Workload};
+use super::container::entry_point::{self, EntryPoint};
+use super::container::find_dkron::Hints;
+use super::container::probes::{self, ProbeTarget};
+use super::container::role;
+use super::edit::{Edit, service_account, volumes};
 use super::object::Metadata;
-use super::probes::{self, ProbeTarget};
-use super::resources::ResourcePolicy;
 use super::stateful_set::{grace_period_seconds, raise_grace_period, validate_service_annotation};
 use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
-use super::workload::{LeaveHook, Workload};
-use super::{Engine, Request, repair, role, service_account, volumes};
+use super::{Engine, Request};
 use crate::common::config::defaults_version;
 use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, UnblockMode, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::dkron_args::OwnNames;
 use crate::common::names::{annotation, env, injected, label, path, port};
 use crate::injection::json::{Pointer, escaped, quoted};
+use injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_port};
+use resources::ResourcePolicy;
 
 /// The injection of one Pod, while its patch is being built.
 struct PodInjection<'r, 'a> {

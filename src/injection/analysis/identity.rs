@@ -1,10 +1,10 @@
 //! Identifies a pod: which controller owns it, and which server of which cluster it is.
 
-use super::object::Metadata;
-use super::verdict::Rejection;
 use crate::common::config::options::is_dns_name;
 use crate::common::diagnostics;
 use crate::injection::json::Pointer;
+use crate::injection::object::Metadata;
+use crate::injection::verdict::Rejection;
 
 /// The controller that owns a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]

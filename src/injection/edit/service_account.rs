@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use super::edit::Edit;
-use super::object::{ContainerEntry, Metadata, Spec, Volume, VolumeMount};
-use super::workload::Workload;
+use super::Edit;
 use crate::common::config::options::Role;
 use crate::common::dkron_args::parse_go_bool;
 use crate::common::names::{object, path};
+use crate::injection::analysis::workload::Workload;
 use crate::injection::json::{Pointer, quoted};
+use crate::injection::object::{ContainerEntry, Metadata, Spec, Volume, VolumeMount};
 
 /// The name prefix of the token volume that the API server adds to a pod before it calls webhooks.
 const AUTOMOUNTED_VOLUME_PREFIX: &str = "kube-api-access-";

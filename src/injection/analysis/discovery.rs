@@ -2,14 +2,14 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use super::Request;
-use super::clusters::{ClusterLookup, KnownCluster, KnownClusters};
-use super::verdict::{Decision, Flow, Rejection, Verdict};
 use super::workload::Workload;
 use crate::common::config::options::Options;
 use crate::common::diagnostics;
 use crate::common::names::{env, label};
+use crate::injection::Request;
+use crate::injection::clusters::{ClusterLookup, KnownCluster, KnownClusters};
 use crate::injection::json::Pointer;
+use crate::injection::verdict::{Decision, Flow, Rejection, Verdict};
 
 /// How an agent joins its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

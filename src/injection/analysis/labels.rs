@@ -1,10 +1,10 @@
 //! Reads and validates the `dkron-ha.io/` labels that users set.
 
-use super::verdict::Rejection;
 use crate::common::config::options::TABLE;
 use crate::common::diagnostics;
 use crate::common::names::{DOMAIN, label};
 use crate::injection::json::{Pointer, StringMap};
+use crate::injection::verdict::Rejection;
 
 /// Returns the value of the label `dkron-ha.io/inject`, or `None` if it is missing or invalid.
 pub fn inject_label(labels: &StringMap<'_>) -> Option<bool> {

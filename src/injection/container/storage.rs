@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::container::Container;
-use super::image;
-use super::object::Spec;
 use super::sourced::{Source, Sourced};
+use super::{Container, image};
 use crate::common::config::options::{Options, Storage};
+use crate::injection::object::Spec;
 
 /// Determines whether dkron's storage is persistent or ephemeral: from the annotation `dkron-ha.io/storage`, or else
 /// from the volume that contains dkron's data directory.

@@ -2,9 +2,9 @@
 
 use serde::Deserialize;
 
-use super::edit::Edit;
-use super::workload::Workload;
 use crate::common::names::{annotation, env, injected};
+use crate::injection::analysis::workload::Workload;
+use crate::injection::edit::Edit;
 use crate::injection::json::{List, Pointer, Text, quoted};
 
 #[derive(Deserialize)]

@@ -4,12 +4,12 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use super::argument_mistakes::find_mistake;
 use super::command::Invocation;
-use super::container::{Container, EXPANSION_BUDGET};
-use super::object::Spec;
-use super::verdict::{Flow, Rejection, Verdict};
+use super::{Container, EXPANSION_BUDGET};
 use crate::common::config::options::Options;
 use crate::common::diagnostics;
 use crate::injection::json::Pointer;
+use crate::injection::object::Spec;
+use crate::injection::verdict::{Flow, Rejection, Verdict};
 
 /// Facts from outside the pod spec that decide whether an ambiguous container counts as dkron.
 #[derive(Clone, Copy, Debug)]

@@ -1,18 +1,28 @@
 //! Reads dkron's settings from a container: its command line, environment and mounts.
 
+pub mod argument_mistakes;
+pub mod command;
+pub mod dkron_pro;
+pub mod entry_point;
+pub mod find_dkron;
+pub mod image;
+pub mod probes;
+pub mod role;
+pub mod sourced;
+pub mod storage;
+
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};
 use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
 
-use super::command::{self, Flags, Invocation};
-use super::image;
 use super::object::{ContainerSpec, EnvVar};
-use super::sourced::{Source, Sourced};
 use crate::common::dkron_args::{AGENT_SUBCOMMAND, is_env_var_for, summarize_query};
 use crate::common::names::{MAX_ARG_BYTES, path, port};
 use crate::injection::json::{Pointer, Text, add_steps};
+use command::{Flags, Invocation};
+use sourced::{Source, Sourced};
 
 /// The maximum number of bytes that `$(VAR)` references may expand to. The limit applies to all command lines of a pod
 /// together, and separately to each dkron setting. It equals Linux's size limit for one argument or environment

@@ -5,6 +5,9 @@
 //! keys identify list items by name, because other webhooks can shift their indexes. The prefix `container/` means the
 //! dkron container. Record keys are stored in the object, so their format must not change.
 
+pub mod service_account;
+pub mod volumes;
+
 use super::object::Metadata;
 use crate::common::names::annotation;
 use crate::injection::json::{Operation, Patch, Pointer, Raw, StringMap, WithRaw, escaped, quoted};

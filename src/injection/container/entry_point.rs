@@ -1,12 +1,11 @@
 //! Determines a container's original entry point, which the wrapper will run.
 
 use super::command::Invocation;
-use super::container::Container;
-use super::image;
 use super::sourced::{Source, Sourced};
-use super::verdict::Rejection;
+use super::{Container, image};
 use crate::common::config::options::Options;
 use crate::common::diagnostics;
+use crate::injection::verdict::Rejection;
 
 /// The arguments that go between `dkron-ha-init run --` and the container's own `args`. If the value is `None`, the
 /// wrapper searches the container for the dkron binary.

@@ -1,9 +1,9 @@
 //! Chooses the resource requests and limits of the injected containers, so that the pod stays valid and keeps its
 //! quality of service class.
 
-use super::object::Spec;
 use crate::common::k8s::quantity;
 use crate::injection::json::{Raw, objects};
+use crate::injection::object::Spec;
 
 /// How the options for requests and limits apply to the injected containers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

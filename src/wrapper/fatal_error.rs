@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use super::exit::Exit;
 use super::log::warn;
-use super::{child, find};
+use super::process::{child, find};
 
 /// An error that ends the wrapper with one of its own exit codes.
 pub struct FatalError {

@@ -12,55 +12,40 @@
 //! | [`agent`] | decides how a dkron agent is started, watched and stopped | none |
 //! | [`command`] | reads the user's dkron command, and rewrites its arguments and environment | none |
 //! | `shim` | runs in place of dkron when a script starts it | processes, sockets |
-//! | `dkron_start` | reads the settings of one execution of dkron, and applies the wrapper's changes | files |
 //! | [`unmanaged`] | the reasons for which a server runs without high availability | none |
 //! | [`config`] | reads dkron's configuration file, and writes a copy with one added setting | files |
 //! | [`disk`] | dkron's data directory and the marker file | files |
 //! | [`dkron`] | clients for dkron's HTTP, gRPC, Raft and Serf ports | sockets |
-//! | `dkron_cli` | runs dkron subcommands such as `raft list-peers` | processes |
 //! | [`polling`] | polls the peers and the local dkron | DNS, sockets |
 //! | [`notices`] | selects the log messages that become Kubernetes Events | none |
 //! | [`http_server`] | serves the wrapper's state, probes and metrics | sockets |
-//! | `find` | locates executables | files |
-//! | `signals`, `child`, `process_tree` | receive signals; start, signal, reap and identify processes | processes |
+//! | `process` | starts, signals and inspects dkron, its subcommands and its jobs | processes, files |
 //! | `crash` | finds out why dkron has crashed | pipes, files |
-//! | `jobs` | counts the jobs that run on an agent | files |
 //! | `join_probe` | keeps a new agent's pod unready until the agent has joined | files |
-//! | `run_activity` | lists the processes and sockets that could be a run of a job | files |
-//! | `threads`, `deadline`, `random` | helpers for threads, socket deadlines and random values | threads, sockets, files |
+//! | `sys` | helpers for threads, socket deadlines and random values | threads, sockets, files |
 //! | `exit`, `fatal_error` | exit codes, and the errors that cause them | stderr |
-//! | `log`, `report` | log output | clock, stderr |
+//! | `log` | log output | clock, stderr |
 
 pub mod agent;
-mod child;
 pub mod command;
 pub mod config;
 mod crash;
-mod deadline;
 pub mod disk;
 pub mod dkron;
-mod dkron_cli;
-mod dkron_start;
 mod exit;
 mod fatal_error;
-mod find;
 pub mod http_server;
 mod install;
 mod invocation;
-mod jobs;
 mod join_probe;
 mod log;
 pub mod notices;
 pub mod polling;
-mod process_tree;
-mod random;
-mod report;
+mod process;
 mod run;
-mod run_activity;
 mod shim;
-mod signals;
 pub mod state_machine;
-mod threads;
+mod sys;
 pub mod unmanaged;
 
 use std::ffi::OsString;

@@ -15,8 +15,8 @@ use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use super::child::Streams;
 use super::exit::Exit;
+use super::process::child::Streams;
 use crate::common::protocol::diagnosis::TERMINATION_MESSAGE_PREFIX;
 use output_relay::OutputRelay;
 

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::error_line::find_error;
-use crate::wrapper::child::Streams;
 use crate::wrapper::dkron::storage_error::StorageErrorFinder;
-use crate::wrapper::threads;
+use crate::wrapper::process::child::Streams;
+use crate::wrapper::sys::threads;
 
 /// Longer lines are copied in parts of this size.
 const MAX_LINE_BYTES: u64 = 16 << 10;

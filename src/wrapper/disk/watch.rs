@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::DataDir;
 use crate::wrapper::polling::InputSender;
 use crate::wrapper::state_machine::Input;
-use crate::wrapper::threads;
+use crate::wrapper::sys::threads;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -18,7 +18,7 @@ use super::grpc::{self, Call};
 use super::local::accepts_connections;
 use crate::common::dkron_proto::Execution;
 use crate::common::names::EXIT_DELAY_JOB;
-use crate::wrapper::deadline::time_left;
+use crate::wrapper::sys::deadline::time_left;
 
 /// How long dkron may take to start the run.
 const START_TIMEOUT: Duration = Duration::from_millis(1500);

@@ -8,7 +8,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
 use super::raft_rpc;
-use crate::wrapper::deadline::read_before;
+use crate::wrapper::sys::deadline::read_before;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 

@@ -18,8 +18,8 @@ use ureq::unversioned::transport::{NextTimeout, TcpConnector};
 use ureq::{Agent, Error};
 
 use crate::common::names::header;
-use crate::wrapper::deadline::time_left;
 use crate::wrapper::state_machine::Reply;
+use crate::wrapper::sys::deadline::time_left;
 
 /// [`request`] rejects a larger response body.
 const MAX_BODY_SIZE: u64 = 256 * 1024;

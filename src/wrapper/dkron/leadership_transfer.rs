@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use super::raft_rpc;
 use crate::common::protocol::state::Name;
-use crate::wrapper::deadline::read_before;
 use crate::wrapper::state_machine::Outcome;
+use crate::wrapper::sys::deadline::read_before;
 
 /// A `TimeoutNow` request on the wire: hashicorp/raft's message type 3, then the MessagePack map
 /// `{"Addr": "x", "ID": "x", "ProtocolVersion": 3}`. The sender's address and ID are placeholders, because the receiver

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
-use crate::wrapper::deadline::time_left;
+use crate::wrapper::sys::deadline::time_left;
 
 /// The first byte of a successful response: an empty error message in MessagePack.
 pub const NO_ERROR: u8 = 0xa0;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use super::routes::{self, find_head_end};
 use super::shared_status::SharedStatus;
-use crate::wrapper::deadline::read_before;
-use crate::wrapper::threads;
+use crate::wrapper::sys::deadline::read_before;
+use crate::wrapper::sys::threads;
 
 /// Concurrent connections beyond this number are closed without a response. The kubelet opens at most three for its
 /// probes, and the wrapper of each other server opens one.

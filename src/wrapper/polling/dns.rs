@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::common::protocol::state::Name;
 use crate::wrapper::state_machine::Outcome;
-use crate::wrapper::threads;
+use crate::wrapper::sys::threads;
 
 /// The timeout of a DNS lookup. Without it, an unresponsive name server would block the caller for many seconds.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use super::dkron::local::LocalDkron;
 use super::http_server::shared_status::SharedStatus;
 use super::state_machine::{Input, PeerName, PollIntervals};
-use super::threads;
+use super::sys::threads;
 use crate::common::names::path;
 use crate::common::protocol::state::Name;
 

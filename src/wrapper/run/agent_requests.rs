@@ -16,7 +16,7 @@ use crate::wrapper::dkron::gossip::message::Member;
 use crate::wrapper::dkron::local::{accepts_connections, stringify_error};
 use crate::wrapper::polling::PollSchedule;
 use crate::wrapper::polling::membership::MembershipChecker;
-use crate::wrapper::threads;
+use crate::wrapper::sys::threads;
 
 pub struct AgentRequests {
     clients: Arc<Clients>,

@@ -13,14 +13,14 @@ use crate::common::protocol::desired_file::{self, DesiredFile};
 use crate::common::protocol::state::Name;
 use crate::wrapper::command::{ConfiguredRole, WrapperSettings, parse_cluster_domain, peer_names};
 use crate::wrapper::crash::CrashWatch;
-use crate::wrapper::dkron_start::DkronStart;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
-use crate::wrapper::find;
 use crate::wrapper::http_server::listener::Listener;
 use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::log::{self, info, warn};
-use crate::wrapper::run_activity::RunObserver;
+use crate::wrapper::process::dkron_start::DkronStart;
+use crate::wrapper::process::find;
+use crate::wrapper::process::run_activity::RunObserver;
 use crate::wrapper::state_machine::{Health, PeerName};
 
 /// The kubelet writes the cluster's DNS search domains to this file.

@@ -13,6 +13,7 @@ use crate::common::protocol::desired::find_pod_ip;
 use crate::common::protocol::diagnosis::DkronSettings;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{DiskState, Name};
+use crate::wrapper::agent;
 use crate::wrapper::command::{EffectiveConfig, WrapperSettings, fully_qualify, parse_join_hosts};
 use crate::wrapper::disk::DataDir;
 use crate::wrapper::dkron::gossip::message::Key;
@@ -20,7 +21,7 @@ use crate::wrapper::dkron::http::ApiProxy;
 use crate::wrapper::log::warn;
 use crate::wrapper::polling::{Ports, survey};
 use crate::wrapper::state_machine::{DkronVersion, LocalServer, Marker, PeerName, Storage};
-use crate::wrapper::{agent, random};
+use crate::wrapper::sys::random;
 
 /// Kubernetes' default termination grace period, which the wrapper assumes if the webhook has not passed the pod's own
 /// value.

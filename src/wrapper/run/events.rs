@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::wrapper::agent;
 use crate::wrapper::polling::InputSender;
-use crate::wrapper::signals::CaughtSignal;
+use crate::wrapper::process::signals::CaughtSignal;
 use crate::wrapper::state_machine::Input;
 
 #[derive(Debug)]

@@ -9,15 +9,15 @@ use super::container::Container;
 use super::events::{Event, EventQueue};
 use crate::common::dkron_args::Environment;
 use crate::wrapper::command::{OverrideMethod, find_uncontrolled_setting};
-use crate::wrapper::dkron_start::{Changes, DkronStart};
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log::info;
-use crate::wrapper::process_tree::{self, RunningDkron};
+use crate::wrapper::process::dkron_start::{Changes, DkronStart};
+use crate::wrapper::process::process_tree::{self, RunningDkron};
+use crate::wrapper::process::signals::CaughtSignal;
+use crate::wrapper::process::{child, find};
 use crate::wrapper::shim::{Instruction, LAUNCH_ENV_VAR, Report, ShimTask, WaitingShim};
-use crate::wrapper::signals::CaughtSignal;
 use crate::wrapper::unmanaged::UnmanagedServer;
-use crate::wrapper::{child, find};
 
 /// How often the wrapper checks whether the processes that it has killed are gone.
 const KILL_POLL_INTERVAL: Duration = Duration::from_millis(20);

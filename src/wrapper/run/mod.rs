@@ -12,6 +12,7 @@
 //! | `requests` | runs a server's slow actions in the background |
 //! | `non_server` | the main loop for an agent, and for a dkron that is not managed |
 //! | `agent_requests` | runs an agent's slow actions in the background |
+//! | `report` | the final log line |
 
 mod agent_requests;
 mod container;
@@ -21,6 +22,7 @@ mod launcher;
 mod mode;
 mod non_server;
 mod observe;
+mod report;
 mod requests;
 mod server;
 
@@ -28,10 +30,9 @@ use std::ffi::OsString;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::mpsc::Sender;
 
-use super::child;
 use super::exit::Exit;
 use super::fatal_error::FatalError;
-use super::signals;
+use super::process::{child, signals};
 
 use container::Container;
 use context::RunContext;

@@ -16,20 +16,17 @@ use super::launcher::Launcher;
 use super::mode::Mode;
 use crate::common::clock;
 use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
-use crate::wrapper::child;
-use crate::wrapper::config;
 use crate::wrapper::dkron::local::LocalDkron;
-use crate::wrapper::dkron_start::Changes;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
-use crate::wrapper::jobs;
-use crate::wrapper::join_probe;
 use crate::wrapper::log::{info, warn};
-use crate::wrapper::process_tree;
-use crate::wrapper::report;
-use crate::wrapper::signals::{self, CaughtSignal};
+use crate::wrapper::process::dkron_start::Changes;
+use crate::wrapper::process::signals::{self, CaughtSignal};
+use crate::wrapper::process::{child, jobs, process_tree};
+use crate::wrapper::run::report;
 use crate::wrapper::state_machine::Health;
+use crate::wrapper::{config, join_probe};
 
 /// How often the wrapper checks whether an unmanaged server listens on its HTTP port.
 const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(1);

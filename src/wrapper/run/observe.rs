@@ -18,9 +18,11 @@ use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::log::{info, warn};
-use crate::wrapper::signals::{self, CaughtSignal};
+use crate::wrapper::process::signals::{self, CaughtSignal};
+use crate::wrapper::process::{child, find, process_tree};
+use crate::wrapper::run::report;
 use crate::wrapper::state_machine::{Health, StateMachine};
-use crate::wrapper::{child, disk, find, process_tree, report, shim};
+use crate::wrapper::{disk, shim};
 
 /// How often the wrapper looks for dkron. A dkron that bypasses the shim needs much longer than this to join a cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);

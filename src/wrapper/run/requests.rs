@@ -16,10 +16,10 @@ use crate::wrapper::dkron::local::{LocalDkron, stringify_error};
 use crate::wrapper::dkron::raft_reader::RaftReader;
 use crate::wrapper::dkron::runs::RunLister;
 use crate::wrapper::dkron::{api, leadership_transfer, log_position, raft_output};
-use crate::wrapper::dkron_cli::{self, Output};
 use crate::wrapper::polling::InputSender;
+use crate::wrapper::process::dkron_cli::{self, Output};
 use crate::wrapper::state_machine::{DkronVersion, Input, JOB_LIST_TIMEOUT, Outcome, PROBE_TIMEOUT};
-use crate::wrapper::threads;
+use crate::wrapper::sys::threads;
 
 /// The timeout for `/v1/leave`. It is longer than the 11 s after which dkron itself gives up on leaving.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -18,21 +18,20 @@ use crate::common::protocol::desired_file::DesiredFile;
 use crate::common::protocol::diagnosis::Crash;
 use crate::common::protocol::notices::{AsEvent, NoticeKind, Notices};
 use crate::common::protocol::state::{DiskState, Name};
-use crate::wrapper::child;
 use crate::wrapper::command::ServerStart;
 use crate::wrapper::config;
 use crate::wrapper::crash::ExitDetails;
 use crate::wrapper::disk::{self, DataDir};
 use crate::wrapper::dkron::local::LocalDkron;
-use crate::wrapper::dkron_start::Changes;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::polling::Poller;
-use crate::wrapper::process_tree;
-use crate::wrapper::report;
-use crate::wrapper::signals::{self, CaughtSignal};
+use crate::wrapper::process::dkron_start::Changes;
+use crate::wrapper::process::signals::{self, CaughtSignal};
+use crate::wrapper::process::{child, process_tree};
+use crate::wrapper::run::report;
 use crate::wrapper::state_machine::{
     Action, DiskPreparation, EVENT_RESERVE, Input, Launch, Reason, RestartCause, SIGTERM_EXIT_CODE, StateMachine,
 };

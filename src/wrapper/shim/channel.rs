@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::atomic_file::{self, WriteMode};
 use crate::wrapper::command::EffectiveConfig;
-use crate::wrapper::dkron_start::Changes;
-use crate::wrapper::random;
+use crate::wrapper::process::dkron_start::Changes;
+use crate::wrapper::sys::random;
 
 /// Passes a [`ShimTask`], as JSON, through the start script to the shim.
 pub const LAUNCH_ENV_VAR: &str = "DKRON_HA_LAUNCH";

@@ -9,10 +9,11 @@ use super::channel::{AcceptedReport, Instruction, LAUNCH_ENV_VAR, Report, ShimTa
 use super::link::search_path_without_shim;
 use crate::common::dkron_args::{DKRON_BINARY, flag};
 use crate::common::names::env;
-use crate::wrapper::dkron_start::{Changes, DkronStart};
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
-use crate::wrapper::{child, find, log};
+use crate::wrapper::log;
+use crate::wrapper::process::dkron_start::{Changes, DkronStart};
+use crate::wrapper::process::{child, find};
 
 /// Replaces this process with the dkron command `argv`. Returns only on failure.
 pub fn exec_dkron(argv: Vec<OsString>) -> Exit {

@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_bytes::ByteBuf;
 use weezl::BitOrder;
 
-use crate::wrapper::random;
+use crate::wrapper::sys::random;
 
 /// The limit for a member list, compressed or not. A member takes about 250 bytes.
 pub const MAX_MESSAGE_SIZE: usize = 8 << 20;

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use self::message::{Key, Liveness, MAX_MESSAGE_SIZE, Member, MemberList};
 use super::raft_rpc;
-use crate::wrapper::deadline::read_before;
+use crate::wrapper::sys::deadline::read_before;
 
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{
+use crate::common::dkron_args::{Environment, flag};
+use crate::wrapper::command::{
     ChildCommand, DkronCommand, EffectiveConfig, ServerStart, SettingSources, TagSetting, rpc_addr_tag,
 };
-use super::config::{self, MergedFileError, RECONCILE_INTERVAL, Setting, UserFile};
-use super::log::info;
-use crate::common::dkron_args::{Environment, flag};
+use crate::wrapper::config::{self, MergedFileError, RECONCILE_INTERVAL, Setting, UserFile};
+use crate::wrapper::log::info;
 
 const HOSTNAME_FILE: &str = "/proc/sys/kernel/hostname";
 

@@ -14,9 +14,9 @@ use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, test_kill_process, waitpid,
 };
 
-use super::command::ChildCommand;
 use super::dkron_cli::RUNNING_PIDS;
-use super::exit::Exit;
+use crate::wrapper::command::ChildCommand;
+use crate::wrapper::exit::Exit;
 
 /// The output streams to give to the child.
 pub struct Streams {

@@ -1,7 +1,7 @@
 //! The final log line, which reports how dkron exited.
 
-use super::exit::Exit;
-use super::log::info;
+use crate::wrapper::exit::Exit;
+use crate::wrapper::log::info;
 
 pub fn log_dkron_exit(exit: Exit, orphans_reaped: u64) {
     match exit {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 
-use super::exit::Exit;
+use crate::wrapper::exit::Exit;
 
 /// A subcommand is killed after this time, which is slightly longer than the 10 s after which dkron itself gives up on
 /// a connection.

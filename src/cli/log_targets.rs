@@ -7,17 +7,22 @@ struct Moved {
 }
 
 /// The modules that have moved since an earlier release, so that `--log` directives with their old paths keep working.
-/// When you move a module that logs, add it here.
-const MOVED: [Moved; 10] = [
+/// When you move a module that logs, add it here, and update the entries that lead to it.
+const MOVED: [Moved; 15] = [
     Moved { from: "authority", to: "pki::ca" },
     Moved { from: "clusters", to: "webhook::cluster_cache" },
     Moved { from: "label", to: "sidecar" },
     Moved { from: "label::door", to: "sidecar::api_proxy" },
+    Moved { from: "label::jobs", to: "sidecar::leader::backup" },
     Moved { from: "label::port", to: "sidecar::http_server" },
     Moved { from: "label::set", to: "sidecar::stateful_set" },
     Moved { from: "server", to: "webhook::server" },
     Moved { from: "server::bound", to: "webhook::server::lifecycle" },
     Moved { from: "server::refusal", to: "webhook::server::http_error" },
+    Moved { from: "sidecar::context", to: "sidecar::leader::context" },
+    Moved { from: "sidecar::job_monitor", to: "sidecar::leader::job_monitor" },
+    Moved { from: "sidecar::job_monitor::gaps", to: "sidecar::leader::job_monitor::audit" },
+    Moved { from: "sidecar::jobs", to: "sidecar::leader::backup" },
     Moved { from: "watches", to: "common::k8s::watch" },
 ];
 

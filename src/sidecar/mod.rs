@@ -9,11 +9,7 @@
 //! | `stateful_set` | reads the StatefulSet and its pods, and writes `desired.json` |
 //! | `desired` | derives the desired state from those objects, without I/O |
 //! | `events` | publishes the wrapper's notices as Events |
-//! | `announcements` | tells the agents where the leader is |
-//! | `job_monitor` | follows the leader's scheduler, unblocks jobs, and reports and catches up missed runs |
-//! | `jobs` | backs up and restores the jobs while that scheduler is running |
-//! | `context` | the clients and shared state of those two |
-//! | `job_list` | the one read of dkron's jobs that those two share |
+//! | `leader` | the tasks of the leader's sidecar: the job backup, the job monitor, and announcements to agents |
 //! | `wrapper_client` | HTTP client for the wrappers |
 //! | `api_proxy` | Unix socket through which the wrapper calls a dkron that needs TLS or credentials |
 //! | `http_server`, `metrics` | the sidecar's readiness, status and metrics endpoints |
@@ -23,18 +19,14 @@
 //! dkron. The sidecar therefore keeps running until the wrapper has exited: a graceful shutdown needs an up-to-date
 //! `desired.json`, and the leader still needs its label.
 
-mod announcements;
 mod api_proxy;
 mod api_server;
 mod config;
-mod context;
 mod desired;
 mod events;
 mod http_server;
-mod job_list;
-mod job_monitor;
-mod jobs;
 mod labels;
+mod leader;
 mod metrics;
 mod stateful_set;
 mod wrapper_client;
@@ -54,6 +46,7 @@ use crate::common::names::path;
 use crate::dkron::direct::DkronSession;
 use crate::job_runs::status::JobsStatus;
 use labels::LeaderLabels;
+use leader::{announcements, context, job_monitor};
 use wrapper_client::WrapperError;
 
 /// How often the sidecar checks during shutdown whether the wrapper has exited.

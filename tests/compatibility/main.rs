@@ -101,7 +101,8 @@ fn default_ports() {
 #[test]
 fn module_names_in_log_directives() {
     let modules = source::modules(&Build::current().checkout);
-    for target in released("log-targets.txt") {
+    let of_later_release = read(recorded("../af9d602/log-targets.txt"));
+    for target in released("log-targets.txt").iter().map(String::as_str).chain(of_later_release.lines()) {
         let translated = dkron_ha::cli::log_targets::translate(&format!("{target}=debug"));
         let name = translated.trim_end_matches("=debug").replacen("dkron_ha", "crate", 1);
         let logs = modules.iter().any(|module| module.name == name && module.uses("tracing"));

@@ -12,7 +12,7 @@ use crate::common::diagnostics;
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::health::{self, Cluster, Finding, JobsReport, PodSummary, Wrappers};
 use crate::job_runs::RunError;
-use crate::sidecar::context::Context;
+use crate::sidecar::leader::context::Context;
 use crate::sidecar::wrapper_client;
 
 /// Runs forever.

@@ -15,10 +15,10 @@ use kube::{Api, Client};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::stateful_set::{PAGE_SIZE, Snapshot};
-use super::{SidecarConfig, wrapper_client};
 use crate::common::names::{env, label};
 use crate::common::protocol::announcement::Announcement;
+use crate::sidecar::stateful_set::{PAGE_SIZE, Snapshot};
+use crate::sidecar::{SidecarConfig, wrapper_client};
 
 /// A new leader repeats its announcement after this time. The interval then doubles, up to [`MAX_INTERVAL`].
 const FIRST_INTERVAL: Duration = Duration::from_secs(2);
@@ -28,7 +28,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 const CONCURRENT_REQUESTS: usize = 8;
 
 /// Announces this pod whenever its dkron leads, forever.
-pub(super) async fn run(
+pub async fn run(
     client: Client,
     config: SidecarConfig,
     snapshots: watch::Receiver<Option<Snapshot>>,

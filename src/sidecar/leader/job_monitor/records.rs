@@ -27,8 +27,8 @@ use crate::dkron::direct::DkronSession;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 use crate::job_runs::auditor::{AuditError, Environment, Versioned};
 use crate::job_runs::report::{Heartbeat, Stored};
-use crate::sidecar::context::Context;
 use crate::sidecar::events;
+use crate::sidecar::leader::context::Context;
 
 /// The timeout for reading or writing the Lease or the ConfigMap.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

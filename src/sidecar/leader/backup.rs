@@ -18,9 +18,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::context::Context;
-use super::events;
 use super::job_list::{self, LatestJobs};
-use super::stateful_set::Snapshot;
 use crate::common::diagnostics::{self, Code};
 use crate::common::k8s::error::root_cause;
 use crate::common::k8s::event_limiter::EventLimiter;
@@ -34,6 +32,8 @@ use crate::job_backup::list::JobList;
 use crate::job_backup::store::{ListSummary, Retained};
 use crate::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
 use crate::job_runs::status::BackupStatus;
+use crate::sidecar::events;
+use crate::sidecar::stateful_set::Snapshot;
 
 /// The timeout for reading or writing the backup Secret. It is long enough to transfer a 1 MiB Secret with a tenth of a
 /// CPU.

@@ -14,7 +14,7 @@ use super::proof::Terminations;
 use crate::common::k8s::watch::reconnect_backoff;
 use crate::common::names::label;
 use crate::health::PodSummary;
-use crate::sidecar::context::Context;
+use crate::sidecar::leader::context::Context;
 use crate::sidecar::stateful_set::PAGE_SIZE;
 
 #[derive(Default)]

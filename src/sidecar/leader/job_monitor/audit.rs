@@ -19,8 +19,8 @@ use crate::job_runs::audit::{NodeHistory, Unfinished};
 use crate::job_runs::auditor::{AuditError, Auditor, Observed};
 use crate::job_runs::report::{DISPATCH_DELAY, Heartbeat, SchedulerStart};
 use crate::job_runs::status::{BackupStatus, JobsStatus};
-use crate::sidecar::context::Context;
-use crate::sidecar::job_list::{self, LatestJobs};
+use crate::sidecar::leader::context::Context;
+use crate::sidecar::leader::job_list::{self, LatestJobs};
 
 /// This many steps in a row may fail before that is reported. dkron cannot list its runs for
 /// some seconds after a server has died, and the clusters of a namespace can write the ConfigMap at the same time.

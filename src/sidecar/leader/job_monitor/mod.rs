@@ -1,5 +1,5 @@
 //! Watches whether jobs are running while this server is the leader. It unblocks jobs whose result was lost, reports the
-//! runs that were missed, and starts those whose job asks for catch-up. It also runs the [job backup](super::jobs),
+//! runs that were missed, and starts those whose job asks for catch-up. It also runs the [job backup](super::backup),
 //! which needs a running scheduler too.
 //!
 //! | module | purpose | I/O |
@@ -26,8 +26,8 @@ use k8s_openapi::jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::backup;
 use super::context::Context;
-use super::jobs;
 use crate::job_runs::report::SchedulerStart;
 use crate::job_runs::status::{BackupStatus, JobsStatus, SchedulerState};
 use audit::{AuditLoop, Sighting};
@@ -46,7 +46,7 @@ const TOLERATED_LEADER_POLLS: u32 = 6;
 const MAX_SIGHTING_DELAY: Duration = Duration::from_secs(10);
 
 /// Monitors the jobs whenever this server is the leader.
-pub(super) async fn run(context: Context, mut is_leader: watch::Receiver<bool>) {
+pub async fn run(context: Context, mut is_leader: watch::Receiver<bool>) {
     let pods = Pods::default();
     let monitor = async {
         while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
@@ -91,7 +91,7 @@ async fn monitor_scheduler(
             Some(SchedulerState::Running | SchedulerState::Unknown) => break,
             Some(SchedulerState::Stopped) => idle_at = Some(asked_at),
             None if asked_at > idle_at.unwrap_or(began_at) + context.config.timing.backup_interval => {
-                jobs::report_blocked(context);
+                backup::report_blocked(context);
             }
             None => {}
         }
@@ -118,7 +118,7 @@ async fn monitor_scheduler(
     };
     tokio::select! {
         () = work => {}
-        () = jobs::run(context, &latest_jobs, is_leader) => {}
+        () = backup::run(context, &latest_jobs, is_leader) => {}
         () = follow_scheduler(context, &sighting) => {}
     }
 }

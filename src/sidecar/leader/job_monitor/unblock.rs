@@ -21,8 +21,8 @@ use crate::dkron::{DkronError, grpc, if_found};
 use crate::job_runs::budget::Budget;
 use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
 use crate::job_runs::{Jobs, RunError};
-use crate::sidecar::context::Context;
-use crate::sidecar::job_list::{self, LatestJobs};
+use crate::sidecar::leader::context::Context;
+use crate::sidecar::leader::job_list::{self, LatestJobs};
 use crate::sidecar::stateful_set::Snapshot;
 
 /// The start of the output of every execution that the sidecar closes.

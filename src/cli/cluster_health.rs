@@ -12,8 +12,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::api_client::{POD_TIMEOUT, PodProxy};
-use super::check::{ApiError, object_name};
+use super::api_client::{ApiError, POD_TIMEOUT, PodProxy, object_name};
 use crate::common::names::{label, path};
 use crate::dkron::Dkron;
 use crate::health::{self, Cluster, JobsReport, PodSummary, Replicas, Wrappers};

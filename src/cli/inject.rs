@@ -1,15 +1,16 @@
 //! `dkron-ha inject`: runs the webhook's injection engine on manifest files.
 
-use std::io::{self, Read as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::io::{self, Write as _};
+use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
 use serde_json::Value;
 
-use super::check::array_items;
+use super::api_client::array_items;
 use super::exit::Exit;
 use super::flags::PodFlags;
+use super::input::{input_name, read_documents};
 use crate::cli::offline::{
     AdmissionRecord, AppliedDocument, OfflineCluster, SharedClusters, apply_documents, pods_for_workload,
 };
@@ -79,53 +80,6 @@ fn runs_dkron(engine: &Engine, document: &Document) -> bool {
     let mut candidates =
         objects.flat_map(|object| pods_for_workload(object).into_iter().take(1).chain([object.clone()]));
     candidates.any(|candidate| engine.explain("", &candidate.to_string(), None).is_some())
-}
-
-/// Reads all documents from the files and directories, in order.
-pub fn read_documents(paths: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
-    let mut documents = Vec::new();
-    for path in paths {
-        let files =
-            if path.is_dir() { list_manifests(path).with_context(|| input_name(path))? } else { vec![path.clone()] };
-        for file in files {
-            let input = read_input(&file)?;
-            documents.extend(manifest::read(&input.bytes).context(input.name)?);
-        }
-    }
-    Ok(documents)
-}
-
-/// Like kubectl, takes the YAML and JSON files in the order of their names, and leaves out subdirectories.
-fn list_manifests(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut files = std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    files.retain(|file| {
-        file.is_file() && file.extension().is_some_and(|it| it == "yaml" || it == "yml" || it == "json")
-    });
-    files.sort();
-    Ok(files)
-}
-
-fn input_name(path: &Path) -> String {
-    if path.as_os_str() == "-" { "standard input".into() } else { path.display().to_string() }
-}
-
-/// The contents of a `--filename` argument.
-pub struct InputFile {
-    /// The name to use in error messages.
-    pub name: String,
-    pub bytes: Vec<u8>,
-}
-
-/// Reads a file, or stdin if the path is `-`.
-pub fn read_input(file: &Path) -> anyhow::Result<InputFile> {
-    let name = input_name(file);
-    let mut bytes = Vec::new();
-    if file.as_os_str() == "-" {
-        io::stdin().read_to_end(&mut bytes).with_context(|| name.clone())?;
-    } else {
-        bytes = std::fs::read(file).with_context(|| name.clone())?;
-    }
-    Ok(InputFile { name, bytes })
 }
 
 /// Returns the documents to print: the document as the API server would store it, followed by the pods that Kubernetes

@@ -2,7 +2,7 @@
 //!
 //! clap turns the doc comments on commands, flags and flag values into `--help` text.
 
-mod api_client;
+pub mod api_client;
 mod certificate_flags;
 mod certs;
 pub mod check;
@@ -14,6 +14,7 @@ mod explain;
 mod flags;
 mod http_proxy;
 mod inject;
+mod input;
 mod jobs;
 mod kubernetes;
 mod label;

@@ -10,7 +10,7 @@ use kube::Client;
 use serde_json::{Value, json};
 
 use super::exit::Exit;
-use super::inject::read_documents;
+use super::input::read_documents;
 use super::kubernetes::ClusterFlags;
 use crate::cli::api_client;
 use crate::common::k8s::manifest;

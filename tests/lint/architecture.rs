@@ -199,6 +199,14 @@ fn parts_use_only_what_they_may() {
 }
 
 #[test]
+fn the_api_client_uses_no_command() {
+    assert_no_reference(
+        |module| is_in(module, &["cli::api_client"]),
+        |path| is_in(path, &["cli"]) && !is_in(path, &["cli::api_client"]),
+    );
+}
+
+#[test]
 fn decisions_do_no_io() {
     assert_no_reference(
         |module| is_in(module, PURE) || is_in(module, WITHOUT_IO),

@@ -1,7 +1,9 @@
 //! Requests from CLI commands to the Kubernetes API server. Requests for pods also go through the API server, so the
 //! commands need no network route to the pods.
 
+pub mod list;
 mod proxy;
+mod response;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,8 +16,10 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 pub use proxy::{POD_TIMEOUT, PodProxy, find_leader_pod};
-
-use crate::cli::check::{ApiError, ApiResult};
+pub use response::{
+    ApiError, ApiResult, array_items, env_value, list_items, object_name, optional_object, str_or_empty,
+    with_stateful_set_kind,
+};
 
 /// The timeout of a request to the API server. It is longer than the API server's own timeout for admission webhooks.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -45,7 +49,10 @@ pub fn select_cluster(
     }
 }
 
-/// Sends a GET request. See [`send`] for the result.
+/// Sends a GET request.
+///
+/// # Errors
+/// As for [`send`].
 pub async fn get(client: &Client, path: &str) -> ApiResult {
     send(client, Method::GET, path, &Value::Null).await
 }

@@ -10,8 +10,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::cli::check::{ApiError, ApiResult, array_items, object_name, str_or_empty};
-use crate::cli::status::env_value;
+use crate::cli::api_client::{ApiError, ApiResult, array_items, env_value, object_name, str_or_empty};
 use crate::common::diagnostics::API_ON_LOOPBACK;
 use crate::common::k8s::request::within;
 use crate::common::names::{env, label, path, port};

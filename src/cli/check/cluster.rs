@@ -1,6 +1,7 @@
 //! Turns the [findings](crate::health) of a cluster into the result of a check. Does no I/O.
 
-use super::{ApiError, CheckResult, Fault};
+use super::{CheckResult, Fault};
+use crate::cli::api_client::ApiError;
 use crate::health::{Finding, Severity};
 
 pub fn check_cluster(namespace: &str, cluster: &str, findings: &[Finding]) -> CheckResult {

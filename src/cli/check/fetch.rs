@@ -12,16 +12,15 @@ use kube::api::DynamicObject;
 use kube::{Client, Resource as _};
 use serde_json::{Value, json};
 
-use crate::cli::api_client::{PodProxy, get, send};
+use crate::cli::api_client::{
+    ApiError, ApiResult, PodProxy, get, list_items, object_name, send, str_or_empty, with_stateful_set_kind,
+};
 use crate::cli::check::installation::{FIX_INSTALL_AS_ADMIN, FIX_REINSTALL};
 use crate::cli::check::monitoring::{self, Monitors};
 use crate::cli::check::namespace::{self, NamespaceSnapshot};
-use crate::cli::check::{
-    ApiError, ApiResult, CheckResult, Outcome, Topic, cluster, installation, list_items, object_name, str_or_empty,
-};
+use crate::cli::check::{CheckResult, Outcome, Topic, cluster, installation};
 use crate::cli::cluster_health::{self, SETTLE_TIME};
 use crate::cli::offline::pods_for_workload;
-use crate::cli::status::fetch::with_stateful_set_kind;
 use crate::common::names::object::INSTALLATION;
 use crate::common::names::{label, path};
 use crate::controller::{api_resource, other_pods_of};

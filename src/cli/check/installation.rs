@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use x509_parser::pem::Pem;
 
 use super::namespace::image_pull_faults;
-use super::{ApiResult, CheckResult, Fault, Findings, array_items, object_name, optional_object, str_or_empty};
+use super::{CheckResult, Fault, Findings};
+use crate::cli::api_client::{ApiResult, array_items, object_name, optional_object, str_or_empty};
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
 use crate::install::{Certificates, GuardAction, InstallOptions};
@@ -203,7 +204,8 @@ pub fn check_permissions(access_reviews: Vec<ApiResult>, fix: &str) -> Findings 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::check::{ApiError, Outcome};
+    use crate::cli::api_client::ApiError;
+    use crate::cli::check::Outcome;
 
     #[test]
     fn compares_versions_with_provider_suffixes() {

@@ -2,7 +2,7 @@
 //!
 //! `fetch` sends the API requests. [`installation`], [`namespace`], `wrapper_port`, `monitoring` and `cluster` evaluate
 //! the responses, and `summary` formats the results; they do no I/O. This file has the result types, whose serialized form is the
-//! stable output of `check -o json`, and helpers for untyped JSON.
+//! stable output of `check -o json`.
 
 mod cluster;
 pub(super) mod command;
@@ -16,25 +16,13 @@ mod wrapper_port;
 use std::fmt;
 
 use serde::Serialize;
-use serde_json::Value;
 
+use crate::cli::api_client::ApiError;
 use crate::cli::text_wrap::wrap;
 use crate::common::diagnostics::Code;
 
 /// The indentation of a check's detail lines. It is as wide as the first column, which shows the outcome.
 const INDENT: &str = "         ";
-
-/// The response body of an API request, or the reason why it failed.
-pub type ApiResult = Result<Value, ApiError>;
-
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{message}")]
-pub struct ApiError {
-    /// The HTTP status code, or 0 if there was no response.
-    pub status: u16,
-    /// The API server's message, or a description of the connection failure.
-    pub message: String,
-}
 
 /// The faults that a check found (an empty list if it passed), or the API error that prevented the check from running.
 pub type Findings = Result<Vec<Fault>, ApiError>;
@@ -170,37 +158,5 @@ impl fmt::Display for CheckResult {
             writeln!(f, "{INDENT}see:  {docs_url}")?;
         }
         Ok(())
-    }
-}
-
-/// Iterates over a JSON array. Any other value counts as an empty array.
-pub fn array_items(array: &Value) -> impl Iterator<Item = &Value> + Clone {
-    array.as_array().into_iter().flatten()
-}
-
-/// Returns the contents of a JSON string, or `""` for any other value.
-pub fn str_or_empty(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// Returns `metadata.name`, or `""` if it is not set.
-pub fn object_name(object: &Value) -> &str {
-    str_or_empty(&object["metadata"]["name"])
-}
-
-/// Iterates over the objects in the response to a list request.
-///
-/// # Errors
-/// Returns the request's error if it failed.
-pub fn list_items(response: &ApiResult) -> Result<impl Iterator<Item = &Value> + Clone, ApiError> {
-    response.as_ref().map(|list| array_items(&list["items"])).map_err(ApiError::clone)
-}
-
-/// Returns the object in the response to a get request, or `None` for HTTP 404.
-fn optional_object(response: &ApiResult) -> Result<Option<&Value>, ApiError> {
-    match response {
-        Ok(object) => Ok(Some(object)),
-        Err(ApiError { status: 404, .. }) => Ok(None),
-        Err(error) => Err(error.clone()),
     }
 }

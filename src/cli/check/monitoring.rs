@@ -7,7 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{CheckResult, Fault, object_name, str_or_empty};
+use super::{CheckResult, Fault};
+use crate::cli::api_client::{object_name, str_or_empty};
 use crate::common::diagnostics::MONITORING_NOT_SELECTED;
 use crate::controller::cluster::{Labels, selects};
 

@@ -9,9 +9,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::wrapper_port::Network;
-use super::{
-    ApiError, ApiResult, CheckResult, Fault, Findings, Topic, array_items, list_items, object_name, optional_object,
-    str_or_empty,
+use super::{CheckResult, Fault, Findings, Topic};
+use crate::cli::api_client::{
+    ApiError, ApiResult, array_items, list_items, object_name, optional_object, str_or_empty,
 };
 use crate::common::config::options::Options;
 use crate::common::config::settings::Settings;

@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 
 use super::exit::Exit;
 use super::flags::PodFlags;
-use super::inject::read_documents;
+use super::input::read_documents;
 use crate::cli::demo::client::WebhookClient;
 use crate::cli::demo::report::ConnectionStats;
 use crate::cli::offline::{OfflineCluster, SharedClusters, apply_documents};

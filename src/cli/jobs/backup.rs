@@ -10,7 +10,7 @@ use kube::Client;
 use tokio::time::sleep;
 
 use crate::cli::api_client::{self, PodProxy};
-use crate::cli::inject::read_input;
+use crate::cli::input::read_input;
 use crate::cli::kubernetes::ClusterFlags;
 use crate::cli::progress::with_progress;
 use crate::common::diagnostics;

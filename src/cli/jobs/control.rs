@@ -11,8 +11,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::cli::api_client::{self, PodProxy};
-use crate::cli::check::object_name;
+use crate::cli::api_client::{self, PodProxy, object_name};
 use crate::cli::cluster_health::fetch_jobs_status;
 use crate::cli::text_wrap::printable;
 use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};

@@ -10,7 +10,7 @@ use kube::Client;
 use serde::Serialize;
 
 use crate::cli::api_client;
-use crate::cli::check::{array_items, str_or_empty};
+use crate::cli::api_client::{array_items, str_or_empty};
 use crate::cli::text_wrap::{printable, wrap};
 use crate::common::names::{label, object};
 use crate::common::text::{count_of, list_names};

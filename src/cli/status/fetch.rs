@@ -1,7 +1,6 @@
 //! Collects the data for `dkron-ha status` from the Kubernetes API server, from every dkron server's wrapper, from the
 //! leader's sidecar, and from dkron's HTTP API on one server per cluster.
 
-pub mod list;
 mod webhook;
 
 use std::collections::BTreeSet;
@@ -10,11 +9,12 @@ use anyhow::{anyhow, ensure};
 use futures_util::future::{join, try_join3};
 use futures_util::{StreamExt as _, stream};
 use kube::Client;
-use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::cli::api_client::{POD_TIMEOUT, PodProxy, get, select_cluster, strip_kind_prefix};
-use crate::cli::check::object_name;
+use crate::cli::api_client::list::list_by_namespace;
+use crate::cli::api_client::{
+    POD_TIMEOUT, PodProxy, get, object_name, select_cluster, strip_kind_prefix, with_stateful_set_kind,
+};
 use crate::cli::cluster_health::{self, cluster_of_server};
 use crate::cli::offline::pods_for_workload;
 use crate::cli::status::restarts::{NamespaceDetails, Workloads};
@@ -22,7 +22,6 @@ use crate::cli::status::{ClusterStatus, Report, ServerStatus};
 use crate::common::names::label;
 use crate::dkron::{Dkron, DkronError};
 use crate::health;
-use list::list_by_namespace;
 use webhook::{fetch_restarts, fetch_webhook};
 
 /// The number of clusters, and of namespaces, that are queried at once.
@@ -102,13 +101,6 @@ async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> Report {
     };
     let (clusters, restarts) = join(clusters, restarts).await;
     Report { clusters, restarts }
-}
-
-/// Adds `apiVersion` and `kind` to a StatefulSet. The API server omits them from the items of a list.
-pub fn with_stateful_set_kind(set: &Value) -> Value {
-    let mut set = set.clone();
-    json_patch::merge(&mut set, &json!({"apiVersion": "apps/v1", "kind": "StatefulSet"}));
-    set
 }
 
 async fn fetch_cluster(client: &Client, workloads: Workloads<'_>, name: &str) -> ClusterStatus {

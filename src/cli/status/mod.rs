@@ -14,6 +14,7 @@ use std::fmt;
 
 use serde_json::Value;
 
+use crate::cli::api_client::env_value;
 use crate::cli::text_wrap::{COLUMNS, printable, wrap};
 use crate::common::names::{annotation, env};
 use crate::common::protocol::state::{Phase, WrapperState};
@@ -312,13 +313,6 @@ impl fmt::Display for ClusterStatus {
         f.write_str(&wrap(&self.rollout_summary().unwrap_or_default(), ""))?;
         f.write_str(&self.format_findings())
     }
-}
-
-/// Returns the literal value of an environment variable, from the first container in the pod that defines it.
-pub fn env_value<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
-    let containers = ["containers", "initContainers"].into_iter().filter_map(|list| pod["spec"][list].as_array());
-    let env_lists = containers.flatten().filter_map(|container| container["env"].as_array());
-    env_lists.flatten().find(|variable| variable["name"] == name)?["value"].as_str()
 }
 
 #[cfg(test)]

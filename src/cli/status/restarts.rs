@@ -10,9 +10,8 @@ use std::fmt;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::env_value;
 use super::webhook::{Webhook, WebhookState};
-use crate::cli::check::{array_items, object_name, str_or_empty};
+use crate::cli::api_client::{array_items, env_value, object_name, str_or_empty};
 use crate::cli::text_wrap::{printable, wrap};
 use crate::common::names::{DOMAIN, env, injected, label};
 use crate::common::text::{count_of, list_names};

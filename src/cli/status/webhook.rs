@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::cli::check::{array_items, str_or_empty};
+use crate::cli::api_client::{array_items, str_or_empty};
 use crate::common::config::options::{RolloutMode, TABLE};
 
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::check::{array_items, str_or_empty};
+use dkron_ha::cli::api_client::{array_items, str_or_empty};
 use dkron_ha::common::k8s::manifest;
 use serde_json::{Value, json};
 use tempfile::TempDir;

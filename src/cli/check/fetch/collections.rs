@@ -6,9 +6,8 @@ use futures_util::future::join_all;
 use kube::Client;
 use serde_json::{Value, json};
 
-use crate::cli::api_client::get;
-use crate::cli::check::ApiResult;
-use crate::cli::status::fetch::list::{ObjectsByNamespace, list_by_namespace};
+use crate::cli::api_client::list::{ObjectsByNamespace, list_by_namespace};
+use crate::cli::api_client::{ApiResult, get};
 use crate::common::names::label;
 
 /// Up to this many namespaces are read one by one, which is cheaper than listing everything in a large Kubernetes

@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::cli::check::{ApiError, Fault, Findings};
+use crate::cli::api_client::ApiError;
+use crate::cli::check::{Fault, Findings};
 use crate::cli::text_wrap::COLUMNS;
 use crate::common::diagnostics::{LONG_EVERY_PERIOD, SERVICE_MISCONFIGURED};
 

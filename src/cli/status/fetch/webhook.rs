@@ -5,8 +5,7 @@ use hyper::Method;
 use kube::Client;
 use serde_json::Value;
 
-use crate::cli::api_client::{get, send};
-use crate::cli::check::array_items;
+use crate::cli::api_client::{array_items, get, send};
 use crate::cli::check::namespace::sample_pod;
 use crate::cli::status::restarts::{CurrentImage, NamespaceDetails, NamespaceRestarts, Workloads, wrapper_image};
 use crate::cli::status::webhook::{Webhook, WebhookState};

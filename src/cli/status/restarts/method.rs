@@ -4,7 +4,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 
-use crate::cli::check::{array_items, object_name, str_or_empty};
+use crate::cli::api_client::{array_items, object_name, str_or_empty};
 use crate::cli::status::webhook::Webhook;
 use crate::common::names::label;
 use crate::controller::rollout::is_leader_last;

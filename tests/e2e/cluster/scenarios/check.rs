@@ -1,7 +1,7 @@
 //! Breaks a healthy cluster in many ways, and verifies that `dkron-ha check` reports each fault.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::check::{array_items, str_or_empty};
+use dkron_ha::cli::api_client::{array_items, str_or_empty};
 use serde_json::Value;
 
 use crate::cluster::Cluster;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::check::{array_items, str_or_empty};
+use dkron_ha::cli::api_client::{array_items, str_or_empty};
 use serde_json::json;
 
 use crate::cluster::{Cluster, collapse_whitespace};

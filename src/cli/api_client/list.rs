@@ -6,8 +6,7 @@ use kube::Client;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use crate::cli::api_client::get;
-use crate::cli::check::{ApiError, str_or_empty};
+use crate::cli::api_client::{ApiError, get, str_or_empty};
 
 /// The number of objects per request, as in kubectl. A single request for a long list would time out.
 const PAGE_SIZE: usize = 500;

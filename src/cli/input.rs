@@ -1,0 +1,55 @@
+//! Reads the files and directories that `--filename` names, or standard input.
+
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+
+use crate::common::k8s::manifest::{self, Document};
+
+/// Reads all documents from the files and directories, in order.
+pub fn read_documents(paths: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
+    let mut documents = Vec::new();
+    for path in paths {
+        let files =
+            if path.is_dir() { list_manifests(path).with_context(|| input_name(path))? } else { vec![path.clone()] };
+        for file in files {
+            let input = read_input(&file)?;
+            documents.extend(manifest::read(&input.bytes).context(input.name)?);
+        }
+    }
+    Ok(documents)
+}
+
+/// Like kubectl, takes the YAML and JSON files in the order of their names, and leaves out subdirectories.
+fn list_manifests(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    files.retain(|file| {
+        file.is_file() && file.extension().is_some_and(|it| it == "yaml" || it == "yml" || it == "json")
+    });
+    files.sort();
+    Ok(files)
+}
+
+pub fn input_name(path: &Path) -> String {
+    if path.as_os_str() == "-" { "standard input".into() } else { path.display().to_string() }
+}
+
+/// The contents of a `--filename` argument.
+pub struct InputFile {
+    /// The name to use in error messages.
+    pub name: String,
+    pub bytes: Vec<u8>,
+}
+
+/// Reads a file, or stdin if the path is `-`.
+pub fn read_input(file: &Path) -> anyhow::Result<InputFile> {
+    let name = input_name(file);
+    let mut bytes = Vec::new();
+    if file.as_os_str() == "-" {
+        io::stdin().read_to_end(&mut bytes).with_context(|| name.clone())?;
+    } else {
+        bytes = std::fs::read(file).with_context(|| name.clone())?;
+    }
+    Ok(InputFile { name, bytes })
+}

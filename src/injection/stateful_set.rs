@@ -24,13 +24,21 @@ use crate::common::config::options::{Options, Role, RolloutMode};
 use crate::common::diagnostics;
 use crate::common::dkron_args::OwnNames;
 use crate::common::names::{annotation, label};
-use crate::injection::json::{Pointer, quoted};
+use crate::injection::json::{Pointer, Raw, to_raw};
 
 /// Kubernetes' default for `terminationGracePeriodSeconds`.
 const DEFAULT_GRACE_PERIOD_SECONDS: i64 = 30;
 
 /// The key and value of an annotation that pins a setting on the pod template.
 type PinnedAnnotation = (&'static str, String);
+
+/// A value for `spec.updateStrategy`.
+#[derive(serde::Serialize)]
+#[serde(tag = "type")]
+enum Strategy {
+    OnDelete,
+    RollingUpdate,
+}
 
 /// The injection of one StatefulSet, while its patch is being built.
 struct SetInjection<'r, 'a> {
@@ -166,7 +174,7 @@ impl SetInjection<'_, '_> {
         for key in [label::CLUSTER, label::SERVER_OF] {
             if let Some(value) = self.workload.object.metadata.labels.get(key) {
                 let labels_path = template_path().key("metadata").key("labels");
-                self.edit.remove(&labels_path, &Pointer::escape_token(key), &["labels/", key], &quoted(value));
+                self.edit.remove(&labels_path, key, &["labels/", key], Raw(to_raw(value).get()));
             }
         }
         self.set_metadata(&[(label::INJECTED, "true")], &pinned);
@@ -214,10 +222,10 @@ impl SetInjection<'_, '_> {
             validate_service_annotation(service, annotated, &template_path().key("metadata"))?;
         }
         let Some(old_spec) = old_spec else {
-            self.edit.set(new_spec.pod_management_policy, &spec_path, "podManagementPolicy", "\"Parallel\"");
+            self.edit.set(new_spec.pod_management_policy, &spec_path, "podManagementPolicy", &"Parallel");
             if service.is_none() {
                 let service = self.workload.options.service.as_deref().unwrap_or(set_name);
-                self.edit.set(new_spec.service_name, &spec_path, "serviceName", &quoted(service));
+                self.edit.set(new_spec.service_name, &spec_path, "serviceName", &service);
             }
             // Warn that `podManagementPolicy: OrderedReady` was replaced only if the user set it explicitly.
             // `OrderedReady` is also the API server's default, so only kubectl's `last-applied-configuration`
@@ -233,7 +241,7 @@ impl SetInjection<'_, '_> {
             ("serviceName", old_spec.service_name, new_spec.service_name),
         ] {
             if !stored.is_null() {
-                self.edit.set(submitted, &spec_path, field, stored.0);
+                self.edit.set(submitted, &spec_path, field, &stored);
             }
         }
         let stays_ordered = self.injected_template.is_none()
@@ -250,11 +258,11 @@ impl SetInjection<'_, '_> {
         let is_leader_last = self.workload.options.rollout == Some(RolloutMode::LeaderLast);
         let was_leader_last = self.stored_annotation(annotation::ROLLOUT) == Some("leader-last");
         let strategy = match (is_leader_last, is_on_delete) {
-            (true, false) => r#"{"type":"OnDelete"}"#,
-            (false, true) if was_leader_last => r#"{"type":"RollingUpdate"}"#,
+            (true, false) => Strategy::OnDelete,
+            (false, true) if was_leader_last => Strategy::RollingUpdate,
             _ => return,
         };
-        self.edit.set(submitted, &Pointer::new("/spec"), "updateStrategy", strategy);
+        self.edit.set(submitted, &Pointer::new("/spec"), "updateStrategy", &strategy);
     }
 
     /// Raises the termination grace period to the configured minimum, and returns the annotation that stores that
@@ -356,7 +364,7 @@ pub fn grace_period_seconds(spec: &Spec<'_>) -> i64 {
 /// Raises the pod's `terminationGracePeriodSeconds` to `minimum_seconds`. Never lowers it.
 pub fn raise_grace_period(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer, minimum_seconds: u32) {
     if grace_period_seconds(spec) < minimum_seconds.into() {
-        edit.set(spec.grace_period, spec_path, "terminationGracePeriodSeconds", &minimum_seconds.to_string());
+        edit.set(spec.grace_period, spec_path, "terminationGracePeriodSeconds", &minimum_seconds);
     }
 }
 

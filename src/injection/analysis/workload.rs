@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 
+use serde_json::value::RawValue;
+
 use super::annotations::Annotations;
 use super::cluster_size::SizeSources;
 use super::platform;
@@ -46,7 +48,7 @@ pub struct Workload<'a> {
     /// The ServiceAccount that the pod spec names, unless that is `default`.
     pub service_account: Option<Cow<'a, str>>,
     /// The `env` entries, as JSON, that the sidecar needs to call dkron Pro. Empty if plain HTTP is enough.
-    pub dkron_pro_env: Vec<String>,
+    pub dkron_pro_env: Vec<Box<RawValue>>,
     pub leave_hook: Option<LeaveHook<'a>>,
 }
 

@@ -6,10 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::value::RawValue;
+
 use super::Container;
 use crate::common::dkron_args::{is_env_var_for, parse_go_bool};
 use crate::common::names::{env, path};
-use crate::injection::json::{Raw, quoted};
+use crate::injection::edit::values::{EnvEntry, EnvSource, ValueFrom};
+use crate::injection::json::{Raw, to_raw};
 use crate::injection::object::EnvVar;
 
 /// Settings that only dkron Pro has.
@@ -17,7 +20,7 @@ const PRO_SETTINGS: [&str; 4] = ["username", "cert-file", "auto-tls", "disable-h
 
 /// Returns the `env` entries for the sidecar, as JSON. Returns none if dkron serves plain HTTP without authentication.
 /// `token_secret` names the Secret with an ACL token.
-pub fn sidecar_env(container: &Container<'_>, token_secret: Option<&str>) -> Vec<String> {
+pub fn sidecar_env(container: &Container<'_>, token_secret: Option<&str>) -> Vec<Box<RawValue>> {
     let is_configured = |name: &str| container.setting(name).is_configured();
     let is_pro = container.spec.image.contains("/dkron-pro") || PRO_SETTINGS.iter().any(|name| is_configured(name));
     let is_tls_disabled =
@@ -28,8 +31,8 @@ pub fn sidecar_env(container: &Container<'_>, token_secret: Option<&str>) -> Vec
     }
     let mut entries = vec![env_entry(env::API_PROXY_SOCKET, path::API_PROXY_SOCKET, Raw::ABSENT)];
     if let Some(secret) = token_secret {
-        let reference = [r#"{"secretKeyRef":{"name":"#, &quoted(secret), r#","key":"token"}}"#].concat();
-        entries.push(env_entry(env::DKRON_TOKEN, "", Raw(&reference)));
+        let source = EnvSource::ValueFrom(ValueFrom::SecretKeyRef { name: secret, key: "token" });
+        entries.push(to_raw(&EnvEntry { name: env::DKRON_TOKEN, source }));
     }
     let dkron_env = &*container.spec.env;
     let mut copied = BTreeSet::new();
@@ -49,7 +52,12 @@ pub fn sidecar_env(container: &Container<'_>, token_secret: Option<&str>) -> Vec
 /// Appends to `entries` those of the dkron container's `variables` that `value` refers to through `$(VAR)`, directly or
 /// indirectly, so that Kubernetes can expand `value` in the sidecar too. `copied` holds the indexes of the variables
 /// that are already in `entries`.
-fn copy_referenced(variables: &[EnvVar<'_>], value: &str, copied: &mut BTreeSet<usize>, entries: &mut Vec<String>) {
+fn copy_referenced(
+    variables: &[EnvVar<'_>],
+    value: &str,
+    copied: &mut BTreeSet<usize>,
+    entries: &mut Vec<Box<RawValue>>,
+) {
     let mut unresolved: BTreeSet<&str> = referenced_names(value).collect();
     let first_new_entry = entries.len();
     // An `env` entry can only refer to earlier entries, so one backward pass finds all direct and indirect references.
@@ -68,12 +76,9 @@ fn referenced_names(value: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the JSON of an `env` entry. It uses `value_from` if that is set, and `value` otherwise.
-fn env_entry(name: &str, value: &str, value_from: Raw<'_>) -> String {
-    if value_from.is_null() {
-        [r#"{"name":"#, &quoted(name), r#","value":"#, &quoted(value), "}"].concat()
-    } else {
-        [r#"{"name":"#, &quoted(name), r#","valueFrom":"#, value_from.0, "}"].concat()
-    }
+fn env_entry(name: &str, value: &str, value_from: Raw<'_>) -> Box<RawValue> {
+    let source = if value_from.is_null() { EnvSource::Value(value) } else { EnvSource::Copied(value_from) };
+    to_raw(&EnvEntry { name, source })
 }
 
 #[cfg(test)]
@@ -85,8 +90,8 @@ mod tests {
         let variables = [("A", "1"), ("C", "2"), ("B", "$(A)$(D)"), ("A", "3"), ("D", "4")];
         let json = variables.map(|(name, value)| env_entry(name, value, Raw::ABSENT));
         let mut entries = Vec::new();
-        let parsed = json.each_ref().map(|entry| Raw(entry).parse_or_default());
+        let parsed = json.each_ref().map(|entry| Raw(entry.get()).parse_or_default());
         copy_referenced(&parsed, "$(A)$(B)", &mut BTreeSet::new(), &mut entries);
-        assert_eq!(entries, [0, 2, 3].map(|index| &*json[index]));
+        assert_eq!(to_raw(&entries).get(), to_raw(&[0, 2, 3].map(|index| &json[index])).get());
     }
 }

@@ -6,11 +6,12 @@
 use std::sync::LazyLock;
 
 use k8s_openapi::api::core::v1 as core;
+use serde_json::value::RawValue;
 
 use super::{Container, command};
 use crate::common::names::{join_probe, path, port};
 use crate::injection::edit::Edit;
-use crate::injection::json::Raw;
+use crate::injection::json::{Raw, to_raw};
 use crate::injection::object::{ExecAction, Handler, NetworkAction};
 
 /// The liveness, readiness or startup probe of the dkron container.
@@ -82,7 +83,7 @@ fn resolve_named_port(name: &str, container: &Container<'_>) -> Option<u16> {
 
 /// The JSON of the probe that waits for a new agent to join. Its command always succeeds, so the limits only keep a slow
 /// node from failing it.
-fn join_probe_json(period_seconds: Option<i32>) -> String {
+fn join_probe_json(period_seconds: Option<i32>) -> Box<RawValue> {
     let command = [path::WRAPPER].into_iter().chain(join_probe::ARGS).map(str::to_owned).collect();
     let probe = core::Probe {
         exec: Some(core::ExecAction { command: Some(command) }),
@@ -91,21 +92,21 @@ fn join_probe_json(period_seconds: Option<i32>) -> String {
         failure_threshold: Some(1000),
         ..core::Probe::default()
     };
-    serde_json::to_string(&probe).unwrap_or_default()
+    to_raw(&probe)
 }
 
 /// The kubelet can wait a whole period before the first startup probe, and runs none after the first success.
-static STARTUP_JOIN_PROBE: LazyLock<String> = LazyLock::new(|| join_probe_json(Some(1)));
+static STARTUP_JOIN_PROBE: LazyLock<Box<RawValue>> = LazyLock::new(|| join_probe_json(Some(1)));
 
 /// The kubelet runs the first readiness probe at once, and repeats it for as long as the container runs.
-static READINESS_JOIN_PROBE: LazyLock<String> = LazyLock::new(|| join_probe_json(None));
+static READINESS_JOIN_PROBE: LazyLock<Box<RawValue>> = LazyLock::new(|| join_probe_json(None));
 
 /// Keeps a new agent's pod unready until the agent has joined, with a kind of probe that the container does not have.
 pub fn add_join_probe(edit: &mut Edit, container: &Container<'_>) {
     if !container.spec.startup_probe.is_present {
-        edit.add(&container.path, "startupProbe", &["container/startupProbe"], &STARTUP_JOIN_PROBE);
+        edit.add(&container.path, "startupProbe", &["container/startupProbe"], &*STARTUP_JOIN_PROBE);
     } else if !container.spec.readiness_probe.is_present {
-        edit.add(&container.path, "readinessProbe", &["container/readinessProbe"], &READINESS_JOIN_PROBE);
+        edit.add(&container.path, "readinessProbe", &["container/readinessProbe"], &*READINESS_JOIN_PROBE);
     }
 }
 

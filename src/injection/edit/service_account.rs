@@ -8,7 +8,7 @@ use crate::common::config::options::Role;
 use crate::common::dkron_args::parse_go_bool;
 use crate::common::names::{object, path};
 use crate::injection::analysis::workload::Workload;
-use crate::injection::json::{Pointer, quoted};
+use crate::injection::json::Pointer;
 use crate::injection::object::{ContainerEntry, Metadata, Spec, Volume, VolumeMount};
 
 /// The name prefix of the token volume that the API server adds to a pod before it calls webhooks.
@@ -62,14 +62,14 @@ pub fn required(workload: &Workload<'_>, role: Role) -> Option<&'static str> {
 ///
 /// Call this before anything is inserted into the lists of volumes or containers, since it removes items by index.
 pub fn assign(edit: &mut Edit, workload: &Workload<'_>, spec_path: &Pointer, role: Role) {
-    let Some(name_json) = required(workload, role).map(quoted) else { return };
+    let Some(name) = required(workload, role) else { return };
     let spec = workload.spec();
-    edit.set(spec.service_account_name, spec_path, "serviceAccountName", &name_json);
+    edit.set(spec.service_account_name, spec_path, "serviceAccountName", &name);
     if !spec.deprecated_service_account.is_absent() {
-        edit.set(spec.deprecated_service_account, spec_path, "serviceAccount", &name_json);
+        edit.set(spec.deprecated_service_account, spec_path, "serviceAccount", &name);
     }
     if role == Role::Server {
-        edit.set(spec.automount_token, spec_path, "automountServiceAccountToken", "false");
+        edit.set(spec.automount_token, spec_path, "automountServiceAccountToken", &false);
         remove_automounted_token(edit, spec, spec_path);
     }
 }

@@ -1,46 +1,61 @@
 //! Adds dkron-ha's volumes and mounts to a pod, and checks that their names and paths are not already in use.
 
+use std::sync::LazyLock;
+
+use serde_json::json;
+
 use super::Edit;
+use super::values::{Mount, Serialized};
 use crate::common::config::options::Role;
 use crate::common::diagnostics;
 use crate::common::names::{injected, path};
 use crate::injection::container::Container;
-use crate::injection::json::Pointer;
+use crate::injection::json::{Pointer, to_raw};
 use crate::injection::object::Spec;
 use crate::injection::verdict::Rejection;
 
 /// The volume that holds the wrapper binary and `desired.json`, the file in which the sidecar passes the StatefulSet's
 /// desired state to the wrapper. Together they take a little over half a megabyte. The size limit keeps a bug from
 /// filling the node's disk.
-const SHARED_VOLUME: &str = r#"{"name":"dkron-ha","emptyDir":{"sizeLimit":"16Mi"}}"#;
+static SHARED_VOLUME: LazyLock<Serialized> = LazyLock::new(|| empty_dir(injected::SHARED_VOLUME, "16Mi"));
 
 /// The volume to which the wrapper writes the merged dkron configuration file.
-const RUN_VOLUME: &str = r#"{"name":"dkron-ha-run","emptyDir":{"sizeLimit":"4Mi"}}"#;
+static RUN_VOLUME: LazyLock<Serialized> = LazyLock::new(|| empty_dir(injected::RUN_VOLUME, "4Mi"));
 
-/// The volume with the ServiceAccount token, which only the sidecar mounts. Its CA certificate comes from the
-/// `ConfigMap` `kube-root-ca.crt`, which Kubernetes creates in every namespace.
-const TOKEN_VOLUME: &str = concat!(
-    r#"{"name":"dkron-ha-token","projected":{"defaultMode":420,"sources":["#,
-    r#"{"serviceAccountToken":{"expirationSeconds":3607,"path":"token"}},"#,
-    r#"{"configMap":{"name":"kube-root-ca.crt","items":[{"key":"ca.crt","path":"ca.crt"}]}},"#,
-    r#"{"downwardAPI":{"items":[{"path":"namespace","#,
-    r#""fieldRef":{"apiVersion":"v1","fieldPath":"metadata.namespace"}}]}}]}}"#
-);
+/// The volume with the ServiceAccount token, which only the sidecar mounts.
+static TOKEN_VOLUME: LazyLock<Serialized> = LazyLock::new(token_volume);
 
-/// The dkron container's mount of the volume that holds the wrapper. It is read-only, because jobs run in that
-/// container and must not be able to change the wrapper.
-const SHARED_MOUNT: &str = r#"{"name":"dkron-ha","mountPath":"/dkron-ha","readOnly":true}"#;
-const RUN_MOUNT: &str = r#"{"name":"dkron-ha-run","mountPath":"/dkron-ha-run"}"#;
+/// The dkron container's mounts. The volume that holds the wrapper is read-only, because jobs run in that container and
+/// must not be able to change the wrapper.
+const MOUNTS: [Mount; 2] = [
+    Mount { name: injected::SHARED_VOLUME, path: path::SHARED_DIR, read_only: true },
+    Mount { name: injected::RUN_VOLUME, path: path::RUN_DIR, read_only: false },
+];
 
 const RESERVED_VOLUME_NAMES: [&str; 3] = [injected::SHARED_VOLUME, injected::RUN_VOLUME, injected::TOKEN_VOLUME];
 const RESERVED_CONTAINER_NAMES: [&str; 2] = [injected::INSTALL_CONTAINER, injected::SIDECAR_CONTAINER];
 
+fn empty_dir(name: &'static str, size_limit: &str) -> Serialized {
+    Serialized { name, json: to_raw(&json!({"name": name, "emptyDir": {"sizeLimit": size_limit}})) }
+}
+
+/// The CA certificate comes from the `ConfigMap` `kube-root-ca.crt`, which Kubernetes creates in every namespace.
+fn token_volume() -> Serialized {
+    let name = injected::TOKEN_VOLUME;
+    let namespace = json!({"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}});
+    let sources = json!([
+        {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
+        {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
+        {"downwardAPI": {"items": [namespace]}},
+    ]);
+    Serialized { name, json: to_raw(&json!({"name": name, "projected": {"defaultMode": 0o644, "sources": sources}})) }
+}
+
 /// Adds the volumes that the pod does not have yet. Only servers have a sidecar, so only they get the token volume.
 pub fn add_volumes(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer, role: Role) {
-    let common = [(injected::SHARED_VOLUME, [SHARED_VOLUME]), (injected::RUN_VOLUME, [RUN_VOLUME])];
-    let token = (role == Role::Server).then_some((injected::TOKEN_VOLUME, [TOKEN_VOLUME]));
+    let token = (role == Role::Server).then(|| &*TOKEN_VOLUME);
     let exists = |name: &str| spec.volumes.iter().any(|volume| *volume.name == *name);
-    let missing = common.into_iter().chain(token).filter(|(name, _)| !exists(name));
+    let missing = [&*SHARED_VOLUME, &*RUN_VOLUME].into_iter().chain(token).filter(|volume| !exists(volume.name));
     edit.append(spec_path, "volumes", spec.volumes.is_empty(), "volumes", missing);
 }
 
@@ -58,8 +73,7 @@ pub fn safe_to_evict_volumes(existing: Option<&str>) -> String {
 /// one to which the wrapper writes dkron's configuration file.
 pub fn add_mounts(edit: &mut Edit, container: &Container<'_>) {
     let mounts = &container.spec.volume_mounts;
-    let required = [(injected::SHARED_VOLUME, [SHARED_MOUNT]), (injected::RUN_VOLUME, [RUN_MOUNT])];
-    let missing = required.into_iter().filter(|(name, _)| !mounts.iter().any(|mount| *mount.name == **name));
+    let missing = MOUNTS.into_iter().filter(|required| !mounts.iter().any(|mount| *mount.name == *required.name));
     edit.append(&container.path, "volumeMounts", mounts.is_empty(), "container/volumeMounts", missing);
 }
 
@@ -124,22 +138,4 @@ fn is_reserved_path(mount_path: &str) -> bool {
     [path::SHARED_DIR, path::RUN_DIR]
         .iter()
         .any(|reserved| mount_path.strip_prefix(reserved).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn json_constants_match_the_shared_names_and_paths() {
-        let parse = |json| serde_json::from_str::<serde_json::Value>(json).unwrap();
-        let volume_names = [SHARED_VOLUME, RUN_VOLUME, TOKEN_VOLUME].map(|json| parse(json)["name"].clone());
-        assert_eq!(volume_names, RESERVED_VOLUME_NAMES);
-        for (json, name, mount_path) in [
-            (SHARED_MOUNT, injected::SHARED_VOLUME, path::SHARED_DIR),
-            (RUN_MOUNT, injected::RUN_VOLUME, path::RUN_DIR),
-        ] {
-            assert_eq!((&parse(json)["name"], &parse(json)["mountPath"]), (&name.into(), &mount_path.into()));
-        }
-    }
 }

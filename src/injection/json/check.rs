@@ -165,7 +165,7 @@ mod tests {
         let object: Object<'_> = serde_json::from_str(r#"{"list":[{},{"raw":{"a":1}}],"map":{"a/b":"c"}}"#).unwrap();
         let mut patch = Patch::default();
         for (operation, path) in operations {
-            patch.push(*operation, &[path], &["{}"]);
+            patch.push(*operation, (*path).to_owned(), &());
         }
         patch.check_applies_to(&object).is_ok()
     }

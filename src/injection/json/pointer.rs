@@ -43,6 +43,10 @@ impl Pointer {
         self.key(&index.to_string())
     }
 
+    pub fn into_string(self) -> String {
+        self.0.into_owned()
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }

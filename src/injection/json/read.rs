@@ -301,6 +301,13 @@ impl<'a> Raw<'a> {
     }
 }
 
+/// Writes the user's value unchanged. It is not parsed into a `Value`, because it can have any size.
+impl serde::Serialize for Raw<'_> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serde_json::from_str::<&RawValue>(self.0).map_err(serde::ser::Error::custom)?.serialize(serializer)
+    }
+}
+
 impl<'a> Deserialize<'a> for Raw<'a> {
     fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
         <&RawValue>::deserialize(deserializer).map(|raw| Self(raw.get()))

@@ -1,7 +1,6 @@
 //! Renders the JSON of the two containers that injection adds: the sidecar, and the installer, which is the init
 //! container that copies the wrapper into the pod.
 
-use serde::ser::{Error as _, Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -9,29 +8,28 @@ use super::resources::ResourcePolicy;
 use crate::common::config::options::{Options, SidecarMode};
 use crate::common::config::settings::Settings;
 use crate::common::names::{env, injected, path, port};
+use crate::injection::edit::values::{EnvEntry, HttpGet, Mount, Serialized};
+use crate::injection::json::to_raw;
 
 /// The ID of the non-root user in the dkron-ha image. The injected containers only get it as `runAsUser` if the pod
 /// runs as root, because some platforms assign user IDs themselves.
 const NON_ROOT_UID: u32 = 65_532;
 
-/// The variables that identify the pod, for both the dkron container and the sidecar. Each is given as its name and the
-/// fragments of its JSON.
-pub const DOWNWARD_API_ENV: [(&str, [&str; 5]); 3] = [
-    field_ref(env::POD_NAME, "metadata.name"),
-    field_ref(env::POD_IP, "status.podIP"),
-    field_ref(env::STATEFULSET_NAMESPACE, "metadata.namespace"),
+/// The variables that identify the pod, for both the dkron container and the sidecar.
+pub const DOWNWARD_API_ENV: [EnvEntry<'_>; 3] = [
+    EnvEntry::pod_field(env::POD_NAME, "metadata.name"),
+    EnvEntry::pod_field(env::POD_IP, "status.podIP"),
+    EnvEntry::pod_field(env::STATEFULSET_NAMESPACE, "metadata.namespace"),
 ];
 
-const fn field_ref<'a>(name: &'a str, field: &'a str) -> (&'a str, [&'a str; 5]) {
-    (name, [r#"{"name":""#, name, r#"","valueFrom":{"fieldRef":{"apiVersion":"v1","fieldPath":""#, field, r#""}}}"#])
-}
+const SHARED_MOUNT: Mount = Mount { name: injected::SHARED_VOLUME, path: path::SHARED_DIR, read_only: false };
+const TOKEN_MOUNT: Mount = Mount { name: injected::TOKEN_VOLUME, path: path::SERVICE_ACCOUNT_DIR, read_only: true };
 
-/// The JSON text of the injected containers.
 #[derive(Clone, Debug)]
 pub struct InjectedContainers {
     /// The init container that copies the wrapper into the shared volume.
-    pub installer: String,
-    pub sidecar: String,
+    pub installer: Serialized,
+    pub sidecar: Serialized,
 }
 
 /// The injected containers of the pods that use the default options, for one combination of the remaining inputs.
@@ -53,7 +51,7 @@ pub struct ContainerInputs<'a> {
     /// dkron's HTTP port, if it is known and differs from the default.
     pub dkron_port: Option<u16>,
     /// The `env` entries, as JSON, that the sidecar needs to call dkron Pro.
-    pub dkron_pro_env: &'a [String],
+    pub dkron_pro_env: &'a [Box<RawValue>],
 }
 
 impl ContainerInputs<'_> {
@@ -78,40 +76,35 @@ impl ContainerInputs<'_> {
 
     /// Renders the init container that copies the wrapper into the shared volume. It needs neither a network nor a
     /// shell.
-    fn render_installer(&self) -> String {
+    fn render_installer(&self) -> Serialized {
         let command = [path::IMAGE_DKRON_HA_INIT, "install", path::WRAPPER];
-        let volume_mounts = json!([{"name": injected::SHARED_VOLUME, "mountPath": path::SHARED_DIR}]);
-        self.base_container(injected::INSTALL_CONTAINER, &command, volume_mounts).to_json()
+        self.base_container(injected::INSTALL_CONTAINER, &command, &[SHARED_MOUNT]).to_json()
     }
 
     /// Renders the sidecar, either as a native sidecar (an init container that keeps running) or as a regular
     /// container.
-    fn render_sidecar(&self, settings: &Settings) -> String {
-        let mut env_entries = DOWNWARD_API_ENV.map(|(_, fragments)| fragments.concat()).to_vec();
+    fn render_sidecar(&self, settings: &Settings) -> Serialized {
+        let mut env_entries = DOWNWARD_API_ENV.map(|entry| to_raw(&entry)).to_vec();
         let ports = [
             (env::DKRON_HTTP_PORT, self.dkron_port),
             (env::WRAPPER_PORT, non_default_port(settings.ports.wrapper, port::WRAPPER)),
             (env::SIDECAR_PORT, non_default_port(settings.ports.sidecar, port::SIDECAR)),
         ];
         for (name, port) in ports {
-            env_entries.extend(port.map(|port| json!({"name": name, "value": port.to_string()}).to_string()));
+            env_entries.extend(port.map(|port| to_raw(&EnvEntry::value(name, &port.to_string()))));
         }
         // Make the sidecar's allocator, mimalloc, release freed memory at once. By default it keeps that memory for a
         // second, which adds 5 MiB to the sidecar's peak usage after a large job backup.
-        env_entries.push(json!({"name": "MIMALLOC_PURGE_DELAY", "value": "0"}).to_string());
+        env_entries.push(to_raw(&EnvEntry::value("MIMALLOC_PURGE_DELAY", "0")));
 
         let command = [path::IMAGE_DKRON_HA, "label"];
-        let volume_mounts = json!([
-            {"name": injected::SHARED_VOLUME, "mountPath": path::SHARED_DIR},
-            {"name": injected::TOKEN_VOLUME, "mountPath": path::SERVICE_ACCOUNT_DIR, "readOnly": true}
-        ]);
         let readiness_probe =
-            json!({"httpGet": {"path": path::READYZ, "port": settings.ports.sidecar}, "periodSeconds": 2});
+            json!({"httpGet": HttpGet { path: path::READYZ, port: settings.ports.sidecar }, "periodSeconds": 2});
         let sidecar = ContainerJson {
-            env: env_entries.iter().chain(self.dkron_pro_env).map(|entry| VerbatimJson(entry)).collect(),
+            env: env_entries.iter().chain(self.dkron_pro_env).map(|entry| &**entry).collect(),
             readiness_probe: Some(readiness_probe),
             restart_policy: is_native_sidecar(self.options).then_some("Always"),
-            ..self.base_container(injected::SIDECAR_CONTAINER, &command, volume_mounts)
+            ..self.base_container(injected::SIDECAR_CONTAINER, &command, &[SHARED_MOUNT, TOKEN_MOUNT])
         };
         sidecar.to_json()
     }
@@ -120,7 +113,12 @@ impl ContainerInputs<'_> {
     ///
     /// It meets the Pod Security Standard `restricted`. It normally has both requests and limits, since a ResourceQuota
     /// or LimitRange may require them.
-    fn base_container<'c>(&'c self, name: &'c str, command: &'c [&'c str], volume_mounts: Value) -> ContainerJson<'c> {
+    fn base_container<'c>(
+        &'c self,
+        name: &'static str,
+        command: &'c [&'c str],
+        volume_mounts: &'static [Mount],
+    ) -> ContainerJson<'c> {
         let options = self.options;
         let mut security_context = json!({
             "allowPrivilegeEscalation": false,
@@ -158,7 +156,7 @@ impl ContainerInputs<'_> {
 #[derive(serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ContainerJson<'a> {
-    name: &'a str,
+    name: &'static str,
     image: Option<&'a str>,
     image_pull_policy: Option<&'a str>,
     resources: Value,
@@ -167,28 +165,17 @@ struct ContainerJson<'a> {
     /// The container's `env` entries as JSON text. They are not parsed into a `Value`, because entries that were copied
     /// from the dkron container can have any size.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    env: Vec<VerbatimJson<'a>>,
+    env: Vec<&'a RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     readiness_probe: Option<Value>,
-    volume_mounts: Value,
+    volume_mounts: &'static [Mount],
     #[serde(skip_serializing_if = "Option::is_none")]
     restart_policy: Option<&'a str>,
 }
 
 impl ContainerJson<'_> {
-    fn to_json(&self) -> String {
-        // Serializing could only fail for an `env` entry that is not valid JSON. That cannot happen, because the
-        // entries are built from constants, escaped strings and values that the request's parser has accepted.
-        serde_json::to_string(self).unwrap_or_default()
-    }
-}
-
-/// JSON text that is serialized unchanged, as a [`RawValue`].
-struct VerbatimJson<'a>(&'a str);
-
-impl Serialize for VerbatimJson<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serde_json::from_str::<&RawValue>(self.0).map_err(S::Error::custom)?.serialize(serializer)
+    fn to_json(&self) -> Serialized {
+        Serialized { name: self.name, json: to_raw(self) }
     }
 }
 

@@ -3,7 +3,9 @@
 pub mod injected_containers;
 pub mod repair;
 pub mod resources;
+mod spread;
 
+use std::borrow::Cow;
 use std::ops::ControlFlow::{Break, Continue};
 
 use super::analysis::backup::SharedToken;
@@ -16,6 +18,7 @@ use super::container::entry_point::{self, EntryPoint};
 use super::container::find_dkron::Hints;
 use super::container::probes::{self, ProbeTarget};
 use super::container::role;
+use super::edit::values::{EnvEntry, HttpGet};
 use super::edit::{Edit, service_account, volumes};
 use super::object::Metadata;
 use super::stateful_set::{grace_period_seconds, raise_grace_period, validate_service_annotation};
@@ -26,8 +29,8 @@ use crate::common::config::defaults_version;
 use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, UnblockMode, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::dkron_args::OwnNames;
-use crate::common::names::{annotation, env, injected, label, path, port};
-use crate::injection::json::{Pointer, escaped, quoted};
+use crate::common::names::{annotation, env, label, path, port};
+use crate::injection::json::Pointer;
 use injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_port};
 use resources::ResourcePolicy;
 
@@ -218,12 +221,12 @@ impl PodInjection<'_, '_> {
             self.redirect_probes(&mut edit);
             self.remove_leave_hook(&mut edit);
         }
-        self.add_topology_spread(&mut edit, &identity.cluster);
+        spread::add_constraints(&mut edit, spec, &identity.cluster);
         if is_bare_pod && spec.hostname.is_unset() {
-            edit.set(spec.hostname, &spec_path, "hostname", &quoted(&metadata.name));
+            edit.set(spec.hostname, &spec_path, "hostname", &&*metadata.name);
         }
         if spec.subdomain.is_unset() {
-            edit.set(spec.subdomain, &spec_path, "subdomain", &quoted(&identity.service));
+            edit.set(spec.subdomain, &spec_path, "subdomain", &identity.service);
         }
         self.warnings.extend(self.workload.warnings(RoleDetails::Server(&sizes), self.engine.settings.ports));
         if is_bare_pod {
@@ -304,14 +307,13 @@ impl PodInjection<'_, '_> {
         for probe in self.workload.probes.iter().filter(|probe| !matches!(probe.target, ProbeTarget::Other)) {
             let probe_path = self.workload.container.path.key(probe.field);
             let record_key = |handler| ["container/", probe.field, handler];
-            let port = self.engine.settings.ports.wrapper.to_string();
-            let http_get = [r#"{"path":""#, probe.wrapper_route, r#"","port":"#, &port, "}"].concat();
+            let http_get = HttpGet { path: probe.wrapper_route, port: self.engine.settings.ports.wrapper };
             match probe.target {
                 ProbeTarget::DkronHttp(old) => {
                     edit.overwrite(old, &probe_path, "httpGet", &record_key("/httpGet"), &http_get);
                 }
                 ProbeTarget::DkronTcp(old) => {
-                    edit.remove(&probe_path, "tcpSocket", &record_key("/tcpSocket"), old.0);
+                    edit.remove(&probe_path, "tcpSocket", &record_key("/tcpSocket"), old);
                     edit.add(&probe_path, "httpGet", &record_key("/httpGet"), &http_get);
                 }
                 ProbeTarget::MayFailBeforeJoin(_) | ProbeTarget::Other => {}
@@ -324,10 +326,10 @@ impl PodInjection<'_, '_> {
         let container = &self.workload.container;
         match self.workload.leave_hook {
             Some(LeaveHook { raw, has_siblings: true }) => {
-                edit.remove(&container.path.key("lifecycle"), "preStop", &["container/lifecycle/preStop"], raw.0);
+                edit.remove(&container.path.key("lifecycle"), "preStop", &["container/lifecycle/preStop"], raw);
             }
             Some(LeaveHook { has_siblings: false, .. }) => {
-                edit.remove(&container.path, "lifecycle", &["container/lifecycle"], container.spec.lifecycle.0);
+                edit.remove(&container.path, "lifecycle", &["container/lifecycle"], container.spec.lifecycle);
             }
             None => {}
         }
@@ -347,15 +349,13 @@ impl PodInjection<'_, '_> {
             dkron_pro_env: if role == Role::Server { &self.workload.dkron_pro_env } else { &[] },
         });
         let exists = |name: &str| spec.all_containers().any(|entry| *entry.container.name == *name);
-        let if_missing = |name, json| (!exists(name)).then_some((name, [json]));
-        let mut installer = if_missing(injected::INSTALL_CONTAINER, &*containers.installer);
-        let mut sidecar =
-            if_missing(injected::SIDECAR_CONTAINER, &*containers.sidecar).filter(|_| role == Role::Server);
+        let mut installer = Some(&containers.installer).filter(|installer| !exists(installer.name));
+        let mut sidecar = Some(&containers.sidecar).filter(|sidecar| role == Role::Server && !exists(sidecar.name));
         let has_init_containers = !spec.init_containers.is_empty();
         // Make the container that installs the wrapper the first init container. It depends on no other container, and
         // later init containers can then use the wrapper.
-        if let Some((name, [json])) = installer.take_if(|_| has_init_containers) {
-            edit.add(&spec_path.key("initContainers"), "0", &["initContainers/", name], json);
+        if let Some(installer) = installer.take_if(|_| has_init_containers) {
+            edit.add(&spec_path.key("initContainers"), "0", &["initContainers/", installer.name], installer);
         }
         // A native sidecar becomes the last init container. The user's init containers do not need it, and should not
         // wait for it.
@@ -400,45 +400,16 @@ impl PodInjection<'_, '_> {
             (env::ROLE, Some(role::env_value(self.workload.role.value).into())),
             (env::GRACE, Some(grace_period.to_string().into())),
             (env::STORAGE, storage.map(|storage| storage.text().into())),
-            (env::CLUSTER_DOMAIN, options.cluster_domain.as_deref().map(escaped)),
+            (env::CLUSTER_DOMAIN, options.cluster_domain.as_deref().map(Cow::Borrowed)),
             (env::WRAPPER_PORT, wrapper_port.map(|port| port.to_string().into())),
             (env::DKRON_HTTP_PORT, self.non_default_dkron_port().map(|port| port.to_string().into())),
             (env::DKRON_RPC_PORT, rpc_port.map(|port| port.to_string().into())),
         ];
-        let role_env: Vec<_> = role_env.iter().map(|(name, value)| (*name, value.map(escaped))).collect();
-        let entries = common_env.iter().chain(&role_env).filter_map(|(name, value)| {
-            Some((*name, [r#"{"name":""#, name, r#"","value":""#, value.as_deref()?, r#""}"#]))
-        });
-        let missing = DOWNWARD_API_ENV.into_iter().chain(entries).filter(|(name, _)| container.env_var(name).is_none());
+        let values = common_env.iter().map(|(name, value)| (*name, value.as_deref())).chain(role_env.iter().copied());
+        let entries = values.filter_map(|(name, value)| Some(EnvEntry::value(name, value?)));
+        let missing =
+            DOWNWARD_API_ENV.into_iter().chain(entries).filter(|entry| container.env_var(entry.name).is_none());
         edit.append(&container.path, "env", container.spec.env.is_empty(), "container/env", missing);
-    }
-
-    /// Asks the scheduler to spread the servers of a cluster over zones and nodes, since servers on one node fail
-    /// together. Does nothing if the user has set pod affinity, anti-affinity or spread constraints.
-    fn add_topology_spread(&self, edit: &mut Edit, cluster: &str) {
-        let spec = self.workload.spec();
-        let user_rules =
-            [spec.affinity.pod_affinity, spec.affinity.pod_anti_affinity, spec.topology_spread_constraints];
-        if user_rules.iter().any(|rule| !rule.is_unset()) {
-            return;
-        }
-        let shared_fields = [
-            r#""whenUnsatisfiable":"ScheduleAnyway","labelSelector":{"matchLabels":{""#,
-            label::CLUSTER,
-            r#"":""#,
-            &escaped(cluster),
-            r#""}}"#,
-        ]
-        .concat();
-        let constraints = [
-            r#"[{"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","#,
-            &shared_fields,
-            r#"},{"maxSkew":1,"topologyKey":"kubernetes.io/hostname","#,
-            &shared_fields,
-            "}]",
-        ]
-        .concat();
-        edit.set(spec.topology_spread_constraints, &Pointer::new("/spec"), "topologySpreadConstraints", &constraints);
     }
 
     /// Adds the labels and annotations, and returns the verdict.
@@ -482,11 +453,10 @@ impl PodInjection<'_, '_> {
     }
 }
 
-/// Returns the JSON of the `command` that runs `entry_point` under the wrapper. The container's `args` are unchanged,
-/// and follow this command as they followed the original one.
-fn wrapped_command(entry_point: &EntryPoint<'_>) -> String {
-    let find_flag = if entry_point.value.is_none() { r#""--find-dkron","# } else { "" };
-    let original: String =
-        entry_point.value.iter().flatten().map(|arg| [",\"", &escaped(arg), "\""].concat()).collect();
-    ["[\"", path::WRAPPER, r#"","run","#, find_flag, r#""--""#, &original, "]"].concat()
+/// Returns the `command` that runs `entry_point` under the wrapper. The container's `args` are unchanged, and follow
+/// this command as they followed the original one.
+fn wrapped_command<'e>(entry_point: &'e EntryPoint<'_>) -> Vec<&'e str> {
+    let find_flag = entry_point.value.is_none().then_some("--find-dkron");
+    let original = entry_point.value.iter().flatten().map(|arg| &**arg);
+    [path::WRAPPER, "run"].into_iter().chain(find_flag).chain(["--"]).chain(original).collect()
 }

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use crate::common::names::{annotation, env, injected};
 use crate::injection::analysis::workload::Workload;
 use crate::injection::edit::Edit;
-use crate::injection::json::{List, Pointer, Text, quoted};
+use crate::injection::json::{List, Pointer, Text};
 
 #[derive(Deserialize)]
 struct Status<'a> {
@@ -24,7 +24,7 @@ pub fn restore_restart_policy(edit: &mut Edit, workload: &Workload<'_>) {
             sidecar.restart_policy,
             &Pointer::new("/spec/initContainers").index(index),
             "restartPolicy",
-            "\"Always\"",
+            &"Always",
         );
     }
 }
@@ -43,7 +43,7 @@ pub fn update_namespace(edit: &mut Edit, workload: &Workload<'_>, namespace: &st
         };
         let is_this_variable = |key: &Text<'_>| key.strip_prefix("container/env/") == Some(name);
         if status().is_some_and(|status| status.added.iter().any(is_this_variable)) {
-            edit.add(&container.path.key("env").index(index), "value", &[name], &quoted(&new));
+            edit.add(&container.path.key("env").index(index), "value", &[name], &new);
         }
     }
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer, managed_fields};
 use crate::common::diagnostics::{self, INFORMATIONAL};
 use crate::common::k8s::account::ServiceAccountRef;
-use crate::injection::json::{Patch, Pointer, Raw, Text, escaped, objects, type_mismatch};
+use crate::injection::json::{Patch, Pointer, Raw, Text, objects, to_raw, type_mismatch};
 use crate::injection::{Decision, Engine, Kind, Object, Rejection, Request, Verdict, Warning};
 
 const API_VERSION: &str = "admission.k8s.io/v1";
@@ -170,7 +170,7 @@ fn allow(uid: &str, patch: Option<Patch>, warnings: &[Warning], labels: ReviewLa
     let patch = patch.map(Patch::into_json).unwrap_or_default();
     let mut body = String::with_capacity(512 + patch.len() * 4 / 3);
     body.push_str(r#"{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"allowed":true,"uid":"#);
-    body.extend(["\"", &escaped(uid), "\""]);
+    body.push_str(to_raw(uid).get());
     if !warnings.is_empty() {
         let to_text = |warning: &Warning| warning.to_string();
         // All warnings go to the audit log as an audit annotation, whose key the API server prefixes with the webhook's

@@ -13,8 +13,8 @@ use dkron_ha::job_backup::{BackupError, list, order};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
+use test_support::job_api::{Job, JobApi};
 
-use crate::job_api::{Job, JobApi};
 use crate::{read, recorded};
 
 const RECORD_KEY: &str = "dkron_record.json";

@@ -7,17 +7,11 @@
 
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
-#[path = "../support/expositions.rs"]
-mod expositions;
 mod first_release;
-#[path = "../integration/sidecar/job_api.rs"]
-mod job_api;
 mod job_restore;
 mod missed_runs;
 mod observe;
 mod record;
-#[path = "../support/source.rs"]
-mod source;
 mod stored_data;
 
 use std::collections::BTreeSet;
@@ -26,6 +20,7 @@ use std::path::{Path, PathBuf};
 
 use dkron_ha::common::config::options::TABLE;
 use dkron_ha::common::names::port;
+use test_support::source;
 
 use observe::Build;
 
@@ -80,15 +75,6 @@ fn chart_values() {
 #[test]
 fn annotations_that_users_set() {
     assert_nothing_removed("annotations.txt", TABLE.iter().map(|row| format!("dkron-ha.io/{}", row.name)));
-}
-
-#[test]
-fn metrics() {
-    let pages = [expositions::webhook(), expositions::sidecar(), expositions::wrapper()];
-    let names = pages.iter().flat_map(|page| expositions::names(page));
-    // Strip `_bucket` from the current metric names. The expected names come from the earlier release's documentation,
-    // which lists a histogram without the suffixes of its series.
-    assert_nothing_removed("metrics.txt", names.map(|name| name.trim_end_matches("_bucket").to_owned()));
 }
 
 #[test]

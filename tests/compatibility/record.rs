@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
+use test_support::source;
+
 use crate::observe::Build;
-use crate::{read, recorded, source};
+use crate::{read, recorded};
 
 #[test]
 #[ignore = "rewrites the recorded files; see README.md"]

@@ -2,15 +2,11 @@
 
 #![allow(clippy::panic, reason = "test helpers fail by panicking")]
 
-#[path = "../support/source.rs"]
-#[allow(dead_code, reason = "shared with another suite, which uses the rest")]
-mod source;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use source::{Module, is_within};
+use test_support::source::{self, Module, is_within};
 
 /// A top-level module of the crate, and the other top-level modules that it may use. Every module may use `common`.
 struct Part {

@@ -1,6 +1,4 @@
 //! A seeded pseudo-random number generator (splitmix64). It needs no dependency, and takes about 1 ns per number.
-//!
-//! `tests/integration/ca_rotation` includes this file too.
 
 /// A generator that always returns the same sequence for the same seed.
 #[derive(Clone, Debug)]

@@ -8,9 +8,8 @@ use hyper::Request;
 use kube::client::Body;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::Value;
+use test_support::kubernetes::kubectl::Kubectl;
 use tokio::runtime::Runtime;
-
-use crate::kubectl::Kubectl;
 
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 

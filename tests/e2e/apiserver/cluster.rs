@@ -10,15 +10,15 @@ use anyhow::{Context, Result};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::json;
 use tempfile::TempDir;
+use test_support::kubernetes::kubectl::Kubectl;
+use test_support::wait::wait_until;
 
 use crate::assets::Assets;
 use crate::control_plane::ControlPlane;
 use crate::helm::Helm;
 use crate::installation::Installation;
-use crate::kubectl::Kubectl;
 use crate::namespace::Namespace;
 use crate::program::dkron_ha;
-use crate::wait::wait_until;
 use crate::webhook::Webhook;
 
 /// How long to wait for a controller to act, or for a watch to deliver a change. Either takes less than a second on an

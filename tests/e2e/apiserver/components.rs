@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use rcgen::KeyPair;
+use test_support::kubernetes::ca::{CertAndKey, CertFiles, TestCa};
+use test_support::kubernetes::kubectl::kubeconfig;
 
 use crate::audit::{AuditLog, AuditPolicy};
-use crate::ca::{CertAndKey, CertFiles, TestCa};
-use crate::kubectl::kubeconfig;
 
 const LOOPBACK: Ipv4Addr = Ipv4Addr::LOCALHOST;
 

@@ -2,22 +2,21 @@
 //!
 //! Pods are stored and controllers act on them, but nothing schedules or runs a pod.
 
-use std::fs;
-use std::io;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use anyhow::{Context, Result, anyhow};
 use tempfile::TempDir;
+use test_support::kubernetes::kubectl::Kubectl;
+use test_support::kubernetes::process::{Process, UnexpectedExit};
+use test_support::kubernetes::stopwatch::Stopwatch;
+use test_support::wait::{TimedOut, wait_until};
 
 use crate::assets::Assets;
 use crate::audit::AuditLog;
 use crate::components::{self, Files, Ports, Profile};
-use crate::kubectl::Kubectl;
-use crate::process::{Process, UnexpectedExit};
-use crate::stopwatch::Stopwatch;
-use crate::wait::{TimedOut, wait_until};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 

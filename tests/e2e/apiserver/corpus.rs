@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use dkron_ha::common::k8s::manifest;
 use serde_json::Value;
-
-use crate::command::Output;
-use crate::kubectl::Kubectl;
+use test_support::kubernetes::command::Output;
+use test_support::kubernetes::kubectl::Kubectl;
 
 pub const CORPUS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/manifests");
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use tempfile::TempDir;
+use test_support::wait::wait_until;
 
 use crate::api::ApiClient;
 use crate::components::Profile;
@@ -12,7 +13,6 @@ use crate::control_plane::{ControlPlane, LOG_DIR};
 use crate::installation::Installation;
 use crate::replica::{Replica, ReplicaConfig};
 use crate::service::FakeService;
-use crate::wait::wait_until;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -8,14 +8,14 @@ use anyhow::{Context, Result};
 use dkron_ha::common::names::object::{CA_SECRET, INSTALLATION};
 use dkron_ha::common::names::path::MUTATE;
 use serde_json::{Value, json};
+use test_support::kubernetes::command::Output;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::command::Output;
 use crate::control_plane::LOG_DIR;
 use crate::program::{self, dkron_ha};
 use crate::replica::{Replica, ReplicaConfig};
 use crate::service::FakeService;
-use crate::wait::wait_until;
 
 /// How long the webhook may take on a busy machine to recover from a change to the CA Secret. Recovery has three steps:
 /// a webhook replica notices the change, the new CA stays in the `caBundle` for long enough to be put into use, and

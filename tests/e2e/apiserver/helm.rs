@@ -5,10 +5,10 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
+use test_support::kubernetes::command::{self, Output};
+use test_support::kubernetes::kubectl::Kubectl;
 
-use crate::command::{self, Output};
 use crate::corpus;
-use crate::kubectl::Kubectl;
 
 pub const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm/dkron-ha");
 

@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 use dkron_ha::common::names::path::MUTATE;
 use serde_json::Value;
+use test_support::kubernetes::kubectl::Kubectl;
 
-use crate::kubectl::Kubectl;
 use crate::program::dkron_ha;
 
 /// An installation that uses certificates from files instead of the built-in CA.

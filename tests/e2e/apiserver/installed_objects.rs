@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use serde_json::{Map, Value, json};
+use test_support::kubernetes::kubectl::Kubectl;
 
 use crate::corpus;
 use crate::json_diff::differences;
-use crate::kubectl::Kubectl;
 
 /// Objects keyed by `<kind> <name>`.
 pub type ObjectsByName = BTreeMap<String, Value>;

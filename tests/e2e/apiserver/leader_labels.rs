@@ -11,9 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use dkron_ha::common::names::label;
 use serde_json::Value;
-
-use crate::interrupt;
-use crate::kubectl::Kubectl;
+use test_support::interrupt;
+use test_support::kubernetes::kubectl::Kubectl;
 
 /// How often `LeaderLabels::wait_until` checks the recorded leader labels. The interval is much shorter than any
 /// duration that the scenarios measure.

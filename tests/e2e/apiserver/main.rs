@@ -21,10 +21,7 @@ mod http;
 mod inspect;
 mod installation;
 mod installed_objects;
-mod interrupt;
 mod json_diff;
-#[path = "../../support/kubernetes/mod.rs"]
-mod kubernetes;
 mod leader_labels;
 mod lockout;
 mod many_namespaces;
@@ -46,13 +43,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Failed, Trial};
+use test_support::{interrupt, kill_with_parent};
 
-use crate::kubernetes::{ca, command, kubectl, process, stopwatch, wait};
 use crate::scenarios::Scenario;
 use crate::suite::Suite;
 
 fn main() -> ExitCode {
-    if let Some(exit_code) = process::exec_if_launcher() {
+    if let Some(exit_code) = kill_with_parent::exec_if_launcher() {
         return exit_code;
     }
     // Run the scenarios one at a time on the main thread. The kernel kills a background process when the thread that

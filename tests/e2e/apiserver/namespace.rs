@@ -3,12 +3,12 @@
 use anyhow::{Context, Result, bail};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
+use test_support::kubernetes::command::Output;
+use test_support::kubernetes::kubectl::Kubectl;
+use test_support::wait::wait_until;
 
 use crate::cluster::CONTROLLER_TIMEOUT;
-use crate::command::Output;
 use crate::inspect::is_injected_pod;
-use crate::kubectl::Kubectl;
-use crate::wait::wait_until;
 
 /// A namespace whose `default` ServiceAccount exists, so that pods can be created in it.
 pub struct Namespace {

@@ -7,8 +7,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use anyhow::Result;
-
-use crate::command::{self, Output};
+use test_support::kubernetes::command::{self, Output};
 
 /// The `dkron-ha` binary that Cargo built along with this suite.
 pub fn path() -> &'static Path {

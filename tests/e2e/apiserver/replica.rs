@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use dkron_ha::common::names::path::{METRICS, READYZ};
+use test_support::kubernetes::process::Process;
 
 use crate::http;
-use crate::process::Process;
 use crate::service::Endpoint;
 use crate::webhook::Ports;
 

@@ -1,24 +1,30 @@
 //! The table of measurements from the sidecar scenarios and the benchmark, which is printed at the end of a run.
 
-#[path = "../../support/report/mod.rs"]
-mod shared;
-
 use anyhow::Result;
+use test_support::report::{self, Row};
 
 use crate::program;
 
-pub use shared::{Row, Times};
-
-impl Row {
+/// This suite's columns and checks.
+pub trait RowExt: Sized {
     /// Starts a row in the table of measurements, for a scenario and the requirement that it must meet.
-    pub fn new(scenario: &'static str, requirement: &'static str) -> Self {
-        Self::with_cells(vec![scenario.to_owned(), requirement.to_owned()], true)
-    }
+    fn new(scenario: &'static str, requirement: &'static str) -> Self;
 
     /// Records `failure` unless `passed` is true, but only if the sidecar is a release binary (see
     /// [`program::sidecar_path`]). With any other binary, the row is marked as not verified.
     #[must_use]
-    pub fn check_if_release_binary(mut self, passed: bool, failure: &str) -> Self {
+    fn check_if_release_binary(self, passed: bool, failure: &str) -> Self;
+
+    /// Adds the row to the table of measurements, and fails if any of its checks failed.
+    fn finish(self) -> Result<()>;
+}
+
+impl RowExt for Row {
+    fn new(scenario: &'static str, requirement: &'static str) -> Self {
+        Self::with_cells(vec![scenario.to_owned(), requirement.to_owned()], true)
+    }
+
+    fn check_if_release_binary(mut self, passed: bool, failure: &str) -> Self {
         if program::is_release_binary() {
             return self.check(passed, failure);
         }
@@ -26,8 +32,7 @@ impl Row {
         self
     }
 
-    /// Adds the row to the table of measurements, and fails if any of its checks failed.
-    pub fn finish(self) -> Result<()> {
+    fn finish(self) -> Result<()> {
         self.record()
     }
 }
@@ -35,5 +40,5 @@ impl Row {
 /// Prints all rows as a Markdown table, and writes the table to the file that the environment variable `DKRON_HA_TABLE`
 /// names.
 pub fn print_table() -> Result<()> {
-    shared::print_table_of(&["scenario", "requirement"])
+    report::print_table_of(&["scenario", "requirement"])
 }

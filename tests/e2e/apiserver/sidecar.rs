@@ -9,11 +9,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::env;
 use dkron_ha::common::names::path::METRICS;
+use test_support::kubernetes::process::Process;
 
 use crate::control_plane::LOG_DIR;
-use crate::http;
-use crate::process::Process;
-use crate::program;
+use crate::{http, program};
 
 /// How long to wait for the sidecar to exit after SIGTERM. Its graceful shutdown takes at most 3 s.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);

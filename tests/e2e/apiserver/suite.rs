@@ -5,10 +5,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use test_support::interrupt;
 
 use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
-use crate::interrupt;
 use crate::report;
 use crate::scenarios::Scenario;
 

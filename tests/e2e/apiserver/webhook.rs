@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use dkron_ha::common::names::path::{METRICS, READYZ};
+use test_support::kubernetes::process::{Process, UnexpectedExit};
+use test_support::wait::wait_until;
 
 use crate::control_plane::LOG_DIR;
 use crate::counts::AdmissionCounts;
-use crate::http;
-use crate::process::{Process, UnexpectedExit};
-use crate::program;
-use crate::wait::wait_until;
+use crate::{http, program};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -11,14 +11,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
+use test_support::http;
+use test_support::kubernetes::command::Output;
+use test_support::kubernetes::kubectl::Kubectl;
+use test_support::kubernetes::process::Process;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
-use crate::kubernetes::command::Output;
-use crate::kubernetes::kubectl::Kubectl;
-use crate::kubernetes::process::Process;
-use crate::kubernetes::wait::wait_until;
-use crate::{images, pod_client};
+use crate::images;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -89,7 +90,7 @@ impl AdmissionProbe {
         let arguments = ["proxy".to_owned(), format!("--port={PROXY_PORT}"), format!("--kubeconfig={kubeconfig}")];
         let proxy = Process::start("kubectl-proxy", &kubectl, &arguments, &[], Path::new(LOG_DIR))?;
         wait_until("kubectl proxy to respond", REQUEST_TIMEOUT, || {
-            Ok(pod_client::get(PROXY_ADDRESS, "/readyz", REQUEST_TIMEOUT).ok())
+            Ok(http::get(PROXY_ADDRESS, "/readyz", REQUEST_TIMEOUT).ok())
         })?;
         let stop = Arc::new(AtomicBool::new(false));
         let thread_stop = Arc::clone(&stop);
@@ -109,11 +110,11 @@ fn probe_until_stopped(stop: &AtomicBool, path: &str) -> Result<AdmissionStats> 
     let mut first_rejected_at = None;
     while !stop.load(Ordering::Relaxed) {
         stats.requests += 1;
-        let response = pod_client::post(PROXY_ADDRESS, path, &server_pod(), REQUEST_TIMEOUT)?;
+        let response = http::post(PROXY_ADDRESS, path, &server_pod(), REQUEST_TIMEOUT)?;
         if response.status != 201 {
             stats.rejected += 1;
             stats.rejection_period = first_rejected_at.get_or_insert_with(Instant::now).elapsed();
-            stats.last_rejection = String::from_utf8_lossy(&response.body).into_owned();
+            stats.last_rejection = response.body;
         }
         thread::sleep(PROBE_INTERVAL);
     }

@@ -10,12 +10,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Value, json};
+use test_support::kubernetes::process::Process;
+use test_support::wait::wait_until;
 
 use crate::assets::Assets;
 use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
-use crate::kubernetes::process::Process;
-use crate::kubernetes::wait::wait_until;
 
 const PROGRAM: &str = "cert-manager";
 

@@ -11,15 +11,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Value, json};
+use test_support::kubernetes::command::{self, Output};
+use test_support::kubernetes::kubectl::Kubectl;
+use test_support::kubernetes::stopwatch::Stopwatch;
+use test_support::wait::wait_until;
 
 use crate::admission_probe;
 use crate::assets::Assets;
 use crate::control_plane::ControlPlane;
 use crate::images::{self, Images};
-use crate::kubernetes::command::{self, Output};
-use crate::kubernetes::kubectl::Kubectl;
-use crate::kubernetes::stopwatch::Stopwatch;
-use crate::kubernetes::wait::wait_until;
 use crate::node::{Node, ZONE_COUNT, zone_of};
 
 /// The namespace that the manual's examples and the test manifests use for dkron.

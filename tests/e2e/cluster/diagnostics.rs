@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use dkron_ha::common::names::label::SERVER_OF;
 use dkron_ha::common::names::object::INSTALLATION;
+use test_support::pod_client;
 
 use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
-use crate::pod_client;
 
 const EVENT_COLUMNS: &str = "-o=custom-columns=TIME:.metadata.creationTimestamp,LAST:.lastTimestamp,\
                              OBJECT:.involvedObject.name,REASON:.reason,MESSAGE:.message";
@@ -37,7 +37,7 @@ fn save_namespace(cluster: &Cluster, namespace: &str, directory: &Path) -> Resul
         save(&format!("{name}.log"), &["logs", name, "--all-containers", "--prefix", "--timestamps", "--tail=-1"])?;
         save(&format!("{name}.before.log"), &["logs", name, "-c=dkron", "--previous", "--timestamps", "--tail=-1"])?;
         let is_server = !pod["metadata"]["labels"][SERVER_OF].is_null();
-        let address = pod["status"]["podIP"].as_str().and_then(|address| address.parse().ok());
+        let address = pod["status"]["podIP"].as_str().and_then(|address| address.parse::<std::net::IpAddr>().ok());
         if let Some(address) = address.filter(|_| is_server) {
             fs::write(
                 directory.join(format!("{name}.says.txt")),

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, anyhow};
 use dkron_ha::common::names::port::DKRON_HTTP;
+use test_support::{http, pod_client};
 
-use crate::pod_client;
 use crate::servers::Servers;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -129,8 +129,7 @@ fn poll_until_stopped(stop: &AtomicBool, list_addresses: impl Fn() -> Result<Vec
 }
 
 fn poll_once(address: Ipv4Addr, state: &Mutex<PollState>) {
-    let status =
-        pod_client::get((address, DKRON_HTTP), "/v1/isleader", REQUEST_TIMEOUT).map(|response| response.status);
+    let status = http::get((address, DKRON_HTTP), "/v1/isleader", REQUEST_TIMEOUT).map(|response| response.status);
     let leader = matches!(status, Ok(200)).then(|| pod_client::leader(address, REQUEST_TIMEOUT)).flatten();
     let PollState { stats, last_leader_response } = &mut *state.lock().unwrap_or_else(PoisonError::into_inner);
     stats.requests += 1;

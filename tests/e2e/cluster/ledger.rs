@@ -6,8 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-
-use crate::pod_client::jobs::Ticks;
+use test_support::pod_client::jobs::Ticks;
 
 /// The job command that records a run, by appending the Unix time and the pod's name to a file on the host (the
 /// ledger). It sleeps first because `date` reads a clock that can lag by 10 ms, and could otherwise print the second

@@ -15,19 +15,10 @@ mod cluster;
 mod control_plane;
 mod diagnostics;
 mod images;
-#[path = "../../support/kubernetes/mod.rs"]
-mod kubernetes;
 mod leader_watcher;
 mod ledger;
-#[path = "../../support/markdown.rs"]
-#[allow(dead_code, reason = "shared with another suite, which uses the rest")]
-mod markdown;
-#[path = "../../support/namespaces/mod.rs"]
-mod namespaces;
 mod network;
 mod node;
-#[path = "../../support/pod_client/mod.rs"]
-mod pod_client;
 mod policy_enforcer;
 mod processes;
 mod prometheus;
@@ -36,21 +27,17 @@ mod scenarios;
 mod servers;
 mod shell;
 mod suite;
-#[path = "../../support/workload/mod.rs"]
-mod workload;
 
-use std::fs;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::{Context, Result};
 use libtest_mimic::{Arguments, Failed, Trial};
+use test_support::{interrupt, kill_with_parent, namespaces};
 
 use crate::assets::Assets;
-use crate::kubernetes::process;
-use crate::namespaces::interrupt;
 use crate::node::cgroup::{self, Cgroup};
 use crate::scenarios::Scenario;
 use crate::suite::Suite;
@@ -63,7 +50,7 @@ const PID_FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster.pid");
 const UP_FLAG: &str = "--up";
 
 fn main() -> ExitCode {
-    if let Some(exit_code) = process::exec_if_launcher() {
+    if let Some(exit_code) = kill_with_parent::exec_if_launcher() {
         return exit_code;
     }
     let keep_running = std::env::args().nth(1).is_some_and(|argument| argument == UP_FLAG);

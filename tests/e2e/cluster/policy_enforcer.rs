@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use test_support::wait::wait_until;
 
 use crate::assets::Assets;
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::network::SERVICE_CIDR;
 use crate::node::Node;
 

@@ -7,9 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-
-use crate::kubernetes::process::Process;
-use crate::kubernetes::wait::{TimedOut, wait_until};
+use test_support::kubernetes::process::Process;
+use test_support::wait::{TimedOut, wait_until};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -15,11 +15,11 @@ use dkron_ha::cli::api_client::{array_items, str_or_empty};
 use dkron_ha::common::k8s::manifest;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::http;
+use test_support::kubernetes::process::Process;
 
 use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
-use crate::kubernetes::process::Process;
-use crate::pod_client;
 
 const PORT: u16 = 19_090;
 
@@ -92,7 +92,7 @@ impl Prometheus {
     pub fn query(&self, query: &str) -> Result<Vec<Value>> {
         let percent_encoded: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
         let path = format!("/api/v1/query?query={percent_encoded}");
-        let response = pod_client::get((Ipv4Addr::LOCALHOST, self.port), &path, Duration::from_secs(20))?;
+        let response = http::get((Ipv4Addr::LOCALHOST, self.port), &path, Duration::from_secs(20))?;
         Ok(array_items(&response.json()?["data"]["result"])
             .filter(|series| series["value"][1] != "NaN")
             .cloned()

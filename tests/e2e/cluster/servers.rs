@@ -11,18 +11,19 @@ use dkron_ha::common::names::label::{INJECTED, INJECTION, INJECTION_ENABLED, LEA
 use dkron_ha::common::names::path;
 use dkron_ha::common::names::port::{DKRON_HTTP, WRAPPER};
 use serde_json::{Value, json};
+use test_support::http;
+use test_support::kubernetes::command::Output;
+use test_support::kubernetes::kubectl::Kubectl;
+use test_support::pod_client::jobs::{self, EACH_SECOND, Executions, Ticks};
+use test_support::pod_client::raft;
+use test_support::wait::{TimedOut, wait_until};
+use test_support::workload::jobs::{Job, Tag};
+use test_support::workload::{self, Workload};
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE, is_terminating};
 use crate::images::DKRON;
-use crate::kubernetes::command::Output;
-use crate::kubernetes::kubectl::Kubectl;
-use crate::kubernetes::wait::{TimedOut, wait_until};
 use crate::network::CONTROL_PLANE_IP;
-use crate::pod_client::jobs::{self, EACH_SECOND, Executions, Ticks};
-use crate::pod_client::{self, raft};
 use crate::shell;
-use crate::workload::jobs::{Job, Tag};
-use crate::workload::{self, Workload};
 
 /// The timeout for one HTTP request to dkron or its wrapper.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -77,7 +78,7 @@ impl Server {
     /// Returns the reason that the wrapper gives for its state, or else the reason why its container is waiting. Error
     /// messages include this reason, because an error message may be the only output that is kept from a failed CI run.
     fn state_reason(&self) -> String {
-        let fetch_state = |address| pod_client::get((address, WRAPPER), path::STATE, REQUEST_TIMEOUT).ok()?.json().ok();
+        let fetch_state = |address| http::get((address, WRAPPER), path::STATE, REQUEST_TIMEOUT).ok()?.json().ok();
         let wrapper_state = self.address.and_then(fetch_state);
         let waiting = &self.pod["status"]["containerStatuses"][0]["state"]["waiting"];
         wrapper_state.as_ref().unwrap_or(waiting)["reason"].as_str().unwrap_or("no reason reported").to_owned()
@@ -379,7 +380,7 @@ impl<'c> Servers<'c> {
             // If the pods cannot be listed, for example while the API server is down, keep the server addresses from
             // the last successful listing.
             if let Ok(pods) = kubectl.list_json("pods", &namespace) {
-                *addresses = pods.into_iter().filter_map(|pod| Server::from_pod(pod).address).collect();
+                *addresses = pods.into_iter().filter_map(|pod| Server::from_pod(pod).address).map(Into::into).collect();
             }
             addresses.clone()
         })
@@ -427,7 +428,7 @@ impl<'c> Servers<'c> {
     /// Waits until the server at `leader` sees this many live servers and agents.
     pub fn wait_for_members_at(&self, leader: Ipv4Addr, count: usize, timeout: Duration) -> Result<()> {
         wait_until(&format!("{count} live Serf members in {}", self.namespace), timeout, || {
-            let Ok(response) = pod_client::get((leader, DKRON_HTTP), "/v1/members", REQUEST_TIMEOUT) else {
+            let Ok(response) = http::get((leader, DKRON_HTTP), "/v1/members", REQUEST_TIMEOUT) else {
                 return Ok(None);
             };
             let members = response.json()?;
@@ -459,12 +460,12 @@ pub fn is_serving(address: Ipv4Addr) -> bool {
 }
 
 fn responds_ok(address: Ipv4Addr, path: &str) -> bool {
-    pod_client::get((address, DKRON_HTTP), path, REQUEST_TIMEOUT).is_ok_and(|response| response.status == 200)
+    http::get((address, DKRON_HTTP), path, REQUEST_TIMEOUT).is_ok_and(|response| response.status == 200)
 }
 
 /// Returns the names of all jobs that the server at this address has.
 pub fn job_names(address: Ipv4Addr) -> Result<Vec<String>> {
-    let response = pod_client::get((address, DKRON_HTTP), "/v1/jobs", REQUEST_TIMEOUT)?.json()?;
+    let response = http::get((address, DKRON_HTTP), "/v1/jobs", REQUEST_TIMEOUT)?.json()?;
     let jobs = response.as_array().context("/v1/jobs did not return a list")?;
     Ok(jobs.iter().filter_map(|job| job["name"].as_str().map(str::to_owned)).collect())
 }

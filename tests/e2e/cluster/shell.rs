@@ -4,10 +4,10 @@ use std::env;
 use std::path::Path;
 
 use anyhow::Result;
+use test_support::kubernetes::command::{self, Output};
+use test_support::kubernetes::kubectl::Kubectl;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::command::{self, Output};
-use crate::kubernetes::kubectl::Kubectl;
 
 /// Runs `script` with `sh -e` in the project's root directory, and fails unless it succeeds. The script gets the
 /// kubeconfig of `kubectl`, and finds the suite's builds of `dkron-ha` and `kubectl` first on its `PATH`.

@@ -4,11 +4,11 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use test_support::interrupt;
 
 use crate::assets::Assets;
 use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
-use crate::namespaces::interrupt;
 use crate::scenarios::Scenario;
 use crate::{diagnostics, report};
 

@@ -12,7 +12,6 @@ mod configuration;
 mod cron;
 mod faults;
 mod follow_ups;
-mod http;
 mod http_api;
 mod job_updates;
 mod jobs;

@@ -12,27 +12,16 @@
 mod cluster;
 mod conformance;
 mod damage;
-mod fake_dkron;
-#[path = "../../support/fake_dkron_pro/mod.rs"]
-mod fake_dkron_pro;
-#[path = "../../support/namespaces/mod.rs"]
-mod namespaces;
-#[path = "../../support/pod_client/mod.rs"]
-mod pod_client;
-mod pro;
 mod report;
 mod scenarios;
 mod self_tests;
-#[path = "../../support/workload/mod.rs"]
-#[allow(dead_code, reason = "shared with another suite, which uses the rest")]
-mod workload;
 
 use std::path::Path;
 use std::process::ExitCode;
 
+use fake_dkron::pro;
 use libtest_mimic::Arguments;
-
-use crate::namespaces::interrupt;
+use test_support::{interrupt, namespaces};
 
 fn main() -> ExitCode {
     let program = std::env::args_os().next().unwrap_or_default();

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use libtest_mimic::{Failed, Trial};
+use test_support::pod_client::jobs::{Execution, Executions};
+use test_support::pod_client::raft;
+use test_support::report::Times;
+use test_support::workload::Report;
+use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::ledger::Run;
 
 use crate::cluster::Timeline;
-use crate::pod_client::jobs::{Execution, Executions};
-use crate::pod_client::raft;
-use crate::report::Times;
-use crate::workload::Report;
-use crate::workload::jobs::{Job, Schedule, Tag};
-use crate::workload::ledger::Run;
 
 type SelfTest = fn();
 

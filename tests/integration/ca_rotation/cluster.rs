@@ -8,12 +8,12 @@ use dkron_ha::pki::CertificateAuthority;
 use dkron_ha::pki::ca::ca_set::CaSet;
 use dkron_ha::pki::ca::rotation::{BUILT_IN_CA_LIFETIME, CA_COMMON_NAME};
 use dkron_ha::pki::ca::step::{Step, UpdateReason};
+use fastrand::Rng;
 use rustls::pki_types::CertificateDer;
 
 use crate::api_server::MockApiServer;
 use crate::client::TlsClient;
 use crate::counts::Counts;
-use crate::random::Random;
 use crate::replica::{Effect, Replica, SIMULATION_START, wall_clock};
 
 /// The interval of the kubelet's readiness probes.
@@ -59,7 +59,7 @@ pub struct Cluster {
     pub now: Duration,
     pub api: MockApiServer,
     pub replicas: Vec<Replica>,
-    pub random: Random,
+    pub random: Rng,
     pub timing: Timing,
     callers: Vec<Caller>,
     client: TlsClient,
@@ -89,7 +89,7 @@ impl Cluster {
             callers: (0..caller_count).map(new_caller).collect(),
             api,
             replicas: Vec::new(),
-            random: Random::new(seed),
+            random: Rng::with_seed(seed),
             timing: Timing::default(),
             client: TlsClient::new(),
             next_probe_at: Duration::ZERO,
@@ -133,7 +133,7 @@ impl Cluster {
     /// Gives every replica and API server its own random clock skew, of up to `max_seconds` in either direction.
     pub fn skew_clocks(&mut self, max_seconds: u64) {
         let signed = |seconds: u64| i64::try_from(seconds).expect("the skew fits into an i64");
-        let mut random_skew = || signed(self.random.between(0, 2 * max_seconds)) - signed(max_seconds);
+        let mut random_skew = || signed(self.random.u64(0..=2 * max_seconds)) - signed(max_seconds);
         self.replicas.iter_mut().for_each(|replica| replica.skew_seconds = random_skew());
         self.callers.iter_mut().for_each(|caller| caller.skew_seconds = random_skew());
         let skews: Vec<_> = self.replicas.iter().map(|replica| replica.skew_seconds).collect();
@@ -162,7 +162,7 @@ impl Cluster {
         self.now = self.now.max(Duration::from_secs(renewal).saturating_sub(SIMULATION_START + lead_time));
         self.next_probe_at = self.now;
         for replica in &mut self.replicas {
-            replica.wakes_at = self.now + Duration::from_millis(self.random.between(0, 20_000));
+            replica.wakes_at = self.now + Duration::from_millis(self.random.u64(0..=20_000));
         }
         for caller in &mut self.callers {
             caller.next_call_at = self.now;
@@ -316,11 +316,11 @@ impl Cluster {
             // An API server sees the changes to the `caBundle` in the order in which they were made, so this change
             // must not arrive before the previous one.
             let earliest = caller.pending_bundles.last().map_or(now, |pending| pending.arrives_at);
-            let arrives_at = earliest.max(now + Duration::from_millis(self.random.below(max_delay_millis + 1)));
+            let arrives_at = earliest.max(now + Duration::from_millis(self.random.u64(..=max_delay_millis)));
             caller.pending_bundles.push(PendingBundle { arrives_at, pem: ca_bundle.clone() });
         }
         for replica in &mut self.replicas {
-            replica.notify_config_changed(now + Duration::from_millis(self.random.between(1, 500)));
+            replica.notify_config_changed(now + Duration::from_millis(self.random.u64(1..=500)));
         }
     }
 
@@ -331,7 +331,7 @@ impl Cluster {
             caller.ca_bundle = caller.pending_bundles.remove(0).pem;
         }
         let mean_interval_millis = millis(self.timing.mean_call_interval);
-        caller.next_call_at = self.now + Duration::from_millis(self.random.between(1, 2 * mean_interval_millis));
+        caller.next_call_at = self.now + Duration::from_millis(self.random.u64(1..=2 * mean_interval_millis));
         // Skip the handshakes of an API server that has not seen the first `caBundle` yet. It would reject every
         // certificate, whatever the replicas do.
         if caller.ca_bundle.is_empty() {

@@ -17,9 +17,6 @@ mod cluster;
 mod counts;
 mod overlap;
 mod races;
-#[path = "../../simulation/random.rs"]
-#[allow(dead_code, clippy::cast_possible_truncation, reason = "shared with the simulation")]
-mod random;
 mod replica;
 mod rotations;
 

@@ -38,16 +38,16 @@ fn racing_replicas_never_break_each_others_certificates() {
 fn run_schedule(seed: u64, slowest_recovery: &mut Duration) -> Cluster {
     let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 2, seed);
     cluster.timing = Timing {
-        max_api_latency: Duration::from_millis(cluster.random.between(1, 8_000)),
+        max_api_latency: Duration::from_millis(cluster.random.u64(1..=8_000)),
         max_propagation_delay: Duration::from_secs(10),
         mean_call_interval: Duration::from_secs(10),
     };
-    for _ in 0..cluster.random.between(2, 4) {
+    for _ in 0..cluster.random.u64(2..=4) {
         cluster.start_replicas(1);
     }
     cluster.skew_clocks(3_600);
-    for _ in 0..cluster.random.between(0, 4) {
-        let delay_millis = cluster.random.between(0, 90_000);
+    for _ in 0..cluster.random.u64(0..=4) {
+        let delay_millis = cluster.random.u64(0..=90_000);
         cluster.run_for(Duration::from_millis(delay_millis));
         inject_random_fault(&mut cluster);
     }
@@ -63,8 +63,8 @@ fn run_schedule(seed: u64, slowest_recovery: &mut Duration) -> Cluster {
 }
 
 fn inject_random_fault(cluster: &mut Cluster) {
-    let victim = cluster.random.index(cluster.replicas.len());
-    match cluster.random.below(5) {
+    let victim = cluster.random.usize(..cluster.replicas.len());
+    match cluster.random.u64(..5) {
         0 => {
             cluster.log("the Secret is deleted");
             cluster.delete_secret();

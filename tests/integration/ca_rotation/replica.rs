@@ -10,11 +10,11 @@ use dkron_ha::pki::ca::step::{ObservedState, SecretState, Step};
 use dkron_ha::pki::ca::{Moment, Rotation, TrustStatus, WebhookConfigState};
 use dkron_ha::pki::{CertResolver, Jitter, ServingCert};
 use dkron_ha::webhook::server::tls;
+use fastrand::Rng;
 use tokio_rustls::TlsAcceptor;
 
 use crate::api_server::{MockApiServer, NAMESPACE, SERVICE, WriteError};
 use crate::counts::LeafChange;
-use crate::random::Random;
 
 /// The Unix time at which simulated time starts.
 pub const SIMULATION_START: Duration = Duration::from_secs(1_800_000_000);
@@ -70,8 +70,8 @@ pub enum Effect {
 }
 
 impl Replica {
-    pub fn start(now: Duration, skew_seconds: i64, random: &mut Random) -> Self {
-        let jitter = Jitter::from_thousandths(u16::try_from(random.below(1_001)).expect("the jitter fits into a u16"));
+    pub fn start(now: Duration, skew_seconds: i64, random: &mut Rng) -> Self {
+        let jitter = Jitter::from_thousandths(random.u16(..=1_000));
         let rotation = Rotation::new(SERVICE, NAMESPACE, wall_clock(now, skew_seconds), jitter)
             .expect("failed to generate the initial certificate");
         let resolver = Arc::new(CertResolver::new(Arc::clone(rotation.serving_cert())));
@@ -96,10 +96,10 @@ impl Replica {
         &mut self,
         now: Duration,
         api: &mut MockApiServer,
-        random: &mut Random,
+        random: &mut Rng,
         max_latency: Duration,
     ) -> Effect {
-        let latency = |random: &mut Random| Duration::from_micros(random.between(200, micros(max_latency).max(201)));
+        let latency = |random: &mut Rng| Duration::from_micros(random.u64(200..=micros(max_latency).max(201)));
         match std::mem::replace(&mut self.stage, Stage::ReadWebhookConfig) {
             Stage::ReadWebhookConfig => {
                 let config = if self.is_partitioned {

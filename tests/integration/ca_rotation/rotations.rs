@@ -70,8 +70,8 @@ fn no_handshake_fails_while_leaf_certificates_and_cas_are_rotated() {
 /// Simulates and checks one installation. The seed determines all of its disturbances.
 fn simulate_installation(seed: u64, disturbances: &mut Disturbances) -> Cluster {
     let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 3, seed);
-    let ca_age_days = cluster.random.between(212, 230);
-    let has_full_bundle = cluster.random.one_in(2);
+    let ca_age_days = cluster.random.u64(212..=230);
+    let has_full_bundle = cluster.random.u8(..2) == 0;
     disturbances.full_bundles += usize::from(has_full_bundle);
     cluster.store_aged_ca(ca_age_days, if has_full_bundle { MAX_PREVIOUS_CAS } else { 0 });
     cluster.start_replicas(3);
@@ -92,7 +92,7 @@ fn simulate_installation(seed: u64, disturbances: &mut Disturbances) -> Cluster 
 fn run_round(cluster: &mut Cluster, disturbances: &mut Disturbances) {
     // Make the API servers slow in one of four rounds. Even then, they see a new `caBundle` well before a replica
     // serves a certificate that needs it.
-    cluster.timing = if cluster.random.one_in(4) {
+    cluster.timing = if cluster.random.u8(..4) == 0 {
         Timing {
             max_api_latency: Duration::from_secs(6),
             max_propagation_delay: Duration::from_secs(20),
@@ -102,30 +102,30 @@ fn run_round(cluster: &mut Cluster, disturbances: &mut Disturbances) {
         Timing::default()
     };
     cluster.skew_clocks(HOUR_SECONDS);
-    let victim = cluster.random.index(3);
-    if cluster.random.one_in(6) {
+    let victim = cluster.random.usize(..3);
+    if cluster.random.u8(..6) == 0 {
         cluster.replicas[victim].is_partitioned = true;
         disturbances.partitions += 1;
         cluster.log(&format!("replica {victim} is partitioned from the API server"));
     }
-    if cluster.random.one_in(9) {
+    if cluster.random.u8(..9) == 0 {
         cluster.delete_secret();
         disturbances.deletions += 1;
         cluster.log("the Secret is deleted");
-        if cluster.random.one_in(3) {
-            let delay_seconds = cluster.random.between(0, 60);
+        if cluster.random.u8(..3) == 0 {
+            let delay_seconds = cluster.random.u64(0..=60);
             cluster.run_for(Duration::from_secs(delay_seconds));
             cluster.skew_clocks(HOUR_SECONDS);
         }
     } else {
         // Jump to a time up to 12 hours before the next certificate renewal is due. Jitter spreads the replicas'
         // renewals over these hours, so some replicas renew in this round and others later.
-        let lead_seconds = cluster.random.between(0, 12 * HOUR_SECONDS);
+        let lead_seconds = cluster.random.u64(0..=12 * HOUR_SECONDS);
         cluster.skip_to_next_renewal(Duration::from_secs(lead_seconds));
         cluster.log("time jumps ahead to the next renewal");
     }
-    if cluster.random.one_in(4) {
-        let delay_seconds = cluster.random.between(1, 60);
+    if cluster.random.u8(..4) == 0 {
+        let delay_seconds = cluster.random.u64(1..=60);
         cluster.run_for(Duration::from_secs(delay_seconds));
         cluster.restart_replica(victim);
         disturbances.restarts += 1;

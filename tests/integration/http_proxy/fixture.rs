@@ -15,13 +15,13 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
 use tempfile::TempDir;
+use test_support::kill_with_parent;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
 
 use crate::api_server::ApiServer;
-use crate::kill_with_parent;
 use crate::proxy::{Proxy, Stream};
 
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_dkron-ha");

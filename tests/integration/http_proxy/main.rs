@@ -5,14 +5,13 @@ mod api_server;
 mod commands;
 mod fixture;
 mod in_cluster;
-#[path = "../../support/kill_with_parent/mod.rs"]
-mod kill_with_parent;
 mod proxy;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use libtest_mimic::{Arguments, Failed, Trial};
+use test_support::kill_with_parent;
 
 fn main() -> ExitCode {
     if let Some(exit_code) = kill_with_parent::exec_if_launcher() {

@@ -2,11 +2,11 @@
 
 use dkron_ha::common::protocol::announcement::Announcement;
 use serde_json::json;
+use test_support::wait::asynchronous::wait_until;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::mock_server::{Behaviour, FOLLOWER, LEADER, MockServer};
 use crate::sidecar::{TestSidecar, patient_timing};
-use crate::wait::wait_until;
 
 #[tokio::test]
 async fn only_the_leader_announces_itself() {

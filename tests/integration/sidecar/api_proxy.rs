@@ -14,16 +14,17 @@ use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tempfile::TempDir;
+use test_support::http::Response;
+use test_support::wait::asynchronous::wait_until;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
-use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::mock_server::{ACCEPT_PATCH, LEADER, MockServer};
-use crate::net::{RawResponse, ask_proxy, free_port, listen_on_loopback, send_request};
+use crate::net::{ask_proxy, free_port, listen_on_loopback, send_to_proxy};
 use crate::sidecar::{TestSidecar, patient_timing, test_config};
-use crate::wait::wait_until;
 
 /// The fake dkron's response as the leader. It includes a cookie, which the API proxy must not pass on.
 const LEADER_RESPONSE: &[u8] =
@@ -103,7 +104,7 @@ impl Fixture {
         let proxy_socket = path("dkron.sock");
         // The sidecar must replace a file that an earlier container left at the socket's path.
         fs::write(&proxy_socket, "").expect("write the stale file");
-        let wrapper_port = free_port().await;
+        let wrapper_port = free_port();
         let mut config = test_config(dkron.address.port(), wrapper_port, kubernetes.address, directory.path()).await;
         config.dkron.ca_file = Some(path("ca.crt"));
         config.dkron.credentials_file = Some(path("credentials"));
@@ -112,8 +113,8 @@ impl Fixture {
     }
 
     /// Sends a request to the API proxy, as the wrapper would.
-    async fn send_to_proxy(&self, request: &str) -> RawResponse {
-        send_request(async || UnixStream::connect(&self.proxy_socket).await, request).await
+    async fn send_to_proxy(&self, request: &str) -> Response {
+        send_to_proxy(&self.proxy_socket, request).await
     }
 }
 
@@ -132,7 +133,7 @@ async fn sends_an_acl_token_instead_of_the_password() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.1", false)]).await;
     let dkron = TlsDkron::start(directory.path()).await;
-    let mut config = test_config(dkron.address.port(), free_port().await, kubernetes.address, directory.path()).await;
+    let mut config = test_config(dkron.address.port(), free_port(), kubernetes.address, directory.path()).await;
     let socket = config.proxy_socket.clone();
     let get_env = |name: &str| match name {
         "POD_NAME" => Some("dkron-0".into()),
@@ -149,7 +150,7 @@ async fn sends_an_acl_token_instead_of_the_password() {
     config.timing = patient_timing();
     let sidecar = TestSidecar::with_config(config);
 
-    assert_eq!(ask_proxy(&socket, "GET /v1/busy", &[]).await.status(), 200);
+    assert_eq!(ask_proxy(&socket, "GET /v1/busy", &[]).await.status, 200);
     let forwarded = dkron.requests_starting_with("GET /v1/busy");
     assert!(matches!(&*forwarded, [head] if head.contains("authorization: Bearer secret\r\n")), "{forwarded:?}");
     wait_until("the leader label", || kubernetes.is_labelled_leader("dkron-0")).await;
@@ -161,7 +162,7 @@ async fn proxy_adds_tls_and_credentials_and_drops_cookies() {
     let fixture = Fixture::start("Bearer secret").await;
     let request =
         "POST /v1/leave HTTP/1.1\r\nHost: x\r\nConnection: close\r\nCookie: a=b\r\nContent-Length: 2\r\n\r\n{}";
-    let RawResponse { head, body } = fixture.send_to_proxy(request).await;
+    let Response { head, body, .. } = fixture.send_to_proxy(request).await;
     assert!(head.starts_with("HTTP/1.1 200 OK"), "{head}");
     assert!(head.contains("content-type: application/json") && !head.to_lowercase().contains("cookie"), "{head}");
     assert_eq!(body, "\"I lead\"");
@@ -198,7 +199,7 @@ async fn proxy_rejects_other_requests_and_an_untrusted_dkron() {
     development::write(other_ca.path(), &[], SystemTime::now()).expect("write the certificates");
     fs::copy(other_ca.path().join("ca.crt"), fixture.directory.path().join("ca.crt")).expect("replace the CA");
     let request = "GET /v1/busy HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-    let RawResponse { head, body } = fixture.send_to_proxy(request).await;
+    let Response { head, body, .. } = fixture.send_to_proxy(request).await;
     assert!(head.starts_with("HTTP/1.1 502 Bad Gateway"), "{head}");
     assert!(body.contains("certificate") && !body.contains("secret"), "{body}");
     assert!(fixture.dkron.requests_starting_with("GET /v1/busy").is_empty());

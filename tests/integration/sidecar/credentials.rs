@@ -3,29 +3,29 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use test_support::wait::asynchronous::wait_until;
 use tokio::time::sleep;
 
 use crate::fake_kubernetes::server_pod;
 use crate::mock_server::{Behaviour, LEADER, MockServer};
 use crate::net::free_port;
 use crate::pro_server::{LOGIN, LOGIN_HEADER, PASSWORD, ProSidecar, start_pro};
-use crate::wait::wait_until;
 
 const WRONG_LOGIN: [(&str, &str); 1] = [(LOGIN_HEADER, "ops%3Awrong")];
 
 async fn start(sidecar_password: Option<&str>) -> (MockServer, ProSidecar) {
-    let port = free_port().await;
+    let port = free_port();
     let dkron = start_pro(Ipv4Addr::LOCALHOST, port, PASSWORD, LEADER).await;
     (dkron, ProSidecar::start(port, sidecar_password, vec![server_pod("dkron-0", "127.0.0.1", false)]).await)
 }
 
 async fn assert_wrong_login_changes_nothing(dkron: &MockServer, sidecar: &ProSidecar) {
-    assert_eq!(sidecar.ask("GET /v1/members", &WRONG_LOGIN).await.status(), 200);
+    assert_eq!(sidecar.ask("GET /v1/members", &WRONG_LOGIN).await.status, 200);
     // An ACL can forbid one request to valid credentials. The sidecar then tries the login, and dkron answers 401.
     dkron.set_behaviour(Behaviour::Respond(403, "forbidden"));
-    assert_eq!(sidecar.ask("GET /v1/busy", &WRONG_LOGIN).await.status(), 401);
+    assert_eq!(sidecar.ask("GET /v1/busy", &WRONG_LOGIN).await.status, 401);
     dkron.set_behaviour(LEADER);
-    assert_eq!(sidecar.ask("GET /v1/members", &[]).await.status(), 200, "the sidecar has lost its credentials");
+    assert_eq!(sidecar.ask("GET /v1/members", &[]).await.status, 200, "the sidecar has lost its credentials");
     wait_until("the leader label", || sidecar.kubernetes.is_labelled_leader("dkron-0")).await;
 }
 
@@ -39,8 +39,8 @@ async fn a_wrong_login_does_not_replace_the_configured_password() {
 #[tokio::test]
 async fn a_wrong_login_does_not_replace_an_accepted_login() {
     let (dkron, sidecar) = start(None).await;
-    assert_eq!(sidecar.ask("GET /v1/members", &[]).await.status(), 401);
-    assert_eq!(sidecar.ask("GET /v1/members", &[(LOGIN_HEADER, LOGIN)]).await.status(), 200);
+    assert_eq!(sidecar.ask("GET /v1/members", &[]).await.status, 401);
+    assert_eq!(sidecar.ask("GET /v1/members", &[(LOGIN_HEADER, LOGIN)]).await.status, 200);
     assert_wrong_login_changes_nothing(&dkron, &sidecar).await;
     sidecar.stop().await;
 }

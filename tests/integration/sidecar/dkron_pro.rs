@@ -8,20 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dkron_ha::sidecar::SidecarConfig;
+use fake_dkron::pro_proxy::ProProxy;
 use rustix::process::Signal;
 use tempfile::TempDir;
+use test_support::wait::asynchronous::poll_until;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::fake_dkron_pro::ProProxy;
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::mock_server::{FOLLOWER, MockServer};
-use crate::net::{free_port, listen_on_loopback};
+use crate::net::{free_port, get, listen_on_loopback};
 use crate::pro_server::{PASSWORD, USERNAME};
 use crate::sidecar::{TestSidecar, patient_timing, test_config};
-use crate::wait::poll_until;
-use crate::wrapper::{WrapperProcess, try_get, wrapper_command, wrapper_command_with_start_script};
+use crate::wrapper::{WrapperProcess, wrapper_command, wrapper_command_with_start_script};
 
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -94,10 +94,10 @@ struct RunningPod {
 impl Pod {
     async fn new() -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let dkron_port = free_port().await;
+        let dkron_port = free_port();
         let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.1", false)]).await;
         kubernetes.state().stateful_set["spec"]["replicas"] = 1.into();
-        let mut sidecar = test_config(dkron_port, free_port().await, kubernetes.address, directory.path()).await;
+        let mut sidecar = test_config(dkron_port, free_port(), kubernetes.address, directory.path()).await;
         sidecar.dkron.pro_uses_tls = Some(Arc::default());
         sidecar.timing = patient_timing();
         sidecar.timing.notice_poll_interval = NOTICE_POLL_INTERVAL;
@@ -130,11 +130,11 @@ impl Pod {
         let wrapper = WrapperProcess::spawn(command, Signal::TERM);
 
         let is_ready = async || {
-            let response = try_get(wrapper_port, "/probe/ready").await;
-            response.starts_with("HTTP/1.1 200") && response.contains("\r\n\r\nleader: dkron-0")
+            let response = get(wrapper_port, "/probe/ready").await;
+            response.status == 200 && response.body.starts_with("leader: dkron-0")
         };
         let became_ready = poll_until(STARTUP_TIMEOUT, POLL_INTERVAL, is_ready).await;
-        assert!(became_ready, "the wrapper is not ready: {}", try_get(wrapper_port, "/probe/ready").await);
+        assert!(became_ready, "the wrapper is not ready: {}", get(wrapper_port, "/probe/ready").await.body);
         let is_labelled = async || kubernetes.is_labelled_leader("dkron-0");
         assert!(poll_until(STARTUP_TIMEOUT, POLL_INTERVAL, is_labelled).await, "the pod has no leader label");
         let pod = RunningPod { wrapper, sidecar, kubernetes, _directory: directory };

@@ -13,12 +13,12 @@ use dkron_ha::common::protocol::notices::Notices;
 use dkron_ha::wrapper::state_machine::{Reason, RestartCause};
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::wait::asynchronous::wait_until;
 use tokio::time::sleep;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::listen_on_loopback;
 use crate::sidecar::{TestSidecar, test_config};
-use crate::wait::wait_until;
 
 /// The sidecar of `dkron-0`, next to a fake wrapper that serves a real notice queue.
 struct Fixture {

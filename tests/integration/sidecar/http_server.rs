@@ -3,11 +3,12 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use test_support::http::Response;
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use crate::mock_server::{ACCEPT_PATCH, Behaviour, FOLLOWER, LEADER, MockServer};
-use crate::net::{RawResponse, get};
+use crate::net::get;
 use crate::sidecar::{TestSidecar, config_without_files, fast_timing};
 
 #[tokio::test]
@@ -15,7 +16,7 @@ async fn is_ready_when_the_wrapper_is_ready() {
     let wrapper = MockServer::start(Behaviour::Respond(200, "ready")).await;
     let api_server = MockServer::start(ACCEPT_PATCH).await;
     let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, fast_timing()).await;
-    let RawResponse { head, body } = get(sidecar.port, "/readyz").await;
+    let Response { head, body, .. } = get(sidecar.port, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
     assert_eq!(body, "ready\n");
     assert!(wrapper.requests().iter().any(|request| request.uri == "/probe/ready"));
@@ -27,18 +28,18 @@ async fn is_unready_with_a_reason_when_the_wrapper_is_not_ready() {
     let wrapper = MockServer::start(Behaviour::Respond(503, "waiting for dkron-1")).await;
     let api_server = MockServer::start(ACCEPT_PATCH).await;
     let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, fast_timing()).await;
-    let RawResponse { head, body } = get(sidecar.port, "/readyz").await;
+    let Response { head, body, .. } = get(sidecar.port, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503"), "{head}");
     assert_eq!(body, "wrapper answers 503: waiting for dkron-1\n");
 
     wrapper.set_behaviour(Behaviour::Hang);
-    let RawResponse { head, body } = get(sidecar.port, "/readyz").await;
+    let Response { head, body, .. } = get(sidecar.port, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503"), "{head}");
     assert!(body.contains("timed out after"), "{body}");
 
     drop(wrapper);
     sleep(Duration::from_millis(50)).await;
-    let RawResponse { head, body } = get(sidecar.port, "/readyz").await;
+    let Response { head, body, .. } = get(sidecar.port, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503"), "{head}");
     assert!(body.contains("failed to connect"), "{body}");
     sidecar.stop().await;
@@ -51,7 +52,7 @@ async fn metrics_count_polls_and_patches() {
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     api_server.wait_for_requests(1).await;
     dkron.wait_for_requests(3).await;
-    let RawResponse { head, body } = get(sidecar.port, "/metrics").await;
+    let Response { head, body, .. } = get(sidecar.port, "/metrics").await;
     assert!(head.contains("application/openmetrics-text"), "{head}");
     assert!(body.contains("dkron_ha_label_leader 1\n"), "{body}");
     assert!(body.contains("dkron_ha_label_patches_total{outcome=\"written\"} 1\n"), "{body}");

@@ -10,12 +10,12 @@ use axum::http::{StatusCode, Uri};
 use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
+use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};
 use tokio::time::sleep;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::{free_port, get, listen_on_loopback};
 use crate::sidecar::{TestSidecar, fast_timing};
-use crate::wait::{DEFAULT_TIMEOUT, poll_until, wait_until};
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/jobs/leases/dkron-ha-scheduler";
 const CONFIG_MAP: &str = "/api/v1/namespaces/jobs/configmaps/dkron-ha-missed-runs";
@@ -85,7 +85,7 @@ struct Fixture {
 
 impl Fixture {
     async fn start(jobs: Value, executions: Value) -> Self {
-        let rpc_port = free_port().await;
+        let rpc_port = free_port();
         let dkron = FakeDkron {
             is_scheduling: false,
             version: "4.1.2",

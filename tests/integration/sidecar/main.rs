@@ -2,17 +2,11 @@
 //! over real connections on the loopback interface.
 
 // Helpers.
-#[path = "../../support/fake_dkron_pro/mod.rs"]
-mod fake_dkron_pro;
 mod fake_kubernetes;
-mod job_api;
-#[path = "../../support/listener.rs"]
-mod listener;
 mod mock_server;
 mod net;
 mod pro_server;
 mod sidecar;
-mod wait;
 mod wrapper;
 
 // Tests.

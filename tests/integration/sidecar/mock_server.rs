@@ -11,11 +11,11 @@ use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::net::listen_on_loopback;
-use crate::wait::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until};
 
 /// How a [`MockServer`] handles a request.
 #[derive(Clone)]

@@ -1,30 +1,20 @@
-//! Ports on the loopback interface, and a minimal HTTP client.
+//! Ports on the loopback interface, and requests to the sidecar.
+//!
+//! The requests block, so they run on another thread than the sidecar under test.
 
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream, UnixStream};
-use tokio::time::{sleep, timeout};
+use test_support::http::{self, Response};
+use test_support::ports;
+use test_support::wait::{DEFAULT_TIMEOUT, eventually_some};
+use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
 
-use crate::listener;
-use crate::wait::DEFAULT_TIMEOUT;
-
-/// Returns an unused port that no other test in this process receives.
-///
-/// The range is below the ephemeral ports, and above the ports that `tests/integration/wrapper_process` uses.
-pub async fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    loop {
-        let port = 30_000 + NEXT.fetch_add(1, Ordering::Relaxed) % 2_000;
-        if let Ok(probe) = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await {
-            listener::close(probe.into_std().expect("the probe's socket"));
-            return port;
-        }
-    }
+pub fn free_port() -> u16 {
+    ports::free(ports::SIDECAR_SUITE)
 }
 
 /// Listens on a port of 127.0.0.1 that the kernel chooses.
@@ -34,49 +24,31 @@ pub async fn listen_on_loopback() -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-pub struct RawResponse {
-    /// The status line and the headers.
-    pub head: String,
-    pub body: String,
-}
-
-impl RawResponse {
-    pub fn status(&self) -> u16 {
-        self.head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status code")
-    }
-}
-
 /// Sends a GET request to a port of 127.0.0.1, as soon as that port accepts connections.
-pub async fn get(port: u16, path: &str) -> RawResponse {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    send_request(async || TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await, &request).await
+pub async fn get(port: u16, path: &str) -> Response {
+    let connect = move || {
+        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+        stream.set_read_timeout(Some(DEFAULT_TIMEOUT)).map(|()| stream)
+    };
+    send(connect, format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")).await
 }
 
 /// Sends a request without a body to the sidecar's API proxy. `request_line` is the method and the path.
-pub async fn ask_proxy(socket: &Path, request_line: &str, headers: &[(&str, &str)]) -> RawResponse {
-    let headers: Vec<String> = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-    let request = format!("{request_line} HTTP/1.0\r\n{}\r\n", headers.concat());
-    send_request(async || UnixStream::connect(socket).await, &request).await
+pub async fn ask_proxy(socket: &Path, request_line: &str, headers: &[(&str, &str)]) -> Response {
+    let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    send_to_proxy(socket, &format!("{request_line} HTTP/1.0\r\n{headers}\r\n")).await
 }
 
-/// Retries `connect` until it succeeds, sends `request`, and reads until the server closes the connection.
-pub async fn send_request<S>(connect: impl AsyncFn() -> io::Result<S>, request: &str) -> RawResponse
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let exchange = async {
-        let mut stream = loop {
-            match connect().await {
-                Ok(stream) => break stream,
-                Err(_) => sleep(Duration::from_millis(10)).await,
-            }
-        };
-        stream.write_all(request.as_bytes()).await.expect("send the request");
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await.expect("read the response");
-        response
+pub async fn send_to_proxy(socket: &Path, request: &str) -> Response {
+    let socket = socket.to_owned();
+    let connect = move || {
+        let stream = UnixStream::connect(&socket)?;
+        stream.set_read_timeout(Some(DEFAULT_TIMEOUT)).map(|()| stream)
     };
-    let response = timeout(DEFAULT_TIMEOUT, exchange).await.expect("a response before the timeout");
-    let (head, body) = response.split_once("\r\n\r\n").expect("a complete HTTP response");
-    RawResponse { head: head.to_owned(), body: body.to_owned() }
+    send(connect, request.to_owned()).await
+}
+
+async fn send<S: Read + Write>(connect: impl Fn() -> io::Result<S> + Send + 'static, request: String) -> Response {
+    let exchange = move || http::exchange(eventually_some("a connection", || connect().ok()), request.as_bytes());
+    spawn_blocking(exchange).await.expect("the request does not panic").expect("a response")
 }

@@ -4,14 +4,15 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use fake_dkron::pro_proxy::ProProxy;
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::http::Response;
 use tokio::net::TcpListener;
 
-use crate::fake_dkron_pro::ProProxy;
 use crate::fake_kubernetes::FakeKubernetes;
 use crate::mock_server::{Behaviour, MockServer};
-use crate::net::{RawResponse, ask_proxy, free_port};
+use crate::net::{ask_proxy, free_port};
 use crate::sidecar::{TestSidecar, patient_timing, test_config};
 
 pub const USERNAME: &str = "ops";
@@ -42,7 +43,7 @@ impl ProSidecar {
     pub async fn start(dkron_port: u16, password: Option<&str>, pods: Vec<Value>) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let kubernetes = FakeKubernetes::start(pods).await;
-        let mut config = test_config(dkron_port, free_port().await, kubernetes.address, directory.path()).await;
+        let mut config = test_config(dkron_port, free_port(), kubernetes.address, directory.path()).await;
         config.dkron.pro_uses_tls = Some(Arc::default());
         config.dkron.basic_auth = password.map(|password| (USERNAME.into(), password.into()));
         config.timing = patient_timing();
@@ -50,7 +51,7 @@ impl ProSidecar {
         Self { kubernetes, sidecar: TestSidecar::with_config(config), proxy_socket, _directory: directory }
     }
 
-    pub async fn ask(&self, request_line: &str, headers: &[(&str, &str)]) -> RawResponse {
+    pub async fn ask(&self, request_line: &str, headers: &[(&str, &str)]) -> Response {
         ask_proxy(&self.proxy_socket, request_line, headers).await
     }
 

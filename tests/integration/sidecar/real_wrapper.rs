@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
+use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
-use crate::net::free_port;
+use crate::net::{free_port, get};
 use crate::sidecar::{TestSidecar, test_config};
-use crate::wait::{DEFAULT_TIMEOUT, poll_until, wait_until};
-use crate::wrapper::{WrapperProcess, try_get, wrapper_command};
+use crate::wrapper::{WrapperProcess, wrapper_command};
 
 /// The wrapper never starts a server in this test, so the fake dkron only has to report its version.
 const DKRON_SCRIPT: &str = "#!/bin/sh\necho Version: 4.0.9\n";
@@ -32,8 +32,8 @@ fn create_foreign_raft_state(data_dir: &Path) {
 #[tokio::test]
 async fn publishes_the_wrappers_notice_and_passes_it_the_desired_state() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let wrapper_port = free_port().await;
-    let dkron_port = free_port().await;
+    let wrapper_port = free_port();
+    let dkron_port = free_port();
     let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.1", true)]).await;
     create_foreign_raft_state(&directory.path().join("data"));
     let command = wrapper_command(directory.path(), DKRON_SCRIPT, wrapper_port, dkron_port);
@@ -51,7 +51,7 @@ async fn publishes_the_wrappers_notice_and_passes_it_the_desired_state() {
 
     // Check that the wrapper has read the sidecar's `desired.json`: it must report the StatefulSet's UID, which it can
     // only have learned from that file.
-    let reports_set_uid = async || try_get(wrapper_port, "/v1/state").await.contains(r#""setUid":"set-1""#);
+    let reports_set_uid = async || get(wrapper_port, "/v1/state").await.body.contains(r#""setUid":"set-1""#);
     let has_set_uid = poll_until(DEFAULT_TIMEOUT, Duration::from_millis(20), reports_set_uid).await;
     assert!(has_set_uid, "timed out waiting for the wrapper to report the StatefulSet's UID");
     sidecar.stop().await;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use dkron_ha::dkron::direct::DkronApi;
 use dkron_ha::sidecar::{SidecarConfig, SidecarError, Timing, run};
+use test_support::wait::asynchronous::DEFAULT_TIMEOUT;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::net::free_port;
-use crate::wait::DEFAULT_TIMEOUT;
 
 /// Returns sidecar intervals and timeouts that are much shorter than the defaults, to keep the tests fast. The ones
 /// that a test waits for, or that must not expire during a test, are shortened less or not at all.
@@ -58,7 +58,7 @@ pub async fn test_config(
         namespace: "jobs".into(),
         dkron: DkronApi::plain_http(dkron_port),
         wrapper_port,
-        port: free_port().await,
+        port: free_port(),
         desired_file: directory.join("desired.json"),
         proxy_socket: directory.join("dkron.sock"),
         kube_config: kube::Config::new(format!("http://{api_server}").parse().expect("a valid URL")),

@@ -11,12 +11,12 @@ use dkron_ha::common::protocol::desired_file;
 use dkron_ha::sidecar::Timing;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::wait::asynchronous::wait_until;
 use tokio::time::{Instant, sleep};
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::mock_server::{Behaviour, FOLLOWER, LEADER, MockServer};
 use crate::sidecar::{TestSidecar, fast_timing, test_config};
-use crate::wait::wait_until;
 
 /// The sidecar of `dkron-0`, with one mock server that acts as both dkron and the wrapper.
 struct Fixture {

@@ -1,14 +1,11 @@
 //! Runs the real wrapper, `dkron-ha-init`, as the only server of cluster `dkron` in namespace `jobs`.
 
 use std::fs;
-use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 /// Writes `dkron_script` into `directory` as the dkron executable, and returns a command that runs it under the wrapper
 /// of pod `dkron-0`. Arguments that are added to the command go to dkron.
@@ -87,14 +84,4 @@ impl Drop for WrapperProcess {
         let _ = kill_process(Pid::from_child(&self.child), self.stop_signal);
         let _ = self.child.wait();
     }
-}
-
-/// Returns the wrapper's whole response to a GET request, or an empty string if the wrapper is not listening yet.
-pub async fn try_get(wrapper_port: u16, path: &str) -> String {
-    let mut response = String::new();
-    if let Ok(mut stream) = TcpStream::connect((Ipv4Addr::LOCALHOST, wrapper_port)).await {
-        let _ = stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await;
-        let _ = stream.read_to_string(&mut response).await;
-    }
-    response
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::support::poll_until;
+use test_support::wait::asynchronous::wait_until;
+
 use crate::support::reviewer::PANIC_MESSAGE;
 use crate::support::server::TestServer;
 
@@ -22,7 +23,7 @@ async fn a_request_that_gets_no_permit_before_its_deadline_fails_with_503() {
     let mut first_client = server.connect().await;
     let mut second_client = server.connect().await;
     let (blocked, rejected) = tokio::join!(first_client.mutate("wait"), async {
-        poll_until("the first request to take the permit", || server.reviewer.has_blocked()).await;
+        wait_until("the first request to take the permit", || server.reviewer.has_blocked()).await;
         let rejected = second_client.post("/mutate?timeout=1s", "a").await;
         server.reviewer.release();
         rejected
@@ -39,7 +40,7 @@ async fn a_queued_request_succeeds_when_a_permit_is_released_in_time() {
     let mut first_client = server.connect().await;
     let mut second_client = server.connect().await;
     let (blocked, queued) = tokio::join!(first_client.mutate("wait"), async {
-        poll_until("the first request to take the permit", || server.reviewer.has_blocked()).await;
+        wait_until("the first request to take the permit", || server.reviewer.has_blocked()).await;
         let (queued, ()) = tokio::join!(second_client.mutate("a"), async {
             tokio::time::sleep(Duration::from_millis(100)).await;
             server.reviewer.release();

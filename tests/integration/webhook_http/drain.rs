@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use dkron_ha::webhook::server::{Drain, ShutdownOutcome};
+use test_support::wait::asynchronous::wait_until;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::support::server::TestServer;
-use crate::support::{poll_until, raw, wait_for};
+use crate::support::{raw, wait_for};
 
 /// A delay or timeout that is long enough not to expire during a test.
 const LONG: Duration = Duration::from_secs(20);
@@ -68,7 +69,7 @@ async fn finishes_an_in_flight_request() {
         assert!(response.closes_connection);
     };
     let shutdown = async {
-        poll_until("the review to start", || server.reviewer.has_blocked()).await;
+        wait_until("the review to start", || server.reviewer.has_blocked()).await;
         server.trigger.drain();
         wait_for_listener_to_close(server.address).await;
         assert!(!server.task.is_finished());

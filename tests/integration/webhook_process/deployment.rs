@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
+use test_support::report::Times;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
 use crate::api_server::ApiServer;
 use crate::proxy::{Lag, Proxy};
 use crate::replica::{Replica, ReplicaConfig};
-use crate::report::Times;
 
 const REPLICAS: usize = 2;
 /// The number of API servers in a highly available control plane.

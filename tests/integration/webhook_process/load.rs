@@ -14,7 +14,6 @@ use tokio::time::sleep;
 
 use crate::api_server::{ApiServer, Failure};
 use crate::fixtures::Fixture;
-use crate::random;
 
 /// The number of callers per API server that send requests continuously. On an API server with such callers, no
 /// connection stays idle for long.
@@ -121,11 +120,11 @@ impl Load {
 
 impl Caller {
     async fn run(&self, pattern: CallPattern) {
-        let mut next_fixture = random::below(self.fixtures.len());
+        let mut next_fixture = fastrand::usize(..self.fixtures.len());
         while !self.should_stop.load(Ordering::Relaxed) {
             join_all((0..pattern.concurrency).map(|offset| self.send(next_fixture + offset))).await;
             next_fixture += pattern.concurrency;
-            sleep(random::between(Duration::ZERO, pattern.max_interval)).await;
+            sleep(pattern.max_interval.mul_f64(fastrand::f64())).await;
         }
     }
 

@@ -10,12 +10,9 @@ mod api_server;
 mod certificates;
 mod deployment;
 mod fixtures;
-#[path = "../../support/kill_with_parent/mod.rs"]
-mod kill_with_parent;
 mod load;
 mod outbound;
 mod proxy;
-mod random;
 mod replica;
 mod report;
 mod rollout;
@@ -25,6 +22,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use libtest_mimic::{Arguments, Failed, Trial};
+use test_support::kill_with_parent;
 
 fn main() -> ExitCode {
     if let Some(exit_code) = kill_with_parent::exec_if_launcher().or_else(seccomp::exec_if_filter_launcher) {

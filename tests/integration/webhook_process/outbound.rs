@@ -10,14 +10,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use nix::libc::SIGSYS;
 use rustix::process::Signal;
+use test_support::kill_with_parent;
+use test_support::report::Row;
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
 use crate::api_server::ApiServer;
 use crate::proxy::{Lag, Proxy};
 use crate::replica::{POLL_INTERVAL, PROGRAM, Replica, ReplicaConfig, WAIT_TIMEOUT};
-use crate::report::Row;
-use crate::{certificates, fixtures, kill_with_parent, seccomp};
+use crate::report::RowExt as _;
+use crate::{certificates, fixtures, seccomp};
 
 /// How many times the admission request for each fixture object is sent.
 const PASSES: usize = 10;

@@ -7,8 +7,6 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::random;
-
 struct EndpointUpdate {
     effective_at: Instant,
     endpoints: Vec<SocketAddr>,
@@ -39,7 +37,8 @@ impl Proxy {
         let now = Instant::now();
         let mut updates = self.lock_updates();
         let earliest = updates.last().map_or(now, |previous| previous.effective_at);
-        let effective_at = earliest.max(now + random::between(self.lag.min, self.lag.max));
+        let effective_at =
+            earliest.max(now + self.lag.min + self.lag.max.saturating_sub(self.lag.min).mul_f64(fastrand::f64()));
         updates.push(EndpointUpdate { effective_at, endpoints: endpoints.to_vec() });
         effective_at.saturating_duration_since(now)
     }
@@ -49,7 +48,7 @@ impl Proxy {
         let now = Instant::now();
         let updates = self.lock_updates();
         let endpoints = &updates.iter().rev().find(|update| update.effective_at <= now)?.endpoints;
-        (!endpoints.is_empty()).then(|| endpoints[random::below(endpoints.len())])
+        fastrand::choice(endpoints.iter()).copied()
     }
 
     /// Returns the time from which no new connection goes to `endpoint`, or `None` if no update removes it.

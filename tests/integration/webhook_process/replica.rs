@@ -15,10 +15,9 @@ use hyper::client::conn::http1::handshake;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::kill_with_parent;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
-
-use crate::kill_with_parent;
 
 /// The program under test.
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_dkron-ha");

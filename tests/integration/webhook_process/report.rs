@@ -1,19 +1,22 @@
 //! Prints one line of results for each scenario, and a table of all results when the suite ends.
 
-#[path = "../../support/report/mod.rs"]
-mod shared;
-
 use anyhow::Result;
+use test_support::report::{self, Row};
 
-pub use shared::{Row, Times};
+/// This suite's columns and checks.
+pub trait RowExt: Sized {
+    fn new(scenario: &str, expected_result: &str) -> Self;
 
-impl Row {
-    pub fn new(scenario: &str, expected_result: &str) -> Self {
+    /// Prints this scenario's row and adds it to the results table. Fails if any of the row's checks failed.
+    fn finish(self) -> Result<()>;
+}
+
+impl RowExt for Row {
+    fn new(scenario: &str, expected_result: &str) -> Self {
         Self::with_cells(vec![scenario.to_owned(), expected_result.to_owned()], true)
     }
 
-    /// Prints this scenario's row and adds it to the results table. Fails if any of the row's checks failed.
-    pub fn finish(self) -> Result<()> {
+    fn finish(self) -> Result<()> {
         if let [scenario, _] = &self.cells[..] {
             println!("    {scenario} | {} | {}", self.measurements.join("; "), self.verdict());
         }
@@ -23,5 +26,5 @@ impl Row {
 
 /// Prints all rows as a Markdown table, and also writes it to the file that `DKRON_HA_TABLE` names.
 pub fn print_table() -> Result<()> {
-    shared::print_table_of(&["scenario", "expected result"])
+    report::print_table_of(&["scenario", "expected result"])
 }

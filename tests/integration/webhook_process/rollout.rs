@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use test_support::report::{Row, Times};
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, sleep_until};
 
@@ -20,7 +21,7 @@ use crate::fixtures::{self, Fixture};
 use crate::load::{FailedRequest, Load, RequestStats};
 use crate::proxy::Lag;
 use crate::replica::ReplicaConfig;
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 
 /// The environment variable that sets the number of Deployment restarts in `with_scaled_timing`. Setting it also
 /// enables the slower scenario `with_default_timing`.

@@ -1,21 +1,20 @@
 //! Tests the wrapper of a dkron agent. The wrapper asks the servers whether they see the agent as a Serf member. If
 //! they do not, and no job is running on the agent, it restarts dkron.
 
-use std::fs;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use dkron_ha::common::names::join_probe;
 use dkron_ha::common::protocol::runs::RunActivity;
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
+use test_support::wait::{eventually, wait_until_with};
 
 use crate::fakes::{FakeServer, free_port, write_fake_dkron};
-use crate::wait::{wait_until, wait_until_with};
 use crate::wrapper::{RunningWrapper, WrapperCommand, wrapper_path};
 
 const AGENT_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 30);
@@ -88,7 +87,7 @@ impl TestAgent {
     /// Starts the wrapper, and waits for dkron to start.
     fn start_with(&self, command: WrapperCommand) -> RunningWrapper {
         let wrapper = command.spawn();
-        wait_until("dkron to start", || self.events() == STARTED);
+        eventually("dkron to start", || self.events() == STARTED);
         wrapper
     }
 
@@ -123,8 +122,14 @@ fn set_agent_status(server: &FakeServer, status: &str) {
 
 /// Waits until `condition` holds, with a timeout that is long enough for the wrapper to decide whether to restart
 /// dkron.
-fn wait_for_restart_decision(description: &str, condition: impl FnMut() -> bool) {
-    wait_until_with(Duration::from_secs(150), Duration::from_millis(100), description, condition);
+fn wait_for_restart_decision(description: &str, mut condition: impl FnMut() -> bool) {
+    wait_until_with(
+        description,
+        Duration::from_secs(150),
+        Duration::from_millis(100),
+        || Ok(condition().then_some(())),
+    )
+    .expect("the wait ends");
 }
 
 #[test]
@@ -182,7 +187,7 @@ fn forwards_sigterm_once_and_lets_dkron_finish_its_job() {
     let agent = TestAgent::new().with_running_job();
     let wrapper = agent.start();
     wrapper.signal(Signal::TERM);
-    wait_until("dkron to receive SIGTERM", || agent.events() == SIGNALLED);
+    eventually("dkron to receive SIGTERM", || agent.events() == SIGNALLED);
     wrapper.signal(Signal::TERM);
     thread::sleep(Duration::from_millis(300));
     agent.finish_job();
@@ -211,7 +216,7 @@ fn polls_the_injected_server_address_when_the_join_flag_names_no_host() {
     fs::remove_file(agent.path("events")).expect("remove the events file");
     let requests_before = server.request_count();
     let wrapper = start_in_cluster("b");
-    wait_until("the wrapper to poll the server", || server.request_count() > requests_before + 2);
+    eventually("the wrapper to poll the server", || server.request_count() > requests_before + 2);
     let log = wrapper.read("stderr");
     assert!(!log.contains("the servers see"), "a server of another cluster must be ignored: {log}");
 }
@@ -225,7 +230,7 @@ fn reports_runs_unless_it_must_leave_its_port_free() {
 
     let agent = TestAgent::new();
     let _wrapper = agent.start_with(agent.wrapper_command(DISCOVERY_JOIN).env("DKRON_HA_REPORT_RUNS", "true"));
-    wait_until("the wrapper to report the fake dkron's child process", || {
+    eventually("the wrapper to report the fake dkron's child process", || {
         let mut response = ureq::get(format!("http://{AGENT_IP}:{}/v1/runs/any", agent.wrapper_port))
             .config()
             .proxy(None)

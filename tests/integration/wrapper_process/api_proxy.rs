@@ -1,8 +1,9 @@
 //! If dkron's API needs TLS or credentials, the wrapper sends its requests to the sidecar's API proxy.
 
+use test_support::wait::eventually;
+
 use crate::fakes::{FakeApiProxy, FakeServer, NO_LEADER, REMOTE_LEADER};
 use crate::test_pod::{TestPod, pod_ip};
-use crate::wait::wait_until;
 use crate::wrapper::RunningWrapper;
 
 /// Starts dkron with a password that only the script knows.
@@ -22,7 +23,7 @@ fn passes_the_login_from_the_script_with_requests_for_its_own_dkron() {
     let proxy = FakeApiProxy::start(&pod.path(SOCKET), NO_LEADER);
     pod.set_desired_state(1, &[0]);
     let wrapper = start_server(&pod, &[0]);
-    wait_until("the wrapper to ask for dkron's members", || {
+    eventually("the wrapper to ask for dkron's members", || {
         proxy.requests().iter().any(|request| request.starts_with("GET /v1/members"))
     });
     for request in proxy.requests() {

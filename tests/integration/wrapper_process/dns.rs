@@ -1,17 +1,16 @@
 //! How the wrapper resolves the names of its peers, tested against a fake DNS server on the loopback interface.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex};
-use std::thread;
+use std::{fs, thread};
 
 use serde_json::json;
+use test_support::wait::eventually;
 
 use crate::fakes::FakeServer;
 use crate::namespaces::unshare_mount;
 use crate::test_pod::{TestPod, leader_state, peer_state};
-use crate::wait::wait_until;
 
 const DNS_SERVER_IP: &str = "127.0.0.153";
 
@@ -103,7 +102,7 @@ fn resolves_peers_only_by_their_fully_qualified_names() {
         .env("DKRON_HA_PEERS", "a-0.a.n.svc,a-1.a.n.svc,a-2.a.n.svc")
         .spawn();
     wrapper.wait_for_text("stderr", "waiting for a leader");
-    wait_until("the wrapper to poll the peer", || peer.request_count() > 2);
+    eventually("the wrapper to poll the peer", || peer.request_count() > 2);
     assert!(!pod.has_dkron_started(), "dkron must not start while a-2 does not resolve");
 
     // The peer reports 127.0.0.11 as its IP, but the wrapper must join the IP that the peer's name resolves to.

@@ -7,13 +7,13 @@ use std::process::Command;
 
 use rustix::process::{Signal, kill_process};
 use tempfile::TempDir;
+use test_support::wait::eventually;
 
 use crate::namespaces::unshare_pid;
 use crate::orphans::{orphan_count, parse_reaped_count};
 use crate::pid_one::host_pid;
 use crate::process_tree::children;
 use crate::signals::signal_count;
-use crate::wait::wait_until;
 use crate::wrapper::{RunningWrapper, WrapperCommand, wrapper_path};
 
 /// The wrapper's path inside the root directory.
@@ -55,7 +55,7 @@ fn start_with_blocked_child(unshare: &[&str], root: &Path) -> RunningWrapper {
     let setup = "mkfifo full; exec 3<>full; dd if=/dev/zero of=full bs=4096 oflag=nonblock 2>/dev/null; exec >&3;";
     let wrapper = chroot_command(unshare, root, setup, &["run", "--", WRAPPER, "--help"]).spawn();
     wrapper.wait_for_text("stderr", "starting the command unchanged");
-    wait_until("the child to block", || {
+    eventually("the child to block", || {
         children(host_pid(&wrapper)).iter().any(|child| {
             let cmdline =
                 fs::read_to_string(format!("/proc/{}/cmdline", child.pid.as_raw_nonzero())).unwrap_or_default();
@@ -109,7 +109,7 @@ fn reaps_orphans_and_forwards_signals() {
         .arg(format!("i=0; while [ $i -lt {orphans} ]; do (: &); i=$((i+1)); done"))
         .status();
     assert!(status.expect("run nsenter").success());
-    wait_until("all orphans to be reaped", || children(pid).len() == 1);
+    eventually("all orphans to be reaped", || children(pid).len() == 1);
     // Flood the wrapper with SIGURG. That signal is ignored by default, so the child survives when it is forwarded.
     for _ in 0..signal_count() {
         kill_process(pid, Signal::URG).expect("signal the wrapper");

@@ -4,16 +4,15 @@
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};
-use std::ops::Range;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
 use serde_json::Value;
+use test_support::ports;
 
-use crate::listener;
 use crate::wrapper::write_executable;
 
 /// A response of dkron to `/v1/leader`.
@@ -36,22 +35,8 @@ pub const NO_LEADER: LeaderResponse = LeaderResponse { status: 500, body: "null"
 pub const FALSE_LEADER: LeaderResponse =
     LeaderResponse { status: 200, body: r#"{"Name":"a-2","Addr":"10.0.0.3","Tags":{},"Status":1}"# };
 
-/// The ports that tests listen on. They are below the ephemeral ports, so an outgoing connection cannot take a port
-/// that was just found to be free.
-const TEST_PORTS: Range<u16> = 20_000..30_000;
-
-/// Returns an unused port that no other test in this process receives.
 pub fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let port_count = u32::from(TEST_PORTS.end - TEST_PORTS.start);
-    let first_offset = std::process::id() % port_count;
-    loop {
-        let offset = (first_offset + u32::from(NEXT.fetch_add(1, Ordering::Relaxed))) % port_count;
-        let port = TEST_PORTS.start + u16::try_from(offset).expect("an offset within the port range");
-        if TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).map(listener::close).is_ok() {
-            return port;
-        }
-    }
+    ports::free(ports::WRAPPER_SUITE)
 }
 
 struct Response {
@@ -114,7 +99,7 @@ impl FakeServer {
             let state = Arc::clone(&state);
             move || {
                 serve(&listener, &state);
-                listener::close(listener);
+                ports::close(listener);
             }
         });
         Self { address, state, thread: Some(thread) }

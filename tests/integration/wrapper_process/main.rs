@@ -5,12 +5,9 @@
 // Helpers.
 mod fakes;
 mod http;
-#[path = "../../support/listener.rs"]
-mod listener;
 mod namespaces;
 mod process_tree;
 mod test_pod;
-mod wait;
 mod wrapper;
 
 // Tests.

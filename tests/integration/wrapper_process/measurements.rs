@@ -6,11 +6,11 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
+use test_support::wait::wait_until_with;
 
 use crate::fakes::write_fake_dkron;
 use crate::process_tree::status_field;
 use crate::test_pod::TestPod;
-use crate::wait::wait_until_with;
 use crate::wrapper::WrapperCommand;
 
 /// How many times each kind of start is timed: dkron alone, as a wrapped server, and as a wrapped agent. The median is
@@ -57,7 +57,13 @@ fn time_start(command: WrapperCommand) -> Duration {
     let started_at = Instant::now();
     let process = command.spawn();
     let is_up = || process.path("up").exists();
-    wait_until_with(Duration::from_secs(20), Duration::from_micros(100), "dkron to start", is_up);
+    wait_until_with(
+        "dkron to start",
+        Duration::from_secs(20),
+        Duration::from_micros(100),
+        || Ok(is_up().then_some(())),
+    )
+    .expect("the wait ends");
     started_at.elapsed()
 }
 

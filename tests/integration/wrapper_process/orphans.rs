@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use test_support::wait::{eventually, wait_until_with};
 
 use crate::process_tree::children;
 use crate::test_pod::TestPod;
-use crate::wait::{wait_until, wait_until_with};
 use crate::wrapper::{RunningWrapper, WrapperCommand};
 
 const DEFAULT_ORPHAN_COUNT: u32 = 2000;
@@ -29,7 +29,10 @@ pub fn orphan_script(count: u32) -> String {
 pub fn wait_for_orphan_script(wrapper: &RunningWrapper) {
     let timeout = Duration::from_secs(20 + u64::from(orphan_count()) / 200);
     let is_done = || wrapper.read("stdout").contains("done");
-    wait_until_with(timeout, Duration::from_millis(10), "the script to create all orphans", is_done);
+    wait_until_with("the script to create all orphans", timeout, Duration::from_millis(10), || {
+        Ok(is_done().then_some(()))
+    })
+    .expect("the wait ends");
 }
 
 /// Extracts the number of reaped orphans from the wrapper's log.
@@ -42,7 +45,7 @@ pub fn parse_reaped_count(log: &str) -> u32 {
 fn reaps_every_orphan_while_the_child_runs() {
     let wrapper = WrapperCommand::run_shell(&orphan_script(orphan_count())).spawn();
     wait_for_orphan_script(&wrapper);
-    wait_until("all orphans to be reaped", || children(wrapper.pid()).len() == 1);
+    eventually("all orphans to be reaped", || children(wrapper.pid()).len() == 1);
     wrapper.signal(Signal::TERM);
     let output = wrapper.wait();
     assert_eq!(output.code, Some(3));
@@ -57,7 +60,7 @@ fn reaps_orphans_while_waiting_for_peers() {
     let pod = TestPod::standalone(&["--server"]).with_data_dir();
     let wrapper = pod.wrapper_command(&[0, 1]).prefix(&["sh", "-c", "sleep 0.5 & exec \"$0\" \"$@\""]).spawn();
     wrapper.wait_for_text("stderr", "waiting for a leader");
-    wait_until("the orphan to be reaped", || children(wrapper.pid()).is_empty());
+    eventually("the orphan to be reaped", || children(wrapper.pid()).is_empty());
     wrapper.signal(Signal::TERM);
     assert_eq!(wrapper.wait().code, Some(143));
 }

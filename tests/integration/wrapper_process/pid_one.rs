@@ -1,16 +1,16 @@
 //! The wrapper as PID 1 of a PID namespace, as in a container.
 
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::wait::{eventually, eventually_some};
 
 use crate::namespaces::unshare_pid;
 use crate::orphans::{orphan_count, orphan_script, parse_reaped_count, wait_for_orphan_script};
 use crate::process_tree::children;
-use crate::wait::{wait_for_value, wait_until};
 use crate::wrapper::{RunningWrapper, WrapperCommand};
 
 /// Returns the PID that the wrapper has outside its namespace. The wrapper is the only child of `unshare`.
 pub fn host_pid(wrapper: &RunningWrapper) -> Pid {
-    wait_for_value("unshare to start the wrapper", || children(wrapper.pid()).first().map(|child| child.pid))
+    eventually_some("unshare to start the wrapper", || children(wrapper.pid()).first().map(|child| child.pid))
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn reaps_orphans_and_forwards_sigterm() {
     let wrapper = WrapperCommand::run_shell(&orphan_script(orphan_count())).prefix(&unshare).spawn();
     let pid = host_pid(&wrapper);
     wait_for_orphan_script(&wrapper);
-    wait_until("all orphans to be reaped", || children(pid).len() == 1);
+    eventually("all orphans to be reaped", || children(pid).len() == 1);
     kill_process(pid, Signal::TERM).expect("signal the wrapper");
     let output = wrapper.wait();
     assert_eq!(output.code, Some(3), "{}", output.stderr);
@@ -54,7 +54,7 @@ fn child_is_killed_by_a_signal_that_it_does_not_handle() {
     let Some(unshare) = unshare_pid() else { return };
     let wrapper = WrapperCommand::run(&["sleep", "600"]).prefix(&unshare).spawn();
     let pid = host_pid(&wrapper);
-    wait_until("the child to start", || !children(pid).is_empty());
+    eventually("the child to start", || !children(pid).is_empty());
     kill_process(pid, Signal::USR1).expect("signal the wrapper");
     assert_eq!(wrapper.wait().code, Some(128 + Signal::USR1.as_raw()));
 }

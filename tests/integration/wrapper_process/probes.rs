@@ -7,11 +7,11 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use test_support::wait::eventually;
 
 use crate::fakes::{FALSE_LEADER, FakeServer, LeaderResponse, NO_LEADER};
-use crate::http::{connect, get, get_body, get_json, get_status, send, wait_for_readiness};
+use crate::http::{connect, get_body, get_json, get_status, wait_for_readiness};
 use crate::test_pod::{TestPod, pod_ip};
-use crate::wait::wait_until;
 use crate::wrapper::RunningWrapper;
 
 /// dkron's response to `/v1/leader` when the server under test is the leader.
@@ -53,7 +53,7 @@ fn is_ready_only_as_a_voter_with_a_valid_leader() {
     assert!(pod.raft_calls().contains("raft list-peers --rpc-addr 127.0.0.10:6868"), "{}", pod.raft_calls());
     // Wait until the wrapper has written `dkron-ha.json` to the data directory. The wrapper updates its readiness
     // before it writes that file, so the file can appear a little after the pod has become ready.
-    wait_until("the marker file", || marker_path.exists());
+    eventually("the marker file", || marker_path.exists());
     let marker = fs::read(&marker_path).expect("read the marker file");
     let marker: Value = serde_json::from_slice(&marker).expect("valid JSON");
     assert_eq!(marker["setUid"], "s");
@@ -79,7 +79,7 @@ fn becomes_unready_and_still_answers_quickly_when_dkron_hangs() {
     wait_for_readiness(port, 200, "leader: a-0");
     dkron.hang();
     let mut slowest = Duration::ZERO;
-    wait_until("the server to become unready", || {
+    eventually("the server to become unready", || {
         let started_at = Instant::now();
         let readiness = get_status(port, "/probe/ready");
         let liveness = get_status(port, "/probe/live");
@@ -127,7 +127,7 @@ fn serves_a_notice_for_a_problem_that_needs_an_operator() {
     fs::write(pod.path("data/dkron-ha.json"), marker_of_another_cluster.to_string()).expect("write the marker file");
     let wrapper = pod.wrapper_command(&[0, 1]).spawn();
     wrapper.wait_for_text("stderr", "DKHA-301");
-    wait_until("the notice", || get_body(pod.wrapper_port, "/v1/notices").contains("DiskOfAnotherCluster"));
+    eventually("the notice", || get_body(pod.wrapper_port, "/v1/notices").contains("DiskOfAnotherCluster"));
 
     let response = get_json(pod.wrapper_port, "/v1/notices");
     let [notice] = response["notices"].as_array().expect("a list of notices").as_slice() else {
@@ -159,27 +159,30 @@ fn reaches_a_dkron_that_listens_only_on_the_pod_ip() {
     wait_for_readiness(pod.wrapper_port, 200, "leader: a-0");
 }
 
+fn status_for(port: u16, request: &[u8]) -> Option<u16> {
+    test_support::http::exchange(connect(port), request).ok().map(|response| response.status)
+}
+
 #[test]
 fn limits_the_size_duration_and_number_of_requests() {
     let (pod, _wrapper) = start_single_server();
     let port = pod.wrapper_port;
     let oversized_request = [b"GET /probe/live HTTP/1.1\r\nX: ".as_slice(), &vec![b'x'; 1 << 20]].concat();
-    let response = send(port, &oversized_request);
-    assert!(!response.contains("200 OK"), "{response}");
+    assert_ne!(status_for(port, &oversized_request), Some(200));
     let tls_handshake = b"\x16\x03\x01\x02\x00\x01\x00\r\n\r\n";
-    assert!(send(port, tls_handshake).contains("400 Bad Request"));
+    assert_eq!(status_for(port, tls_handshake), Some(400));
 
     // The wrapper accepts at most sixteen connections, so with sixteen idle ones it closes the next. The idle ones time
     // out after two seconds.
     let opened_at = Instant::now();
     let mut idle_streams: Vec<_> = (0..16).map(|_| connect(port)).collect();
     if opened_at.elapsed() < Duration::from_secs(1) {
-        assert_eq!(get(port, "/probe/live"), "", "the seventeenth connection must be closed without a response");
+        assert_eq!(get_status(port, "/probe/live"), 0, "the seventeenth connection must be closed without a response");
     }
     for stream in &mut idle_streams {
         assert_eq!(stream.read(&mut [0; 1]).unwrap_or(0), 0);
     }
-    wait_until("the wrapper to accept requests again", || get_status(port, "/probe/live") == 200);
+    eventually("the wrapper to accept requests again", || get_status(port, "/probe/live") == 200);
 }
 
 #[test]

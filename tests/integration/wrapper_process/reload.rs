@@ -4,10 +4,10 @@ use std::fs;
 use std::net::Ipv4Addr;
 
 use rustix::process::Signal;
+use test_support::wait::eventually;
 
 use crate::fakes::{FakeServer, NO_LEADER};
 use crate::test_pod::{TestPod, leader_state};
-use crate::wait::wait_until;
 
 const RPC_TAG: &str = "tag: \"rpc_addr=127.0.0.10:6868\"\n";
 const NEW_TAGS: &str = "tags: {duty: resting}\n";
@@ -35,7 +35,7 @@ fn a_server_reads_the_users_file_once_its_api_is_up() {
 
     let _dkron = FakeServer::dkron(Ipv4Addr::LOCALHOST, pod.dkron_port, NO_LEADER);
     fs::write(pod.path("own.yaml"), NEW_TAGS).expect("edit the file");
-    wait_until("the user's file to replace the copy", || read_as_dkron(&pod) == NEW_TAGS);
+    eventually("the user's file to replace the copy", || read_as_dkron(&pod) == NEW_TAGS);
 }
 
 #[test]
@@ -47,5 +47,5 @@ fn an_agent_reads_the_users_file_after_sighup() {
 
     fs::write(pod.path("own.yaml"), NEW_TAGS).expect("edit the file");
     wrapper.signal(Signal::HUP);
-    wait_until("the user's file to replace the copy", || read_as_dkron(&pod) == NEW_TAGS);
+    eventually("the user's file to replace the copy", || read_as_dkron(&pod) == NEW_TAGS);
 }

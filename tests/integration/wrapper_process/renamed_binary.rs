@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use dkron_ha::common::protocol::runs::RunActivity;
+use test_support::wait::eventually;
 
 use crate::http::get_json;
 use crate::test_pod::TestPod;
-use crate::wait::wait_until;
 
 /// Returns the number of job runs that the wrapper reports for a dkron with one plugin, which runs one job.
 fn count_runs(program_name: &str) -> usize {
@@ -22,7 +22,7 @@ fn count_runs(program_name: &str) -> usize {
     let start = format!("cd '{}' && exec '{}' agent", pod.path("").display(), program.display());
     pod.dkron_command = vec!["/bin/sh".into(), "-c".into(), start];
     let _wrapper = pod.wrapper_command_without_peers("agent").env("DKRON_HA_REPORT_RUNS", "true").spawn();
-    wait_until("the job to start", || pod.path("started").exists());
+    eventually("the job to start", || pod.path("started").exists());
     let read = |job| serde_json::from_value::<RunActivity>(get_json(pod.wrapper_port, &format!("/v1/runs/{job}")));
     assert!(read("other").expect("a report").processes.is_empty(), "{program_name} or its plugin counts as a job");
     read("bill").expect("a report").processes.len()

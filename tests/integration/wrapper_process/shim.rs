@@ -5,12 +5,12 @@ use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use test_support::wait::eventually;
 
 use crate::fakes::{free_port, write_fake_dkron};
 use crate::http::{get_json, get_status};
 use crate::process_tree::{descendants, is_running};
 use crate::test_pod::{BIND_FLAG, RecordedLaunch, TestPod, leader_state};
-use crate::wait::wait_until;
 use crate::wrapper::RunningWrapper;
 
 /// Shell code that blocks until the test creates the file `continue` in the pod's directory.
@@ -50,7 +50,7 @@ fn flag_value<'a>(launch: &'a RecordedLaunch, flag: &str) -> Option<&'a str> {
 /// Asserts that the script's `processes` end, and that none of them has started dkron.
 fn assert_exit_without_dkron(pod: &TestPod, processes: &[Pid]) {
     assert!(!processes.is_empty(), "the script was not running");
-    wait_until("the shim to exit", || !processes.iter().copied().any(is_running));
+    eventually("the shim to exit", || !processes.iter().copied().any(is_running));
     assert!(!pod.has_dkron_started());
 }
 
@@ -190,7 +190,7 @@ fn reports_a_waiting_server_while_the_script_is_slow() {
     let port = pod.wrapper_port;
     let wrapper = pod.wrapper_command(&[0, 1]).spawn();
     wrapper.wait_for_text("stdout", "ready");
-    wait_until("the wrapper to publish a state", || get_status(port, "/v1/state") == 200);
+    eventually("the wrapper to publish a state", || get_status(port, "/v1/state") == 200);
     // The field `disk` is not checked, because it depends on what this machine's volumes contain.
     let state = get_json(port, "/v1/state");
     for (field, value) in [("namespace", "n"), ("cluster", "a"), ("pod", "a-0"), ("phase", "waiting")] {
@@ -200,7 +200,7 @@ fn reports_a_waiting_server_while_the_script_is_slow() {
     assert_eq!(state["reason"], "waiting for the command to execute `dkron agent`", "{state}");
 
     end_pause(&pod);
-    wait_until("the state to have dkron's real node name", || get_json(port, "/v1/state")["node"] == "late");
+    eventually("the state to have dkron's real node name", || get_json(port, "/v1/state")["node"] == "late");
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn a_script_that_survives_sigterm_does_not_start_dkron() {
     let script = format!("trap 'touch continue' TERM; touch trapped; {PAUSE}; exec dkron agent --server");
     let pod = TestPod::standalone(&[]).with_script(&script);
     let wrapper = pod.wrapper_command(&[0, 1]).spawn();
-    wait_until("the script to set its trap", || pod.path("trapped").exists());
+    eventually("the script to set its trap", || pod.path("trapped").exists());
     wrapper.signal(Signal::TERM);
     assert_eq!(wrapper.wait().code, Some(143));
     assert!(!pod.has_dkron_started());

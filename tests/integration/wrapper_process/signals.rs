@@ -1,14 +1,13 @@
 //! The wrapper forwards signals to its child, and to no other process.
 
-use std::fs;
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use rustix::process::{Signal, kill_process};
+use test_support::wait::{eventually, wait_until_with};
 
 use crate::process_tree::{children, descendants};
-use crate::wait::{wait_until, wait_until_with};
 use crate::wrapper::{WrapperCommand, wrapper_path};
 
 /// Every signal that can be caught, except SIGCHLD and those that report a fault in the wrapper itself (SIGILL, SIGBUS,
@@ -58,7 +57,7 @@ fn forwards_every_signal_to_the_child_only() {
          listen child; while :; do sleep 0.02; done"
     );
     let wrapper = WrapperCommand::run_shell(&script).spawn();
-    wait_until("both shells to set their traps", || wrapper.read("ready").lines().count() == 2);
+    eventually("both shells to set their traps", || wrapper.read("ready").lines().count() == 2);
     for signal in FORWARDED_SIGNALS {
         wrapper.signal(signal);
         wrapper.wait_for_text("received", &format!("child {}\n", signal.as_raw()));
@@ -81,7 +80,7 @@ fn forwards_many_signals_exactly_once_and_in_order() {
     // Keep the shell blocked in `wait`, because there it runs a trap immediately.
     let script = format!("{}\n: > received; sleep 600 & while :; do wait; done", traps.join("\n"));
     let wrapper = WrapperCommand::run_shell(&script).spawn();
-    wait_until("the child to set its traps", || wrapper.path("received").exists());
+    eventually("the child to set its traps", || wrapper.path("received").exists());
     let received_bytes = || fs::metadata(wrapper.path("received")).expect("read the metadata").len();
     let signals: Vec<_> = FORWARDED_SIGNALS.into_iter().cycle().take(signal_count()).collect();
     let started_at = Instant::now();
@@ -90,7 +89,10 @@ fn forwards_many_signals_exactly_once_and_in_order() {
         // Wait for each signal to arrive, because the kernel merges pending signals of the same kind.
         let has_arrived = || received_bytes() > 2 * index as u64;
         let description = format!("signal {index} ({signal:?}) to arrive");
-        wait_until_with(Duration::from_secs(10), Duration::from_micros(200), &description, has_arrived);
+        wait_until_with(&description, Duration::from_secs(10), Duration::from_micros(200), || {
+            Ok(has_arrived().then_some(()))
+        })
+        .expect("the wait ends");
     }
     println!("{} signals forwarded in {:?}", signals.len(), started_at.elapsed());
     let expected: String = signals.iter().map(|signal| format!("{:2}", signal.as_raw())).collect();
@@ -139,7 +141,7 @@ fn broken_stderr_stops_neither_the_wrapper_nor_the_child() {
 #[test]
 fn does_not_mistake_a_stopped_child_for_an_exited_one() {
     let wrapper = WrapperCommand::run_shell("kill -STOP $$; exit 5").spawn();
-    wait_until("the child to stop", || children(wrapper.pid()).iter().any(|child| child.state == 'T'));
+    eventually("the child to stop", || children(wrapper.pid()).iter().any(|child| child.state == 'T'));
     wrapper.signal(Signal::CONT);
     assert_eq!(wrapper.wait().code, Some(5));
 }

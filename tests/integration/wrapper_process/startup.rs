@@ -2,16 +2,15 @@
 //!
 //! `tests/e2e/wrapper_cluster` tests the startup of whole clusters.
 
-use std::fs;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use rustix::process::Signal;
 use serde_json::json;
+use test_support::wait::eventually;
 
 use crate::fakes::{FALSE_LEADER, FakeServer, NO_LEADER, REMOTE_LEADER};
 use crate::test_pod::{TestPod, leader_state, peer_state, pod_ip};
-use crate::wait::wait_until;
 
 /// Long enough for several polls of the peers, which are 250 ms apart.
 const SEVERAL_POLLS: Duration = Duration::from_secs(1);
@@ -83,7 +82,7 @@ fn does_not_bootstrap_while_a_peer_is_missing_or_from_another_cluster() {
     let mut foreign_leader = leader_state(2);
     foreign_leader["namespace"] = json!("other");
     let last_peer = pod.start_peer(2, &foreign_leader);
-    wait_until("the wrapper to poll the foreign leader", || last_peer.request_count() > 2);
+    eventually("the wrapper to poll the foreign leader", || last_peer.request_count() > 2);
     thread::sleep(SEVERAL_POLLS);
     assert!(!pod.has_dkron_started(), "dkron must not start while a foreign leader has the IP of a-2");
     assert_eq!(pod.raft_calls(), "", "the wrapper must not send Raft commands to a foreign leader");
@@ -150,11 +149,11 @@ fn joins_an_uninjected_dkron_once_kubernetes_confirms_its_ip() {
 
     peer.set_leader(FALSE_LEADER);
     pod.set_desired_state(3, &[0, 1, 2]);
-    wait_until("the wrapper to poll the peer", || peer.request_count() > 6);
+    eventually("the wrapper to poll the peer", || peer.request_count() > 6);
     assert!(!pod.has_dkron_started(), "a leader without an RPC address must be ignored");
 
     peer.set_leader(NO_LEADER);
-    wait_until("the wrapper to read the peer's Raft configuration", || {
+    eventually("the wrapper to read the peer's Raft configuration", || {
         pod.raft_calls().contains("--rpc-addr 127.0.0.11:6868")
     });
 
@@ -194,6 +193,6 @@ fn repeats_the_log_message_during_a_long_wait() {
     let pod = TestPod::with_peers(0, &["--server"]).with_data_dir();
     pod.set_desired_state(2, &[0]);
     let wrapper = pod.wrapper_command(&[0, 1]).spawn();
-    wait_until("a second log message", || wrapper.read("stderr").matches("waiting for a leader").count() == 2);
+    eventually("a second log message", || wrapper.read("stderr").matches("waiting for a leader").count() == 2);
     assert!(!pod.has_dkron_started());
 }

@@ -12,9 +12,9 @@ use dkron_ha::common::protocol::state::PROTOCOL_VERSION;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::wait::eventually;
 
 use crate::fakes::{FakeServer, free_port, write_recording_dkron};
-use crate::wait::wait_until;
 use crate::wrapper::{RunningWrapper, WrapperCommand, write_executable};
 
 /// The `--bind-addr` flag that the wrapper gives the server `a-0`.
@@ -249,7 +249,7 @@ impl TestPod {
     }
 
     pub fn wait_for_dkron_start(&self) {
-        wait_until("dkron to start", || self.has_dkron_started());
+        eventually("dkron to start", || self.has_dkron_started());
     }
 
     /// Deletes the record of dkron's last start, so that the next start can be detected.

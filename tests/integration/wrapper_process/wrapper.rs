@@ -8,9 +8,9 @@ use std::process::{Child, Command};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use test_support::wait::{eventually, eventually_some};
 
 use crate::process_tree::descendants;
-use crate::wait::{wait_for_value, wait_until};
 
 /// The wrapper that Cargo built for these tests.
 pub const CARGO_BUILT_WRAPPER: &str = env!("CARGO_BIN_EXE_dkron-ha-init");
@@ -132,7 +132,7 @@ impl RunningWrapper {
 
     /// Waits until a file in the wrapper's working directory contains `text`.
     pub fn wait_for_text(&self, name: &str, text: &str) {
-        wait_until(&format!("{text:?} in {name}"), || self.read(name).contains(text));
+        eventually(&format!("{text:?} in {name}"), || self.read(name).contains(text));
     }
 
     pub fn signal(&self, signal: Signal) {
@@ -141,7 +141,7 @@ impl RunningWrapper {
 
     /// Waits for the wrapper to exit.
     pub fn wait(mut self) -> WrapperOutput {
-        let status = wait_for_value("the wrapper to exit", || self.child.try_wait().expect("poll the exit status"));
+        let status = eventually_some("the wrapper to exit", || self.child.try_wait().expect("poll the exit status"));
         WrapperOutput { code: status.code(), stdout: self.read("stdout"), stderr: self.read("stderr") }
     }
 }

@@ -3,7 +3,9 @@
 //! `UPDATE_GOLDEN=1 cargo test --test documentation` rewrites the tables. The last column of each table is not
 //! generated: a rewritten row keeps the last cell of the old row that had the same first cell.
 
-use crate::{markdown, read, root};
+use test_support::markdown;
+
+use crate::{read, root};
 
 pub type Rows = Vec<Vec<String>>;
 

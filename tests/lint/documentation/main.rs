@@ -2,15 +2,9 @@
 
 mod codes;
 mod example;
-#[path = "../../support/expositions.rs"]
 mod expositions;
 mod generated;
-#[path = "../../support/markdown.rs"]
-mod markdown;
 mod reference;
-#[path = "../../support/source.rs"]
-#[allow(dead_code, reason = "shared with other suites, which use the rest")]
-mod source;
 mod wrapper;
 
 use dkron_ha::common::config::options::TABLE;
@@ -19,6 +13,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use test_support::{markdown, source};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -18,9 +18,10 @@ use dkron_ha::wrapper::unmanaged::UnmanagedServer;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use test_support::markdown;
 
 use crate::generated::{self, Table, code_list};
-use crate::{expositions, markdown, read};
+use crate::{expositions, read};
 
 fn page() -> String {
     read("docs/wrapper.md")

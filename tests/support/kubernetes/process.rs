@@ -1,8 +1,5 @@
 //! Runs a background program, such as etcd, that logs to a file and never outlives the test suite.
 
-#[path = "../kill_with_parent/mod.rs"]
-mod kill_with_parent;
-
 use std::ffi::OsStr;
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -12,9 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::wait::wait_until;
-
-pub use kill_with_parent::exec_if_launcher;
+use crate::kill_with_parent;
+use crate::wait::wait_until;
 
 const TAIL_LINES: usize = 25;
 

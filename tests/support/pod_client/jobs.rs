@@ -1,13 +1,15 @@
 //! Creates jobs through dkron's API, and reads the executions that it has recorded.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::{Value, json};
+
+use super::DKRON_HTTP;
+use crate::http;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,7 +45,7 @@ pub fn in_two_seconds() -> Result<String> {
 }
 
 /// Creates a shell job through the server at `at`, to run on the members that have these tags.
-pub fn create(at: Ipv4Addr, name: &str, schedule: &str, command: &str, tags: &Value) -> Result<()> {
+pub fn create(at: impl Into<IpAddr> + Copy, name: &str, schedule: &str, command: &str, tags: &Value) -> Result<()> {
     let job = json!({
         "name": name, "schedule": schedule, "timezone": "UTC", "tags": tags, "executor": "shell",
         "executor_config": {"shell": "true", "command": command},
@@ -52,11 +54,11 @@ pub fn create(at: Ipv4Addr, name: &str, schedule: &str, command: &str, tags: &Va
 }
 
 /// Creates any job through the server at `at`. It retries for a while, because there may be no leader at this moment.
-pub fn send(at: Ipv4Addr, job: &Value) -> Result<()> {
+pub fn send(at: impl Into<IpAddr> + Copy, job: &Value) -> Result<()> {
     let started = Instant::now();
     loop {
         let response =
-            super::post((at, DKRON_HTTP), "/v1/jobs", job, REQUEST_TIMEOUT).and_then(|response| response.json());
+            http::post((at.into(), DKRON_HTTP), "/v1/jobs", job, REQUEST_TIMEOUT).and_then(|response| response.json());
         match response.with_context(|| format!("creating the job {}", job["name"])) {
             Err(_) if started.elapsed() < CREATE_TIMEOUT => thread::sleep(Duration::from_millis(200)),
             created => return created.map(drop),
@@ -65,8 +67,8 @@ pub fn send(at: Ipv4Addr, job: &Value) -> Result<()> {
 }
 
 /// Adds the job's recorded executions to `known`. dkron keeps only the newest 100, so long tests call this repeatedly.
-pub fn executions(at: Ipv4Addr, name: &str, known: &mut Executions) -> Result<()> {
-    let response = super::get((at, DKRON_HTTP), &format!("/v1/jobs/{name}/executions"), REQUEST_TIMEOUT);
+pub fn executions(at: impl Into<IpAddr> + Copy, name: &str, known: &mut Executions) -> Result<()> {
+    let response = http::get((at.into(), DKRON_HTTP), &format!("/v1/jobs/{name}/executions"), REQUEST_TIMEOUT);
     let list = response.and_then(|response| response.json()).with_context(|| format!("executions of {name}"))?;
     for execution in list.as_array().into_iter().flatten() {
         let text = |field: &str| execution[field].as_str().unwrap_or_default().to_owned();
@@ -119,10 +121,10 @@ impl Ticks {
 
 /// Gives the cluster a history that a restarted server needs long to replay: runs one job `count` times, with `bytes` of
 /// output each.
-pub fn create_history(leader: Ipv4Addr, count: usize, bytes: usize) -> Result<()> {
+pub fn create_history(leader: impl Into<IpAddr> + Copy, count: usize, bytes: usize) -> Result<()> {
     create(leader, "verbose", "@manually", &format!("printf %{bytes}s x"), &json!({"server": "true:1"}))?;
     for _ in 0..count {
-        super::request((leader, DKRON_HTTP), "POST", "/v1/jobs/verbose/run", None, CREATE_TIMEOUT)?.json()?;
+        http::request((leader.into(), DKRON_HTTP), "POST", "/v1/jobs/verbose/run", None, CREATE_TIMEOUT)?.json()?;
     }
     Ok(())
 }

@@ -1,13 +1,14 @@
 //! Reads the Raft configuration with `dkron raft list-peers`.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use dkron_ha::common::names::port::DKRON_RPC;
+
+use super::DKRON_RPC;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -20,9 +21,14 @@ pub struct Server {
 }
 
 /// Asks the server at `address` for its Raft configuration, which may be empty.
-pub fn list(program: &Path, address: Ipv4Addr) -> Result<Vec<Server>> {
+pub fn list(program: &Path, address: impl Into<IpAddr>) -> Result<Vec<Server>> {
+    list_at(program, SocketAddr::new(address.into(), DKRON_RPC))
+}
+
+/// Like [`list`], for a server with any RPC port.
+pub fn list_at(program: &Path, address: SocketAddr) -> Result<Vec<Server>> {
     let mut child = Command::new(program)
-        .args(["raft", "list-peers", "--rpc-addr", &format!("{address}:{DKRON_RPC}")])
+        .args(["raft", "list-peers", "--rpc-addr", &address.to_string()])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

@@ -1,15 +1,15 @@
 //! Collects dkron's own records of job runs. dkron keeps only 100 for each job, so they are copied periodically.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::common::names::port::DKRON_HTTP;
 
-use crate::pod_client;
+use crate::http;
+use crate::pod_client::DKRON_HTTP;
 use crate::pod_client::jobs::{self, Executions};
 
 const COPY_INTERVAL: Duration = Duration::from_secs(15);
@@ -20,14 +20,14 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 pub type Records = BTreeMap<String, Executions>;
 
 pub struct History {
-    servers: Box<dyn Fn() -> Vec<Ipv4Addr> + Send + Sync>,
+    servers: Box<dyn Fn() -> Vec<IpAddr> + Send + Sync>,
     records: Mutex<Records>,
 }
 
 impl History {
     /// Copies dkron's execution records in a background thread, until the returned `History` is dropped. `servers`
     /// returns the servers' current addresses.
-    pub fn start(servers: impl Fn() -> Vec<Ipv4Addr> + Send + Sync + 'static) -> Arc<Self> {
+    pub fn start(servers: impl Fn() -> Vec<IpAddr> + Send + Sync + 'static) -> Arc<Self> {
         let history = Arc::new(Self { servers: Box::new(servers), records: Mutex::default() });
         let weak = Arc::downgrade(&history);
         thread::spawn(move || {
@@ -60,7 +60,7 @@ impl History {
         Ok(records.clone())
     }
 
-    pub fn wait_for_leader(&self) -> Result<Ipv4Addr> {
+    pub fn wait_for_leader(&self) -> Result<IpAddr> {
         let started = Instant::now();
         loop {
             if let Some(leader) = self.leader() {
@@ -71,10 +71,9 @@ impl History {
         }
     }
 
-    fn leader(&self) -> Option<Ipv4Addr> {
+    fn leader(&self) -> Option<IpAddr> {
         (self.servers)().into_iter().find(|server| {
-            pod_client::get((*server, DKRON_HTTP), "/v1/isleader", REQUEST_TIMEOUT)
-                .is_ok_and(|answer| answer.status == 200)
+            http::get((*server, DKRON_HTTP), "/v1/isleader", REQUEST_TIMEOUT).is_ok_and(|answer| answer.status == 200)
         })
     }
 }

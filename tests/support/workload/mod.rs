@@ -7,14 +7,14 @@ pub mod jobs;
 pub mod ledger;
 mod report;
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::namespaces::interrupt;
+use crate::interrupt;
 use crate::pod_client;
 use crate::report::Row;
 
@@ -49,7 +49,7 @@ impl Workload {
     pub fn start(
         host: Ipv4Addr,
         jobs: Vec<Job>,
-        servers: impl Fn() -> Vec<Ipv4Addr> + Send + Sync + 'static,
+        servers: impl Fn() -> Vec<IpAddr> + Send + Sync + 'static,
     ) -> Result<Self> {
         let mut workload =
             Self { jobs: Vec::new(), ledger: Ledger::start(host)?, history: History::start(servers), since: 0 };
@@ -105,7 +105,7 @@ impl Workload {
         self.ledger.runs().iter().filter(|run| run.job == job).count()
     }
 
-    fn create(&mut self, leader: Ipv4Addr, job: Job) -> Result<()> {
+    fn create(&mut self, leader: IpAddr, job: Job) -> Result<()> {
         pod_client::jobs::send(leader, &job.definition(self.ledger.address))?;
         self.history.track(&job.name);
         self.jobs.push(job);

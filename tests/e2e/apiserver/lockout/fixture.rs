@@ -9,12 +9,12 @@ use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::names::EXCLUDED_NAMESPACES;
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
+use test_support::wait::wait_until;
 
 use super::requests::{container, pod, stateful_set};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::{is_injected_pod, is_injected_set, is_untouched};
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
 
 /// An opted-in namespace. It has two injected StatefulSets, an uninjected one, and one that does not run dkron.
 pub const OPTED_IN: &str = "lockout-in";

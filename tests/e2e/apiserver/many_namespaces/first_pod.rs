@@ -6,11 +6,11 @@ use std::{fmt, thread};
 use anyhow::{Result, ensure};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
+use test_support::interrupt;
 
 use super::objects;
 use crate::api::{ApiClient, ApiRequest};
 use crate::inspect::is_injected_pod;
-use crate::interrupt;
 
 /// The StatefulSet controller retries after this delay, and doubles it after each further failure.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(5);

@@ -28,13 +28,14 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use libtest_mimic::{Failed, Trial};
+use test_support::kubernetes::stopwatch::Stopwatch;
+use test_support::report::{Row, Times};
 
 use self::populate::Population;
 use self::restart::Measurements;
 use crate::dedicated_cluster::DedicatedCluster;
 use crate::program;
-use crate::report::{Row, Times};
-use crate::stopwatch::Stopwatch;
+use crate::report::RowExt as _;
 
 pub const NAME: &str = "many_namespaces::webhook_restart_stays_within_its_limits";
 

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use test_support::interrupt;
+use test_support::wait::wait_until;
 
 use super::objects;
 use crate::api::{ApiClient, ApiRequest};
 use crate::dedicated_cluster::DedicatedCluster;
 use crate::inspect::is_injected_set;
-use crate::interrupt;
 use crate::replica::Replica;
-use crate::wait::wait_until;
 
 /// How many namespaces are filled at a time. This limits the memory that the responses take.
 const BATCH_SIZE: usize = 100;

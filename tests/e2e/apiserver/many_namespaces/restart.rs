@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use test_support::wait::wait_until;
 
 use super::first_pod::{self, FirstPod};
 use super::populate::Population;
@@ -17,7 +18,6 @@ use super::usage;
 use crate::api::{ApiClient, ApiRequest};
 use crate::dedicated_cluster::DedicatedCluster;
 use crate::replica::Replica;
-use crate::wait::wait_until;
 
 /// The `terminationGracePeriodSeconds` of the webhook's Deployment.
 const GRACE_PERIOD: Duration = Duration::from_secs(110);

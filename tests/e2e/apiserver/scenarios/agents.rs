@@ -5,12 +5,12 @@ use dkron_ha::common::diagnostics;
 use dkron_ha::common::names::object::AGENT_ACCOUNT;
 use dkron_ha::common::names::{annotation, env, injected, label, path};
 use serde_json::{Value, json};
+use test_support::wait::wait_until;
 
 use super::samples::{SERVERS, agent_deployment, agent_pod, agent_template, servers_with_name};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::{ensure_json_eq, env_value, find_named, is_injected_pod, item_names};
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
 
 /// Agents join the cluster that their `dkron-ha.io/cluster` annotation names, even if it does not exist yet. Only their
 /// pods are sent to the webhook, not their Deployment or ReplicaSet.

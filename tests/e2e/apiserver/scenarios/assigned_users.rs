@@ -4,11 +4,11 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use test_support::wait::wait_until;
 
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::is_injected_pod;
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
 
 /// A server pod with the security context that a platform such as `OpenShift` would have assigned to it.
 const SERVER_POD: &str = include_str!("../../../fixtures/manifests/server-user-of-the-platform.yaml");

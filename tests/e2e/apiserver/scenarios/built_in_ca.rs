@@ -8,17 +8,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use dkron_ha::common::names::object::{CA_BUNDLE_FIELD_MANAGER, CA_SECRET, INSTALLATION};
 use serde_json::json;
+use test_support::kubernetes::kubectl::Kubectl;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use super::permissions::{LEASE_RULE, ensure_permissions, user_name, webhook_cluster_rules};
 use super::samples::server_pod;
 use crate::cluster::Cluster;
 use crate::default_install::{self, CA_RECOVERY_TIMEOUT, DefaultInstall};
 use crate::inspect::is_injected_pod;
-use crate::kubectl::Kubectl;
 use crate::replica::Replica;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::service::FakeService;
-use crate::wait::wait_until;
 
 /// How long the API server is given to notice that its connection to the webhook has been closed.
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);

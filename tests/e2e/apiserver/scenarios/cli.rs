@@ -2,16 +2,16 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use test_support::kubernetes::command::Output;
+use test_support::kubernetes::kubectl::Kubectl;
+use test_support::wait::wait_until;
 
 use super::controller::new_controller_managed_namespace;
 use super::samples::{SERVERS, agent_deployment};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::command::Output;
 use crate::inspect::is_injected_pod;
-use crate::kubectl::Kubectl;
 use crate::namespace::Namespace;
 use crate::program::dkron_ha;
-use crate::wait::wait_until;
 
 /// Runs `dkron-ha` with the credentials and the default namespace of `kubectl`.
 fn run_cli(kubectl: &Kubectl, arguments: &[&str]) -> Result<Output> {

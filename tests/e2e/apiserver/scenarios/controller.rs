@@ -8,12 +8,12 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED, MANAGED_BY};
 use dkron_ha::common::names::object::{AGENT_ACCOUNT, CONTROLLER, INSTALLATION, SERVER_ACCOUNT};
 use serde_json::{Value, json};
+use test_support::wait::wait_until;
 
 use super::samples::{SERVERS, server_pod, servers_with_name};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::is_injected_pod;
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
 use crate::webhook::Webhook;
 
 /// The kind and name of each object that the controller creates for an opted-in namespace.

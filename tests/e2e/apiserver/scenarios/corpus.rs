@@ -10,13 +10,13 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::cli::offline::pods_for_workload;
 use dkron_ha::common::names::object::{AGENT_ACCOUNT, SERVER_ACCOUNT};
 use serde_json::{Value, json};
+use test_support::kubernetes::command::Output;
+use test_support::kubernetes::kubectl::Kubectl;
 
 use super::normalize::normalize_injected;
 use crate::cluster::Cluster;
-use crate::command::Output;
 use crate::corpus::{self, command_for};
 use crate::json_diff::differences;
-use crate::kubectl::Kubectl;
 use crate::namespace::Namespace;
 use crate::program::dkron_ha;
 

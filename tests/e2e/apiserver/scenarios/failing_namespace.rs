@@ -8,15 +8,15 @@ use anyhow::{Context, Result, bail, ensure};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use dkron_ha::common::names::object::{INSTALLATION, SERVER_ACCOUNT};
 use serde_json::json;
+use test_support::kubernetes::kubectl::Kubectl;
+use test_support::wait::wait_until;
 
 use super::samples::SERVERS;
 use crate::api::{ApiClient, ApiRequest};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::dedicated_cluster::DedicatedCluster;
-use crate::kubectl::Kubectl;
 use crate::program;
 use crate::replica::Replica;
-use crate::wait::wait_until;
 
 const FAILURE_MESSAGE: &str = "failed to reconcile a namespace";
 const RECOVERY_MESSAGE: &str = "reconciled a namespace that had been failing";

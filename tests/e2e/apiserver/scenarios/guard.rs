@@ -5,12 +5,12 @@ use anyhow::{Result, ensure};
 use dkron_ha::common::diagnostics::SERVER_WITHOUT_WRAPPER;
 use dkron_ha::common::names::label::INJECT;
 use serde_json::{Value, json};
+use test_support::wait::wait_until;
 
 use super::rendered::manifests_objects;
 use super::samples::{SERVERS, server_pod};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::{is_injected_pod, is_untouched};
-use crate::wait::wait_until;
 
 /// While the webhook configuration is missing, a deleted server pod is not recreated, an Event on the StatefulSet gives
 /// the reason, and the other pods are unaffected. Once the configuration is back, the pod is created and injected.

@@ -3,13 +3,13 @@
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::{INSTALLATION, JOB_BACKUP_SECRET, JOB_BACKUP_SECRET_TYPE, SERVER_ACCOUNT};
 use serde_json::json;
+use test_support::wait::wait_until;
 
 use super::controller::new_controller_managed_namespace;
 use super::permissions::user_name;
 use super::samples::{SERVERS, server_pod};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
 
 /// A ServiceAccount can read the Secret with the backup of dkron's jobs only while server pods use that account and no
 /// dkron container mounts its token. The second condition exists because jobs run in the dkron container and could use

@@ -8,12 +8,12 @@ use std::thread;
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::{annotation, label};
 use serde_json::{Value, json};
+use test_support::wait::wait_until;
 
 use super::controller::QUIET_PERIOD;
 use super::samples::SERVERS;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
 
 /// The controller replaces the followers and then the leader, and waits for each new pod to be ready. A controller
 /// restart in the middle of the rollout does not change that. Scaling afterwards replaces no pods.

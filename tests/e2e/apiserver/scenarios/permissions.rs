@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::{AGENT_ACCOUNT, INSTALLATION, SERVER_ACCOUNT};
 use dkron_ha::common::names::{annotation, injected, label, path};
+use test_support::kubernetes::command::Output;
+use test_support::wait::wait_until;
 
 use super::samples::{SERVERS, server_pod};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::command::Output;
 use crate::inspect::find_named;
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
 
 /// A resource, and the space-separated verbs that are allowed on it.
 pub type Rule = (&'static str, &'static str);

@@ -3,10 +3,10 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use test_support::kubernetes::command::Output;
 
 use super::samples::{SERVERS, servers_without_claims};
 use crate::cluster::Cluster;
-use crate::command::Output;
 use crate::namespace::Namespace;
 
 /// A kubectl subcommand that takes a manifest, with its flags.

@@ -2,11 +2,11 @@
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
+use test_support::kubernetes::kubectl::Kubectl;
 
 use crate::cluster::Cluster;
 use crate::corpus;
 use crate::installed_objects::{compare, index_by_name};
-use crate::kubectl::Kubectl;
 use crate::program::dkron_ha;
 
 pub const DEPLOY_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy");

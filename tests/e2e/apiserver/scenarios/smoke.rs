@@ -2,10 +2,10 @@
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
+use test_support::wait::wait_until;
 
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::is_controlled_by;
-use crate::wait::wait_until;
 
 /// The directory with the `go.mod` files that pin the versions of `k8s.io/kubernetes` that the suite builds.
 const TOOLS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/kubernetes/tools");

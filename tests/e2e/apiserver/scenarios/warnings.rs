@@ -3,10 +3,10 @@
 use anyhow::{Result, ensure};
 use dkron_ha::common::diagnostics::{self, Code};
 use dkron_ha::injection::MAX_WARNING_LENGTH;
+use test_support::kubernetes::command::Output;
 
 use super::samples::{SERVERS, server_pod};
 use crate::cluster::Cluster;
-use crate::command::Output;
 use crate::inspect::is_injected_set;
 
 /// The most common ways to deploy dkron, each with a description and a manifest.

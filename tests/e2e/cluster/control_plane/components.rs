@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use test_support::kubernetes::ca::CertFiles;
 
-use crate::kubernetes::ca::CertFiles;
 use crate::network::{CONTROL_PLANE_IP, POD_CIDR, SERVICE_CIDR};
 
 use super::credentials::Credentials;

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use rcgen::KeyPair;
+use test_support::kubernetes::ca::{CertFiles, TestCa};
+use test_support::kubernetes::kubectl::kubeconfig;
 
-use crate::kubernetes::ca::{CertFiles, TestCa};
-use crate::kubernetes::kubectl::kubeconfig;
 use crate::network::{API_SERVICE_IP, CONTROL_PLANE_IP};
 
 /// A client of the API server that gets its own kubeconfig.

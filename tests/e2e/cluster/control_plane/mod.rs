@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
+use test_support::kubernetes::kubectl::Kubectl;
 
 use crate::assets::Assets;
-use crate::kubernetes::kubectl::Kubectl;
 use crate::network::{self, CONTROL_PLANE_IP, DNS_SERVICE_IP};
 use crate::node::config::write_kube_proxy_config;
 use crate::node::{ZONE_LABEL, node_name};

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use rustix::process::Pid;
+use test_support::kubernetes::command;
+use test_support::kubernetes::process::Process;
+use test_support::namespaces::only_child;
+use test_support::wait::wait_until;
 
-use crate::kubernetes::command;
-use crate::kubernetes::process::Process;
-use crate::kubernetes::wait::wait_until;
-use crate::namespaces::only_child;
 use crate::network;
 use crate::processes::{Processes, search_path};
 

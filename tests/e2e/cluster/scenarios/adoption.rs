@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
+use test_support::markdown;
+use test_support::pod_client::{self, jobs};
+use test_support::report::Row;
+use test_support::wait::{TimedOut, wait_until};
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
-use crate::kubernetes::wait::{TimedOut, wait_until};
 use crate::leader_watcher::LeaderWatcher;
-use crate::markdown;
-use crate::pod_client::{self, jobs};
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::{REQUEST_TIMEOUT, Server, Servers, is_leader, is_serving, job_names};
 
 use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};

@@ -3,15 +3,15 @@
 use std::time::Instant;
 
 use anyhow::Result;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{self, Job, Tag};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
-use crate::workload::jobs::{self, Job, Tag};
 
-use super::job_runs;
-use super::{STARTUP_TIMEOUT, repetitions, seconds};
+use super::{STARTUP_TIMEOUT, job_runs, repetitions, seconds};
 
 const EXPECTED: &str = "no run missed, killed, duplicated or unrecorded";
 

@@ -3,16 +3,16 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use test_support::report::{Row, Times};
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{self, Job, Tag};
+use test_support::workload::{Workload, unix_time};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 use crate::servers::{Server, Servers, is_leader};
-use crate::workload::jobs::{self, Job, Tag};
-use crate::workload::{Workload, unix_time};
 
-use super::job_runs;
-use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, repetitions, seconds, shapes};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, job_runs, repetitions, seconds, shapes};
 
 /// Applies a manifest like the official chart's, with the agents first. Their discovery query selects agents too, so
 /// they join each other and dkron stops looking for servers.

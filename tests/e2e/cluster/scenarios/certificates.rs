@@ -1,6 +1,7 @@
 //! Switches the webhook from its built-in CA to cert-manager and back, with the commands from docs/certificates.md.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -8,13 +9,15 @@ use dkron_ha::common::names::object::INSTALLATION;
 use dkron_ha::common::names::port::ADMIN;
 use dkron_ha::pki::ServingCert;
 use serde_json::Value;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::{http, markdown};
 
 use crate::admission_probe::{self, AdmissionProbe};
 use crate::cert_manager::{CertManager, InjectorMode, decode_base64, read_secret};
 use crate::cluster::{Cluster, is_terminating};
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
-use crate::{images, markdown, pod_client, shell};
+use crate::report::RowExt as _;
+use crate::{images, shell};
 
 use super::seconds;
 
@@ -130,7 +133,7 @@ fn ca_bundles(cluster: &Cluster) -> Result<BTreeSet<Vec<u8>>> {
 }
 
 fn scrape_metrics(pod: &Value) -> Option<String> {
-    let address = pod["status"]["podIP"].as_str()?.parse().ok()?;
-    let response = pod_client::get((address, ADMIN), "/metrics", seconds(1)).ok()?;
-    String::from_utf8(response.body).ok()
+    let address = pod["status"]["podIP"].as_str()?.parse::<IpAddr>().ok()?;
+    let response = http::get((address, ADMIN), "/metrics", seconds(1)).ok()?;
+    Some(response.body)
 }

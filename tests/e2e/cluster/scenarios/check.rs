@@ -3,11 +3,12 @@
 use anyhow::{Context, Result, ensure};
 use dkron_ha::cli::api_client::{array_items, str_or_empty};
 use serde_json::Value;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
 use crate::images::{self, DKRON};
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};

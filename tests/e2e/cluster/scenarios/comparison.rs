@@ -6,12 +6,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
+use test_support::report::Row;
+use test_support::wait::TimedOut;
+use test_support::workload::jobs::{self, Job, Tag};
 
 use crate::cluster::{Cluster, is_terminating};
-use crate::kubernetes::wait::TimedOut;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::{Server, Servers};
-use crate::workload::jobs::{self, Job, Tag};
 
 use super::adoption::{self, DATA_VOLUME, RUNNING_MANIFEST};
 use super::job_runs::{self, AGENTS_MANIFEST};

@@ -5,14 +5,15 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use test_support::pod_client;
+use test_support::report::{Row, Times};
+use test_support::wait::wait_until;
+use test_support::workload::Workload;
+use test_support::workload::jobs::{self, Job, Tag};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
-use crate::pod_client;
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 use crate::servers::Servers;
-use crate::workload::Workload;
-use crate::workload::jobs::{self, Job, Tag};
 
 use super::{STARTUP_TIMEOUT, agent_deployments, nodes, quick_start, repetitions, scale, seconds};
 

@@ -5,10 +5,11 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
+use test_support::report::Row;
 
 use crate::cluster::Cluster;
 use crate::leader_watcher::LeaderWatcher;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};

@@ -6,11 +6,12 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::path::SERVICE_ACCOUNT_DIR;
 use serde_json::json;
+use test_support::pod_client::jobs;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::{Cluster, collapse_whitespace};
-use crate::kubernetes::wait::wait_until;
-use crate::pod_client::jobs;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};

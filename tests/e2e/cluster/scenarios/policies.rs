@@ -9,15 +9,16 @@ use dkron_ha::common::names::label::INJECT;
 use dkron_ha::common::names::object::INSTALLATION;
 use dkron_ha::common::names::port::{ADMIN, DKRON_HTTP, DKRON_RPC, DKRON_SERF, WRAPPER};
 use serde_json::{Value, json};
+use test_support::pod_client::jobs;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::{http, markdown};
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE, is_terminating};
 use crate::images::DKRON;
-use crate::kubernetes::wait::wait_until;
-use crate::markdown;
 use crate::network::{API_SERVICE_IP, CONTROL_PLANE_IP};
-use crate::pod_client::{self, jobs};
 use crate::policy_enforcer::PolicyEnforcer;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
@@ -127,7 +128,7 @@ fn allow_api_access(servers: &Servers<'_>) -> Result<()> {
 fn wait_for_wrappers(servers: &Servers<'_>) -> Result<Ipv4Addr> {
     wait_until("three wrappers to respond", STARTUP_TIMEOUT, || {
         let addresses: Vec<_> = servers.list()?.iter().filter_map(|server| server.address).collect();
-        let responds = |address: &Ipv4Addr| pod_client::get((*address, WRAPPER), "/v1/state", seconds(2)).is_ok();
+        let responds = |address: &Ipv4Addr| http::get((*address, WRAPPER), "/v1/state", seconds(2)).is_ok();
         Ok(addresses.first().copied().filter(|_| addresses.len() == 3 && addresses.iter().all(responds)))
     })
 }

@@ -1,22 +1,21 @@
 //! Deploys `deploy/example/production` with the commands of `docs/production.md`.
 
-use std::fs;
 use std::path::Path;
-use std::thread;
+use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::{DKRON_HTTP, DKRON_RPC};
 use serde_json::json;
+use test_support::markdown;
+use test_support::pod_client::jobs;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{Tag, full};
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
 use crate::images::DKRON;
-use crate::kubernetes::wait::wait_until;
-use crate::markdown;
 use crate::network::CONTROL_PLANE_IP;
-use crate::pod_client::jobs;
 use crate::policy_enforcer::PolicyEnforcer;
 use crate::servers::Servers;
-use crate::workload::jobs::{Tag, full};
 
 use super::job_recovery::run_cli;
 use super::job_runs::{LoadedCluster, restart_agents, restart_servers};

@@ -1,12 +1,14 @@
 //! Runs the commands of the README's quick start exactly as they are written.
 
 use anyhow::{Context, Result};
+use test_support::markdown;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
-use crate::{markdown, shell};
+use crate::shell;
 
 use super::seconds;
 

@@ -1,10 +1,11 @@
 //! Deletes a follower's pod and then the leader's. Each must rejoin the cluster as a voter at its new IP address.
 
 use anyhow::Result;
+use test_support::report::{Row, Times};
 
 use crate::cluster::Cluster;
 use crate::leader_watcher::LeaderWatcher;
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, repetitions, seconds};

@@ -8,13 +8,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use test_support::pod_client::jobs::Ticks;
+use test_support::report::Row;
+use test_support::workload::Report;
 
 use crate::cluster::Cluster;
 use crate::leader_watcher::{LeaderStats, LeaderWatcher};
-use crate::pod_client::jobs::Ticks;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
-use crate::workload::Report;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 

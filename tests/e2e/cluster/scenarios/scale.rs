@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::json;
+use test_support::http;
+use test_support::pod_client::jobs;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
-use crate::pod_client::{self, jobs};
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::{REQUEST_TIMEOUT, Servers};
 
 use super::{IDLE_SCHEDULE, PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
@@ -103,7 +105,7 @@ fn has_idle_job(servers: &Servers<'_>) -> Result<bool> {
     let leader = servers.leader_service()?;
     let path = format!("/v1/jobs/{IDLE_JOB}");
     wait_until("the leader to report whether it has the job", seconds(30), || {
-        match pod_client::get((leader, DKRON_HTTP), &path, REQUEST_TIMEOUT).map(|response| response.status) {
+        match http::get((leader, DKRON_HTTP), &path, REQUEST_TIMEOUT).map(|response| response.status) {
             Ok(200) => Ok(Some(true)),
             Ok(404) => Ok(Some(false)),
             _ => Ok(None),

@@ -2,11 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::label::INJECTION;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
 use crate::images::{DKRON, PAUSE};
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};

@@ -5,12 +5,14 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::json;
+use test_support::http;
+use test_support::pod_client::jobs;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
-use crate::pod_client::{self, jobs};
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
 
 use super::jobs::{single_server, start_servers};
@@ -51,8 +53,7 @@ fn measure(cluster: &Cluster, history: &History) -> Result<()> {
     }
     let mut peak_mib = empty_mib;
     for name in names.iter().cycle().take(jobs * runs_per_job) {
-        pod_client::request((address, DKRON_HTTP), "POST", &format!("/v1/jobs/{name}/run"), None, seconds(60))?
-            .json()?;
+        http::request((address, DKRON_HTTP), "POST", &format!("/v1/jobs/{name}/run"), None, seconds(60))?.json()?;
         peak_mib = peak_mib.max(private_memory_mib(&pid)?);
     }
     let stored = wait_until("the executions", seconds(60), || {

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use serde_json::json;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{self, Job, Schedule, Tag};
+use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::{Server, Servers};
-use crate::workload::jobs::{self, Job, Schedule, Tag};
-use crate::workload::unix_time;
 
-use super::job_runs;
-use super::{STARTUP_TIMEOUT, seconds};
+use super::{STARTUP_TIMEOUT, job_runs, seconds};
 
 /// A little more than the age at which the leader stops waiting for a run on another node.
 const OLD_RUN_AGE: Duration = seconds(66);

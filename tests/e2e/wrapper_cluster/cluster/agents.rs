@@ -12,14 +12,14 @@ use dkron_ha::common::protocol::announcement::{Announcement, ClusterRef};
 use dkron_ha::wrapper::dkron::gossip::Gossip;
 use dkron_ha::wrapper::dkron::gossip::message::Member;
 use rustix::process::Signal;
+use test_support::http;
+use test_support::wait::wait_until_with;
 
 use super::Cluster;
 use super::lifecycle::StopResult;
 use super::manifest::PodInstance;
 use super::pod::Pod;
 use super::spec::{self, ContainerPaths, agent_name};
-use super::wait::wait_until;
-use crate::pod_client;
 
 const MEMBER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -71,8 +71,12 @@ impl Cluster {
             }
             Ok((seen_after.len() == count as usize).then_some(()))
         };
-        let result =
-            wait_until("all agents to be alive", timeout.saturating_sub(self.since(start)), MEMBER_POLL_INTERVAL, poll);
+        let result = wait_until_with(
+            "all agents to be alive",
+            timeout.saturating_sub(self.since(start)),
+            MEMBER_POLL_INTERVAL,
+            poll,
+        );
         result.with_context(|| format!("the leader listed only these agents: {seen_after:?}"))?;
         Ok(seen_after)
     }
@@ -86,7 +90,7 @@ impl Cluster {
         };
         let poll =
             || Ok(gossip.read_members(agent).is_ok_and(|list| list.members.iter().any(is_current)).then_some(()));
-        wait_until("the agent to know a server", timeout, Duration::from_secs(1), poll).map(drop)
+        wait_until_with("the agent to know a server", timeout, Duration::from_secs(1), poll).map(drop)
     }
 
     /// Waits as the kubelet would, until the probe that the webhook gives an agent has succeeded.
@@ -104,8 +108,7 @@ impl Cluster {
         let cluster = ClusterRef { namespace: spec::NAMESPACE.into(), cluster: spec::NAME.into() };
         let announcement = Announcement { cluster, ip: leader.into(), labels: [("app".into(), "dkron".into())].into() };
         let agent = (self.address_of(&agent_name(number))?, port::WRAPPER);
-        let response =
-            pod_client::request(agent, "POST", &announcement.to_request_path(), None, Duration::from_secs(10))?;
+        let response = http::request(agent, "POST", &announcement.to_request_path(), None, Duration::from_secs(10))?;
         ensure!(response.status == 200, "the agent's wrapper answered {}", response.status);
         Ok(())
     }

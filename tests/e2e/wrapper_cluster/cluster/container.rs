@@ -2,17 +2,15 @@
 //! pod without the wrapper.
 
 use std::ffi::OsString;
-use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::namespaces::only_child;
+use test_support::namespaces::only_child;
 
 use super::log::Log;
 use super::sandbox::Sandbox;

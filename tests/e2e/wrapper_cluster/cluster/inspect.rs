@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
+use test_support::http;
+use test_support::pod_client::raft::{self, Server};
 
 use super::pod::Pod;
 use super::{Cluster, Ordinal};
-use crate::pod_client;
-use crate::pod_client::raft::{self, Server};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -22,21 +22,13 @@ impl Cluster {
     pub fn call_api(&self, ordinal: Ordinal, method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
         let at = (self.address(ordinal)?, self.spec.http_port);
         let body = body.map(Value::to_string);
-        let response = pod_client::request(at, method, path, body.as_deref(), REQUEST_TIMEOUT);
+        let response = http::request(at, method, path, body.as_deref(), REQUEST_TIMEOUT);
         response.and_then(|response| response.json()).with_context(|| format!("{method} {path} on server {ordinal}"))
     }
 
     /// The Raft configuration according to the server that listens on this address and RPC port.
     pub fn raft_config_at(&self, address: Ipv4Addr, rpc_port: u16) -> Result<Vec<Server>> {
-        let output = Command::new("timeout")
-            .arg(REQUEST_TIMEOUT.as_secs().to_string())
-            .arg(&self.dkron_cli)
-            .args(["raft", "list-peers", "--rpc-addr", &format!("{address}:{rpc_port}")])
-            .stdin(Stdio::null())
-            .output()
-            .context("running dkron raft list-peers")?;
-        ensure!(output.status.success(), "list-peers at {address}: {}", output.status);
-        raft::parse(&String::from_utf8_lossy(&output.stdout))
+        raft::list_at(&self.dkron_cli, (address, rpc_port).into())
     }
 
     pub fn address_of(&self, pod: &str) -> Result<Ipv4Addr> {

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::json;
-
-use crate::pod_client;
-use crate::pod_client::jobs::{self, EACH_SECOND, Executions};
-use crate::workload::Workload;
-use crate::workload::jobs::Job;
+use test_support::http;
+use test_support::pod_client::jobs::{self, EACH_SECOND, Executions};
+use test_support::wait::wait_until_with;
+use test_support::workload::Workload;
+use test_support::workload::jobs::Job;
 
 use super::spec::NAME;
-use super::wait::wait_until;
 use super::{Cluster, HTTP_PORT, Ordinal, pod_name};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,19 +37,19 @@ impl Cluster {
     pub fn create_idle_job(&self, name: &str) -> Result<()> {
         let job = json!({"name": name, "schedule": "@manually", "disabled": true, "executor": "shell"});
         let poll = || Ok(self.leader_address().ok());
-        let (leader, _) = wait_until("a leader", Duration::from_secs(60), Duration::from_millis(100), poll)?;
+        let leader = wait_until_with("a leader", Duration::from_secs(60), Duration::from_millis(100), poll)?;
         jobs::send(leader, &job)
     }
 
     pub fn delete_job(&self, name: &str) -> Result<()> {
         let leader = (self.leader_address()?, HTTP_PORT);
-        let response = pod_client::request(leader, "DELETE", &format!("/v1/jobs/{name}"), None, REQUEST_TIMEOUT);
+        let response = http::request(leader, "DELETE", &format!("/v1/jobs/{name}"), None, REQUEST_TIMEOUT);
         response.and_then(|response| response.json()).map(drop).with_context(|| format!("deleting the job {name}"))
     }
 
     /// The names of the jobs in this server's own store.
     pub fn job_names(&self, ordinal: Ordinal) -> Result<BTreeSet<String>> {
-        let list = pod_client::get((self.address(ordinal)?, HTTP_PORT), "/v1/jobs", REQUEST_TIMEOUT)?.json()?;
+        let list = http::get((self.address(ordinal)?, HTTP_PORT), "/v1/jobs", REQUEST_TIMEOUT)?.json()?;
         let jobs = list.as_array().context("the response is not a list of jobs")?;
         Ok(jobs.iter().filter_map(|job| job["name"].as_str()).map(str::to_owned).collect())
     }
@@ -62,7 +61,8 @@ impl Cluster {
             names = self.job_names(ordinal).unwrap_or_default();
             Ok((names == *expected).then_some(()))
         };
-        let result = wait_until(&format!("the jobs on server {ordinal}"), timeout, Duration::from_millis(200), poll);
+        let result =
+            wait_until_with(&format!("the jobs on server {ordinal}"), timeout, Duration::from_millis(200), poll);
         result.map(drop).with_context(|| format!("missing {:?}, unexpected {:?}", expected - &names, &names - expected))
     }
 

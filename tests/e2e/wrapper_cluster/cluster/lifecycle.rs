@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use dkron_ha::common::protocol::desired::DesiredPod;
 use dkron_ha::wrapper::dkron::leadership_transfer::transfer_leadership;
+use fastrand::Rng;
 use rustix::process::Signal;
+use test_support::wait::{pause, wait_until_with};
 
 use super::log::Log;
 use super::manifest::PodInstance;
 use super::pod::Pod;
 use super::sandbox::Sandbox;
 use super::spec::{self, ContainerPaths, LaunchMode, host_name};
-use super::wait::{pause, wait_until};
 use super::{Cluster, Dkron, Ordinal, RPC_PORT};
 
 /// The time that Kubernetes takes to replace a pod: to schedule it, mount its volumes and start its containers.
@@ -183,7 +184,7 @@ impl Cluster {
             let _ = transfer_leadership((self.address(ordinal)?, RPC_PORT).into(), Duration::from_secs(1));
             Ok(None)
         };
-        wait_until(&format!("server {ordinal} to lead"), Duration::from_secs(60), Duration::from_secs(3), poll)
+        wait_until_with(&format!("server {ordinal} to lead"), Duration::from_secs(60), Duration::from_secs(3), poll)
             .map(drop)
     }
 
@@ -229,7 +230,7 @@ impl Cluster {
     /// Starts the initial replicas in parallel, each after a random delay of up to `max_delay`.
     pub fn start_all(&self, max_delay: Duration, rng: &mut Rng) -> Result<()> {
         let ordinals: Vec<Ordinal> = (0..self.spec.replicas).collect();
-        let delays: Vec<Duration> = ordinals.iter().map(|_| rng.duration_up_to(max_delay)).collect();
+        let delays: Vec<Duration> = ordinals.iter().map(|_| max_delay.mul_f64(rng.f64())).collect();
         in_parallel(&ordinals, &delays, |ordinal| self.start(ordinal)).map(drop)
     }
 }
@@ -255,20 +256,4 @@ pub fn in_parallel<T: Send>(
             .collect();
         threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a thread panicked"))?).collect()
     })
-}
-
-/// A seeded xorshift generator, so that random delays are reproducible.
-pub struct Rng(u64);
-
-impl Rng {
-    pub fn new(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
-    }
-
-    pub fn duration_up_to(&mut self, max: Duration) -> Duration {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        max.mul_f64(f64::from(u32::try_from(self.0 >> 40).unwrap_or(0)) / f64::from(1_u32 << 24))
-    }
 }

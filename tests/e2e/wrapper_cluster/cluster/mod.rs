@@ -12,7 +12,7 @@
 //! | `lifecycle` | starts, deletes and kills pods |
 //! | `volume` | reads and damages a server's data volume |
 //! | `notices` | what a wrapper reports |
-//! | `watch`, `wait` | query the cluster, and wait for it to reach a state |
+//! | `watch` | queries the cluster, and waits for it to reach a state |
 //! | `inspect` | queries for pods with other than the default settings |
 //! | `log`, `state_dump`, `log_dirs` | logs for debugging a failure |
 
@@ -37,30 +37,26 @@ mod spec;
 mod state_dump;
 mod timeline;
 mod volume;
-mod wait;
 mod watch;
 
-use std::fs;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{LazyLock, Mutex};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::{Context, Result, anyhow};
 use dkron_ha::common::names::port;
+use test_support::http;
 
 pub use dkron::{Dkron, DkronKind};
-pub use lifecycle::{Rng, in_parallel};
+pub use lifecycle::in_parallel;
 pub use manifest::{DATA_VOLUME, DKRON_PATH, FILES_VOLUME, ManifestContainer};
 pub use network::DeadAddress;
 pub use spec::{ClusterSpec, GOSSIP_KEY, LaunchMode, NAME, NAMESPACE, agent_name, host_name, pod_name};
 pub use timeline::Timeline;
 pub use volume::{Files, VolumeFault};
-pub use wait::{pause, wait_until};
-
-use crate::pod_client;
 
 use hosts::Hosts;
 use log::{Clock, Log};
@@ -197,7 +193,7 @@ impl Cluster {
 
     /// Whether the dkron at this address reports a leader that is alive and has an RPC address.
     fn reports_leader(&self, address: Ipv4Addr) -> bool {
-        let response = pod_client::get((address, self.spec.http_port), "/v1/leader", Duration::from_millis(300));
+        let response = http::get((address, self.spec.http_port), "/v1/leader", Duration::from_millis(300));
         response.and_then(|response| response.json()).is_ok_and(|leader| {
             leader["Status"] == 1 && leader["Tags"]["rpc_addr"].as_str().is_some_and(|address| !address.is_empty())
         })

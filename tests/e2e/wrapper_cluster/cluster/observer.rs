@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use test_support::http;
+
 use super::log::{Clock, Log};
 use super::timeline::{LeadershipSummary, Timeline};
-use crate::pod_client;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
@@ -129,6 +130,5 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn is_leader(address: Ipv4Addr) -> bool {
-    pod_client::get((address, super::HTTP_PORT), "/v1/isleader", REQUEST_TIMEOUT)
-        .is_ok_and(|answer| answer.status == 200)
+    http::get((address, super::HTTP_PORT), "/v1/isleader", REQUEST_TIMEOUT).is_ok_and(|answer| answer.status == 200)
 }

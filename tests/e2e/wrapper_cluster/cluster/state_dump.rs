@@ -3,9 +3,10 @@
 use std::fs;
 use std::net::Ipv4Addr;
 
+use test_support::pod_client::describe_server;
+
 use super::Cluster;
 use super::pod::Pod;
-use crate::pod_client::describe_server;
 
 impl Cluster {
     /// Writes the leadership history, the state of every server and the hosts file to `end.txt`.

@@ -7,13 +7,13 @@ use anyhow::{Context, Result};
 use dkron_ha::common::names::path::PROBE_READY;
 use dkron_ha::wrapper::dkron::log_position;
 use serde_json::Value;
+use test_support::pod_client::raft::{self, Server};
+use test_support::wait::wait_until_with;
+use test_support::{http, pod_client};
 
 use super::pod::Pod;
 use super::timeline::LeadershipSummary;
-use super::wait::wait_until;
 use super::{Cluster, HTTP_PORT, Ordinal, RPC_PORT, WRAPPER_PORT, pod_name};
-use crate::pod_client;
-use crate::pod_client::raft::{self, Server};
 
 /// The pause between polls while waiting for a cluster state. It is this long because most polls run dkron's CLI, which
 /// costs 20 to 30 ms of CPU time.
@@ -45,7 +45,7 @@ impl Cluster {
     /// Waits until there is a leader at or after `start`. Returns how long after `start` that was.
     pub fn wait_for_leader(&self, start: Duration, timeout: Duration) -> Result<Duration> {
         let poll = || Ok(self.observer.first_leader_after(start));
-        let (at, _) = wait_until("a leader", timeout, Duration::from_millis(10), poll)?;
+        let at = wait_until_with("a leader", timeout, Duration::from_millis(10), poll)?;
         Ok(at.saturating_sub(start))
     }
 
@@ -79,8 +79,8 @@ impl Cluster {
             Ok(is_settled.then(|| self.now()))
         };
         let result =
-            wait_until("all servers to be voters", timeout.saturating_sub(self.since(start)), POLL_INTERVAL, poll);
-        let (at, _) = result.with_context(|| format!("the last Raft configuration was {last_config:?}"))?;
+            wait_until_with("all servers to be voters", timeout.saturating_sub(self.since(start)), POLL_INTERVAL, poll);
+        let at = result.with_context(|| format!("the last Raft configuration was {last_config:?}"))?;
         self.log.line(format_args!("settled with {ordinals:?}"));
         Ok(at.saturating_sub(start))
     }
@@ -97,7 +97,7 @@ impl Cluster {
             Ok((is_voter && self.knows_leader(ordinal)).then(|| self.now()))
         };
         let remaining = timeout.saturating_sub(self.since(start));
-        let (at, _) = wait_until(&format!("server {ordinal} to be a voter"), remaining, POLL_INTERVAL, poll)?;
+        let at = wait_until_with(&format!("server {ordinal} to be a voter"), remaining, POLL_INTERVAL, poll)?;
         self.log.line(format_args!("server {ordinal} is a voter"));
         Ok(at.saturating_sub(start))
     }
@@ -117,24 +117,26 @@ impl Cluster {
     pub fn wait_until_ready(&self, ordinal: Ordinal, timeout: Duration) -> Result<Duration> {
         let poll = || {
             let (_, address) = self.pod(ordinal)?.instance().context("the pod is not running")?;
-            let response = pod_client::get((address, WRAPPER_PORT), PROBE_READY, REQUEST_TIMEOUT);
+            let response = http::get((address, WRAPPER_PORT), PROBE_READY, REQUEST_TIMEOUT);
             Ok(response.is_ok_and(|response| response.status == 200).then_some(()))
         };
-        wait_until(&format!("server {ordinal} to be ready"), timeout, POLL_INTERVAL, poll).map(|((), elapsed)| elapsed)
+        let start = self.now();
+        wait_until_with(&format!("server {ordinal} to be ready"), timeout, POLL_INTERVAL, poll)?;
+        Ok(self.since(start))
     }
 
     /// Whether dkron's `/health` returns 200.
     pub fn is_healthy(&self, ordinal: Ordinal) -> bool {
         let address = self.pod(ordinal).ok().and_then(Pod::instance).map(|(_, address)| address);
         address.is_some_and(|at| {
-            pod_client::get((at, HTTP_PORT), "/health", REQUEST_TIMEOUT).is_ok_and(|response| response.status == 200)
+            http::get((at, HTTP_PORT), "/health", REQUEST_TIMEOUT).is_ok_and(|response| response.status == 200)
         })
     }
 
     /// The names and addresses of the Serf members that the leader considers alive.
     pub fn alive_members(&self) -> Option<Vec<(String, String)>> {
         let (_, address) = self.observer.leader()?;
-        let members = pod_client::get((address, HTTP_PORT), "/v1/members", REQUEST_TIMEOUT).ok()?.json().ok()?;
+        let members = http::get((address, HTTP_PORT), "/v1/members", REQUEST_TIMEOUT).ok()?.json().ok()?;
         let alive = members.as_array()?.iter().filter(|member| member["Status"] == 1);
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mut alive: Vec<_> = alive.map(|member| (text(&member["Name"]), text(&member["Addr"]))).collect();

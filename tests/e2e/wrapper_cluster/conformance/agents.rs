@@ -90,7 +90,7 @@ fn waits_for_its_job_on_sigterm(subject: &Subject) -> Result<(), Failed> {
     thread::scope(|scope| {
         scope.spawn(|| server.post("/v1/jobs/long/run", ""));
         let running_job =
-            || server.get("/v1/busy").filter(|busy| busy.json().as_array().is_some_and(|list| list.len() == 1));
+            || server.get("/v1/busy").filter(|busy| busy.json_or_null().as_array().is_some_and(|list| list.len() == 1));
         poll(seconds(5), || running_job().map(drop)).ok_or("the job did not start")?;
         agent.signal(Signal::SIGTERM);
         let has_left = || (server.member(&agent.name)["Status"] == 3).then_some(());
@@ -100,7 +100,7 @@ fn waits_for_its_job_on_sigterm(subject: &Subject) -> Result<(), Failed> {
         Ok::<(), Failed>(())
     })?;
     let has_succeeded = || {
-        let list = server.get("/v1/jobs/long/executions")?.json();
+        let list = server.get("/v1/jobs/long/executions")?.json_or_null();
         list.as_array()?.iter().any(|execution| execution["success"] == true).then_some(())
     };
     poll(seconds(5), has_succeeded).ok_or("the job was not recorded as a success")?;

@@ -19,8 +19,9 @@ fn tags(node: &Node) -> Result<serde_json::Value, Failed> {
     if !node.wait_for_http(seconds(8)) {
         return Err(format!("the node does not serve HTTP:\n{}", node.log()).into());
     }
-    let tags =
-        || node.get("/v1").map(|response| response.json()["tags"].clone()).filter(|tags| !tags["port"].is_null());
+    let tags = || {
+        node.get("/v1").map(|response| response.json_or_null()["tags"].clone()).filter(|tags| !tags["port"].is_null())
+    };
     Ok(poll(seconds(3), tags).ok_or("no tags")?)
 }
 

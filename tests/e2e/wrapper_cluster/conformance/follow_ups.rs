@@ -8,13 +8,13 @@ use dkron_ha::wrapper::dkron::runs::RunLister;
 use dkron_ha::wrapper::state_machine::{DispatchedRun, RunState};
 use libtest_mimic::Failed;
 use serde_json::{Value, json};
+use test_support::pod_client::jobs::in_two_seconds;
 
 use super::Check;
 use super::jobs::{executions, tagged_servers_with_leader_last};
 use super::node::{Node, TestEnv, poll, seconds};
 use super::rpc::timeout_now;
 use super::subject::Subject;
-use crate::pod_client::jobs::in_two_seconds;
 
 pub const CHECKS: &[Check] = &[
     Check::new("starts the later children even after it has lost leadership", 4..=4, continues_a_chain_as_a_follower),
@@ -72,7 +72,7 @@ impl Fixture {
     fn start_failing_job(&self) -> Result<(), Failed> {
         self.create("failing", "sleep 4; exit 1", json!({"schedule": in_two_seconds()?, "retries": 1}));
         self.wait_for_run(|run| run.state == RunState::AwaitingRetry)?;
-        let has_failed = || (self.successor.get("/v1/jobs/failing")?.json()["error_count"] == 1).then_some(());
+        let has_failed = || (self.successor.get("/v1/jobs/failing")?.json_or_null()["error_count"] == 1).then_some(());
         Ok(poll(seconds(10), has_failed).ok_or("the failure was not recorded")?)
     }
 

@@ -35,14 +35,16 @@ fn reports_leader_and_members(subject: &Subject) -> Result<(), Failed> {
         "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2, "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4});
     let leader = node.get("/v1/leader").ok_or("no response")?;
     assert_eq!((leader.status, leader.body.as_str()), (200, member.to_string().as_str()));
-    let headers = [("Content-Type", JSON), ("X-Whom", "dkron-1"), ("Content-Length", &leader.body.len().to_string())];
-    assert_eq!(leader.headers, headers.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let headers: Vec<_> =
+        leader.headers().filter(|line| !line.starts_with("Date") && !line.starts_with("Connection")).collect();
+    let length = leader.body.len();
+    assert_eq!(headers.join("; "), format!("Content-Type: {JSON}; X-Whom: dkron-1; Content-Length: {length}"));
 
     let response = node.get("/v1/isleader").ok_or("no response")?;
     assert_eq!((response.status, response.body.as_str()), (200, "\"I am a leader\""));
 
     let members = node.get("/v1/members").ok_or("no response")?;
-    let mut listed = members.json()[0].clone();
+    let mut listed = members.json_or_null()[0].clone();
     let id = listed.as_object_mut().and_then(|listed| listed.remove("id")).unwrap_or_default();
     assert_eq!(id.as_str().map(str::len), Some(36));
     assert_eq!(listed.as_object_mut().and_then(|listed| listed.remove("statusText")), Some(json!("alive")));
@@ -50,7 +52,7 @@ fn reports_leader_and_members(subject: &Subject) -> Result<(), Failed> {
     assert_eq!((members.status, members.header("X-Total-Count")), (200, "1"));
 
     for path in ["/v1", "/v1/"] {
-        let info = node.get(path).ok_or("no response")?.json();
+        let info = node.get(path).ok_or("no response")?.json_or_null();
         assert_eq!(info["agent"], json!({"name": "dkron-1", "version": version}));
         assert_eq!(info["tags"], tags);
         assert_eq!(info["serf"]["members"], "1");
@@ -59,7 +61,7 @@ fn reports_leader_and_members(subject: &Subject) -> Result<(), Failed> {
     assert_eq!((busy.status, busy.body.as_str(), busy.header("X-Total-Count")), (200, "[]", "0"));
     let health = node.get("/health").ok_or("no response")?;
     assert_eq!(health.status, 200);
-    assert_eq!(health.json()["status"], "healthy");
+    assert_eq!(health.json_or_null()["status"], "healthy");
     assert_eq!(health.header("X-Whom"), "", "/health is not in the route group that sets X-Whom");
     Ok(())
 }
@@ -96,8 +98,8 @@ fn validates_jobs(subject: &Subject) -> Result<(), Failed> {
         (created.status, created.header("Location"), created.header("Content-Type")),
         (201, "/v1/jobs/one", JSON)
     );
-    let created = created.json();
-    let stored = node.get("/v1/jobs/one").ok_or("no response")?.json();
+    let created = created.json_or_null();
+    let stored = node.get("/v1/jobs/one").ok_or("no response")?.json_or_null();
     assert_eq!((&created["concurrency"], &created["next"]), (&json!("allow"), &json!("0001-01-01T00:00:00Z")));
     assert_eq!((&stored["id"], &stored["status"], &stored["success_count"]), (&json!("one"), &json!(""), &json!(0)));
     let keys = |job: &serde_json::Value| job.as_object().map(|job| job.keys().cloned().collect::<Vec<_>>());

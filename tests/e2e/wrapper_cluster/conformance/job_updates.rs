@@ -5,7 +5,6 @@ use libtest_mimic::Failed;
 use serde_json::{Value, json};
 
 use super::Check;
-use super::http;
 use super::http_api::start_single_server;
 use super::jobs::{create_job, executions, stored_job};
 use super::node::{Node, TestEnv, poll, seconds};
@@ -31,7 +30,7 @@ fn job(name: &str, fields: &Value) -> Value {
 }
 
 fn status(node: &Node, method: &str, path: &str) -> Option<u16> {
-    http::request(&node.address, method, &format!("/v1/jobs/{path}"), "").map(|response| response.status)
+    node.request(method, &format!("/v1/jobs/{path}"), "").map(|response| response.status)
 }
 
 /// Reads a job, and sends it back with one field changed.
@@ -56,7 +55,7 @@ fn stores_metadata(subject: &Subject) -> Result<(), Failed> {
     let stored = stored_job(&node, "marked")?;
     assert_eq!(stored["metadata"], metadata);
     assert_eq!((stored.get("tags"), stored.get("dependent_jobs")), (Some(&Value::Null), Some(&Value::Null)));
-    assert_eq!(node.get("/v1/jobs").ok_or("no response")?.json()[0]["metadata"], metadata);
+    assert_eq!(node.get("/v1/jobs").ok_or("no response")?.json_or_null()[0]["metadata"], metadata);
     update(&node, "marked", "metadata", json!({"team": "billing"}))?;
     assert_eq!(stored_job(&node, "marked")?["metadata"], json!({"team": "billing"}));
     update(&node, "marked", "metadata", json!({}))?;

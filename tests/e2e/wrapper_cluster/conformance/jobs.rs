@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 
 use super::Check;
 use super::cluster::{form_cluster, leader_and_follower};
-use super::http;
 use super::http_api::start_single_server;
 use super::node::{Node, TestEnv, poll, seconds};
 use super::subject::Subject;
@@ -52,7 +51,7 @@ pub fn create_job(node: &Node, job: &Value) -> Result<(), Failed> {
 
 pub fn stored_job(node: &Node, job: &str) -> Result<Value, Failed> {
     let response = node.get(&format!("/v1/jobs/{job}")).filter(|response| response.status == 200);
-    Ok(response.ok_or_else(|| format!("cannot read the job {job}"))?.json())
+    Ok(response.ok_or_else(|| format!("cannot read the job {job}"))?.json_or_null())
 }
 
 /// A job's `next`, or `None` if that is Go's zero time.
@@ -64,7 +63,7 @@ pub fn next_run(node: &Node, job: &str) -> Result<Option<Timestamp>, Failed> {
 /// Lists a job's executions, newest first.
 pub fn executions(node: &Node, job: &str) -> Vec<Value> {
     let response = node.get(&format!("/v1/jobs/{job}/executions"));
-    response.and_then(|response| response.json().as_array().cloned()).unwrap_or_default()
+    response.and_then(|response| response.json_or_null().as_array().cloned()).unwrap_or_default()
 }
 
 fn runs_jobs_on_schedule(subject: &Subject) -> Result<(), Failed> {
@@ -89,7 +88,7 @@ fn runs_jobs_on_schedule(subject: &Subject) -> Result<(), Failed> {
         assert_ne!(execution["finished_at"], "0001-01-01T00:00:00Z");
     }
     assert!((2..=4).contains(&executions(&node, "cron").len()));
-    let stored = node.get("/v1/jobs/tick").ok_or("no response")?.json();
+    let stored = node.get("/v1/jobs/tick").ok_or("no response")?.json_or_null();
     assert_eq!(stored["status"], "success");
     assert!(stored["success_count"].as_u64().is_some_and(|count| count >= 4), "{stored}");
     Ok(())
@@ -105,10 +104,10 @@ fn records_a_failed_command(subject: &Subject) -> Result<(), Failed> {
     assert_eq!((&execution["success"], &execution["attempt"]), (&false.into(), &1.into()));
     let output = execution["output"].as_str().unwrap_or_default();
     assert!(output.contains("exit status 3") && output.contains("hello"), "{output}");
-    let job = node.get("/v1/jobs/bad").ok_or("no response")?.json();
+    let job = node.get("/v1/jobs/bad").ok_or("no response")?.json_or_null();
     assert_eq!((&job["status"], &job["error_count"]), (&"failed".into(), &1.into()));
-    let deleted = http::request(&node.address, "DELETE", "/v1/jobs/bad", "");
-    let deleted_again = http::request(&node.address, "DELETE", "/v1/jobs/bad", "");
+    let deleted = node.request("DELETE", "/v1/jobs/bad", "");
+    let deleted_again = node.request("DELETE", "/v1/jobs/bad", "");
     assert_eq!(
         (deleted.map(|response| response.status), deleted_again.map(|response| response.status)),
         (Some(200), Some(404))
@@ -126,7 +125,10 @@ fn runs_a_child_twice_if_listed_twice(subject: &Subject) -> Result<(), Failed> {
     assert_eq!(create("child", r#""parent_job":"parent""#), Some(404));
     assert_eq!(create("parent", r#""dependent_jobs":["child"],"dkron_ha_dependent_jobs":["x"]"#), Some(201));
     assert_eq!(create("child", r#""parent_job":"parent""#), Some(201));
-    assert_eq!(node.get("/v1/jobs/parent").ok_or("no response")?.json()["dependent_jobs"], json!(["child", "child"]));
+    assert_eq!(
+        node.get("/v1/jobs/parent").ok_or("no response")?.json_or_null()["dependent_jobs"],
+        json!(["child", "child"])
+    );
     node.post("/v1/jobs/parent/run", "").ok_or("no response")?;
     Ok(poll(seconds(10), || (executions(&node, "child").len() == 2).then_some(()))
         .ok_or("the child job did not run twice")?)
@@ -140,7 +142,7 @@ fn paginates_and_skips_past_schedules(subject: &Subject) -> Result<(), Failed> {
             .ok_or("no response")?;
     }
     for (query, expected) in [("_start=0&_end=2", "ab"), ("_start=1&_end=9", "bc"), ("_start=3&_end=9", "")] {
-        let page = node.get(&format!("/v1/jobs?{query}")).ok_or("no response")?.json();
+        let page = node.get(&format!("/v1/jobs?{query}")).ok_or("no response")?.json_or_null();
         let names: String = page
             .as_array()
             .ok_or("the response is not a list")?

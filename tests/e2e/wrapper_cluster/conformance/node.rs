@@ -6,15 +6,16 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::http;
+use test_support::http::Response;
+use test_support::wait::wait_until_with;
 
-use super::http::{self, Response};
 use super::subject::Subject;
 
 /// The loopback addresses and the temporary directory of one check.
@@ -128,11 +129,17 @@ impl Node {
     }
 
     pub fn get(&self, path: &str) -> Option<Response> {
-        http::request(&self.address, "GET", path, "")
+        self.request("GET", path, "")
     }
 
     pub fn post(&self, path: &str, body: &str) -> Option<Response> {
-        http::request(&self.address, "POST", path, body)
+        self.request("POST", path, body)
+    }
+
+    /// Returns `None` if there is no complete response.
+    pub fn request(&self, method: &str, path: &str, body: &str) -> Option<Response> {
+        let address: SocketAddr = format!("{}:8080", self.address).parse().ok()?;
+        http::request(address, method, path, Some(body), seconds(30)).ok()
     }
 
     pub fn rpc_address(&self) -> String {
@@ -157,14 +164,14 @@ impl Node {
     /// The leader's name according to this node. A member without an RPC address does not count, because dkron 4 can
     /// report a starting member as the leader when there is none.
     pub fn leader(&self) -> Option<String> {
-        let response = self.get("/v1/leader").filter(|response| response.status == 200)?.json();
+        let response = self.get("/v1/leader").filter(|response| response.status == 200)?.json_or_null();
         let has_rpc_address = response["Tags"]["rpc_addr"].as_str().is_some_and(|address| !address.is_empty());
         response["Name"].as_str().filter(|_| has_rpc_address).map(str::to_owned)
     }
 
     /// This node's `/v1/members` entry for `name`, or null.
     pub fn member(&self, name: &str) -> Value {
-        let members = self.get("/v1/members").map(|response| response.json()).unwrap_or_default();
+        let members = self.get("/v1/members").map(|response| response.json_or_null()).unwrap_or_default();
         members.as_array().into_iter().flatten().find(|member| member["Name"] == name).cloned().unwrap_or_default()
     }
 }
@@ -178,14 +185,7 @@ impl Drop for Node {
 
 /// Calls `attempt` every 50 ms until it returns a value or `timeout` has passed.
 pub fn poll<T>(timeout: Duration, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
-    let deadline = Instant::now() + timeout;
-    loop {
-        let value = attempt();
-        if value.is_some() || Instant::now() >= deadline {
-            return value;
-        }
-        thread::sleep(Duration::from_millis(50));
-    }
+    wait_until_with("", timeout, Duration::from_millis(50), || Ok(attempt())).ok()
 }
 
 pub const fn seconds(count: u64) -> Duration {

@@ -7,14 +7,14 @@ use std::thread;
 use libtest_mimic::Failed;
 use nix::sys::signal::Signal;
 use serde_json::Value;
+use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::ledger::Ledger;
 
 use super::Check;
 use super::jobs::{executions, tagged_servers_with_leader_last};
 use super::node::{Node, TestEnv, poll, seconds};
 use super::rpc::timeout_now;
 use super::subject::Subject;
-use crate::workload::jobs::{Job, Schedule, Tag};
-use crate::workload::ledger::Ledger;
 
 pub const CHECKS: &[Check] = &[
     Check::new("records a result that passes through a former leader", 4..=4, records_a_forwarded_result),
@@ -72,7 +72,7 @@ fn leave(node: &Node) {
 }
 
 fn busy(node: &Node) -> Option<Vec<Value>> {
-    node.get("/v1/busy")?.json().as_array().cloned()
+    node.get("/v1/busy")?.json_or_null().as_array().cloned()
 }
 
 fn records_a_forwarded_result(subject: &Subject) -> Result<(), Failed> {

@@ -135,7 +135,10 @@ fn truncates_output(subject: &Subject) -> Result<(), Failed> {
     poll(seconds(5), || executions(&node, "job").pop().filter(|execution| execution["success"] == true))
         .ok_or("the run did not succeed")?;
     for (limit, output, truncated) in [(0, Value::Null, true), (2, json!("ef"), true), (6, json!("abcdef"), false)] {
-        let list = node.get(&format!("/v1/jobs/job/executions?output_size_limit={limit}")).ok_or("no response")?.json();
+        let list = node
+            .get(&format!("/v1/jobs/job/executions?output_size_limit={limit}"))
+            .ok_or("no response")?
+            .json_or_null();
         assert_eq!((&list[0]["output"], &list[0]["output_truncated"]), (&output, &truncated.into()), "{limit}");
     }
     Ok(())

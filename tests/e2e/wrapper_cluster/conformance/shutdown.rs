@@ -36,7 +36,7 @@ fn keeps_running_after_it_leaves(subject: &Subject) -> Result<(), Failed> {
     assert!((1.0..4.0).contains(&elapsed), "{elapsed} s");
     // The response to `/v1/leave` only lists the servers whose join the leaving node has seen. It may lack some
     // servers, so check its entries but not their number.
-    let remaining = response.json();
+    let remaining = response.json_or_null();
     for server in remaining["global"].as_array().into_iter().flatten() {
         assert_ne!(server["Name"], leaving.name.as_str(), "{remaining}");
         assert_eq!((&server["Port"], &server["ID"]), (&6868.into(), &server["Name"]));
@@ -113,7 +113,7 @@ fn waits_for_its_jobs_on_sigterm(subject: &Subject) -> Result<(), Failed> {
         "executor_config":{"command":"sleep 6","shell":"true"}}"#;
     assert_eq!(node.post("/v1/jobs", job).map(|response| response.status), Some(201));
     let running_job = || node.get("/v1/busy").filter(|response| response.header("X-Total-Count") == "1");
-    let busy = poll(seconds(4), running_job).ok_or("the job did not start")?.json();
+    let busy = poll(seconds(4), running_job).ok_or("the job did not start")?.json_or_null();
     assert_eq!((&busy[0]["job_name"], &busy[0]["node_name"]), (&"long".into(), &"dkron-1".into()));
     assert_eq!(busy[0]["finished_at"], "0001-01-01T00:00:00Z");
     node.signal(Signal::SIGTERM);

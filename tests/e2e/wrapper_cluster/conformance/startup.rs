@@ -94,8 +94,8 @@ fn mistakes_a_starting_member_for_the_leader(subject: &Subject) -> Result<(), Fa
     thread::sleep(seconds(1));
     let response = node.get("/v1/leader").ok_or("no response")?;
     assert_eq!(response.status, 200);
-    assert_eq!(response.json()["Name"], "dkron-1");
-    assert!(response.json()["Tags"]["rpc_addr"].is_null(), "{}", response.body);
+    assert_eq!(response.json_or_null()["Name"], "dkron-1");
+    assert!(response.json_or_null()["Tags"]["rpc_addr"].is_null(), "{}", response.body);
     Ok(())
 }
 

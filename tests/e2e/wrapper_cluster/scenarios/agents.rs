@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use fastrand::Rng;
+use test_support::report::{Row, Times};
+use test_support::wait::{pause, wait_until_with};
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, Rng, in_parallel, pause, wait_until};
-use crate::report::{Row, Times};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, in_parallel};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, repetitions, seconds};
 
@@ -50,14 +53,14 @@ fn move_all_servers(scenario: &str, spec: ClusterSpec) -> Result<()> {
         if runs_jobs {
             let command = format!("touch {0}; while [ -e {0} ]; do sleep 1; done", file.display());
             cluster.run_on_agent(BUSY_AGENT, "long", &command)?;
-            wait_until("the job to start", seconds(60), seconds(1), || Ok(file.exists().then_some(())))?;
+            wait_until_with("the job to start", seconds(60), seconds(1), || Ok(file.exists().then_some(())))?;
             pause(seconds(1))?;
         }
         // Simulate the failure of all nodes: no server shuts down gracefully, and all return at new addresses.
         in_parallel(&servers, &[], |server| cluster.kill(server))?;
         pause(seconds(2))?;
         let start = cluster.now();
-        cluster.start_all(Duration::ZERO, &mut Rng::new(1))?;
+        cluster.start_all(Duration::ZERO, &mut Rng::with_seed(1))?;
         let mut rejoin_times = Times::default();
         cluster.wait_for_agents(count, start, REJOIN_TIMEOUT)?.into_values().for_each(|time| rejoin_times.push(time));
         if runs_jobs {
@@ -65,7 +68,7 @@ fn move_all_servers(scenario: &str, spec: ClusterSpec) -> Result<()> {
             cluster.wait_until_agent_knows_a_server(BUSY_AGENT, REJOIN_TIMEOUT)?;
             std::fs::remove_file(&file)?;
             let is_recorded = || Ok(cluster.is_recorded_as_success("long").unwrap_or(false).then_some(()));
-            wait_until("the job to be recorded as a success", seconds(60), seconds(1), is_recorded)?;
+            wait_until_with("the job to be recorded as a success", seconds(60), seconds(1), is_recorded)?;
         }
         let restarts = (0..count).map(|agent| cluster.count_agent_log_lines(agent, RESTART_MESSAGE));
         Row::new(scenario, &dkron, 1, "all agents rejoin <= 40 s; a running job is recorded")
@@ -89,7 +92,7 @@ pub fn started_before_the_servers() -> Result<()> {
         (0..2).try_for_each(|agent| cluster.announce_leader(agent))?;
         let joined_after = cluster.wait_for_agents(1, start, REJOIN_TIMEOUT)?[&0];
         let has_reported = || Ok((cluster.count_agent_log_lines(1, "DKHA-312")? > 0).then_some(()));
-        wait_until("the other agent to report that it has no server", REJOIN_TIMEOUT, seconds(1), has_reported)?;
+        wait_until_with("the other agent to report that it has no server", REJOIN_TIMEOUT, seconds(1), has_reported)?;
         let was_redirected = cluster.wait_for_agents(2, cluster.now(), seconds(2)).is_ok();
         Row::new("agents that joined before any server", &dkron, 1, "join <= 10 s, if their selector matches")
             .measure("joined after", Times(vec![joined_after]))

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use fastrand::Rng;
+use test_support::report::{Row, Times};
+use test_support::wait::pause;
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, Rng, in_parallel, pause};
-use crate::report::{Row, Times};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, repetitions, seconds};
 
@@ -168,6 +171,6 @@ fn stop_and_start_all(
     pause(seconds(2))?;
     let start = cluster.now();
     cluster.set_replicas(3);
-    cluster.start_all(Duration::ZERO, &mut Rng::new(run))?;
+    cluster.start_all(Duration::ZERO, &mut Rng::with_seed(run))?;
     Ok((stop_time, start))
 }

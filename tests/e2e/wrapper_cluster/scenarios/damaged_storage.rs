@@ -5,11 +5,13 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use test_support::report::{Row, Times};
+use test_support::wait::{pause, wait_until_with};
+use test_support::workload::jobs::{Job, Schedule, Tag};
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, Files, Ordinal, VolumeFault, pause, pod_name, wait_until};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, Files, Ordinal, VolumeFault, pod_name};
 use crate::damage::Damage;
-use crate::report::{Row, Times};
-use crate::workload::jobs::{Job, Schedule, Tag};
+use crate::report::RowExt as _;
 
 use super::{create_idle_jobs, form_cluster, leader_last, repeats_fully, seconds};
 
@@ -248,7 +250,7 @@ fn ensure_not_treated_as_corrupt(cluster: &Cluster, server: Ordinal) -> Result<(
     ensure_not_moved(cluster, server)?;
     ensure!(cluster.count_in_log(server, "DKHA-305")? == 0, "the wrapper reported corrupt Raft state");
     let read = || Ok(cluster.raft_config());
-    let (voters, _) = wait_until("the Raft configuration", TIMEOUT, POLL_INTERVAL, read)?;
+    let voters = wait_until_with("the Raft configuration", TIMEOUT, POLL_INTERVAL, read)?;
     ensure!(voters.iter().any(|voter| voter.id == pod_name(server)), "the server was removed from Raft: {voters:?}");
     Ok(())
 }
@@ -260,5 +262,5 @@ fn wait_for_crash_loop(cluster: &Cluster, server: Ordinal, error: &str) -> Resul
         ensure_not_moved(cluster, server)?;
         Ok((cluster.count_in_log(server, error)? >= 4).then_some(()))
     };
-    wait_until(&format!("server {server} to keep failing with {error:?}"), TIMEOUT, POLL_INTERVAL, poll).map(drop)
+    wait_until_with(&format!("server {server} to keep failing with {error:?}"), TIMEOUT, POLL_INTERVAL, poll).map(drop)
 }

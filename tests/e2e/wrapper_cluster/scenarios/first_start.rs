@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use fastrand::Rng;
+use test_support::report::{Row, Times};
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, Rng};
-use crate::report::{Row, Times};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal};
+use crate::report::RowExt as _;
 
 use super::{repetitions, seconds};
 
@@ -39,7 +41,7 @@ fn measure_starts(scenario: &str, size: u32, runs: usize, max_delay: Duration) -
     let mut stalls = Vec::new();
     for run in 0..runs {
         let outcome = Cluster::with(ClusterSpec::new(&dkron, size), "first-start", |cluster| {
-            cluster.start_all(max_delay, &mut Rng::new(run as u64))?;
+            cluster.start_all(max_delay, &mut Rng::with_seed(run as u64))?;
             cluster.wait_until_settled(&ordinals, Duration::ZERO, STALL_TIMEOUT)
         });
         match outcome {

@@ -2,10 +2,12 @@
 //! [`crate::workload`].
 
 use anyhow::{Context, Result};
+use test_support::report::{Row, Times};
+use test_support::wait::pause;
+use test_support::workload::jobs::{self, Job, Tag};
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel, pause, pod_name};
-use crate::report::{Row, Times};
-use crate::workload::jobs::{self, Job, Tag};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel, pod_name};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, repetitions, seconds};
 

@@ -1,9 +1,11 @@
 //! The leader stops while a long job is running on it. The job must finish and be recorded.
 
 use anyhow::{Context, Result};
+use test_support::report::{Row, Times};
+use test_support::wait::pause;
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
-use crate::report::{Row, Times};
+use crate::cluster::{Cluster, ClusterSpec, Dkron};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, repetitions, seconds};
 

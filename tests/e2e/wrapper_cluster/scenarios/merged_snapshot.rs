@@ -7,10 +7,12 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use test_support::report::{Row, Times};
+use test_support::wait::{pause, wait_until_with};
+use test_support::workload::jobs::{Job, Schedule, Tag};
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel, pause, wait_until};
-use crate::report::{Row, Times};
-use crate::workload::jobs::{Job, Schedule, Tag};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel};
+use crate::report::RowExt as _;
 
 use super::{create_idle_jobs, form_cluster, leader_last, seconds};
 
@@ -145,7 +147,7 @@ fn write_until_snapshot(cluster: &Cluster, servers: &[Ordinal], index: u64, jobs
         }
         Ok(None)
     };
-    wait_until(&format!("snapshots on the servers {servers:?}"), seconds(1200), Duration::ZERO, poll)?;
+    wait_until_with(&format!("snapshots on the servers {servers:?}"), seconds(1200), Duration::ZERO, poll)?;
     cluster.note(&format!("the servers {servers:?} have snapshots"));
     Ok(())
 }

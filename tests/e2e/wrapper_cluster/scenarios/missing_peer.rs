@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use test_support::report::{Row, Times};
+use test_support::wait::pause;
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, in_parallel, pause, pod_name};
-use crate::report::{Row, Times};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, in_parallel, pod_name};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, repetitions, seconds};
 

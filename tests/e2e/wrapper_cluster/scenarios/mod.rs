@@ -25,9 +25,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use fastrand::Rng;
 use libtest_mimic::{Failed, Trial};
 
-use crate::cluster::{Cluster, Ordinal, Rng, log_dirs};
+use crate::cluster::{Cluster, Ordinal, log_dirs};
 
 /// A scenario fails if the cluster misbehaves or a measurement exceeds its limit.
 type Scenario = fn() -> Result<()>;
@@ -215,7 +216,7 @@ const fn seconds(number: u64) -> Duration {
 /// Starts all pods, and waits until every server is a voter.
 fn form_cluster(cluster: &Cluster, replicas: u32) -> Result<Vec<Ordinal>> {
     let ordinals: Vec<Ordinal> = (0..replicas).collect();
-    cluster.start_all(Duration::ZERO, &mut Rng::new(1))?;
+    cluster.start_all(Duration::ZERO, &mut Rng::with_seed(1))?;
     cluster.wait_until_settled(&ordinals, Duration::ZERO, seconds(90))?;
     Ok(ordinals)
 }

@@ -5,9 +5,11 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use test_support::report::{Row, Times};
+use test_support::wait::pause;
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, LaunchMode, in_parallel, pause};
-use crate::report::{Row, Times};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, LaunchMode, in_parallel};
+use crate::report::RowExt as _;
 
 use super::{repetitions, seconds};
 

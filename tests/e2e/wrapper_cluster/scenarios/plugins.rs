@@ -5,11 +5,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use test_support::report::{Row, Times};
+use test_support::wait::wait_until_with;
+use test_support::workload::jobs::{self, Tag};
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, wait_until};
-use crate::report::{Row, Times};
-
-use crate::workload::jobs::{self, Tag};
+use crate::cluster::{Cluster, ClusterSpec, Dkron};
+use crate::report::RowExt as _;
 
 use super::job_runs::form_with_agent;
 use super::seconds;
@@ -30,10 +31,10 @@ pub fn exit_everywhere() -> Result<()> {
         let mut workload = cluster.workload(jobs::staggered(&Tag::agent()))?;
         let start = cluster.now();
         servers.iter().try_for_each(|server| cluster.kill_plugins(*server))?;
-        wait_until("all servers to report their dead plugins", seconds(10), POLL_INTERVAL, || {
+        wait_until_with("all servers to report their dead plugins", seconds(10), POLL_INTERVAL, || {
             Ok(servers.iter().all(|server| !cluster.is_healthy(*server)).then_some(()))
         })?;
-        wait_until("all servers to be healthy", seconds(300), POLL_INTERVAL, || {
+        wait_until_with("all servers to be healthy", seconds(300), POLL_INTERVAL, || {
             Ok(servers.iter().all(|server| cluster.is_healthy(*server)).then_some(()))
         })?;
         recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(60))?);

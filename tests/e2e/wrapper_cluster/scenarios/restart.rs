@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use test_support::report::{Row, Times};
+use test_support::wait::pause;
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
-use crate::report::{Row, Times};
+use crate::cluster::{Cluster, ClusterSpec, Dkron};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, leader_last, repetitions, seconds};
 

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use test_support::pod_client::jobs::{Executions, Ticks};
+use test_support::report::{Row, Times};
+use test_support::wait::pause;
 
-use crate::cluster::{Cluster, ClusterSpec, DeadAddress, Dkron, Ordinal, pause};
-use crate::pod_client::jobs::{Executions, Ticks};
-use crate::report::{Row, Times};
+use crate::cluster::{Cluster, ClusterSpec, DeadAddress, Dkron, Ordinal};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, leader_last, repetitions, seconds};
 

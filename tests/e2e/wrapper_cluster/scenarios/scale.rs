@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use test_support::report::{Row, Times};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel};
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, repetitions, seconds};
 

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use test_support::report::{Row, Times};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron};
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, repetitions, seconds};
 

@@ -5,9 +5,11 @@
 //! server to be ready.
 
 use anyhow::Result;
+use test_support::report::{Row, Times};
+use test_support::wait::pause;
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, pause};
-use crate::report::{Row, Times};
+use crate::cluster::{Cluster, ClusterSpec, Dkron};
+use crate::report::RowExt as _;
 
 use super::{form_cluster, seconds};
 

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
-
-use crate::job_api::Job;
+use test_support::job_api::Job;
 
 pub type Jobs = BTreeMap<String, Job>;
 

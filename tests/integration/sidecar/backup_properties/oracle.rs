@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use test_support::job_api::Job;
+
 use super::jobs::{self, Jobs};
 use super::secret::StoredSecret;
-use crate::job_api::Job;
 
 const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 

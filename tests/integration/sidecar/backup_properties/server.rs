@@ -15,12 +15,12 @@ use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchron
 use dkron_ha::job_backup::{BackupError, order};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
+use test_support::job_api::{Job, JobApi};
 
 use super::coverage::Situation;
 use super::jobs::{self, Jobs};
 use super::oracle::RestoreWrite;
 use super::world::{Defect, World};
-use crate::job_api::{Job, JobApi};
 
 const BACKUP_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use dkron_ha::common::protocol::cluster_id;
 use fastrand::Rng;
+use test_support::job_api::{Job, JobApi};
 
 use super::coverage::{Coverage, Situation};
 use super::jobs::{self, FAMILY, REVISION_FIELD};
 use super::oracle::Oracle;
 use super::secret::StoredSecret;
-use crate::job_api::{Job, JobApi};
 
 const START_TIME: Duration = Duration::from_secs(1_800_000_000);
 const BOOTSTRAP_TIME: Duration = Duration::from_secs(10);

@@ -9,12 +9,12 @@ use dkron_ha::job_backup::list;
 use dkron_ha::job_runs::status::{JobsStatus, SchedulerState};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until, wait_until};
 
 use super::fake_dkron::{FakeDkron, Scheduler, SharedDkron, make_jobs, serve};
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::get;
 use crate::sidecar::{TestSidecar, test_config};
-use crate::wait::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until, wait_until};
 
 /// Long enough for the sidecar to read the jobs several times.
 pub const SEVERAL_POLLS: Duration = Duration::from_millis(600);

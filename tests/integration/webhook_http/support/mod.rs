@@ -17,13 +17,3 @@ pub async fn wait_for<T>(expected: &str, future: impl Future<Output = T>) -> T {
     let result = tokio::time::timeout(WAIT_TIMEOUT, future).await;
     result.unwrap_or_else(|_| panic!("timed out after {WAIT_TIMEOUT:?} waiting for {expected}"))
 }
-
-/// Polls until `condition` is true. Panics after [`WAIT_TIMEOUT`].
-pub async fn poll_until(expected: &str, mut condition: impl FnMut() -> bool) {
-    wait_for(expected, async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
-}

@@ -7,11 +7,12 @@ use std::time::{Duration, SystemTime};
 
 use dkron_ha::pki::CertSource;
 use dkron_ha::webhook::server::{Config, Drain, Metrics, ServeError, Shutdown, ShutdownOutcome, ShutdownTrigger};
+use test_support::wait::asynchronous::wait_until;
 use tokio::task::JoinHandle;
 
 use super::client::{self, Client, TlsStream};
 use super::reviewer::MockReviewer;
-use super::{poll_until, raw, wait_for};
+use super::{raw, wait_for};
 
 pub const HOST: &str = "dkron-ha.test.svc";
 
@@ -101,6 +102,6 @@ impl TestServer {
     }
 
     pub async fn wait_for_metric(&self, expected: &str) {
-        poll_until(&format!("the metric `{expected}`"), || self.has_metric(expected)).await;
+        wait_until(&format!("the metric `{expected}`"), || self.has_metric(expected)).await;
     }
 }

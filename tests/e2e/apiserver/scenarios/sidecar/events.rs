@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use dkron_ha::wrapper::state_machine::{Reason, RestartCause};
 use serde_json::Value;
+use test_support::report::{Row, Times};
+use test_support::wait::wait_until;
 
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 use crate::server_set::ServerSet;
-use crate::wait::wait_until;
 
 /// How long to wait for an Event's count to increase. The sidecar updates a count only once a minute.
 const COUNT_UPDATE_TIMEOUT: Duration = Duration::from_secs(90);

@@ -1,13 +1,13 @@
 //! Measures the memory, CPU time and API requests of sidecars while nothing changes, which is their usual state.
 
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use test_support::report::Row;
+use test_support::wait::pause;
 
 use crate::cluster::Cluster;
-use crate::interrupt;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::server_set::ServerSet;
 
 /// How long to wait before measuring, so that the requests that a sidecar makes at startup are not counted.
@@ -29,7 +29,7 @@ pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
     let servers = ServerSet::start(cluster, "idle")?;
     servers.set_leader(Some(0));
     servers.wait_for_leader_label(Some(0), LABEL_TIMEOUT)?;
-    sleep_interruptibly(WARM_UP_DELAY)?;
+    pause(WARM_UP_DELAY)?;
 
     let read_usage = || -> Result<Vec<_>> { servers.members.iter().map(|server| server.sidecar()?.usage()).collect() };
     // Start the clock before the first count of the requests in the audit log. Counting takes seconds on a busy
@@ -37,7 +37,7 @@ pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
     let started = Instant::now();
     let usage_before = read_usage()?;
     let requests_before = servers.request_counts()?;
-    sleep_interruptibly(MEASUREMENT_DURATION.saturating_sub(started.elapsed()))?;
+    pause(MEASUREMENT_DURATION.saturating_sub(started.elapsed()))?;
     let minutes = started.elapsed().as_secs_f64() / 60.0;
     let usage_after = read_usage()?;
     let requests_after = servers.request_counts()?;
@@ -63,14 +63,4 @@ pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
         .check(heartbeat_rate > 0.0 && heartbeat_rate <= 5.0, "expected 1 to 5 heartbeats a minute")
         .check_if_release_binary(max_resident_kib < 16 * 1024, "a sidecar uses 16 MiB of memory or more")
         .finish()
-}
-
-/// Sleeps for `duration`, but fails early if the suite receives a termination signal.
-fn sleep_interruptibly(duration: Duration) -> Result<()> {
-    let started = Instant::now();
-    while started.elapsed() < duration {
-        interrupt::check()?;
-        thread::sleep(Duration::from_millis(200));
-    }
-    Ok(())
 }

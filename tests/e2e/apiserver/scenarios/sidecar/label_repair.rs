@@ -7,12 +7,13 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::annotation;
 use dkron_ha::common::names::label::LEADER;
 use dkron_ha::common::names::path::READYZ;
+use test_support::report::{Row, Times};
+use test_support::wait::wait_until;
 
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::mock_server::MockServer;
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 use crate::server_set::{SERVER_COUNT, ServerSet, expected_labels};
-use crate::wait::wait_until;
 
 /// The longest time for which a pod's leader label may stay wrong.
 const REPAIR_LIMIT: Duration = Duration::from_secs(5);

@@ -4,9 +4,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use test_support::report::{Row, Times};
 
 use crate::cluster::Cluster;
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 use crate::server_set::{SERVER_COUNT, ServerSet, expected_labels};
 
 const LEADER_CHANGES: usize = 100;

@@ -1,15 +1,15 @@
 //! Checks the sidecar when the API server is unreachable for a minute, and leadership moves during that time.
 
-use std::fs;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::path::READYZ;
+use test_support::interrupt;
+use test_support::report::Row;
 
 use crate::cluster::Cluster;
-use crate::interrupt;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::server_set::{ServerSet, expected_labels};
 use crate::sidecar::desired_file;
 

@@ -4,9 +4,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use test_support::report::{Row, Times};
 
 use crate::cluster::Cluster;
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 use crate::server_set::{ServerSet, expected_labels};
 
 const LABEL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,12 +5,13 @@ use std::net::TcpListener;
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::port::SIDECAR;
 use serde_json::{Value, json};
+use test_support::pod_client::jobs::Executions;
+use test_support::wait::wait_until;
+use test_support::{http, pod_client};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
-use crate::pod_client::{self, jobs::Executions};
 use crate::scenarios::job_runs::AGENTS_MANIFEST;
 use crate::scenarios::jobs::{single_server, start_servers};
 use crate::scenarios::{IDLE_SCHEDULE, STARTUP_TIMEOUT};
@@ -45,9 +46,9 @@ pub fn without_a_node(cluster: &Cluster) -> Result<()> {
     wait_for_output(&servers, "jobs list", 0, &["bill no node 0 0 0 1 1 *"])?;
     wait_for_event(&servers, "JobsWithoutNode", problem)?;
     wait_until("the metric", FINDING_TIMEOUT, || {
-        let metrics = pod_client::get((servers.leader_address()?, SIDECAR), "/metrics", REQUEST_TIMEOUT)?.body;
+        let metrics = http::get((servers.leader_address()?, SIDECAR), "/metrics", REQUEST_TIMEOUT)?.body;
         let series = "dkron_ha_label_findings{code=\"DKHA-616\",severity=\"error\"} 1\n";
-        Ok(String::from_utf8_lossy(&metrics).contains(series).then_some(()))
+        Ok(metrics.contains(series).then_some(()))
     })?;
 
     servers.kubectl.apply(&AGENTS_MANIFEST.replace("replicas: 2", "replicas: 1"), &[])?.ok()?;

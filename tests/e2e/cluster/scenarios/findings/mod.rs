@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::json;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{Tag, tick};
 
 use crate::cluster::{Cluster, collapse_whitespace};
-use crate::kubernetes::wait::wait_until;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::Servers;
-use crate::workload::jobs::{Tag, tick};
 
 use super::job_recovery::run_cli;
 use super::job_runs::{restart_servers, start_agents};

@@ -1,14 +1,15 @@
 //! Mistakes in the manifests of servers and agents.
 
 use anyhow::{Result, ensure};
+use test_support::pod_client;
 
 use crate::cluster::Cluster;
+use crate::images;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::scenarios::job_runs::AGENTS_MANIFEST;
 use crate::scenarios::jobs::{single_server, start_servers};
 use crate::scenarios::{IDLE_SCHEDULE, seconds};
 use crate::servers::Servers;
-use crate::{images, pod_client};
 
 use super::{add_argument, start_with_agents, wait_for_error, wait_for_event, wait_for_output};
 

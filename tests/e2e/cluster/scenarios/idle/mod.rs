@@ -11,12 +11,12 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::annotation::HEARTBEAT_PREFIX;
 use dkron_ha::common::names::object::SCHEDULER_LEASE;
 use serde_json::{Value, json};
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::{interrupt, pod_client};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
-use crate::namespaces::interrupt;
-use crate::pod_client;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::{Server, Servers};
 
 use super::comparison::{Pair, find_leader};

@@ -1,25 +1,25 @@
 //! Measures how the scheduler's start and the sidecar's checks scale with the number of jobs. It needs real dkron.
 
-use std::fs;
 use std::net::Ipv4Addr;
 use std::ops::Range;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::{Value, json};
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::Schedule;
+use test_support::workload::unix_time;
+use test_support::{http, pod_client};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
-use crate::pod_client;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::jobs::{leader_sidecar_usage, single_server, wait_for_leader};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
-use crate::workload::jobs::Schedule;
-use crate::workload::unix_time;
 
 use super::{
     annotate_template, scale, sleep_until, stop_all_servers, wait_for_backup, wait_for_gap, wait_for_heartbeat,
@@ -71,13 +71,7 @@ pub fn many_jobs_with_a_history(cluster: &Cluster) -> Result<()> {
         pod_client::jobs::send(leader, &daily_job(number, (number * 86_400 / JOB_COUNT).try_into()?))?;
     }
     for number in 0..JOB_COUNT {
-        pod_client::request(
-            (leader, DKRON_HTTP),
-            "POST",
-            &format!("/v1/jobs/{}/run", job_name(number)),
-            None,
-            seconds(60),
-        )?;
+        http::request((leader, DKRON_HTTP), "POST", &format!("/v1/jobs/{}/run", job_name(number)), None, seconds(60))?;
     }
     wait_for_backup(&servers, JOB_COUNT)?;
     let DkronCpu { with_sidecar, without_sidecar } = measure_dkron_cpu(&servers, seconds(180))?;
@@ -139,9 +133,9 @@ fn create_jobs(servers: &Servers<'_>, numbers: Range<usize>, due: Duration) -> R
 fn measure_scheduler_start(leader: Ipv4Addr) -> Result<Duration> {
     let elected_at = Instant::now();
     wait_until("the scheduler to start", seconds(400), || {
-        let variables = pod_client::get((leader, DKRON_HTTP), "/debug/vars", seconds(10));
+        let variables = http::get((leader, DKRON_HTTP), "/debug/vars", seconds(10));
         let is_started = |body: &[u8]| String::from_utf8_lossy(body).contains("\"scheduler_started\": 1");
-        Ok(variables.is_ok_and(|response| is_started(&response.body)).then(|| elected_at.elapsed()))
+        Ok(variables.is_ok_and(|response| is_started(response.body.as_bytes())).then(|| elected_at.elapsed()))
     })
 }
 

@@ -5,16 +5,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use test_support::report::{Row, Times};
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{self, Job, Schedule, Tag};
+use test_support::workload::ledger::Run;
+use test_support::workload::{Workload, unix_time};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 use crate::scenarios::job_runs::{start_agents, start_tagged_servers};
 use crate::scenarios::{STARTUP_TIMEOUT, repetitions, seconds};
 use crate::servers::{Server, Servers};
-use crate::workload::jobs::{self, Job, Schedule, Tag};
-use crate::workload::ledger::Run;
-use crate::workload::{Workload, unix_time};
 
 use super::{
     Crash, Event, UNBLOCK_LIMIT, events, executions, parse_time, pinned_job, runs_of, wait_for_unfinished_execution,

@@ -4,19 +4,20 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{Job, Tag};
+use test_support::workload::ledger::Ledger;
+use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::ledger;
 use crate::node::node_name;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::job_runs::{start_agents, start_tagged_servers, start_with_pod_tags};
 use crate::scenarios::nodes::{ensure_three_nodes, node_of};
 use crate::scenarios::{is_full_run, seconds};
 use crate::servers::{Server, Servers};
-use crate::workload::jobs::{Job, Tag};
-use crate::workload::ledger::Ledger;
-use crate::workload::unix_time;
 
 use super::{
     Crash, Execution, SLOW_POLL_INTERVAL, events, executions, expect_cli_error, pinned_job, runs_of, sleep_until,

@@ -6,21 +6,22 @@ use std::net::SocketAddr;
 use anyhow::{Result, ensure};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
+use test_support::pod_client;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{self, Job, Schedule, Tag};
+use test_support::workload::ledger::Ledger;
+use test_support::workload::{Report, unix_time};
 
 use crate::cluster::Cluster;
 use crate::images::{TIME_ZONE, TIME_ZONE_OFFSET};
-use crate::kubernetes::wait::wait_until;
 use crate::ledger::{MANIFEST_WITH_VOLUMES, manifest_without_volumes};
 use crate::network::CONTROL_PLANE_IP;
-use crate::pod_client;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::job_runs::{restart_servers, start_tagged_servers};
 use crate::scenarios::jobs::wait_for_leader;
 use crate::scenarios::{STARTUP_TIMEOUT, repetitions, seconds};
 use crate::servers::Servers;
-use crate::workload::jobs::{self, Job, Schedule, Tag};
-use crate::workload::ledger::Ledger;
-use crate::workload::{Report, unix_time};
 
 use super::{
     Gap, MissedJob, events, gaps, parse_time, run_cli, runs_of, scale, sleep_until, stop_all_servers, wait_for_backup,

@@ -18,14 +18,14 @@ use dkron_ha::common::names::port::DKRON_HTTP;
 use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
+use test_support::http;
+use test_support::kubernetes::command::{self, Output};
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::ledger::{Ledger, Run};
+use test_support::workload::unix_time;
 
-use crate::kubernetes::command::{self, Output};
-use crate::kubernetes::wait::wait_until;
-use crate::pod_client;
 use crate::servers::{REQUEST_TIMEOUT, Server, Servers};
-use crate::workload::jobs::{Job, Schedule, Tag};
-use crate::workload::ledger::{Ledger, Run};
-use crate::workload::unix_time;
 
 use super::jobs::wait_for_leader;
 use super::nodes::node_of;
@@ -86,7 +86,7 @@ impl Execution {
 fn executions(servers: &Servers<'_>, job: &str) -> Result<Vec<Execution>> {
     let path = format!("/v1/jobs/{job}/executions");
     let list = wait_until(&format!("the executions of {job}"), STARTUP_TIMEOUT, || {
-        let response = pod_client::get((wait_for_leader(servers)?, DKRON_HTTP), &path, REQUEST_TIMEOUT);
+        let response = http::get((wait_for_leader(servers)?, DKRON_HTTP), &path, REQUEST_TIMEOUT);
         Ok(response.and_then(|response| response.json()).ok())
     })?;
     Ok(serde_json::from_value::<Option<_>>(list)?.unwrap_or_default())

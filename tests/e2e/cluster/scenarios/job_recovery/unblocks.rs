@@ -4,17 +4,18 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::ledger::Run;
+use test_support::workload::{Workload, unix_time};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::job_runs::{EXAMPLE_MANIFEST, start_with_pod_tags};
 use crate::scenarios::jobs::wait_for_leader;
 use crate::scenarios::{SETUP_ATTEMPTS, STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
-use crate::workload::jobs::{Job, Schedule, Tag};
-use crate::workload::ledger::Run;
-use crate::workload::{Workload, unix_time};
 
 use super::{
     Crash, Execution, UNBLOCK_LIMIT, annotate_template, executions, expect_cli_error, run_cli, runs_of,

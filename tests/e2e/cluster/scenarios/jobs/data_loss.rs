@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use serde_json::Value;
+use test_support::pod_client::jobs;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::ledger;
-use crate::pod_client::jobs;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::{Servers, is_leader};
 

@@ -2,9 +2,9 @@
 
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
+use test_support::pod_client::jobs;
 
 use crate::ledger;
-use crate::pod_client::jobs;
 use crate::scenarios::seconds;
 
 /// Every job's definition contains a password that starts with this.

@@ -8,12 +8,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::Value;
+use test_support::http;
+use test_support::pod_client::jobs;
+use test_support::report::Row;
+use test_support::wait::{TimedOut, wait_until};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::{TimedOut, wait_until};
 use crate::ledger::Ledger;
-use crate::pod_client::{self, jobs};
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::{SETUP_ATTEMPTS, STARTUP_TIMEOUT, seconds};
 use crate::servers::{Servers, is_leader};
 
@@ -195,7 +197,7 @@ pub fn job_definitions(servers: &Servers<'_>) -> Result<Vec<Value>> {
 
 /// Like [`job_definitions`], from the server at this address.
 pub fn job_definitions_at(address: Ipv4Addr) -> Result<Vec<Value>> {
-    let response = pod_client::get((address, DKRON_HTTP), "/v1/jobs", seconds(20))?;
+    let response = http::get((address, DKRON_HTTP), "/v1/jobs", seconds(20))?;
     let mut jobs: Vec<Value> = serde_json::from_value(response.json()?)?;
     for job in &mut jobs {
         for field in ["success_count", "error_count", "last_success", "last_error", "status", "next"] {

@@ -7,12 +7,13 @@ use anyhow::{Result, ensure};
 use dkron_ha::common::names::injected::SIDECAR_CONTAINER;
 use dkron_ha::common::names::object::JOB_BACKUP_SECRET;
 use serde_json::{Value, json};
+use test_support::pod_client::jobs::{self, EACH_SECOND};
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::ledger::{self, Ledger};
-use crate::pod_client::jobs::{self, EACH_SECOND};
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 

@@ -8,13 +8,15 @@ use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::JOB_BACKUP_SECRET;
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::{Value, json};
+use test_support::http;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
+use crate::ledger;
+use crate::report::RowExt as _;
 use crate::scenarios::seconds;
 use crate::servers::Servers;
-use crate::{ledger, pod_client};
 
 use super::definitions::{custom_job, generate_job};
 use super::fixture::{BackedUpCluster, job_definitions_at, single_server, wait_for_leader};
@@ -77,7 +79,6 @@ fn backed_up_lists(servers: &Servers<'_>) -> Result<Value> {
 }
 
 fn has_started_scheduler(address: Ipv4Addr) -> bool {
-    let variables =
-        pod_client::get((address, DKRON_HTTP), "/debug/vars", seconds(5)).and_then(|response| response.json());
+    let variables = http::get((address, DKRON_HTTP), "/debug/vars", seconds(5)).and_then(|response| response.json());
     variables.is_ok_and(|variables| variables["scheduler_started"] == 1)
 }

@@ -4,13 +4,15 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::port::DKRON_HTTP;
+use test_support::http;
+use test_support::kubernetes::command::{self, Output};
+use test_support::report::Row;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::command::{self, Output};
-use crate::report::Row;
+use crate::ledger;
+use crate::report::RowExt as _;
 use crate::scenarios::seconds;
 use crate::servers::Servers;
-use crate::{ledger, pod_client};
 
 use super::definitions::{PASSWORD_PREFIX, names};
 use super::fixture::{BackedUpCluster, job_definitions, single_server, start_servers, wait_for_leader};
@@ -28,11 +30,11 @@ pub fn exports_and_restores_manually(cluster: &Cluster) -> Result<()> {
 
     let exported = source.servers.run_shell(&export)?;
     rejects_truncated_files(&target, &exported.stdout)?;
-    let response = pod_client::get((wait_for_leader(&source.servers)?, DKRON_HTTP), "/v1/jobs", seconds(20))?;
+    let response = http::get((wait_for_leader(&source.servers)?, DKRON_HTTP), "/v1/jobs", seconds(20))?;
     let files = [
         ("byte-order-mark.json", format!("\u{feff}{}", exported.stdout).into_bytes()),
         ("powershell.json", as_powershell_writes(&format!("{:#}\n", exported.json()?))),
-        ("api-response.json", response.body),
+        ("api-response.json", response.body.into_bytes()),
     ];
     for (name, contents) in files {
         let output = restore_file(&target, name, &contents)?.ok()?;

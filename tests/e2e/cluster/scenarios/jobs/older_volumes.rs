@@ -2,11 +2,12 @@
 
 use anyhow::{Result, ensure};
 use serde_json::json;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::ledger;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::scale::scale_to;
 use crate::scenarios::seconds;
 use crate::servers::Servers;

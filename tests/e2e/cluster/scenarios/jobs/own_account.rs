@@ -5,11 +5,12 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::JOB_BACKUP_SECRET;
 use serde_json::json;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
 use crate::images::PAUSE;
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 

@@ -11,18 +11,20 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
+use test_support::markdown;
+use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
-use crate::kubernetes::wait::wait_until;
 use crate::ledger::Run;
-use crate::markdown;
 use crate::node::node_name;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::servers::{Server, Servers};
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, is_full_run, repetitions, seconds};
 
 use monitored_cluster::{Disruption, Expectation, MonitoredCluster, RECOVERY_TIMEOUT, server_on, start_pair};
+
 pub use monitored_cluster::{ensure_three_nodes, node_of};
 
 const RECOVERY_PAGE: &str = include_str!("../../../../../docs/recovery.md");

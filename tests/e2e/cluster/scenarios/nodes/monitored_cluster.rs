@@ -8,17 +8,18 @@ use dkron_ha::common::names::object::INSTALLATION;
 use dkron_ha::common::names::port::DKRON_RPC;
 use dkron_ha::wrapper::dkron::leadership_transfer::transfer_leadership;
 use serde_json::json;
+use test_support::pod_client::jobs::{self, EACH_SECOND, Ticks};
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::{Report, Workload};
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::leader_watcher::{LeaderStats, LeaderWatcher};
 use crate::ledger::{self, Ledger, Run};
 use crate::node::ZONE_COUNT;
-use crate::pod_client::jobs::{self, EACH_SECOND, Ticks};
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 use crate::servers::{Server, Servers, is_leader, job_names};
-use crate::workload::{Report, Workload};
 
 /// How long to wait for a node to be drained or a dkron cluster to recover. Neither should ever take this long.
 pub const RECOVERY_TIMEOUT: Duration = seconds(420);

@@ -10,12 +10,13 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::injected::SIDECAR_CONTAINER;
 use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Value, json};
+use test_support::report::{Row, Times};
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
 use crate::images;
-use crate::kubernetes::wait::wait_until;
 use crate::leader_watcher::LeaderWatcher;
-use crate::report::{Row, Times};
+use crate::report::RowExt as _;
 use crate::servers::{Server, Servers, job_names};
 
 use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};

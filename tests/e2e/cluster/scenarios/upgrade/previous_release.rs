@@ -7,16 +7,17 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::json;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::Workload;
+use test_support::workload::jobs::{Job, Schedule, Tag};
 
 use crate::cluster::{Cluster, is_terminating};
-use crate::kubernetes::wait::wait_until;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::adoption::IDLE_JOB_COUNT;
 use crate::scenarios::jobs::{BackedUpCluster, custom_job, names};
 use crate::scenarios::seconds;
 use crate::servers::Servers;
-use crate::workload::Workload;
-use crate::workload::jobs::{Job, Schedule, Tag};
 use crate::{images, ledger, shell};
 
 use super::{pod_uids, uninstall, wait_for_release};

@@ -4,19 +4,20 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use serde_json::json;
+use test_support::pod_client;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::ledger::Ledger;
+use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
-use crate::pod_client;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::job_recovery::{scale, sleep_until, stop_all_servers, wait_for_heartbeat};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::{Servers, job_names};
-use crate::workload::jobs::{Job, Schedule, Tag};
-use crate::workload::ledger::Ledger;
-use crate::workload::unix_time;
 
 use super::previous_release::{Release, with_previous_release};
 use super::wait_for_release;

@@ -8,10 +8,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::DKRON_RPC;
 use serde_json::Value;
+use test_support::http::Response;
+use test_support::pod_client::raft::{self, Server};
 use ureq::Agent;
-
-use crate::pod_client::HttpResponse;
-use crate::pod_client::raft::{self, Server};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 

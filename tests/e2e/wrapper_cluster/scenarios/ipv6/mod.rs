@@ -20,9 +20,10 @@ mod sidecar;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use test_support::report::Row;
 
 use crate::cluster::{Dkron, LaunchMode};
-use crate::report::Row;
+use crate::report::RowExt as _;
 
 pub use network::is_available;
 

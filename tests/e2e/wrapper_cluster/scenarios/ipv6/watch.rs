@@ -7,13 +7,14 @@ use anyhow::{Context, Result, anyhow, ensure};
 use dkron_ha::common::names::path::PROBE_READY;
 use dkron_ha::common::names::port::{DKRON_HTTP, DKRON_RPC, WRAPPER};
 use serde_json::{Value, json};
+use test_support::pod_client::jobs::EACH_SECOND;
+use test_support::pod_client::raft::Server;
+use test_support::wait::wait_until_with;
 
 use super::network::Family;
 use super::pods::Pods;
 use super::{SERVERS, client};
-use crate::cluster::{Ordinal, agent_name, pod_name, wait_until};
-use crate::pod_client::jobs::EACH_SECOND;
-use crate::pod_client::raft::Server;
+use crate::cluster::{Ordinal, agent_name, pod_name};
 
 /// Replacing a server without the wrapper can take two minutes: Serf blocks its name for up to 63 s, and a leader without
 /// the wrapper adds returning servers only once a minute.
@@ -38,7 +39,7 @@ impl Pods {
     pub fn wait_until_ready(&self, server: Ordinal) -> Result<()> {
         self.wait_for(&format!("server {server} to be ready"), || {
             let response = client::get((self.addresses(server)?.ipv6, WRAPPER).into(), PROBE_READY)?;
-            ensure!(response.status == 200, "{} {}", response.status, String::from_utf8_lossy(&response.body).trim());
+            ensure!(response.status == 200, "{} {}", response.status, response.body.trim());
             Ok(())
         })?;
         self.sidecar.mark_formed(&pod_name(server));
@@ -106,7 +107,7 @@ impl Pods {
             self.ensure_none_has_exited().with_context(|| format!("waiting for {what}"))?;
             Ok(check().map_err(|error| last_failure = format!("{error:#}")).ok())
         };
-        let result = wait_until(what, TIMEOUT, POLL_INTERVAL, poll);
+        let result = wait_until_with(what, TIMEOUT, POLL_INTERVAL, poll);
         result.map(drop).map_err(|error| anyhow!("{error:#}; last seen: {last_failure}"))
     }
 }

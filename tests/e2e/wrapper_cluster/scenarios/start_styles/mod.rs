@@ -30,14 +30,16 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use test_support::interrupt;
+use test_support::report::Row;
 
 use crate::cluster::{Dkron, log_dirs};
-use crate::interrupt;
-use crate::report::Row;
+use crate::report::RowExt as _;
 
 use super::repetitions;
 use combination::{Combination, Role, Style};
 use compare::Outcome;
+
 pub use running::same_behaviour;
 
 const DEFAULT_SEED: u64 = 1;

@@ -8,10 +8,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port;
 use serde_json::{Value, json};
+use test_support::pod_client::raft::Server;
+use test_support::wait::wait_until_with;
 
 use super::combination::{Combination, JOB_TAG, Role};
-use crate::cluster::{Cluster, Ordinal, agent_name, pod_name, wait_until};
-use crate::pod_client::raft::Server;
+use crate::cluster::{Cluster, Ordinal, agent_name, pod_name};
 
 pub const SERVERS: [Ordinal; 3] = [0, 1, 2];
 
@@ -158,6 +159,6 @@ fn find_data_dirs(volume: &Path) -> BTreeSet<PathBuf> {
 pub fn retry<T>(what: &str, timeout: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let mut last_error = String::new();
     let poll = || Ok(attempt().map_err(|error| last_error = format!("{error:#}")).ok());
-    let result = wait_until(what, timeout, POLL_INTERVAL, poll);
-    result.map(|(value, _)| value).map_err(|error| anyhow::anyhow!("{error}: {last_error}"))
+    let result = wait_until_with(what, timeout, POLL_INTERVAL, poll);
+    result.map_err(|error| anyhow::anyhow!("{error}: {last_error}"))
 }

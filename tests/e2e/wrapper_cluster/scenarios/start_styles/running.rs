@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
+use test_support::report::Row;
 
 use super::combination::{Combination, JOB_TAG, Role, Style};
 use super::inject::inject;
 use super::observe::{self, STEP_TIMEOUT};
 use super::{compare, containers};
 use crate::cluster::{Cluster, Dkron, ManifestContainer, agent_name, pod_name};
-use crate::report::Row;
+use crate::report::RowExt as _;
 
 const CONFIG_FILE: &str = "dkron.yml";
 

@@ -4,13 +4,13 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use test_support::workload::unix_time;
 
 use crate::scenarios::comparison::find_leader;
 use crate::scenarios::job_recovery::{Crash, scale, stop_all_servers};
 use crate::scenarios::nodes::node_of;
 use crate::scenarios::{agent_deployments, job_runs, seconds, stops};
 use crate::servers::{Server, Servers};
-use crate::workload::unix_time;
 
 /// How long the agents, a node or the API server are away.
 const OUTAGE: Duration = seconds(15);

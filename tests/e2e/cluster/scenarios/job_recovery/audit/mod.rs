@@ -8,21 +8,22 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::json;
+use test_support::pod_client;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{self, Job, Schedule, Tag};
+use test_support::workload::ledger::Ledger;
+use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
-use crate::kubernetes::wait::wait_until;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
-use crate::pod_client;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::adoption::wait_for_leader;
 use crate::scenarios::comparison::{Pair, add_agents};
 use crate::scenarios::job_runs::start_agents;
 use crate::scenarios::{STARTUP_TIMEOUT, nodes, repetitions, seconds};
 use crate::servers::Servers;
-use crate::workload::jobs::{self, Job, Schedule, Tag};
-use crate::workload::ledger::Ledger;
-use crate::workload::unix_time;
 
 use super::{annotate_template, events, runs_of, sleep_until, wait_for_backup, wait_for_heartbeat};
 use faults::{Fault, wait_for_recovery};

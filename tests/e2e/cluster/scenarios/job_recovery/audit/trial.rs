@@ -9,17 +9,18 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use serde::Deserialize;
 use serde_json::json;
+use test_support::pod_client;
+use test_support::report::Row;
+use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::ledger::Ledger;
+use test_support::workload::unix_time;
 
 use crate::network::CONTROL_PLANE_IP;
-use crate::pod_client;
-use crate::report::Row;
+use crate::report::RowExt as _;
 use crate::scenarios::adoption::wait_for_leader;
 use crate::scenarios::job_recovery::{parse_time, run_cli};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
-use crate::workload::jobs::{Job, Schedule, Tag};
-use crate::workload::ledger::Ledger;
-use crate::workload::unix_time;
 
 /// A miss must be reported before the cluster has been healthy for this long.
 const REPORT_LIMIT: Duration = seconds(120);

@@ -1,0 +1,218 @@
+//! Runs a job and records its executions.
+//!
+//! The leader dispatches the job to each target node with an `AgentRun` call. The target node runs the job and reports
+//! its start and its result on that connection. The dispatching server forwards both reports to the current leader,
+//! which may be a different server by then.
+
+use std::io::{self, Read};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use super::execution::Execution;
+use super::job::Job;
+use super::plugin::JobResult;
+use super::plugin_socket::{self, PluginSocket};
+use super::store::Command;
+use crate::member::{Member, Status};
+use crate::node::Node;
+use crate::rpc::{self, Reply, Request};
+use crate::time;
+use crate::wire;
+
+const BROKEN_STREAM_ERROR: &str = "grpc: Error on execution streaming, agent connection was abruptly terminated";
+
+/// Runs a job that its schedule or its parent job has triggered, unless its concurrency policy forbids that. Logs any
+/// error.
+pub fn run_due_job(node: &Arc<Node>, job: &Job) {
+    let raft = node.raft();
+    let is_running = || {
+        may_be_active(node, &job.name) || raft.is_some_and(|raft| raft.core().store.has_unfinished_execution(&job.name))
+    };
+    if job.forbids_concurrency() && is_running() {
+        node.log.info("job: Skipping concurrent execution", &[("job", &job.name)]);
+        return;
+    }
+    if let Err(error) = run_job(node, &Execution::new(&job.name)) {
+        node.log.error("job: Error running job", &[("error", &error)]);
+    }
+}
+
+/// Whether a server reports an active execution of the job. Also true if any alive server does not answer.
+fn may_be_active(node: &Node, job_name: &str) -> bool {
+    fetch_active_executions(node).is_none_or(|active| active.iter().any(|execution| execution.job_name == job_name))
+}
+
+/// The unfinished executions that the alive servers have dispatched, or `None` if one of the servers does not answer.
+pub fn fetch_active_executions(node: &Node) -> Option<Vec<Execution>> {
+    let mut executions = Vec::new();
+    for server in node.alive_servers() {
+        let reply = rpc::call_grpc::<Vec<Execution>>(&server.raft_address(), &Request::GetActiveExecutions);
+        executions.extend(reply.ok()?);
+    }
+    Some(executions)
+}
+
+/// Runs a job on its target nodes, or a retry on the node of the previous attempt, and waits for all of its executions to finish.
+///
+/// # Errors
+/// Returns dkron's message if the job is unknown, cannot be stored or has no target nodes. A failed execution is not an
+/// error.
+pub fn run_job(node: &Arc<Node>, execution: &Execution) -> Result<Job, String> {
+    let name = &execution.job_name;
+    let raft = node.raft().ok_or("raft not initialized")?;
+    let stored_job = raft.core().store.job(name).cloned();
+    let mut job = stored_job.ok_or_else(|| format!("agent: Run error retrieving job: {name} from store: not found"))?;
+    // A child job has no next run time to store, so even a server that no longer leads can start it.
+    if job.parent_job.is_empty() {
+        let next_run = node.scheduler.next_run(name);
+        let next_run = next_run.ok_or_else(|| format!("agent: Run error retrieving job: {name} from scheduler"))?;
+        job.next = time::format_rfc3339(next_run);
+        raft.apply_command(Command::SetJob(Box::new(job.clone())))
+            .map_err(|error| format!("agent: Run error storing job {name} before running: {error}"))?;
+    }
+    let is_retry_target = |member: &Member| member.name == execution.node_name && member.status == Status::Alive;
+    let targets = if execution.attempt > 1 {
+        node.serf.members().into_iter().filter(is_retry_target).collect()
+    } else {
+        select_targets(node, &job)
+    };
+    if targets.is_empty() {
+        return Err(format!("no target nodes found to run job {name}"));
+    }
+    let dispatches: Vec<_> = targets.iter().map(|target| spawn_dispatch(node, target, &job, execution)).collect();
+    for dispatch in dispatches {
+        let _ = dispatch.join();
+    }
+    Ok(job)
+}
+
+/// Chooses random alive members of this node's region that have the job's tags, up to the maximum number of nodes that
+/// the job asks for.
+fn select_targets(node: &Node, job: &Job) -> Vec<Member> {
+    let selector = job.node_selector();
+    let mut members = node.serf.members();
+    members.retain(|member| {
+        let is_in_region = member.tag("region") == node.settings.region;
+        let has_tags = selector.tags.iter().all(|(key, value)| member.tags.get(*key).is_some_and(|tag| tag == value));
+        member.status == Status::Alive && is_in_region && has_tags
+    });
+    fastrand::shuffle(&mut members);
+    members.truncate(selector.max_nodes);
+    members
+}
+
+fn spawn_dispatch(node: &Arc<Node>, target: &Member, job: &Job, execution: &Execution) -> JoinHandle<()> {
+    let address = match target.tag("rpc_addr") {
+        "" => target.ip.to_string(),
+        rpc_addr => rpc_addr.to_owned(),
+    };
+    let node = Arc::clone(node);
+    let job = job.clone();
+    let execution = execution.clone();
+    thread::spawn(move || {
+        node.log.info("agent: Calling AgentRun", &[("job_name", &job.name), ("node", &address)]);
+        if let Err(error) = dispatch(&node, &address, job, execution) {
+            node.log.error("agent: Error calling AgentRun", &[("error", &error), ("node", &address)]);
+        }
+    })
+}
+
+/// Runs a job on the node at `address`, which may be this node, and reports its start and its result to the leader.
+///
+/// If the connection breaks, the execution is reported as finished, with the error as its output.
+fn dispatch(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution) -> Result<(), String> {
+    let mut stream = rpc::dial_with_retries(address)?;
+    let request = Request::AgentRun { job, execution: execution.clone() };
+    wire::send(&mut stream, &request).map_err(|error| error.to_string())?;
+    // An execution's ID contains its start time and node name. The target node sets both, so the ID is only known after
+    // that node's first reply.
+    let mut execution_id = None;
+    let stream_result = loop {
+        match wire::receive::<Reply>(&mut stream) {
+            Ok(Ok(value)) => execution = serde_json::from_value(value).map_err(|error| error.to_string())?,
+            Ok(Err(message)) => break Err(message),
+            Err(error) => break Err(error.to_string()),
+        }
+        node.active_executions().insert(execution.id(), execution.clone());
+        if execution_id.is_none() {
+            execution_id = Some(execution.id());
+            let start_report = rpc::call_grpc::<()>(&node.leader_address(), &Request::SetExecution(execution.clone()));
+            if let Err(error) = start_report {
+                node.active_executions().remove(&execution.id());
+                return Err(error.to_string());
+            }
+        }
+        if execution.finished_at >= execution.started_at {
+            break Ok(());
+        }
+    };
+    if let Err(error) = &stream_result {
+        node.log.error(BROKEN_STREAM_ERROR, &[("error", error)]);
+        execution.finished_at = time::now();
+        execution.output = format!("{BROKEN_STREAM_ERROR}: {error}");
+    }
+    let result_report = rpc::call_grpc::<()>(&node.leader_address(), &Request::ExecutionDone(execution.clone()));
+    if let Some(id) = execution_id {
+        node.active_executions().remove(&id);
+    }
+    result_report.map_err(|error| error.to_string())
+}
+
+/// Handles `AgentRun` on the target node: reports the start, runs the job, and reports the result.
+///
+/// If the dispatching server has disconnected, the result goes to the first alive server that accepts a connection.
+pub fn handle_agent_run(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut execution: Execution) {
+    mark_started(node, job, &mut execution);
+    if wire::send(&mut stream, &to_reply(&execution)).is_err() {
+        return;
+    }
+    execute(node, job, &mut execution);
+    if has_peer_disconnected(&mut stream) || wire::send(&mut stream, &to_reply(&execution)).is_err() {
+        node.log.error(
+            "grpc_agent: error sending the final execution, falling back to ExecutionDone",
+            &[("job", &job.name)],
+        );
+        let mut addresses = node.alive_servers().into_iter().map(|server| server.raft_address());
+        let reachable = addresses.find(|address| wire::dial(address, Duration::from_secs(1)).is_ok());
+        if let Some(address) = reachable {
+            let _ = rpc::call_grpc::<()>(&address, &Request::ExecutionDone(execution));
+        }
+    }
+}
+
+pub fn mark_started(node: &Node, job: &Job, execution: &mut Execution) {
+    node.log.info("grpc_agent: Starting job", &[("job", &job.name)]);
+    execution.started_at = time::now();
+    execution.node_name.clone_from(&node.settings.node_name);
+}
+
+/// Runs the job on this node, and stores the result in `execution`.
+pub fn execute(node: &Node, job: &Job, execution: &mut Execution) {
+    if ["shell", "http"].contains(&job.executor.as_str()) {
+        node.running_jobs.fetch_add(1, Ordering::SeqCst);
+        let _socket = PluginSocket::open(plugin_socket::random_path());
+        let result = node.plugins.execute(job).recv().unwrap_or_else(|_| JobResult::failure("plugin exited"));
+        execution.success = result.success;
+        execution.output = result.output;
+        node.running_jobs.fetch_sub(1, Ordering::SeqCst);
+    } else {
+        "grpc_agent: Specified executor is not present".clone_into(&mut execution.output);
+    }
+    execution.finished_at = time::now();
+}
+
+fn to_reply(execution: &Execution) -> Reply {
+    serde_json::to_value(execution).map_err(|error| error.to_string())
+}
+
+/// Whether the dispatching server has closed the connection. It sends nothing after its request, so a read would block
+/// for as long as the connection is open.
+fn has_peer_disconnected(stream: &mut TcpStream) -> bool {
+    let _ = stream.set_nonblocking(true);
+    let result = stream.read(&mut [0]);
+    let _ = stream.set_nonblocking(false);
+    !result.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+}

@@ -1,0 +1,68 @@
+//! The `/metrics` page of each component, with every metric on it. A metric only appears once it has a sample.
+
+use std::time::Duration;
+
+use dkron_ha::common::diagnostics;
+use dkron_ha::pki::ca::ReconcileMetrics as _;
+use dkron_ha::sidecar;
+use dkron_ha::webhook::admission::{Outcome, ReviewLabels};
+use dkron_ha::webhook::server;
+use dkron_ha::wrapper::http_server::shared_status::{Counters, Snapshot};
+use dkron_ha::wrapper::state_machine::Health;
+use serde_json::json;
+
+pub fn webhook() -> String {
+    let mut registry = server::new_registry();
+    dkron_ha::controller::Metrics::register(&mut registry);
+    let metrics = server::Metrics::new(registry);
+    metrics.record_review(
+        &ReviewLabels { kind: "Pod", operation: "CREATE", outcome: Outcome::Patched, code: None },
+        Duration::ZERO,
+    );
+    metrics.record_http_error(hyper::StatusCode::NOT_FOUND);
+    metrics.record_handshake_failure("tls");
+    metrics.set_ca_expiry(0);
+    metrics.set_readiness(None);
+    metrics.record_api_request("read_secret", "done");
+    metrics.render().expect("a text")
+}
+
+pub fn sidecar() -> String {
+    let metrics = sidecar::Metrics::default();
+    metrics.record_poll(None);
+    metrics.record_patch(true, true);
+    metrics.record_read(true);
+    metrics.record_event("written");
+    metrics.record_catch_ups("started", 1);
+    metrics.set_findings(&dkron_ha::health::findings(&dkron_ha::health::Cluster::default()));
+    metrics.set_backup_problem(Some(diagnostics::BACKUP_TOO_LARGE));
+    metrics.render().expect("a text")
+}
+
+pub fn wrapper() -> String {
+    let state = json!({
+        "protocol": 1, "version": "0", "namespace": "billing", "cluster": "dkron", "pod": "dkron-0", "node": "dkron-0",
+        "phase": "serving", "disk": "state", "formed": true, "up": true, "voterFor": 1000, "raft": [],
+    });
+    dkron_ha::wrapper::http_server::metrics::render(&Snapshot {
+        health: Health { live: Ok(String::new()), ready: Ok(String::new()) },
+        state: Some(serde_json::from_value(state).expect("a state")),
+        counters: Counters::default(),
+    })
+}
+
+/// The names of the metrics on a `/metrics` page, as they are written in a Prometheus query.
+pub fn names(page: &str) -> impl Iterator<Item = &str> {
+    page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split([' ', '{']).next())
+}
+
+#[test]
+fn the_metrics_of_releases_still_exist() {
+    let pages = [webhook(), sidecar(), wrapper()];
+    // The release's names come from its documentation, which lists a histogram without the suffixes of its series.
+    let current: Vec<_> =
+        pages.iter().flat_map(|page| names(page)).map(|name| name.trim_end_matches("_bucket")).collect();
+    let released = crate::read("tests/fixtures/releases/7f75ea3/metrics.txt");
+    let removed: Vec<_> = released.lines().filter(|name| !current.contains(name)).collect();
+    assert!(!released.is_empty() && removed.is_empty(), "users of the release depend on these metrics: {removed:#?}");
+}

@@ -1,0 +1,27 @@
+//! Code that several test suites share.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`wait`], [`interrupt`] | wait for a condition, unless the suite is interrupted |
+//! | [`http`], [`ports`] | a minimal HTTP client, and free ports to listen on |
+//! | [`kill_with_parent`], [`namespaces`] | make sure that no process or network outlives a suite |
+//! | [`kubernetes`] | runs Kubernetes components and `kubectl` |
+//! | [`pod_client`], [`workload`] | call dkron in a pod, and count what happens to job runs |
+//! | [`job_api`] | an in-memory model of dkron's job API |
+//! | [`report`] | the table of measurements that a suite prints |
+//! | [`markdown`], [`source`] | read the manual and the product's source |
+#![allow(clippy::missing_errors_doc, clippy::missing_panics_doc, reason = "an error or a panic fails the test")]
+
+pub mod http;
+pub mod interrupt;
+pub mod job_api;
+pub mod kill_with_parent;
+pub mod kubernetes;
+pub mod markdown;
+pub mod namespaces;
+pub mod pod_client;
+pub mod ports;
+pub mod report;
+pub mod source;
+pub mod wait;
+pub mod workload;

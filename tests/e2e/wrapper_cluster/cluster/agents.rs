@@ -32,7 +32,7 @@ impl Cluster {
     pub fn start_agent(&self, number: u32) -> Result<()> {
         let pod = self.agent(number)?;
         let (sandbox, log) = self.create_sandbox(pod)?;
-        let address = sandbox.address();
+        let address = sandbox.addresses().primary;
         log.line(format_args!("--- {} at {address}", pod.name()));
         let bin_dir = self.dir.join("bin");
         let (instance, _) = pod.start_instance(sandbox, &log, |dirs| {
@@ -106,7 +106,7 @@ impl Cluster {
     pub fn announce_leader(&self, number: u32) -> Result<()> {
         let (_, leader) = self.observer.leader().context("no leader")?;
         let cluster = ClusterRef { namespace: spec::NAMESPACE.into(), cluster: spec::NAME.into() };
-        let announcement = Announcement { cluster, ip: leader.into(), labels: [("app".into(), "dkron".into())].into() };
+        let announcement = Announcement { cluster, ip: leader, labels: [("app".into(), "dkron".into())].into() };
         let agent = (self.address_of(&agent_name(number))?, port::WRAPPER);
         let response = http::request(agent, "POST", &announcement.to_request_path(), None, Duration::from_secs(10))?;
         ensure!(response.status == 200, "the agent's wrapper answered {}", response.status);

@@ -1,7 +1,7 @@
 //! Looks into a server's or an agent's pod, without assuming dkron's default ports or node name.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -27,11 +27,11 @@ impl Cluster {
     }
 
     /// The Raft configuration according to the server that listens on this address and RPC port.
-    pub fn raft_config_at(&self, address: Ipv4Addr, rpc_port: u16) -> Result<Vec<Server>> {
+    pub fn raft_config_at(&self, address: IpAddr, rpc_port: u16) -> Result<Vec<Server>> {
         raft::list_at(&self.dkron_cli, (address, rpc_port).into())
     }
 
-    pub fn address_of(&self, pod: &str) -> Result<Ipv4Addr> {
+    pub fn address_of(&self, pod: &str) -> Result<IpAddr> {
         let (_, address) = self.pod_named(pod)?.instance().with_context(|| format!("{pod} is not running"))?;
         Ok(address)
     }

@@ -1,7 +1,7 @@
 //! Creates jobs in the cluster, and reads their executions.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -95,7 +95,7 @@ impl Cluster {
         Ok(jobs::succeeded_exactly_once(&executions))
     }
 
-    fn leader_address(&self) -> Result<Ipv4Addr> {
+    fn leader_address(&self) -> Result<IpAddr> {
         let (_, address) = self.observer.leader().context("no leader")?;
         Ok(address)
     }

@@ -44,10 +44,11 @@ impl Cluster {
             pod.wipe_disk()?;
         }
         let (sandbox, log) = self.create_sandbox(pod)?;
-        let address = sandbox.address();
+        let addresses = sandbox.addresses();
+        let address = addresses.primary;
         log.line(format_args!("--- {} at {address}, {launch_mode:?}", pod.name()));
         let host = host_name(pod.name());
-        self.hosts.add(&host, address)?;
+        self.hosts.add(&host, addresses)?;
         let bin_dir = self.server_bin_dir.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let (instance, dirs) = pod.start_instance(sandbox, &log, |dirs| {
             if let Some(manifest) = &self.spec.server_manifest {
@@ -65,14 +66,14 @@ impl Cluster {
         let desired = DesiredPod {
             name: pod.name().into(),
             uid: instance.as_str().into(),
-            ip: Some(address.into()),
+            ip: Some(address),
             deleting: false,
             formed: false,
         };
         self.sidecar.add_pod(desired, &dirs.shared);
         self.log.line(format_args!("{instance} starts at {address}"));
         if self.spec.records_leadership {
-            self.observer.start_polling(&instance, address);
+            self.observer.start_polling(&instance, addresses.gossip);
         }
         Ok(())
     }

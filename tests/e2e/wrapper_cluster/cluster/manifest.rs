@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, Permissions};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
@@ -56,7 +56,7 @@ pub struct ManifestContainer {
 /// One creation of a pod.
 pub struct PodInstance<'a> {
     pub name: &'a str,
-    pub address: Ipv4Addr,
+    pub address: IpAddr,
     pub dirs: &'a PodDirs,
     pub dkron: &'a Path,
 }

@@ -39,9 +39,9 @@ mod timeline;
 mod volume;
 mod watch;
 
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 use std::{fs, thread};
@@ -53,7 +53,7 @@ use test_support::http;
 pub use dkron::{Dkron, DkronKind};
 pub use lifecycle::in_parallel;
 pub use manifest::{DATA_VOLUME, DKRON_PATH, FILES_VOLUME, ManifestContainer};
-pub use network::DeadAddress;
+pub use network::{DeadAddress, IpStack};
 pub use spec::{ClusterSpec, GOSSIP_KEY, LaunchMode, NAME, NAMESPACE, agent_name, host_name, pod_name};
 pub use timeline::Timeline;
 pub use volume::{Files, VolumeFault};
@@ -99,6 +99,7 @@ pub struct Cluster {
     observer: Observer,
     pods: Vec<Pod>,
     agents: Vec<Pod>,
+    container_restarts: AtomicU32,
     finished: AtomicBool,
 }
 
@@ -128,17 +129,20 @@ impl Cluster {
         let clock = Clock::start();
         let log = Log::open(&dir.join("story.log"), clock)?;
         let resolv_conf = dir.join("resolv.conf");
-        fs::write(&resolv_conf, format!("nameserver {HOST_ADDRESS}\n")).context("writing resolv.conf")?;
+        // A pod without IPv4 cannot reach the name server. Nothing listens on its loopback address, so lookups fail at once.
+        let name_server = if spec.ip_stack == IpStack::Ipv6 { "::1".to_owned() } else { HOST_ADDRESS.to_string() };
+        fs::write(&resolv_conf, format!("nameserver {name_server}\n")).context("writing resolv.conf")?;
         let pod = |name: String| Pod::new(name.clone(), dir.join(name));
         Ok(Self {
             dkron_cli: spec.dkron.install(&dir.join("bin"))?,
             server_bin_dir: Mutex::new(dir.join("bin")),
             hosts: Hosts::create(&dir.join("hosts"))?,
             sidecar: FakeSidecar::start("3c8a1f0e-0001-4000-8000-000000000001", spec.replicas, false)?,
-            network: router.network(spec.dead_address)?,
+            network: router.network(spec.dead_address, spec.ip_stack)?,
             observer: Observer::new(clock, log.clone()),
             pods: (0..MAX_SERVERS).map(pod_name).map(pod).collect(),
             agents: (0..MAX_AGENTS).map(agent_name).map(pod).collect(),
+            container_restarts: AtomicU32::new(0),
             finished: AtomicBool::new(false),
             spec,
             resolv_conf,
@@ -152,9 +156,14 @@ impl Cluster {
         self.pods.get(ordinal as usize).with_context(|| format!("there is no pod {ordinal}"))
     }
 
-    fn address(&self, ordinal: Ordinal) -> Result<Ipv4Addr> {
+    fn address(&self, ordinal: Ordinal) -> Result<IpAddr> {
         let (_, address) = self.pod(ordinal)?.instance().with_context(|| format!("pod {ordinal} is not running"))?;
         Ok(address)
+    }
+
+    /// How often the container of any pod has exited by itself, and was restarted.
+    pub fn container_restarts(&self) -> u32 {
+        self.container_restarts.load(Ordering::Relaxed)
     }
 
     /// Acts as the kubelet until the scenario ends, by restarting containers that have exited. Also does one task of
@@ -169,7 +178,10 @@ impl Cluster {
             for pod in self.pods.iter().chain(&self.agents) {
                 match pod.restart_if_exited() {
                     Ok(None) => {}
-                    Ok(Some(action)) => self.log.line(format_args!("{}: {action}", pod.name())),
+                    Ok(Some(action)) => {
+                        self.container_restarts.fetch_add(1, Ordering::Relaxed);
+                        self.log.line(format_args!("{}: {action}", pod.name()));
+                    }
                     Err(error) => self.log.line(format_args!("{}: {error:#}", pod.name())),
                 }
             }
@@ -192,7 +204,7 @@ impl Cluster {
     }
 
     /// Whether the dkron at this address reports a leader that is alive and has an RPC address.
-    fn reports_leader(&self, address: Ipv4Addr) -> bool {
+    fn reports_leader(&self, address: IpAddr) -> bool {
         let response = http::get((address, self.spec.http_port), "/v1/leader", Duration::from_millis(300));
         response.and_then(|response| response.json()).is_ok_and(|leader| {
             leader["Status"] == 1 && leader["Tags"]["rpc_addr"].as_str().is_some_and(|address| !address.is_empty())

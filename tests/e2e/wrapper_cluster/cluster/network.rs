@@ -1,12 +1,12 @@
 //! The pod network. The test process's network namespace is the router, and each pod is connected to it by a veth pair.
 //!
-//! Each cluster gets its own /24, in which no address is used twice. Depending on the network plugin, Kubernetes either
+//! Each cluster gets its own /24 and /64, in which no address is used twice. Depending on the network plugin, Kubernetes either
 //! drops packets to a deleted pod or refuses the connection. [`DeadAddress`] selects between the two.
 
 use std::collections::VecDeque;
 use std::fs;
 use std::io::Write;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,6 +21,32 @@ pub const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 255, 254);
 
 /// The default gateway of every pod. The router's end of each veth pair has this address.
 const GATEWAY: &str = "169.254.1.1";
+const GATEWAY_V6: &str = "fe80::1";
+
+/// The address families that pods have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IpStack {
+    Ipv4,
+    Ipv6,
+    /// Both, with IPv6 as the primary one.
+    Dual,
+}
+
+impl IpStack {
+    /// Whether the kernel supports IPv6, and enables it on new interfaces.
+    pub fn has_ipv6() -> bool {
+        fs::read_to_string("/proc/sys/net/ipv6/conf/default/disable_ipv6").is_ok_and(|value| value.trim() == "0")
+    }
+}
+
+/// The addresses of a pod. They are the same unless the pod has both families.
+#[derive(Clone, Copy, Debug)]
+pub struct Addresses {
+    /// The address that Kubernetes reports, and that the kubelet probes.
+    pub primary: IpAddr,
+    /// The address that plain dkron chooses for Serf and Raft. It prefers IPv4.
+    pub gossip: IpAddr,
+}
 
 /// What happens to traffic for the address of a pod that no longer exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +74,7 @@ impl Router {
     }
 
     /// Allocates the address range for a new cluster.
-    pub fn network(&self, dead_address: DeadAddress) -> Result<Network> {
+    pub fn network(&self, dead_address: DeadAddress, stack: IpStack) -> Result<Network> {
         let cluster = self.free_ranges.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let cluster = cluster.context("no address range is left for another cluster")?;
         let route = match dead_address {
@@ -56,13 +82,21 @@ impl Router {
             DeadAddress::Refused => format!("local 10.77.{cluster}.0/24 dev lo table main"),
         };
         ip(&[], &format!("route add {route}\n"))?;
-        Ok(Network { cluster, route, pod_count: AtomicU8::new(0), free_ranges: Arc::clone(&self.free_ranges) })
+        if stack != IpStack::Ipv4 {
+            fs::write("/proc/sys/net/ipv6/conf/all/forwarding", "1").context("enabling IPv6 forwarding")?;
+            ip(
+                &[],
+                &format!("addr replace fd00:77:ffff::1/128 dev lo\nroute replace blackhole fd00:77:{cluster:x}::/64\n"),
+            )?;
+        }
+        Ok(Network { cluster, stack, route, pod_count: AtomicU8::new(0), free_ranges: Arc::clone(&self.free_ranges) })
     }
 }
 
 /// The address range of one cluster.
 pub struct Network {
     cluster: u8,
+    stack: IpStack,
     route: String,
     pod_count: AtomicU8,
     free_ranges: FreeRanges,
@@ -78,32 +112,38 @@ impl Drop for Network {
 }
 
 impl Network {
-    /// Connects the network namespace of process `pid` to the router, with a new address.
+    /// Connects the network namespace of process `pid` to the router, with new addresses.
     pub fn connect(&self, pid: u32) -> Result<Link> {
         let pod = self.pod_count.fetch_add(1, Ordering::Relaxed) + 1;
         ensure!(pod < 255, "the cluster has no address left for another pod");
-        let address = Ipv4Addr::new(10, 77, self.cluster, pod);
+        let v4 = IpAddr::from(Ipv4Addr::new(10, 77, self.cluster, pod));
+        let v6 = IpAddr::from(Ipv6Addr::new(0xfd00, 0x77, self.cluster.into(), 0, 0, 0, 0, pod.into()));
+        let addresses = match self.stack {
+            IpStack::Ipv4 => Addresses { primary: v4, gossip: v4 },
+            IpStack::Ipv6 => Addresses { primary: v6, gossip: v6 },
+            IpStack::Dual => Addresses { primary: v6, gossip: v4 },
+        };
         let name = format!("pod{}-{pod}", self.cluster);
-        ip(
-            &[],
-            &format!(
-                "link add {name} type veth peer name eth0 netns {pid}\n\
-                 addr add {GATEWAY}/32 dev {name}\n\
-                 link set {name} up\n\
-                 route add {address}/32 dev {name} src {HOST_ADDRESS}\n"
-            ),
-        )?;
-        let link = Link { name, address };
-        let prefix = ["nsenter", "--target", &pid.to_string(), "--net", "--"];
-        ip(
-            &prefix,
-            &format!(
-                "addr add {address}/32 dev eth0\n\
-                 link set eth0 up\n\
-                 route add {GATEWAY}/32 dev eth0\n\
-                 route add default via {GATEWAY} dev eth0 src {address}\n"
-            ),
-        )?;
+        let mut in_router =
+            vec![format!("link add {name} type veth peer name eth0 netns {pid}"), format!("link set {name} up")];
+        let mut in_pod = vec!["link set eth0 up".to_owned()];
+        if addresses.gossip == v4 {
+            in_router.push(format!("addr add {GATEWAY}/32 dev {name}"));
+            in_router.push(format!("route add {v4}/32 dev {name} src {HOST_ADDRESS}"));
+            in_pod.push(format!("addr add {v4}/32 dev eth0"));
+            in_pod.push(format!("route add {GATEWAY}/32 dev eth0"));
+            in_pod.push(format!("route add 0.0.0.0/0 via {GATEWAY} dev eth0 src {v4}"));
+        }
+        if addresses.primary == v6 {
+            // Without `nodad`, an address cannot be used until duplicate address detection has finished.
+            in_router.push(format!("addr add {GATEWAY_V6}/64 dev {name} nodad"));
+            in_router.push(format!("route add {v6}/128 dev {name}"));
+            in_pod.push(format!("addr add {v6}/128 dev eth0 nodad"));
+            in_pod.push(format!("route add ::/0 via {GATEWAY_V6} dev eth0"));
+        }
+        let link = Link { name, addresses };
+        ip(&[], &(in_router.join("\n") + "\n"))?;
+        ip(&["nsenter", "--target", &pid.to_string(), "--net", "--"], &(in_pod.join("\n") + "\n"))?;
         Ok(link)
     }
 }
@@ -111,8 +151,7 @@ impl Network {
 /// The veth pair of one pod. Dropping it disconnects the pod.
 pub struct Link {
     name: String,
-    /// The pod's IP address.
-    pub address: Ipv4Addr,
+    pub addresses: Addresses,
 }
 
 impl Drop for Link {
@@ -124,7 +163,7 @@ impl Drop for Link {
 
 /// Runs `commands` with `ip -batch`. `prefix` is an optional command to run it through, such as `nsenter`.
 fn ip(prefix: &[&str], commands: &str) -> Result<()> {
-    let argv: Vec<&str> = prefix.iter().copied().chain(["ip", "-4", "-batch", "-"]).collect();
+    let argv: Vec<&str> = prefix.iter().copied().chain(["ip", "-batch", "-"]).collect();
     let mut child = Command::new(argv[0])
         .args(&argv[1..])
         .stdin(Stdio::piped())

@@ -1,7 +1,7 @@
 //! Polls every running server continuously, to record which one is the leader.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -23,7 +23,7 @@ struct Observations {
     timeline: Timeline,
     /// The pods that claimed leadership at their latest poll, with their addresses. The key identifies one creation of
     /// a pod, such as `dkron-0.2` for the second creation of `dkron-0`.
-    leaders: BTreeMap<String, Ipv4Addr>,
+    leaders: BTreeMap<String, IpAddr>,
 }
 
 /// Records which server is the leader, with one polling thread for each running server pod.
@@ -44,7 +44,7 @@ impl Observer {
         Self { clock, log, observations: Arc::default(), pollers: Mutex::default() }
     }
 
-    pub fn start_polling(&self, instance: &str, address: Ipv4Addr) {
+    pub fn start_polling(&self, instance: &str, address: IpAddr) {
         let stop = Arc::new(AtomicBool::new(false));
         let should_stop = Arc::clone(&stop);
         let observations = Arc::clone(&self.observations);
@@ -89,7 +89,7 @@ impl Observer {
 
     /// The name and address of the pod that was the leader at the latest poll. The name includes how many times the pod
     /// has been created, as in `dkron-0.2`.
-    pub fn leader(&self) -> Option<(String, Ipv4Addr)> {
+    pub fn leader(&self) -> Option<(String, IpAddr)> {
         lock(&self.observations).leaders.iter().next().map(|(instance, address)| (instance.clone(), *address))
     }
 
@@ -129,6 +129,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn is_leader(address: Ipv4Addr) -> bool {
+fn is_leader(address: IpAddr) -> bool {
     http::get((address, super::HTTP_PORT), "/v1/isleader", REQUEST_TIMEOUT).is_ok_and(|answer| answer.status == 200)
 }

@@ -3,7 +3,7 @@
 //! next.
 
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -111,10 +111,15 @@ impl Pod {
         Ok((name, dirs))
     }
 
-    /// The name and address of the running pod, or `None` if it does not exist at present. The name includes how many
+    /// The name and gossip address of the running pod, or `None` if it does not exist at present. The name includes how many
     /// times the pod has been created, as in `dkron-0.2`.
-    pub fn instance(&self) -> Option<(String, Ipv4Addr)> {
-        self.lock().instance.as_ref().map(|instance| (instance.name.clone(), instance.sandbox.address()))
+    pub fn instance(&self) -> Option<(String, IpAddr)> {
+        self.lock().instance.as_ref().map(|instance| (instance.name.clone(), instance.sandbox.addresses().gossip))
+    }
+
+    /// The address that Kubernetes reports for the running pod.
+    pub fn primary_address(&self) -> Option<IpAddr> {
+        self.lock().instance.as_ref().map(|instance| instance.sandbox.addresses().primary)
     }
 
     /// The PID of a process in the running pod's namespaces.

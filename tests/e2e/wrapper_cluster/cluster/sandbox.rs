@@ -1,13 +1,12 @@
 //! The pod sandbox, which outlives container restarts: the pod's network, hostname and name resolution.
 
 use std::io::{BufRead, BufReader};
-use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use super::network::{Link, Network};
+use super::network::{Addresses, Link, Network};
 
 /// Sets up the namespaces, and then sleeps to keep them alive. `$1` is the hostname, `$2` the hosts file, and `$3` the
 /// `resolv.conf`.
@@ -61,8 +60,8 @@ impl Sandbox {
         self.holder.id()
     }
 
-    pub fn address(&self) -> Ipv4Addr {
-        self.link.as_ref().map_or(Ipv4Addr::UNSPECIFIED, |link| link.address)
+    pub fn addresses(&self) -> Addresses {
+        self.link.as_ref().expect("a sandbox is connected when it is built").addresses
     }
 }
 

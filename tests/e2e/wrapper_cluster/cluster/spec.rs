@@ -1,7 +1,7 @@
 //! Describes a test cluster, and builds the command and environment that the webhook would give its containers.
 
 use std::ffi::OsString;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use dkron_ha::common::names::{env, port};
 use super::container::ContainerSpec;
 use super::dkron::Dkron;
 use super::manifest::ManifestContainer;
-use super::network::DeadAddress;
+use super::network::{DeadAddress, IpStack};
 
 /// The name of the StatefulSet, its Service and its dkron cluster.
 pub const NAME: &str = "dkron";
@@ -49,6 +49,7 @@ pub struct ClusterSpec {
     /// The termination grace period.
     pub grace: Duration,
     pub dead_address: DeadAddress,
+    pub ip_stack: IpStack,
     /// How servers start dkron, with or without the wrapper, unless a scenario overrides this for a pod.
     pub launch_mode: LaunchMode,
     /// Whether gossip is encrypted.
@@ -79,6 +80,7 @@ impl ClusterSpec {
             persistent: true,
             grace: Duration::from_secs(300),
             dead_address: DeadAddress::Blackhole,
+            ip_stack: IpStack::Ipv4,
             launch_mode: LaunchMode::Wrapped,
             encrypted: false,
             agent_selectors: Vec::new(),
@@ -128,7 +130,7 @@ pub fn server_container(
     spec: &ClusterSpec,
     launch_mode: LaunchMode,
     pod: &str,
-    address: Ipv4Addr,
+    address: IpAddr,
     paths: &ContainerPaths<'_>,
 ) -> ContainerSpec {
     let peers: Vec<String> = (0..spec.initial_size).map(pod_name).collect();
@@ -173,12 +175,7 @@ pub fn server_container(
 }
 
 /// Builds the dkron container of an agent pod.
-pub fn agent_container(
-    spec: &ClusterSpec,
-    number: u32,
-    address: Ipv4Addr,
-    paths: &ContainerPaths<'_>,
-) -> ContainerSpec {
+pub fn agent_container(spec: &ClusterSpec, number: u32, address: IpAddr, paths: &ContainerPaths<'_>) -> ContainerSpec {
     let pod = &agent_name(number);
     let mut argv: Vec<OsString> = vec![wrapper_path().into()];
     argv.extend(["run", "--", "dkron", "agent"].map(OsString::from));

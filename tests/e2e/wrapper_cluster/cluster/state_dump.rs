@@ -1,7 +1,7 @@
 //! Saves the cluster's final state next to its logs when a scenario fails.
 
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 use test_support::pod_client::describe_server;
 
@@ -22,7 +22,7 @@ impl Cluster {
         }
     }
 
-    fn describe_pod(&self, pod: &Pod, instance: &str, address: Ipv4Addr) -> String {
+    fn describe_pod(&self, pod: &Pod, instance: &str, address: IpAddr) -> String {
         format!(
             "{instance} at {address}; directory {}\n{}",
             pod.dir().display(),

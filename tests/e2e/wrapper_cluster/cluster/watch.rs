@@ -1,6 +1,7 @@
 //! Queries the cluster's state, and waits for it to reach a given state.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -106,7 +107,7 @@ impl Cluster {
         let server = |ordinal: &Ordinal| {
             let (_, address) =
                 self.pod(*ordinal)?.instance().with_context(|| format!("pod {ordinal} is not running"))?;
-            Ok(Server { id: pod_name(*ordinal), address: format!("{address}:{RPC_PORT}"), voter: true })
+            Ok(Server { id: pod_name(*ordinal), address: SocketAddr::new(address, RPC_PORT).to_string(), voter: true })
         };
         let mut servers: Vec<Server> = ordinals.iter().map(server).collect::<Result<_>>()?;
         servers.sort();
@@ -116,7 +117,7 @@ impl Cluster {
     /// Waits until the pod's readiness probe succeeds.
     pub fn wait_until_ready(&self, ordinal: Ordinal, timeout: Duration) -> Result<Duration> {
         let poll = || {
-            let (_, address) = self.pod(ordinal)?.instance().context("the pod is not running")?;
+            let address = self.pod(ordinal)?.primary_address().context("the pod is not running")?;
             let response = http::get((address, WRAPPER_PORT), PROBE_READY, REQUEST_TIMEOUT);
             Ok(response.is_ok_and(|response| response.status == 200).then_some(()))
         };

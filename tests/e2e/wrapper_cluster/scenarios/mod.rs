@@ -28,7 +28,7 @@ use anyhow::Result;
 use fastrand::Rng;
 use libtest_mimic::{Failed, Trial};
 
-use crate::cluster::{Cluster, Ordinal, log_dirs};
+use crate::cluster::{Cluster, IpStack, Ordinal, log_dirs};
 
 /// A scenario fails if the cluster misbehaves or a measurement exceeds its limit.
 type Scenario = fn() -> Result<()>;
@@ -152,7 +152,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 fn ipv6_trials() -> Vec<Trial> {
-    if !ipv6::is_available() {
+    if !IpStack::has_ipv6() {
         return skipped(&[IPV6_SCENARIOS, SLOW_IPV6_SCENARIOS].concat(), "the kernel has no IPv6");
     }
     let slow =

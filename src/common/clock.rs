@@ -39,12 +39,13 @@ mod tests {
 
     #[test]
     fn reads_monotonic_milliseconds_and_the_wall_clock_fraction() {
+        let started = std::time::Instant::now();
         let before = now();
         std::thread::sleep(Duration::from_millis(30));
         let after = now();
         let elapsed = after.at.since(before.at);
         assert!(elapsed >= Duration::from_millis(29), "{elapsed:?}");
-        assert!(elapsed < Duration::from_secs(20), "{elapsed:?}");
+        assert!(elapsed <= started.elapsed() + Duration::from_millis(1), "{elapsed:?}");
         assert!(after.subsec_millis < 1000, "{after:?}");
 
         let uptime = std::fs::read_to_string("/proc/uptime").expect("read /proc/uptime");

@@ -8,7 +8,7 @@
 //! | [`kubernetes`] | runs Kubernetes components and `kubectl` |
 //! | [`pod_client`], [`workload`] | call dkron in a pod, and count what happens to job runs |
 //! | [`job_api`] | an in-memory model of dkron's job API |
-//! | [`report`] | the table of measurements that a suite prints |
+//! | [`report`], [`time_limits`] | the table of measurements that a suite prints, and when their limits apply |
 //! | [`markdown`], [`source`] | read the manual and the product's source |
 #![allow(clippy::missing_errors_doc, clippy::missing_panics_doc, reason = "an error or a panic fails the test")]
 
@@ -23,5 +23,6 @@ pub mod pod_client;
 pub mod ports;
 pub mod report;
 pub mod source;
+pub mod time_limits;
 pub mod wait;
 pub mod workload;

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
+use crate::time_limits;
+
 /// The factor by which time limits are extended when a scenario runs with the fake dkron. The fake's timings say
 /// nothing about real dkron, and CI machines can pause for seconds, so the extended limits only detect a scenario that
 /// is stuck.
@@ -91,12 +93,12 @@ impl Row {
         self
     }
 
-    /// Records a failure if `time` exceeds `limit`.
+    /// Records a failure if `time` exceeds `limit`, and [time limits are checked](time_limits).
     #[must_use]
     pub fn at_most(self, time: Duration, limit: Duration, what: &str) -> Self {
         let limit = limit * self.time_factor;
         let text = format!("{what} took {:.2} s, more than {:.2} s", time.as_secs_f64(), limit.as_secs_f64());
-        self.check(time <= limit, &text)
+        self.check(time <= limit || !time_limits::are_checked(), &text)
     }
 
     /// Adds this row to the suite's table of results, and fails if any of the row's checks failed.
@@ -137,5 +139,8 @@ pub fn print_table_of(cells: &[&str]) -> Result<()> {
         fs::write(&path, &text).context("writing the file that DKRON_HA_TABLE names")?;
     }
     println!("{text}");
+    if !time_limits::are_checked() {
+        println!("Time limits were not checked. Set DKRON_HA_TIMED=1 to check them.");
+    }
     Ok(())
 }

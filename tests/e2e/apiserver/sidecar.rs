@@ -15,7 +15,7 @@ use crate::control_plane::LOG_DIR;
 use crate::{http, program};
 
 /// How long to wait for the sidecar to exit after SIGTERM. Its graceful shutdown takes at most 3 s.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The unit of CPU times in `/proc` (`USER_HZ`), which Linux fixes at 100 for user space.
 const TICKS_PER_SECOND: u64 = 100;

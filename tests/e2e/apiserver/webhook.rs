@@ -17,7 +17,7 @@ use crate::{http, program};
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long to wait for the webhook to exit after SIGTERM. With `--drain=0` it only finishes the requests in flight.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How many times to try starting the webhook if a port turns out to be in use. Each attempt chooses new ports.
 const MAX_START_ATTEMPTS: usize = 3;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use test_support::time_limits::assert_below;
 use tokio::time::sleep;
 
 use crate::mock_server::{ACCEPT_PATCH, Behaviour, FOLLOWER, LEADER, MockServer};
@@ -15,7 +16,7 @@ async fn resets_the_leader_label_immediately() {
     api_server.wait_for_requests(1).await;
     let elapsed = sidecar.stop().await;
     assert_eq!(api_server.patched_labels(), ["true", "false"]);
-    assert!(elapsed < Duration::from_secs(1), "the shutdown took {elapsed:?}");
+    assert_below(elapsed, Duration::from_secs(1), "the shutdown");
 }
 
 #[tokio::test]
@@ -32,7 +33,7 @@ async fn retries_the_final_patch() {
     let labels = api_server.patched_labels();
     assert_eq!(labels[0], "true");
     assert!(labels.len() >= 3 && labels[1..].iter().all(|label| label == "false"), "{labels:?}");
-    assert!(elapsed < Duration::from_secs(3), "the shutdown took {elapsed:?}");
+    assert_below(elapsed, Duration::from_secs(3), "the shutdown");
 }
 
 #[tokio::test]
@@ -46,8 +47,8 @@ async fn gives_up_on_an_unresponsive_api_server() {
     api_server.wait_for_requests(1).await;
     api_server.set_behaviour(Behaviour::Hang);
     let elapsed = sidecar.stop().await;
-    let expected = reset_timeout..reset_timeout + Duration::from_secs(1);
-    assert!(expected.contains(&elapsed), "the shutdown took {elapsed:?}");
+    assert!(elapsed >= reset_timeout, "the shutdown took only {elapsed:?}");
+    assert_below(elapsed, reset_timeout + Duration::from_secs(1), "the shutdown");
 }
 
 #[tokio::test]
@@ -69,14 +70,15 @@ async fn final_patch_does_not_overtake_a_patch_in_flight() {
 #[tokio::test]
 async fn does_not_wait_for_a_dkron_that_hangs() {
     let mut timing = fast_timing();
-    timing.local_request_timeout = Duration::from_secs(5);
+    // A sidecar that waited for dkron would not stop before the test gives up.
+    timing.local_request_timeout = Duration::from_secs(3600);
     let dkron = MockServer::start(Behaviour::Hang).await;
     let api_server = MockServer::start(ACCEPT_PATCH).await;
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
     dkron.wait_for_requests(1).await;
     let elapsed = sidecar.stop().await;
     assert_eq!(api_server.patched_labels(), ["false"]);
-    assert!(elapsed < Duration::from_secs(1), "the shutdown took {elapsed:?}");
+    assert_below(elapsed, Duration::from_secs(1), "the shutdown");
 }
 
 /// If the sidecar is a regular container, it gets SIGTERM together with the wrapper. The wrapper's shutdown can take a

@@ -11,6 +11,7 @@ use dkron_ha::common::protocol::desired_file;
 use dkron_ha::sidecar::Timing;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::time_limits::assert_below;
 use test_support::wait::asynchronous::wait_until;
 use tokio::time::{Instant, sleep};
 
@@ -124,7 +125,7 @@ async fn writes_every_change_to_the_desired_file_promptly() {
     fixture.wait_for_desired_state("two replicas", |desired| desired.replicas == 2).await;
     fixture.kubernetes.update(|state| drop(state.pods.pop()));
     fixture.wait_for_desired_state("two pods", |desired| desired.pods.len() == 2).await;
-    assert!(started_at.elapsed() < Duration::from_secs(3), "the changes took {:?}", started_at.elapsed());
+    assert_below(started_at.elapsed(), Duration::from_secs(3), "writing the changes");
     fixture.sidecar.stop().await;
 }
 

@@ -6,6 +6,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
+use test_support::time_limits::assert_below;
 use test_support::wait::wait_until_with;
 
 use crate::fakes::write_fake_dkron;
@@ -95,6 +96,6 @@ fn starts_dkron_promptly_when_there_is_nothing_to_wait_for() {
         let total = median(samples);
         let delay = total.saturating_sub(baseline);
         println!("the wrapper delays the start of {role} by {delay:?} ({total:?} in total)");
-        assert!(delay < MAX_START_DELAY, "the start of {role} was delayed by {delay:?}");
+        assert_below(delay, MAX_START_DELAY, &format!("the delay before the start of {role}"));
     }
 }

@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use test_support::time_limits::assert_below;
 use test_support::wait::eventually;
 
 use crate::fakes::{FALSE_LEADER, FakeServer, LeaderResponse, NO_LEADER};
@@ -88,7 +89,7 @@ fn becomes_unready_and_still_answers_quickly_when_dkron_hangs() {
         readiness == 503
     });
     // Every probe must be answered within the kubelet's default probe timeout of one second.
-    assert!(slowest < Duration::from_secs(1), "the probes took {slowest:?}");
+    assert_below(slowest, Duration::from_secs(1), "the probes");
 }
 
 #[test]

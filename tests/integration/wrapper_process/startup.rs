@@ -7,6 +7,7 @@ use std::{fs, thread};
 
 use rustix::process::Signal;
 use serde_json::json;
+use test_support::time_limits::assert_below;
 use test_support::wait::eventually;
 
 use crate::fakes::{FALSE_LEADER, FakeServer, NO_LEADER, REMOTE_LEADER};
@@ -183,7 +184,7 @@ fn only_termination_signals_interrupt_the_wait_for_peers() {
         let sent_at = Instant::now();
         wrapper.signal(signal);
         assert_eq!(wrapper.wait().code, Some(128 + signal.as_raw()));
-        assert!(sent_at.elapsed() < Duration::from_secs(5), "the wrapper was slow to exit on {signal:?}");
+        assert_below(sent_at.elapsed(), Duration::from_secs(5), &format!("the exit on {signal:?}"));
         assert!(!pod.has_dkron_started());
     }
 }

@@ -60,7 +60,7 @@ fn classifies_refused_missing_and_invalid_responses() {
 #[test]
 fn gives_up_on_a_hanging_or_endless_response() {
     let hanging_server = serve_once(|stream, _| {
-        thread::sleep(Duration::from_secs(5));
+        thread::sleep(Duration::from_secs(600));
         drop(stream);
     });
     let started = Instant::now();
@@ -68,7 +68,7 @@ fn gives_up_on_a_hanging_or_endless_response() {
         request(hanging_server, Method::Get, "/", started + Duration::from_millis(200)).expect_err("no response");
     assert_eq!(classify::<()>(Err(error)), Reply::NoResponse);
     assert!(started.elapsed() >= Duration::from_millis(190), "{:?}", started.elapsed());
-    assert!(started.elapsed() < Duration::from_secs(4), "{:?}", started.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(600), "the request waited for the server to hang up");
 
     let endless_body = |mut stream: TcpStream, _| {
         let _ = stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n");

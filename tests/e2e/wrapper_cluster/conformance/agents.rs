@@ -95,7 +95,7 @@ fn waits_for_its_job_on_sigterm(subject: &Subject) -> Result<(), Failed> {
         agent.signal(Signal::SIGTERM);
         let has_left = || (server.member(&agent.name)["Status"] == 3).then_some(());
         poll(seconds(4), has_left).ok_or("the agent did not leave while its job was running")?;
-        assert!(agent.wait_for_exit(seconds(1)).is_none(), "the agent did not wait for its job");
+        assert!(agent.keeps_running(seconds(1)), "the agent did not wait for its job");
         assert_eq!(agent.wait_for_exit(seconds(15)), Some(0));
         Ok::<(), Failed>(())
     })?;
@@ -134,7 +134,7 @@ fn leaves_with_an_exit_delay(subject: &Subject) -> Result<(), Failed> {
     agent.signal(Signal::SIGTERM);
     poll(seconds(20), || (!agent.is_listening(8946)).then_some(())).ok_or("the Serf port stayed open")?;
     assert_eq!(server.member(&agent.name)["Status"], 3);
-    assert_eq!(agent.wait_for_exit(seconds(2)), None, "the run has not ended");
+    assert!(agent.keeps_running(seconds(2)), "the run has not ended");
     delay.end_after_leave(serf_address(&agent));
     assert_eq!(agent.wait_for_exit(seconds(20)), Some(0));
     assert!(!agent.log().contains("falling back") && !server.log().contains("dkron-ha.io"), "{}", agent.log());

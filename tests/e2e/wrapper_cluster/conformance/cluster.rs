@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 use super::Check;
-use super::node::{Node, TestEnv, poll, seconds};
+use super::node::{Node, TestEnv, poll, seconds, watch};
 use super::rpc::{self, list_peers, remove_peer, voter_count};
 use super::subject::Subject;
 
@@ -130,7 +130,7 @@ fn transfers_leadership(subject: &Subject) -> Result<(), Failed> {
         let (_, follower) = leader_and_follower(&nodes)?;
         let response = rpc::timeout_now(follower)?;
         assert_eq!(response, b"\xa0\x83\xa4Addr\xc0\xa2ID\xc0\xafProtocolVersion\x00");
-        if poll(seconds(1), || follower.is_leader().then_some(())).is_some() {
+        if watch(seconds(1), || follower.is_leader().then_some(())).is_some() {
             poll(seconds(3), || nodes.iter().all(|node| node.leader().as_ref() == Some(&follower.name)).then_some(()))
                 .ok_or("not all servers know the new leader")?;
             return Ok(());

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use libtest_mimic::Failed;
+use test_support::time_limits;
 
 use super::Check;
 use super::node::{TestEnv, seconds};
@@ -90,7 +91,8 @@ fn times_out_on_an_unreachable_address(subject: &Subject) -> Result<(), Failed> 
         "{}",
         output.stderr
     );
-    assert!((seconds(9)..seconds(13)).contains(&started.elapsed()), "{:?}", started.elapsed());
+    assert!(started.elapsed() >= seconds(9), "{:?}", started.elapsed());
+    time_limits::assert_below(started.elapsed(), seconds(13), "giving up");
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use libtest_mimic::Failed;
 
 use super::Check;
-use super::node::{Node, TestEnv, poll, seconds};
+use super::node::{Node, TestEnv, poll, seconds, watch};
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -61,7 +61,7 @@ fn accepts_every_list_syntax(subject: &Subject) -> Result<(), Failed> {
     // dkron splits a list in an environment variable at commas only, not at spaces.
     let args = [format!("{unused} {}", own_address(7))];
     let node = env.start_with(7, 7, &base_args, &[("DKRON_RETRY_JOIN", &args[0])]);
-    assert!(!node.wait_for_http(seconds(3)));
+    assert!(watch(seconds(3), || node.get("/health")).is_none());
     Ok(())
 }
 

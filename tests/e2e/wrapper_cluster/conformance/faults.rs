@@ -69,7 +69,7 @@ fn ignores_signals(subject: &Subject) -> Result<(), Failed> {
     let mut nodes = start_cluster(&env, "DKRON_STANDIN_HANG_ON_TERM")?;
     nodes[1].signal(Signal::SIGTERM);
     nodes[1].signal(Signal::SIGINT);
-    assert_eq!(nodes[1].wait_for_exit(seconds(2)), None);
+    assert!(nodes[1].keeps_running(seconds(2)));
     assert!(nodes[1].get("/health").is_some());
     Ok(())
 }

@@ -12,7 +12,7 @@ use test_support::pod_client::jobs::in_two_seconds;
 
 use super::Check;
 use super::jobs::{executions, tagged_servers_with_leader_last};
-use super::node::{Node, TestEnv, poll, seconds};
+use super::node::{Node, TestEnv, poll, seconds, watch};
 use super::rpc::timeout_now;
 use super::subject::Subject;
 
@@ -79,13 +79,13 @@ impl Fixture {
     fn transfer_leadership(&self) -> Result<(), Failed> {
         let transferred = poll(seconds(10), || {
             timeout_now(&self.successor).ok()?;
-            poll(seconds(1), || self.successor.is_leader().then_some(()))
+            watch(seconds(1), || self.successor.is_leader().then_some(()))
         });
         Ok(transferred.ok_or("leadership did not move")?)
     }
 
     fn wait_for_success(&self, job: &str, limit: u64) -> Option<Value> {
-        poll(seconds(limit), || executions(&self.successor, job).into_iter().find(|run| run["success"] == true))
+        watch(seconds(limit), || executions(&self.successor, job).into_iter().find(|run| run["success"] == true))
     }
 }
 
@@ -126,6 +126,6 @@ fn loses_a_retry_with_its_leadership(subject: &Subject) -> Result<(), Failed> {
     let fixture = Fixture::new(&env)?;
     fixture.start_failing_job()?;
     fixture.transfer_leadership()?;
-    assert_eq!(poll(seconds(6), || executions(&fixture.successor, "failing").get(1).cloned()), None);
+    assert_eq!(watch(seconds(6), || executions(&fixture.successor, "failing").get(1).cloned()), None);
     Ok(())
 }

@@ -12,9 +12,9 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
-use test_support::http;
 use test_support::http::Response;
 use test_support::wait::wait_until_with;
+use test_support::{http, time_limits};
 
 use super::subject::Subject;
 
@@ -122,6 +122,11 @@ impl Node {
         Some(status.code().unwrap_or(128 + status.signal().unwrap_or(0)))
     }
 
+    /// Whether dkron is still running after `period`.
+    pub fn keeps_running(&mut self, period: Duration) -> bool {
+        watch(period, || self.child.try_wait().ok().flatten()).is_none()
+    }
+
     /// Sends SIGKILL, so that dkron cannot leave the cluster gracefully.
     pub fn kill(&mut self) {
         self.signal(Signal::SIGKILL);
@@ -183,9 +188,14 @@ impl Drop for Node {
     }
 }
 
-/// Calls `attempt` every 50 ms until it returns a value or `timeout` has passed.
-pub fn poll<T>(timeout: Duration, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
-    wait_until_with("", timeout, Duration::from_millis(50), || Ok(attempt())).ok()
+/// Waits for something that dkron does within `limit` on an idle machine.
+pub fn poll<T>(limit: Duration, attempt: impl FnMut() -> Option<T>) -> Option<T> {
+    watch(time_limits::timeout(limit), attempt)
+}
+
+/// Calls `attempt` for exactly `period`, or until it returns a value. This is for what may, or must, not happen.
+pub fn watch<T>(period: Duration, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
+    wait_until_with("dkron", period, Duration::from_millis(50), || Ok(attempt())).ok()
 }
 
 pub const fn seconds(count: u64) -> Duration {

@@ -12,7 +12,7 @@ use test_support::workload::ledger::Ledger;
 
 use super::Check;
 use super::jobs::{executions, tagged_servers_with_leader_last};
-use super::node::{Node, TestEnv, poll, seconds};
+use super::node::{Node, TestEnv, poll, seconds, watch};
 use super::rpc::timeout_now;
 use super::subject::Subject;
 
@@ -56,7 +56,7 @@ impl Fixture {
     fn transfer_leadership(&self) -> Result<(), Failed> {
         let transferred = poll(seconds(10), || {
             timeout_now(&self.other).ok()?;
-            poll(seconds(1), || self.other.is_leader().then_some(()))
+            watch(seconds(1), || self.other.is_leader().then_some(()))
         });
         Ok(transferred.ok_or("leadership did not move")?)
     }

@@ -13,7 +13,7 @@ use super::Check;
 use super::cluster::{form_cluster, leader_and_follower};
 use super::http_api::start_single_server;
 use super::jobs::{create_job, executions, next_run, stored_job};
-use super::node::{Node, TestEnv, poll, seconds};
+use super::node::{Node, TestEnv, poll, seconds, watch};
 use super::rpc::timeout_now;
 use super::subject::Subject;
 
@@ -50,7 +50,7 @@ fn reports_its_scheduler(subject: &Subject) -> Result<(), Failed> {
     wait_for_only_scheduler(&nodes, leader)?;
     let transferred = poll(seconds(15), || {
         timeout_now(follower).ok()?;
-        poll(seconds(2), || follower.is_leader().then_some(()))
+        watch(seconds(2), || follower.is_leader().then_some(()))
     });
     transferred.ok_or("leadership did not move")?;
     wait_for_only_scheduler(&nodes, follower)?;

@@ -88,6 +88,10 @@ fn fails_on_a_follower(subject: &Subject) -> Result<(), Failed> {
     let follower = nodes.iter_mut().find(|node| !node.is_leader()).ok_or("no follower")?;
     assert!(close(follower, &execution).is_err());
     let is_v4_0 = subject.label.split(' ').nth(1).is_some_and(|version| version.starts_with("4.0."));
-    assert_eq!(follower.wait_for_exit(seconds(3)), is_v4_0.then_some(1), "{}", follower.log());
+    if is_v4_0 {
+        assert_eq!(follower.wait_for_exit(seconds(3)), Some(1), "{}", follower.log());
+    } else {
+        assert!(follower.keeps_running(seconds(3)), "{}", follower.log());
+    }
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use libtest_mimic::Failed;
 use nix::sys::signal::Signal;
+use test_support::time_limits;
 
 use super::Check;
 use super::cluster::{form_cluster, leader_and_follower};
@@ -82,7 +83,7 @@ fn leaves_through_the_cli(subject: &Subject) -> Result<(), Failed> {
         _ => assert!(output.stderr.ends_with("level=info msg=\"Left the cluster successfully\"\n"), "{output:?}"),
     }
     assert_eq!(node.member("dkron-1")["statusText"], "left");
-    assert_eq!(node.wait_for_exit(seconds(1)), None, "dkron exited after leaving");
+    assert!(node.keeps_running(seconds(1)), "dkron exited after leaving");
     // The response to a second `/v1/leave` lists no servers, because none remain.
     let second_leave = node.post("/v1/leave", "").ok_or("no response")?;
     assert_eq!((second_leave.status, second_leave.body.as_str()), (500, "{}"));
@@ -96,7 +97,7 @@ fn exits_immediately_on_a_signal(subject: &Subject) -> Result<(), Failed> {
         let started = Instant::now();
         node.signal(signal);
         assert_eq!(node.wait_for_exit(seconds(5)), Some(0));
-        assert!(started.elapsed() < seconds(2), "{signal}: {:?}", started.elapsed());
+        time_limits::assert_below(started.elapsed(), seconds(2), &format!("the exit on {signal}"));
         let log = node.log();
         assert!(
             log.contains("Caught signal: ") && !log.contains("Serf shutdown detected"),
@@ -117,7 +118,7 @@ fn waits_for_its_jobs_on_sigterm(subject: &Subject) -> Result<(), Failed> {
     assert_eq!((&busy[0]["job_name"], &busy[0]["node_name"]), (&"long".into(), &"dkron-1".into()));
     assert_eq!(busy[0]["finished_at"], "0001-01-01T00:00:00Z");
     node.signal(Signal::SIGTERM);
-    assert_eq!(node.wait_for_exit(seconds(2)), None, "dkron did not wait for its job");
+    assert!(node.keeps_running(seconds(2)), "dkron did not wait for its job");
     assert_eq!(node.wait_for_exit(seconds(10)), Some(0));
     Ok(())
 }

@@ -54,7 +54,7 @@ fn starts_without_a_reachable_peer(subject: &Subject) -> Result<(), Failed> {
 fn hangs_after_the_last_join_attempt(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let mut node = env.start_server(1, 1, &[9], &["--retry-max=1"]);
-    assert_eq!(node.wait_for_exit(seconds(5)), None, "dkron exited");
+    assert!(node.keeps_running(seconds(5)), "dkron exited");
     assert!(node.is_listening(8946) && !node.is_listening(8080));
     node.signal(Signal::SIGTERM);
     assert_eq!(node.wait_for_exit(seconds(2)), Some(143));

@@ -95,7 +95,7 @@ fn roll_with_job(scenario: &str, dead_address: DeadAddress, runs: usize) -> Resu
         .measure("run twice", ticks.duplicated)
         .at_most(roll_times.longest(), seconds(20), "the longest roll")
         .check(changes.iter().all(|changes| *changes == 1), &format!("leader changes in each roll: {changes:?}"))
-        .check(longest_overlap <= seconds(1), "two servers claimed leadership at once for more than 1 s")
+        .at_most(longest_overlap, seconds(1), "the time in which two servers claimed leadership")
         .check(ticks.missed_at_most(max_missed_percent), "too many ticks were missed")
         .check(ticks.duplicated == 0, "a tick was run twice")
         .finish()

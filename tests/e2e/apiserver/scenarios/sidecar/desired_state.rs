@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::server_set::{SERVER_COUNT, ServerSet};
 use crate::sidecar::desired_file;
 
-const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// `desired.json` reflects the StatefulSet's pods, their IP addresses, a scale-down, and the StatefulSet's deletion.

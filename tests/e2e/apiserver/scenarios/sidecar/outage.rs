@@ -69,7 +69,8 @@ pub fn catches_up_after_a_failover_during_an_outage(cluster: &Cluster) -> Result
         .measure("longest gap between polls of dkron", format!("{:.2} s", longest_gap.as_secs_f64()))
         .at_most(label_delay, Duration::from_secs(5), "correcting the labels")
         .check(only_polled, "the sidecar sent dkron a request other than its routine polls")
-        .check(longest_gap < Duration::from_secs(5), "the sidecar did not poll dkron for 5 s or more")
+        .at_most(longest_gap, Duration::from_secs(5), "the longest gap between polls of dkron")
+        .check(request_times.len() > 1, "the sidecar stopped polling dkron")
         .finish()
 }
 

@@ -4,7 +4,6 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
 
 use anyhow::Result;
 use test_support::kubernetes::command::{self, Output};
@@ -19,12 +18,7 @@ const UNPACK_BLOCK_BYTES: usize = 32 * 1024;
 
 /// The binary to run as the sidecar. Set `DKRON_HA_PROGRAM` to test the static release binary instead of [`path`].
 pub fn sidecar_path() -> PathBuf {
-    static PATH: LazyLock<PathBuf> = LazyLock::new(|| match std::env::var_os("DKRON_HA_PROGRAM") {
-        Some(release) => unpack(Path::new(&release), &Path::new(env!("CARGO_TARGET_TMPDIR")).join("unpacked"))
-            .expect("copy the binary that DKRON_HA_PROGRAM names"),
-        None => path().to_owned(),
-    });
-    PATH.clone()
+    std::env::var_os("DKRON_HA_PROGRAM").map_or_else(|| path().to_owned(), PathBuf::from)
 }
 
 /// Copies a binary into `directory` in the way that a container runtime writes it to a node.

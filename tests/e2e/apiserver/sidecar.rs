@@ -43,8 +43,9 @@ pub struct Sidecar {
 pub struct Usage {
     /// User and system CPU time since the process started.
     pub cpu: Duration,
-    /// The current resident set size, in KiB.
-    pub resident_kib: u32,
+    /// The memory that is not mapped from a file, in KiB. The pages of the program are shared by all sidecars of a node,
+    /// and Linux can reclaim them.
+    pub private_kib: u32,
 }
 
 impl Sidecar {
@@ -106,9 +107,9 @@ impl Sidecar {
         let system_ticks = ticks(12)?;
         let cpu = Duration::from_millis((user_ticks + system_ticks) * 1000 / TICKS_PER_SECOND);
         let status = read_proc_file("status")?;
-        let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let rss = rss.context("/proc/<pid>/status has no VmRSS")?;
-        Ok(Usage { cpu, resident_kib: rss.trim().trim_end_matches(" kB").parse()? })
+        let rss = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
+        let rss = rss.context("/proc/<pid>/status has no RssAnon")?;
+        Ok(Usage { cpu, private_kib: rss.trim().trim_end_matches(" kB").parse()? })
     }
 }
 

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use test_support::source::{self, Module, is_within};
 
@@ -145,8 +146,9 @@ const KUBERNETES_CLIENTS: &[&str] = &[
     "webhook::cluster_cache",
 ];
 
-fn modules() -> Vec<Module> {
-    source::modules(Path::new(env!("CARGO_MANIFEST_DIR")))
+fn modules() -> &'static [Module] {
+    static MODULES: LazyLock<Vec<Module>> = LazyLock::new(|| source::modules(Path::new(env!("CARGO_MANIFEST_DIR"))));
+    &MODULES
 }
 
 /// Whether `path` lies in one of these modules of the crate.
@@ -162,7 +164,7 @@ fn is_from(path: &str, crates: &[&str]) -> bool {
 
 #[track_caller]
 fn assert_no_reference(applies: impl Fn(&str) -> bool, is_forbidden: impl Fn(&str) -> bool) {
-    let modules: Vec<_> = modules().into_iter().filter(|module| applies(&module.name)).collect();
+    let modules: Vec<_> = modules().iter().filter(|module| applies(&module.name)).collect();
     assert!(!modules.is_empty(), "the rule applies to no module");
     let mut found = Vec::new();
     for module in modules {
@@ -174,7 +176,7 @@ fn assert_no_reference(applies: impl Fn(&str) -> bool, is_forbidden: impl Fn(&st
 
 #[test]
 fn the_rules_name_existing_modules_and_cover_all() {
-    let names: BTreeSet<_> = modules().into_iter().map(|module| module.name).collect();
+    let names: BTreeSet<_> = modules().iter().map(|module| &module.name).collect();
     for name in [PURE, WITHOUT_IO, KUBERNETES_CLIENTS].concat() {
         assert!(names.contains(&format!("crate::{name}")), "there is no module {name}");
     }
@@ -232,7 +234,7 @@ fn files_have_no_import_cycles() {
         modules.iter().map(|module| &*module.name).filter(|name| is_within(path, name)).max_by_key(|name| name.len())
     };
     let mut imports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for module in &modules {
+    for module in modules {
         let is_unrelated = |other: &&str| !is_within(&module.name, other) && !is_within(other, &module.name);
         imports.insert(&module.name, module.references.iter().filter_map(file_of).filter(is_unrelated).collect());
     }

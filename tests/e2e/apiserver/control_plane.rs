@@ -17,14 +17,12 @@ use test_support::wait::{TimedOut, wait_until};
 use crate::assets::Assets;
 use crate::audit::AuditLog;
 use crate::components::{self, Files, Ports, Profile};
+use crate::shard::log_dir;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How many times to try starting the control plane if a port turns out to be in use. Each attempt chooses new ports.
 const MAX_START_ATTEMPTS: usize = 3;
-
-/// The directory for the logs of all background processes. The logs are kept until the next run starts.
-pub const LOG_DIR: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/apiserver-logs");
 
 /// A running control plane. Dropping it kills its processes and removes their data.
 pub struct ControlPlane {
@@ -41,7 +39,7 @@ impl ControlPlane {
     /// Deletes the logs of the previous run and starts the programs in `assets_dir`. Returns once pods can be created
     /// in the `default` namespace.
     pub fn start(assets_dir: &Path) -> Result<Self> {
-        Self::start_with_profile(assets_dir, Path::new(LOG_DIR), Profile::FULL)
+        Self::start_with_profile(assets_dir, &log_dir(), Profile::FULL)
     }
 
     /// Like [`Self::start`], but with other settings and another directory for the logs.
@@ -52,7 +50,7 @@ impl ControlPlane {
 
     /// Starts a control plane next to one that is already running. Its logs go to the subdirectory `name`.
     pub fn start_additional(assets_dir: &Path, name: &str) -> Result<Self> {
-        let logs = Path::new(LOG_DIR).join(name);
+        let logs = log_dir().join(name);
         fs::create_dir_all(&logs).with_context(|| logs.display().to_string())?;
         Self::start_with_retries(&Assets::in_directory(assets_dir)?, &logs, Profile::FULL)
     }

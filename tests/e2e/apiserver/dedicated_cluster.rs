@@ -9,10 +9,11 @@ use test_support::wait::wait_until;
 
 use crate::api::ApiClient;
 use crate::components::Profile;
-use crate::control_plane::{ControlPlane, LOG_DIR};
+use crate::control_plane::ControlPlane;
 use crate::installation::Installation;
 use crate::replica::{Replica, ReplicaConfig};
 use crate::service::FakeService;
+use crate::shard::log_dir;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -31,7 +32,7 @@ pub struct DedicatedCluster {
 impl DedicatedCluster {
     /// `name` becomes part of the name of the log directory.
     pub fn start(assets_dir: &Path, name: &str, service_prefix_length: u32) -> Result<Self> {
-        let logs = PathBuf::from(format!("{LOG_DIR}-{name}"));
+        let logs = PathBuf::from(format!("{}-{name}", log_dir().display()));
         let control_plane =
             ControlPlane::start_with_profile(assets_dir, &logs, Profile::minimal(service_prefix_length))?;
         let kubectl = control_plane.kubectl();

@@ -12,10 +12,10 @@ use test_support::kubernetes::command::Output;
 use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::control_plane::LOG_DIR;
 use crate::program::{self, dkron_ha};
 use crate::replica::{Replica, ReplicaConfig};
 use crate::service::FakeService;
+use crate::shard::log_dir;
 
 /// How long the webhook may take on a busy machine to recover from a change to the CA Secret. Recovery has three steps:
 /// a webhook replica notices the change, the new CA stays in the `caBundle` for long enough to be put into use, and
@@ -151,5 +151,5 @@ fn start_replica(name: &'static str, kubeconfig: &Path) -> Result<Replica> {
     // Pass no certificate flags, so that `dkron-ha serve` uses its built-in CA, which is the default when it has access
     // to a cluster.
     let flags = &["--drain=0", "--log=dkron_ha=debug"];
-    Replica::start(&ReplicaConfig { name, program: program::path(), kubeconfig, flags, logs: Path::new(LOG_DIR) })
+    Replica::start(&ReplicaConfig { name, program: program::path(), kubeconfig, flags, logs: &log_dir() })
 }

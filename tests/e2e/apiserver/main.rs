@@ -33,6 +33,7 @@ mod report;
 mod scenarios;
 mod server_set;
 mod service;
+mod shard;
 mod sidecar;
 mod snapshot;
 mod suite;
@@ -46,6 +47,7 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use test_support::{interrupt, kill_with_parent};
 
 use crate::scenarios::Scenario;
+use crate::shard::Shard;
 use crate::suite::Suite;
 
 fn main() -> ExitCode {
@@ -64,10 +66,13 @@ fn main() -> ExitCode {
         let names = scenarios::ALL.iter().map(|&(name, _)| name).chain([many_namespaces::NAME]);
         return libtest_mimic::run(&arguments, names.map(ignored_trial).collect()).exit_code();
     };
-    if let Err(error) = interrupt::install() {
-        eprintln!("{error:#}");
-        return ExitCode::FAILURE;
-    }
+    let shard = match interrupt::install().and_then(|()| Shard::from_environment()) {
+        Ok(shard) => shard,
+        Err(error) => {
+            eprintln!("{error:#}");
+            return ExitCode::FAILURE;
+        }
+    };
     let has_helm = assets_dir.join("helm").is_file();
     if !has_helm && !arguments.list {
         println!("SKIPPED: chart scenarios: helm is not in KUBE_ASSETS");
@@ -79,7 +84,8 @@ fn main() -> ExitCode {
         Trial::test(name, move || suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
             .with_ignored_flag(name.starts_with("chart::") && !has_helm)
     };
-    let conclusion = libtest_mimic::run(&arguments, scenarios::ALL.iter().map(trial).chain([benchmark]).collect());
+    let trials = scenarios::ALL.iter().map(trial).chain([benchmark]);
+    let conclusion = libtest_mimic::run(&arguments, shard.select(trials).collect());
     match suite.finish() {
         Ok(()) => conclusion.exit_code(),
         Err(error) => {

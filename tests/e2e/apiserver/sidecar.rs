@@ -11,7 +11,7 @@ use dkron_ha::common::names::env;
 use dkron_ha::common::names::path::METRICS;
 use test_support::kubernetes::process::Process;
 
-use crate::control_plane::LOG_DIR;
+use crate::shard::log_dir;
 use crate::{http, program};
 
 /// How long to wait for the sidecar to exit after SIGTERM. Its graceful shutdown takes at most 3 s.
@@ -69,8 +69,7 @@ impl Sidecar {
         let environment: Vec<(&str, &OsStr)> =
             environment.iter().map(|(name, value)| (*name, value.as_os_str())).collect();
         let program = program::sidecar_path();
-        let process =
-            Process::start("dkron-ha-label", &program, &["label".to_owned()], &environment, Path::new(LOG_DIR))?;
+        let process = Process::start("dkron-ha-label", &program, &["label".to_owned()], &environment, &log_dir())?;
         Ok(Self { process, port })
     }
 

@@ -8,9 +8,9 @@ use anyhow::{Context, Result, bail};
 use test_support::interrupt;
 
 use crate::cluster::Cluster;
-use crate::control_plane::LOG_DIR;
 use crate::report;
 use crate::scenarios::Scenario;
+use crate::shard::log_dir;
 
 /// The state that all scenarios of a run share.
 pub struct Suite {
@@ -80,7 +80,7 @@ impl Suite {
             println!("{version}");
         }
         println!("control plane: started in {}", cluster.control_plane().startup_times());
-        println!("control plane: stopped in {:.1}s; logs in {LOG_DIR}", cluster.stop()?.as_secs_f64());
+        println!("control plane: stopped in {:.1}s; logs in {}", cluster.stop()?.as_secs_f64(), log_dir().display());
         Ok(())
     }
 

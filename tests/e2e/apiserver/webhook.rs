@@ -10,8 +10,8 @@ use dkron_ha::common::names::path::{METRICS, READYZ};
 use test_support::kubernetes::process::{Process, UnexpectedExit};
 use test_support::wait::wait_until;
 
-use crate::control_plane::LOG_DIR;
 use crate::counts::AdmissionCounts;
+use crate::shard::log_dir;
 use crate::{http, program};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -92,8 +92,7 @@ impl Webhook {
             "--log=dkron_ha=debug".to_owned(),
         ];
         let environment = [("KUBECONFIG", self.kubeconfig.as_os_str())];
-        let mut process =
-            Process::start("dkron-ha-serve", program::path(), &arguments, &environment, Path::new(LOG_DIR))?;
+        let mut process = Process::start("dkron-ha-serve", program::path(), &arguments, &environment, &log_dir())?;
         let ready = wait_until("dkron-ha serve to be ready", READY_TIMEOUT, || {
             process.check()?;
             Ok(http::get(self.ports.admin, READYZ).is_ok_and(|response| response.status == 200).then_some(()))

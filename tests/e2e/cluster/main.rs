@@ -132,14 +132,17 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
     // If `run_batch` is given one thread, it runs the scenarios on the main thread. Scenarios that start nodes need
     // this: a child process is killed when the thread that started it exits, so a node started from a worker thread
     // would die with that thread.
-    let slow = run_batch(&scenarios::SLOW, 4);
-    // With real dkron, run the `CONCURRENT` scenarios one at a time, so that they do not distort each other's timings.
-    // With the fake dkron the timings are not meaningful, so three run at a time.
-    let concurrent = run_batch(&scenarios::CONCURRENT, if assets.is_real_dkron { 1 } else { 3 });
+    let shared = if assets.is_real_dkron {
+        // Run the `CONCURRENT` scenarios one at a time, so that they do not distort each other's timings.
+        vec![run_batch(&scenarios::SLOW, 4), run_batch(&scenarios::CONCURRENT, 1)]
+    } else {
+        // The fake's timings are not meaningful, so both kinds share the same threads.
+        vec![run_batch(&[&scenarios::SLOW[..], &scenarios::CONCURRENT].concat(), 5)]
+    };
     let multi_node = run_batch(&scenarios::MULTI_NODE, 1);
     let exclusive = run_batch(&scenarios::EXCLUSIVE, 1);
     suite.print_summary()?;
-    let failed = [slow, concurrent, multi_node, exclusive].into_iter().find(libtest_mimic::Conclusion::has_failed);
+    let failed = shared.into_iter().chain([multi_node, exclusive]).find(libtest_mimic::Conclusion::has_failed);
     Ok(failed.map_or(ExitCode::SUCCESS, |conclusion| conclusion.exit_code()))
 }
 

@@ -1,5 +1,5 @@
-# Runs every step of `.ci/run --all`, and checks for security advisories. One job would exceed GitHub's limit of six
-# hours. The step `workflows` of .ci/run fails if a step is missing here.
+# Runs every step of `.ci/run --all`, checks for security advisories, and tries what needs Docker or real dkron. One job
+# would exceed GitHub's limit of six hours. The step `workflows` of .ci/run fails if a step is missing here.
 name: Nightly
 
 on:
@@ -29,6 +29,26 @@ jobs:
     uses: ./.github/workflows/run.yml
     with:
       arguments: --all ${{ matrix.steps }}
+
+  # The job workload with an official release of dkron, on real wrappers and then on real Kubernetes nodes.
+  real-dkron:
+    uses: ./.github/workflows/run.yml
+    with:
+      arguments: job_runs programs image real_job_runs
+      dkron_version: 4.1.2
+
+  # The commands of the README, exactly as they are written. The runner has Docker, kind, kubectl and rustup.
+  quick-start:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install --no-self-update
+      - run: tests/image/quick-start
+      - if: failure()
+        run: kubectl get pods,events --all-namespaces
 
   release:
     runs-on: ubuntu-24.04

@@ -13,5 +13,17 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  # Together these jobs run every step of a plain `.ci/run`. The step `workflows` fails if one is missing here.
   ci:
+    strategy:
+      fail-fast: false
+      matrix:
+        steps:
+          - format lint macos dependencies workflows
+          - demo test simulation
+          - wrapper job_runs
+          - programs apiserver
+          - programs image cluster
     uses: ./.github/workflows/run.yml
+    with:
+      arguments: ${{ matrix.steps }}

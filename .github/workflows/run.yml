@@ -8,6 +8,10 @@ on:
         description: The options and steps for .ci/run, separated by spaces
         type: string
         default: ''
+      dkron_version:
+        description: A release of dkron to test with, instead of the fake dkron
+        type: string
+        default: ''
 
 permissions:
   contents: read
@@ -30,6 +34,27 @@ jobs:
         with:
           init-shell: none
           post-cleanup: none
+      - name: Cache compiled dependencies and downloaded tools
+        uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ inputs.arguments }}
+          workspaces: |
+            . -> target
+            . -> target/image
+          cache-directories: ~/.cache/dkron-ha
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - name: Download dkron
+        if: inputs.dkron_version != ''
+        env:
+          GH_TOKEN: ${{ github.token }}
+          VERSION: ${{ inputs.dkron_version }}
+        run: |
+          mkdir "$RUNNER_TEMP/dkron" && cd "$RUNNER_TEMP/dkron"
+          archive=dkron_${VERSION}_linux_amd64.tar.gz
+          gh release download "v$VERSION" --repo dkron-io/dkron --pattern "$archive" --pattern '*checksums.txt'
+          sha256sum --check --ignore-missing ./*checksums.txt
+          tar -xzf "$archive" dkron
+          echo "DKRON_BIN=$PWD/dkron" >>"$GITHUB_ENV"
       # The steps `cluster` and `dockerfile` need root, and Ubuntu denies user namespaces to other users.
       - name: Run .ci/run
         # GitHub cancels a job after 360 minutes. Stopping earlier leaves time to save the logs.
@@ -39,11 +64,14 @@ jobs:
         run: |
           read -ra arguments <<<"$ARGUMENTS"
           sudo --preserve-env env "HOME=$HOME" "PATH=$PATH" .ci/run --install "${arguments[@]}"
+      - name: Let the cache action read what root has written
+        if: ${{ !cancelled() }}
+        run: mkdir -p ~/.cache && sudo chown -R "$USER" target ~/.cache ~/.cargo
       - name: Report skipped steps
         if: ${{ !cancelled() }}
         run: sed -n 's/^skipped /::warning::Skipped /p' target/ci/results
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: logs ${{ inputs.arguments }}
+          name: logs ${{ inputs.arguments }} ${{ inputs.dkron_version }}
           path: target/ci/*.log

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::DKRON_HTTP;
 use crate::http;
+use crate::wait::wait_until;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -123,8 +124,8 @@ impl Ticks {
 /// output each.
 pub fn create_history(leader: impl Into<IpAddr> + Copy, count: usize, bytes: usize) -> Result<()> {
     create(leader, "verbose", "@manually", &format!("printf %{bytes}s x"), &json!({"server": "true:1"}))?;
-    for _ in 0..count {
-        http::request((leader.into(), DKRON_HTTP), "POST", "/v1/jobs/verbose/run", None, CREATE_TIMEOUT)?.json()?;
-    }
-    Ok(())
+    let run =
+        || http::request((leader.into(), DKRON_HTTP), "POST", "/v1/jobs/verbose/run", None, CREATE_TIMEOUT)?.json();
+    // An election makes a request fail.
+    (0..count).try_for_each(|_| wait_until("a run of the job verbose", CREATE_TIMEOUT, || Ok(run().ok().map(drop))))
 }

@@ -1,5 +1,5 @@
 //! What happens to job runs when servers stop, and how a frozen dkron recovers. The jobs and the counting are in
-//! [`crate::workload`].
+//! [`test_support::workload`].
 
 use anyhow::{Context, Result};
 use test_support::report::{Row, Times};

@@ -20,7 +20,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use fake_dkron::pro;
-use libtest_mimic::Arguments;
+use libtest_mimic::{Arguments, Conclusion};
 use test_support::{interrupt, namespaces};
 
 fn main() -> ExitCode {
@@ -38,7 +38,10 @@ fn main() -> ExitCode {
     let with_default_threads =
         |default| Arguments { test_threads: cli_arguments.test_threads.or(default), ..cli_arguments.clone() };
     if namespaces::is_inside() {
-        return run_scenarios(&with_default_threads(Some(if uses_real_dkron { 1 } else { 10 })));
+        let in_parallel = |threads| with_default_threads(Some(if uses_real_dkron { 1 } else { threads }));
+        // A cluster under the job workload uses up to half a processor, and needs spare time to keep its leader.
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        return run_scenarios(&in_parallel(10), &in_parallel(processors));
     }
     let arguments = with_default_threads((!uses_real_dkron).then_some(16));
     // The conformance checks, which compare the fake dkron with the real one, run in parallel on the loopback
@@ -55,18 +58,18 @@ fn main() -> ExitCode {
 
 /// Runs the scenarios and prints the results table. Must be called inside the Linux network, PID and mount namespaces
 /// that the suite creates for itself.
-fn run_scenarios(arguments: &Arguments) -> ExitCode {
+fn run_scenarios(arguments: &Arguments, job_run_arguments: &Arguments) -> ExitCode {
     if let Err(error) = interrupt::install() {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
     }
-    let conclusion = libtest_mimic::run(arguments, scenarios::trials());
+    let mut conclusions = vec![libtest_mimic::run(arguments, scenarios::trials())];
     // The scenarios that count job runs start only after all the others have ended, because an election on an
     // overloaded machine loses job results whatever the wrapper does.
-    let job_runs = libtest_mimic::run(arguments, scenarios::job_run_trials());
+    conclusions.extend(scenarios::job_run_groups().map(|group| libtest_mimic::run(job_run_arguments, group)));
     if let Err(error) = report::print_table() {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
     }
-    if conclusion.has_failed() { conclusion.exit_code() } else { job_runs.exit_code() }
+    conclusions.iter().find(|conclusion| conclusion.has_failed()).map_or(ExitCode::SUCCESS, Conclusion::exit_code)
 }

@@ -107,18 +107,22 @@ const IPV6_SCENARIOS: [(&str, Scenario); 1] = [("ipv6_only", ipv6::only)];
 const SLOW_IPV6_SCENARIOS: [(&str, Scenario); 1] = [("dual_stack_opt_in", ipv6::dual_stack_opt_in)];
 
 /// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`.
-const JOB_RUN_SCENARIOS: [(&str, Scenario); 10] = [
+const JOB_RUN_SCENARIOS: [(&str, Scenario); 9] = [
+    ("job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
+    ("job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
     ("job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs),
     ("job_runs_rolling_restart", job_runs::rolling_restart),
-    ("job_runs_rolling_restart_with_a_history", job_runs::rolling_restart_with_a_history),
     ("job_runs_agent_deployments", job_runs::agent_deployments),
-    ("job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
     ("job_runs_node_shutdown", job_runs::node_shutdown),
-    ("job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
     ("job_runs_single_server", job_runs::single_server),
     ("job_runs_all_servers_together", job_runs::all_servers_together),
     ("job_runs_transfer_rejected", job_runs::transfer_rejected),
 ];
+
+/// Scenarios that count job runs and keep the processors busy. They would delay the results of the other scenarios' jobs
+/// into a leadership transfer, which loses them.
+const BUSY_JOB_RUN_SCENARIOS: [(&str, Scenario); 1] =
+    [("job_runs_rolling_restart_with_a_history", job_runs::rolling_restart_with_a_history)];
 
 /// The scenarios that `cargo test` runs. `tests/e2e/wrapper_cluster/run` also runs all other scenarios.
 const QUICK_SCENARIOS: [&str; 3] = ["first_start_of_3", "leader_restart", "all_at_once_deleted"];
@@ -160,11 +164,12 @@ fn ipv6_trials() -> Vec<Trial> {
     runnable(&IPV6_SCENARIOS).into_iter().chain(slow).collect()
 }
 
-/// The scenarios that count lost and duplicated job runs. They are skipped if `wget` is not installed, because their
-/// shell jobs call it.
-pub fn job_run_trials() -> Vec<Trial> {
+/// The scenarios that count lost and duplicated job runs, in groups that must not run at the same time. They are
+/// skipped if `wget` is not installed, because their shell jobs call it.
+pub fn job_run_groups() -> [Vec<Trial>; 2] {
     let has_wget = Command::new("wget").arg("--help").output().is_ok();
-    if has_wget { runnable(&JOB_RUN_SCENARIOS) } else { skipped(&JOB_RUN_SCENARIOS, "wget is not installed") }
+    [&JOB_RUN_SCENARIOS[..], &BUSY_JOB_RUN_SCENARIOS]
+        .map(|group| if has_wget { runnable(group) } else { skipped(group, "wget is not installed") })
 }
 
 fn runnable(scenarios: &[(&'static str, Scenario)]) -> Vec<Trial> {
@@ -186,7 +191,14 @@ fn runnable(scenarios: &[(&'static str, Scenario)]) -> Vec<Trial> {
 
 /// Lists every scenario as skipped, for a machine that cannot run them.
 pub fn all_skipped(reason: &str) -> Vec<Trial> {
-    let lists = [&SCENARIOS[..], &IPV6_SCENARIOS, &SLOW_IPV6_SCENARIOS, &REAL_DKRON_SCENARIOS, &JOB_RUN_SCENARIOS];
+    let lists = [
+        &SCENARIOS[..],
+        &IPV6_SCENARIOS,
+        &SLOW_IPV6_SCENARIOS,
+        &REAL_DKRON_SCENARIOS,
+        &JOB_RUN_SCENARIOS,
+        &BUSY_JOB_RUN_SCENARIOS,
+    ];
     skipped(&lists.concat(), reason)
 }
 

@@ -183,7 +183,7 @@ fn allow(uid: &str, patch: Option<Patch>, warnings: &[Warning], labels: ReviewLa
     let mut body = body.into_bytes();
     if !patch.is_empty() {
         body.extend(br#","patchType":"JSONPatch","patch":""#);
-        append_base64(&mut body, patch.as_bytes());
+        append_base64(&mut body, &patch);
         body.push(b'"');
     }
     body.extend(b"}}");

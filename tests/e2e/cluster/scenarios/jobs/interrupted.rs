@@ -72,7 +72,7 @@ pub fn resumes_a_large_restore(cluster: &Cluster) -> Result<()> {
     })?;
     let first_leader = servers.leader()?;
     servers.delete(&first_leader, &[])?;
-    fixture.wait_for_event("JobsRestored", &format!("restored {job_count} jobs"))?;
+    fixture.wait_for_restore_event()?;
     let restore_time = elected_at.elapsed();
     let restore_usage = leader_sidecar_usage(servers)?;
     let finished_by = servers

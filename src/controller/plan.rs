@@ -16,7 +16,7 @@ use super::{accounts, backup_access, budget, services};
 use crate::common::diagnostics;
 use crate::common::names::{label, object};
 use crate::install;
-use crate::job_backup::BackupError;
+use crate::job_runs::JobError;
 
 /// The changes that one reconcile makes. They are executed in the order of the fields.
 #[derive(Debug, Default, PartialEq)]
@@ -198,7 +198,7 @@ impl Plan {
         let backup_access::BackupAccess { allowed: subjects, denied } = backup_access::decide(observed);
         for denial in &denied {
             let detail = format!("{denial}; {}", denial.fix(&observed.namespace));
-            let note = BackupError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail).to_string();
+            let note = JobError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail).to_string();
             let warn = |set: &&StatefulSet| PlannedEvent::warning(set.object_ref(&()), "JobsNotCopied", note.clone());
             self.events.extend(denial.sets.iter().map(warn));
         }

@@ -6,8 +6,8 @@ use flate2::bufread::GzDecoder;
 use serde::Deserialize as _;
 use serde_json::value::RawValue;
 
-use super::BackupError;
 use crate::common::diagnostics;
+use crate::job_runs::JobError;
 
 /// An iterator over the items of a JSON array. It ends after the first error.
 ///
@@ -74,7 +74,7 @@ impl<'a> Items<'a> {
         self.reader.get_ref().limit() == 0
     }
 
-    fn describe(&self, error: &io::Error) -> BackupError {
+    fn describe(&self, error: &io::Error) -> JobError {
         let item = self.count + 1;
         let problem = match error.kind() {
             _ if self.exceeds_limit() => format!("exceeds {} bytes of JSON", self.max_json_bytes),
@@ -82,12 +82,12 @@ impl<'a> Items<'a> {
             io::ErrorKind::InvalidData => format!("is not a JSON array (at item {item})"),
             _ => format!("cannot be decompressed ({error})"),
         };
-        BackupError::new(diagnostics::BACKUP_UNREADABLE, format!("the job list {problem}"))
+        JobError::new(diagnostics::BACKUP_UNREADABLE, format!("the job list {problem}"))
     }
 }
 
 impl Iterator for Items<'_> {
-    type Item = Result<Box<RawValue>, BackupError>;
+    type Item = Result<Box<RawValue>, JobError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.has_ended {

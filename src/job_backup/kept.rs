@@ -7,10 +7,10 @@ use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::BackupError;
 use super::items::Items;
 use super::list::{self, JobList, JobListBuilder};
 use super::one_off::Unobserved;
+use crate::job_runs::JobError;
 
 /// The minimum time for which a job stays in the `kept` list.
 pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -46,11 +46,7 @@ pub struct Sources<'a> {
 ///
 /// # Errors
 /// Fails if the result exceeds the size limit of a list.
-pub fn extend(
-    sources: &Sources<'_>,
-    existing: &BTreeSet<String>,
-    unobserved: Unobserved,
-) -> Result<Missing, BackupError> {
+pub fn extend(sources: &Sources<'_>, existing: &BTreeSet<String>, unobserved: Unobserved) -> Result<Missing, JobError> {
     let now = unobserved.now;
     let mut builder = JobListBuilder::new(list::MAX_JSON_BYTES);
     let mut missing = Missing::default();
@@ -81,8 +77,8 @@ pub fn extend(
 /// Visits the jobs of a compressed list. A damaged list ends at the damage, so that it cannot block new backups.
 fn for_each_job(
     compressed: &[u8],
-    mut visit: impl FnMut(JobHeader, &RawValue) -> Result<(), BackupError>,
-) -> Result<(), BackupError> {
+    mut visit: impl FnMut(JobHeader, &RawValue) -> Result<(), JobError>,
+) -> Result<(), JobError> {
     for job in Items::from_gzip(compressed, list::MAX_JSON_BYTES).flatten() {
         if let Ok(header) = serde_json::from_str(job.get()) {
             visit(header, &job)?;

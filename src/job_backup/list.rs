@@ -10,9 +10,10 @@ use flate2::write::GzEncoder;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::JobFields;
 use super::pause::{self, Mark};
-use super::{BackupError, JobFields};
 use crate::common::diagnostics;
+use crate::job_runs::JobError;
 
 /// The size limit of a list that the sidecar backs up, before compression. It bounds the memory of a restore.
 pub const MAX_JSON_BYTES: usize = 16 << 20;
@@ -68,7 +69,7 @@ impl JobListBuilder {
     ///
     /// # Errors
     /// Fails if `job` is not an object with a name, or if the list exceeds its size limit.
-    pub fn add(&mut self, job: &RawValue) -> Result<bool, BackupError> {
+    pub fn add(&mut self, job: &RawValue) -> Result<bool, JobError> {
         self.add_with_time(job, None)
     }
 
@@ -76,12 +77,12 @@ impl JobListBuilder {
     ///
     /// # Errors
     /// The same as for [`Self::add`].
-    pub fn add_kept(&mut self, job: &RawValue, kept_at: Timestamp) -> Result<bool, BackupError> {
+    pub fn add_kept(&mut self, job: &RawValue, kept_at: Timestamp) -> Result<bool, JobError> {
         self.add_with_time(job, Some(kept_at))
     }
 
-    fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, BackupError> {
-        let invalid_job = || BackupError::transient("dkron's job list contains an item that is not a valid job");
+    fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, JobError> {
+        let invalid_job = || JobError::transient("dkron's job list contains an item that is not a valid job");
         let mark = pause::find_mark(job.get());
         let enabled = mark.map(|_| pause::set_mark(job.get(), None)).transpose().map_err(|_| invalid_job())?;
         let kept_at = kept_at.map(|time| to_raw_value(&time)).transpose().map_err(|_| invalid_job())?;
@@ -108,15 +109,15 @@ impl JobListBuilder {
     ///
     /// # Errors
     /// Fails if the closing bracket exceeds the size limit.
-    pub fn finish(mut self) -> Result<JobList, BackupError> {
+    pub fn finish(mut self) -> Result<JobList, JobError> {
         self.write(if self.names.is_empty() { b"[]\n" } else { b"\n]\n" })?;
         let compressed = self.encoder.finish().map_err(|error| compression_error(&error))?;
         Ok(JobList { compressed, names: self.names, paused: self.paused })
     }
 
-    fn write(&mut self, json: &[u8]) -> Result<(), BackupError> {
+    fn write(&mut self, json: &[u8]) -> Result<(), JobError> {
         let too_large = || {
-            BackupError::new(
+            JobError::new(
                 diagnostics::BACKUP_TOO_LARGE,
                 format!("the job list exceeds {} MiB of JSON", MAX_JSON_BYTES >> 20),
             )
@@ -126,15 +127,15 @@ impl JobListBuilder {
     }
 }
 
-fn compression_error(error: &io::Error) -> BackupError {
-    BackupError::transient(format!("failed to compress the job list: {error}"))
+fn compression_error(error: &io::Error) -> JobError {
+    JobError::transient(format!("failed to compress the job list: {error}"))
 }
 
 /// Decompresses a job list, and returns its JSON.
 ///
 /// # Errors
 /// Fails if the data is not valid gzip, or if the JSON is longer than `max_json_bytes`.
-pub fn decompress(compressed: &[u8], max_json_bytes: usize) -> Result<Vec<u8>, BackupError> {
+pub fn decompress(compressed: &[u8], max_json_bytes: usize) -> Result<Vec<u8>, JobError> {
     // gzip data ends with its uncompressed size. Allocate a buffer of that size at once, because a buffer that grows
     // during decompression could take twice the memory.
     let declared_length = compressed.last_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
@@ -145,7 +146,7 @@ pub fn decompress(compressed: &[u8], max_json_bytes: usize) -> Result<Vec<u8>, B
         Ok(_) => format!("the job list exceeds {max_json_bytes} bytes of JSON"),
         Err(error) => format!("failed to decompress the job list: {error}"),
     };
-    Err(BackupError::new(diagnostics::BACKUP_UNREADABLE, detail))
+    Err(JobError::new(diagnostics::BACKUP_UNREADABLE, detail))
 }
 
 #[cfg(test)]

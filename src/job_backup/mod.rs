@@ -29,35 +29,5 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use crate::common::diagnostics::{self, Code};
-use crate::dkron::DkronError;
-
 /// The fields of a JSON object in a job, with each value exactly as dkron encoded it.
 type JobFields<'a> = BTreeMap<String, &'a RawValue>;
-
-/// Why jobs could not be backed up or restored.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{code}: {}: {detail}; see {}", .code.title(), .code.docs_link())]
-pub struct BackupError {
-    pub code: Code,
-    /// The description of the failure. It may contain job names, but no other job fields, because those can contain
-    /// passwords.
-    pub detail: String,
-}
-
-impl BackupError {
-    pub fn new(code: Code, detail: impl Into<String>) -> Self {
-        Self { code, detail: detail.into() }
-    }
-
-    /// Creates the error for a request to dkron or the API server that failed, but may succeed when it is retried.
-    pub fn transient(detail: impl Into<String>) -> Self {
-        Self::new(diagnostics::JOBS_INACCESSIBLE, detail)
-    }
-}
-
-impl From<DkronError> for BackupError {
-    fn from(error: DkronError) -> Self {
-        Self::transient(error.to_string())
-    }
-}

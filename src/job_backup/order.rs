@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::JobFields;
 use super::items::Items;
 use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD};
 use super::one_off::Unobserved;
 use super::pause::DISABLED_FIELD;
-use super::{BackupError, JobFields};
 use crate::common::diagnostics;
 use crate::common::text::list_names;
+use crate::job_runs::JobError;
 
 /// A valid job list, and the order in which to restore it.
 #[derive(Debug, PartialEq, Eq)]
@@ -68,7 +69,7 @@ impl Job {
     ///
     /// # Errors
     /// Fails if the definition is not a JSON object.
-    pub fn request_body(&self, definition: &RawValue) -> Result<String, BackupError> {
+    pub fn request_body(&self, definition: &RawValue) -> Result<String, JobError> {
         let encode = || {
             let dependents = to_raw_value(&self.dependents.as_ref().filter(|names| !names.is_empty()))?;
             let disabled = to_raw_value(&true)?;
@@ -88,7 +89,7 @@ impl RestorePlan {
     ///
     /// # Errors
     /// Fails if `json` is not an array of jobs.
-    pub fn from_json(json: Vec<u8>) -> Result<Self, BackupError> {
+    pub fn from_json(json: Vec<u8>) -> Result<Self, JobError> {
         Self::new(EncodedList::Json(json))
     }
 
@@ -96,7 +97,7 @@ impl RestorePlan {
     ///
     /// # Errors
     /// Fails if `text` is neither, or if two jobs have the same name.
-    pub fn from_file(text: &str) -> Result<Self, BackupError> {
+    pub fn from_file(text: &str) -> Result<Self, JobError> {
         // A message about the syntax has the line and column, and quotes nothing.
         let json: &RawValue =
             serde_json::from_str(text).map_err(|error| unreadable(format!("the file is not valid JSON: {error}")))?;
@@ -115,11 +116,11 @@ impl RestorePlan {
     ///
     /// # Errors
     /// Fails if the data is damaged, is not an array of jobs, or has more than `max_json_bytes` of JSON.
-    pub fn from_gzip(compressed: Vec<u8>, max_json_bytes: usize) -> Result<Self, BackupError> {
+    pub fn from_gzip(compressed: Vec<u8>, max_json_bytes: usize) -> Result<Self, JobError> {
         Self::new(EncodedList::Gzip { compressed, max_json_bytes })
     }
 
-    fn new(list: EncodedList) -> Result<Self, BackupError> {
+    fn new(list: EncodedList) -> Result<Self, JobError> {
         let mut jobs = Vec::new();
         for (index, item) in list.items().enumerate() {
             let job = serde_json::from_str::<Job>(item?.get()).ok().filter(|job| !job.name.is_empty());
@@ -159,7 +160,7 @@ impl Definitions<'_> {
     ///
     /// # Errors
     /// Fails if the job belongs to another plan, or if its definition has already been taken.
-    pub fn take(&mut self, job: &Job) -> Result<Box<RawValue>, BackupError> {
+    pub fn take(&mut self, job: &Job) -> Result<Box<RawValue>, JobError> {
         loop {
             if let Some(definition) = self.skipped.remove(&job.index) {
                 return Ok(definition);
@@ -197,8 +198,8 @@ fn assign_batches(jobs: &mut [Job]) {
     }
 }
 
-fn unreadable(detail: String) -> BackupError {
-    BackupError::new(diagnostics::BACKUP_UNREADABLE, detail)
+fn unreadable(detail: String) -> JobError {
+    JobError::new(diagnostics::BACKUP_UNREADABLE, detail)
 }
 
 #[cfg(test)]

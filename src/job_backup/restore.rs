@@ -15,13 +15,13 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use serde_json::value::RawValue;
 
-use super::BackupError;
 use super::list::{JobList, JobListBuilder};
 use super::order::{Job, RestorePlan};
 use super::pause::{self, Mark};
 use crate::common::diagnostics;
 use crate::common::text::list_names;
 use crate::dkron::{Dkron, DkronTransport, Written};
+use crate::job_runs::JobError;
 
 /// The maximum number of jobs that are written at once. Writing them concurrently lets Raft commit several together.
 const MAX_CONCURRENT_WRITES: usize = 8;
@@ -44,9 +44,9 @@ pub struct Rejected {
 
 impl Created {
     /// Returns the error that reports the rejected jobs, if there are any.
-    pub fn rejection(&self) -> Option<BackupError> {
+    pub fn rejection(&self) -> Option<JobError> {
         let names = list_names(self.rejected.iter().map(|rejected| &*rejected.job));
-        (!self.rejected.is_empty()).then(|| BackupError::new(diagnostics::JOBS_REJECTED, names))
+        (!self.rejected.is_empty()).then(|| JobError::new(diagnostics::JOBS_REJECTED, names))
     }
 }
 
@@ -63,7 +63,7 @@ pub enum ManualRestore {
 ///
 /// # Errors
 /// Fails if the request fails.
-pub async fn read_jobs(dkron: &impl DkronTransport) -> Result<JobList, BackupError> {
+pub async fn read_jobs(dkron: &impl DkronTransport) -> Result<JobList, JobError> {
     let mut builder = JobListBuilder::new(usize::MAX);
     Dkron(dkron).for_each_job(|job| builder.add(job).map(drop)).await?;
     builder.finish()
@@ -77,9 +77,9 @@ pub async fn restore_manually(
     dkron: &impl DkronTransport,
     plan: &RestorePlan,
     existing: &JobList,
-) -> Result<ManualRestore, BackupError> {
+) -> Result<ManualRestore, JobError> {
     let jobs = &plan.jobs;
-    let advise = |error: BackupError, advice: &str| BackupError::new(error.code, format!("{}; {advice}", error.detail));
+    let advise = |error: JobError, advice: &str| JobError::new(error.code, format!("{}; {advice}", error.detail));
     let all_but_last = async {
         let result = if existing.has_mark(Mark::ManualComplete) {
             ManualRestore::Resumed { enabled: enable_listed(dkron, existing, Mark::Manual).await? + 1 }
@@ -97,7 +97,7 @@ pub async fn restore_manually(
         // The API server's pod proxy answers 404 once the leader's pod is gone, which looks like a missing job above.
         let paused = read_jobs(dkron).await?.paused;
         if jobs.iter().any(|job| paused.get(&*job.name) == Some(&Mark::Manual)) {
-            return Err(BackupError::transient("some restored jobs are still disabled"));
+            return Err(JobError::transient("some restored jobs are still disabled"));
         }
         Ok((result, paused))
     };
@@ -108,7 +108,7 @@ pub async fn restore_manually(
             format!("only if job {} is still disabled, run the command again with --missing", list_names([&**name]));
         let enabled = replace_mark(dkron, name, Mark::ManualComplete, None).await;
         if !enabled.map_err(|error| advise(error, &advice))? {
-            return Err(advise(BackupError::transient("the last job was not found"), &advice));
+            return Err(advise(JobError::transient("the last job was not found"), &advice));
         }
     }
     Ok(result)
@@ -123,7 +123,7 @@ pub async fn create_paused(
     plan: &RestorePlan,
     existing: &JobList,
     mark: Mark,
-) -> Result<Created, BackupError> {
+) -> Result<Created, JobError> {
     let mut created = Created::default();
     let mut writes = Writes::new(|result| match result {
         Creation::Created => created.count += 1,
@@ -146,7 +146,7 @@ pub async fn create_paused(
 ///
 /// # Errors
 /// Fails if a request fails.
-pub async fn enable_paused(dkron: &impl DkronTransport, jobs: &[Job], mark: Mark) -> Result<usize, BackupError> {
+pub async fn enable_paused(dkron: &impl DkronTransport, jobs: &[Job], mark: Mark) -> Result<usize, JobError> {
     let mut count = 0;
     let mut writes = Writes::new(|was_paused| count += usize::from(was_paused));
     for job in jobs.iter().rev() {
@@ -160,7 +160,7 @@ pub async fn enable_paused(dkron: &impl DkronTransport, jobs: &[Job], mark: Mark
 ///
 /// # Errors
 /// Fails if a request fails.
-pub async fn enable_listed(dkron: &impl DkronTransport, listed: &JobList, mark: Mark) -> Result<usize, BackupError> {
+pub async fn enable_listed(dkron: &impl DkronTransport, listed: &JobList, mark: Mark) -> Result<usize, JobError> {
     let mut jobs = RestorePlan::from_gzip(listed.compressed.clone(), usize::MAX)?.jobs;
     jobs.retain(|job| listed.paused.get(&*job.name) == Some(&mark));
     enable_paused(dkron, &jobs, mark).await
@@ -177,7 +177,7 @@ async fn create_if_missing(
     job: &Job,
     definition: Box<RawValue>,
     mark: Mark,
-) -> Result<Creation, BackupError> {
+) -> Result<Creation, JobError> {
     // dkron cannot create a job conditionally. Look again right before writing, because a client may have created the
     // job since the list was read.
     if Dkron(dkron).job_json(&job.name).await?.is_some() {
@@ -201,15 +201,10 @@ async fn create_if_missing(
 ///
 /// This edits the job as dkron has it now, so a client's changes to a paused job are preserved. The request
 /// must repeat the job's `dependent_jobs`, or every server up to dkron 4.0.8 would drop its children.
-async fn replace_mark(
-    dkron: &impl DkronTransport,
-    name: &str,
-    old: Mark,
-    new: Option<Mark>,
-) -> Result<bool, BackupError> {
+async fn replace_mark(dkron: &impl DkronTransport, name: &str, old: Mark, new: Option<Mark>) -> Result<bool, JobError> {
     let job = Dkron(dkron).job_json(name).await?;
     let Some(job) = job.filter(|job| pause::find_mark(job) == Some(old)) else { return Ok(false) };
-    let failed = || BackupError::transient(format!("failed to enable the restored job {}", list_names([name])));
+    let failed = || JobError::transient(format!("failed to enable the restored job {}", list_names([name])));
     let body = pause::set_mark(&job, new).map_err(|_| failed())?;
     if Dkron(dkron).write_job(body).await? == Written::Accepted { Ok(true) } else { Err(failed()) }
 }
@@ -221,12 +216,12 @@ struct Writes<F, R> {
     record: R,
 }
 
-impl<T, F: Future<Output = Result<T, BackupError>>, R: FnMut(T)> Writes<F, R> {
+impl<T, F: Future<Output = Result<T, JobError>>, R: FnMut(T)> Writes<F, R> {
     fn new(record: R) -> Self {
         Self { in_flight: FuturesUnordered::new(), batch: 0, record }
     }
 
-    async fn start(&mut self, batch: usize, write: F) -> Result<(), BackupError> {
+    async fn start(&mut self, batch: usize, write: F) -> Result<(), JobError> {
         while (self.in_flight.len() >= MAX_CONCURRENT_WRITES || batch != self.batch)
             && let Some(result) = self.in_flight.next().await
         {
@@ -237,7 +232,7 @@ impl<T, F: Future<Output = Result<T, BackupError>>, R: FnMut(T)> Writes<F, R> {
         Ok(())
     }
 
-    async fn finish(mut self) -> Result<(), BackupError> {
+    async fn finish(mut self) -> Result<(), JobError> {
         while let Some(result) = self.in_flight.next().await {
             (self.record)(result?);
         }

@@ -37,13 +37,13 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::BackupError;
 use super::kept;
 use super::list::{self, JobList};
 use super::one_off::Unobserved;
 use super::order::RestorePlan;
 use crate::common::diagnostics;
 use crate::common::protocol::cluster_id;
+use crate::job_runs::JobError;
 
 /// The format version of `<cluster>_record.json` and of the job lists in the Secret. Adding a field does not change the
 /// version.
@@ -188,7 +188,7 @@ impl<'a> ClusterBackup<'a> {
     /// # Errors
     /// Fails if the record belongs to another cluster, is damaged or has another format. The caller must then leave the
     /// Secret unchanged.
-    pub fn open(data: &'a mut SecretData, namespace: &str, cluster: &'a str) -> Result<Self, BackupError> {
+    pub fn open(data: &'a mut SecretData, namespace: &str, cluster: &'a str) -> Result<Self, JobError> {
         let qualified_name = format!("{namespace}/{cluster}");
         let key = record_key(cluster);
         let Some(ByteString(bytes)) = data.get(&key) else {
@@ -199,8 +199,8 @@ impl<'a> ClusterBackup<'a> {
         let record = Record::deserialize(&json).ok().filter(|record| record.format == FORMAT);
         match record {
             Some(record) if record.cluster == qualified_name => Ok(Self { data, cluster, record }),
-            Some(record) => Err(BackupError::new(diagnostics::BACKUP_FROM_OTHER_CLUSTER, record.cluster)),
-            None => Err(BackupError::new(
+            Some(record) => Err(JobError::new(diagnostics::BACKUP_FROM_OTHER_CLUSTER, record.cluster)),
+            None => Err(JobError::new(
                 diagnostics::BACKUP_UNREADABLE,
                 format!("{key} is damaged or not in format {FORMAT}"),
             )),
@@ -228,7 +228,7 @@ impl<'a> ClusterBackup<'a> {
         live: &LiveCluster,
         now: Timestamp,
         min_interval: Duration,
-    ) -> Result<BackupAction, BackupError> {
+    ) -> Result<BackupAction, JobError> {
         let kept_expired = self.expire_kept(now);
         let latest = self.latest();
         let is_same_cluster = self.record.cluster_id == live.id;
@@ -272,16 +272,16 @@ impl<'a> ClusterBackup<'a> {
     ///
     /// # Errors
     /// Fails if the backup now belongs to another cluster.
-    pub fn finish_restore(mut self, cluster_id: &str) -> Result<(), BackupError> {
+    pub fn finish_restore(mut self, cluster_id: &str) -> Result<(), JobError> {
         if self.record.cluster_id != cluster_id {
-            return Err(BackupError::transient("the backup changed during the restore"));
+            return Err(JobError::transient("the backup changed during the restore"));
         }
         self.record.restoring = false;
         self.save_record()
     }
 
     /// Saves the cluster's jobs as `latest`, and retains the jobs of the old `latest` that may have been lost.
-    fn replace_latest(&mut self, live: &LiveCluster, now: Timestamp) -> Result<Losses, BackupError> {
+    fn replace_latest(&mut self, live: &LiveCluster, now: Timestamp) -> Result<Losses, JobError> {
         let is_same_cluster = self.record.cluster_id == live.id;
         let has_no_jobs = live.jobs.names.is_empty();
         let mut missing = kept::Missing::default();
@@ -305,7 +305,7 @@ impl<'a> ClusterBackup<'a> {
     }
 
     /// Adds the jobs of `latest` that the cluster lacks to `kept`.
-    fn keep_missing(&mut self, live: &LiveCluster, now: Timestamp) -> Result<kept::Missing, BackupError> {
+    fn keep_missing(&mut self, live: &LiveCluster, now: Timestamp) -> Result<kept::Missing, JobError> {
         let sources = kept::Sources {
             latest: self.compressed_list(Version::Latest),
             kept: self.compressed_list(Version::Kept),
@@ -358,20 +358,20 @@ impl<'a> ClusterBackup<'a> {
         kept.is_ok_and(|kept| kept.jobs.iter().all(|job| live.jobs.names.contains(&*job.name)))
     }
 
-    fn plan_restore(&self, version: Version) -> Result<RestorePlan, BackupError> {
+    fn plan_restore(&self, version: Version) -> Result<RestorePlan, JobError> {
         RestorePlan::from_gzip(self.compressed_list(version).to_vec(), list::MAX_JSON_BYTES)
     }
 
     /// Writes `<cluster>_record.json` into the Secret's data. If the data then exceeds the size limit of a Secret,
     /// drops the `previous` job list and tries again.
-    fn save_record(mut self) -> Result<(), BackupError> {
-        let record = serde_json::to_vec(&self.record).map_err(|error| BackupError::transient(error.to_string()))?;
+    fn save_record(mut self) -> Result<(), JobError> {
+        let record = serde_json::to_vec(&self.record).map_err(|error| JobError::transient(error.to_string()))?;
         self.data.insert(record_key(self.cluster), ByteString(record));
         if !self.exceeds_size_limit() {
             return Ok(());
         }
         if self.remove_list(Version::Previous).is_none() {
-            return Err(BackupError::new(diagnostics::BACKUP_TOO_LARGE, "the Secret would exceed its limit of 1 MiB"));
+            return Err(JobError::new(diagnostics::BACKUP_TOO_LARGE, "the Secret would exceed its limit of 1 MiB"));
         }
         self.save_record()
     }

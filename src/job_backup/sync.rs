@@ -10,26 +10,26 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 
-use super::BackupError;
 use super::list::JobList;
 use super::order::RestorePlan;
 use super::pause::Mark;
 use super::restore::{self, Created};
 use super::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Retained};
 use crate::dkron::DkronTransport;
+use crate::job_runs::JobError;
 
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The leader's access to its dkron, to the backup Secret and to the time.
 pub trait Environment: DkronTransport {
-    fn read_secret(&self) -> impl Future<Output = Result<Secret, BackupError>> + Send;
+    fn read_secret(&self) -> impl Future<Output = Result<Secret, JobError>> + Send;
 
     /// Replaces the Secret. Fails if its `resourceVersion` has changed since it was read.
-    fn write_secret(&self, secret: Secret) -> impl Future<Output = Result<(), BackupError>> + Send;
+    fn write_secret(&self, secret: Secret) -> impl Future<Output = Result<(), JobError>> + Send;
 
     /// Fails unless this server is still the leader, with a running scheduler.
-    fn confirm_leadership(&self) -> impl Future<Output = Result<(), BackupError>> + Send;
+    fn confirm_leadership(&self) -> impl Future<Output = Result<(), JobError>> + Send;
 
     fn now(&self) -> Timestamp;
 }
@@ -106,7 +106,7 @@ impl Synchronizer {
         cluster: &ClusterIdentity,
         jobs: JobList,
         min_interval: Duration,
-    ) -> Result<Outcome, BackupError> {
+    ) -> Result<Outcome, JobError> {
         let last_sync = self.last_sync.take();
         self.job_count = jobs.names.len();
         self.compressed_bytes = jobs.compressed.len();
@@ -185,7 +185,7 @@ async fn restore_all(
     cluster: &ClusterIdentity,
     live: &LiveCluster,
     plan: &RestorePlan,
-) -> Result<Created, BackupError> {
+) -> Result<Created, JobError> {
     let created = restore::create_paused(env, plan, &live.jobs, Mark::Automatic).await?;
     // Read the Secret again. All clusters in the namespace share it, so another one may have written to it by now.
     let mut secret = env.read_secret().await?;
@@ -195,6 +195,6 @@ async fn restore_all(
     Ok(created)
 }
 
-fn open<'a>(secret: &'a mut Secret, cluster: &'a ClusterIdentity) -> Result<ClusterBackup<'a>, BackupError> {
+fn open<'a>(secret: &'a mut Secret, cluster: &'a ClusterIdentity) -> Result<ClusterBackup<'a>, JobError> {
     ClusterBackup::open(secret.data.get_or_insert_default(), &cluster.namespace, &cluster.name)
 }

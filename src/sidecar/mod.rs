@@ -46,7 +46,6 @@ use crate::common::names::path;
 use crate::dkron::direct::DkronSession;
 use crate::job_runs::status::JobsStatus;
 use labels::LeaderLabels;
-use leader::{announcements, context, job_monitor};
 use wrapper_client::WrapperError;
 
 /// How often the sidecar checks during shutdown whether the wrapper has exited.
@@ -71,15 +70,8 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
     tasks.spawn(http_server::serve(config.clone(), Arc::clone(&metrics), status.subscribe(), is_leader_tx.subscribe()));
     tasks.spawn(stateful_set::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshot_tx));
     tasks.spawn(events::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone()));
-    tasks.spawn(announcements::run(client.clone(), config.clone(), snapshots.clone(), is_leader_tx.subscribe()));
-    let context = context::Context {
-        client: client.clone(),
-        config: config.clone(),
-        metrics: Arc::clone(&metrics),
-        snapshots: snapshots.clone(),
-        status,
-    };
-    tasks.spawn(job_monitor::run(context, is_leader_tx.subscribe()));
+    let context = leader::Context::new(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone(), status);
+    tasks.spawn(leader::run(context, is_leader_tx.subscribe()));
     if config.dkron.needs_proxy() {
         tasks.spawn(api_proxy::serve(config.clone(), snapshots.clone()));
     }

@@ -9,7 +9,8 @@ use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_backup::restore::{self, Created, ManualRestore};
 use dkron_ha::job_backup::store::{self, SecretData, Version};
 use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
-use dkron_ha::job_backup::{BackupError, list, order};
+use dkron_ha::job_backup::{list, order};
+use dkron_ha::job_runs::JobError;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -69,16 +70,16 @@ impl DkronTransport for Cluster {
 }
 
 impl Environment for Cluster {
-    async fn read_secret(&self) -> Result<Secret, BackupError> {
+    async fn read_secret(&self) -> Result<Secret, JobError> {
         Ok(Secret { data: Some(self.secret()), ..Secret::default() })
     }
 
-    async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
+    async fn write_secret(&self, secret: Secret) -> Result<(), JobError> {
         *self.secret.lock().expect("an unpoisoned lock") = secret.data.expect("data in the Secret");
         Ok(())
     }
 
-    async fn confirm_leadership(&self) -> Result<(), BackupError> {
+    async fn confirm_leadership(&self) -> Result<(), JobError> {
         Ok(())
     }
 

@@ -19,10 +19,11 @@ use crate::common::names::object;
 use crate::common::text::list_names;
 use crate::dkron::Dkron;
 use crate::job_backup::list::{self, JobList};
+use crate::job_backup::order;
 use crate::job_backup::pause::Mark;
 use crate::job_backup::restore::{self, ManualRestore, Rejected};
 use crate::job_backup::store::{self, Version};
-use crate::job_backup::{BackupError, order};
+use crate::job_runs::JobError;
 
 /// How long to wait for a new leader to start its scheduler and restore the backup. With 10,000 jobs that can take over a minute.
 const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -45,7 +46,7 @@ pub fn restore(cluster: &ClusterFlags, set: Option<&str>, file: &Path, allow_exi
     cluster.with_client(async |client| {
         let LeaderJobs { leader, jobs: existing } = read_from_leader(&client, set).await?;
         let detail = format!("found {} jobs; use --missing to create only the missing ones", existing.names.len());
-        ensure!(allow_existing || existing.names.is_empty(), BackupError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
+        ensure!(allow_existing || existing.names.is_empty(), JobError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
         let result =
             with_progress("Creating jobs", Box::pin(restore::restore_manually(&leader, &plan, &existing))).await;
         match result.context("the restore was interrupted")? {
@@ -78,7 +79,7 @@ async fn read_from_leader<'a>(client: &'a Client, set: Option<&str>) -> anyhow::
     let started = Instant::now();
     let is_ready = async |leader: &PodProxy<'_>| {
         let is_running = Dkron(leader).is_scheduler_running().await;
-        is_running.map(|running| running != Some(false)).map_err(BackupError::from)
+        is_running.map(|running| running != Some(false)).map_err(JobError::from)
     };
     let read = async {
         loop {
@@ -94,7 +95,7 @@ async fn read_from_leader<'a>(client: &'a Client, set: Option<&str>) -> anyhow::
                 }
             }
             let detail = format!("{obstacle}, so the job list may be incomplete; see `dkron-ha status`");
-            ensure!(started.elapsed() < SCHEDULER_TIMEOUT, BackupError::transient(detail));
+            ensure!(started.elapsed() < SCHEDULER_TIMEOUT, JobError::transient(detail));
             sleep(SCHEDULER_POLL_INTERVAL).await;
         }
     };

@@ -19,7 +19,7 @@ use crate::common::names::{annotation, injected};
 use crate::common::text::count_of;
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
-use crate::job_runs::RunError;
+use crate::job_runs::JobError;
 use crate::job_runs::status::{SchedulerState, UnblockRequest};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,9 +35,9 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
     let leader = PodProxy::to_leader(client, set).await?;
     let dkron = Dkron(&leader);
     let job = read_job(&dkron, name).await?;
-    ensure!(!job.disabled, RunError::new(JOB_NOT_AVAILABLE, format!("{name} is disabled; enable it first")));
+    ensure!(!job.disabled, JobError::new(JOB_NOT_AVAILABLE, format!("{name} is disabled; enable it first")));
     let is_stopped = dkron.is_scheduler_running().await? == Some(false);
-    ensure!(!is_stopped, RunError::new(JOB_NOT_AVAILABLE, "the scheduler is not running; see `dkron-ha status`"));
+    ensure!(!is_stopped, JobError::new(JOB_NOT_AVAILABLE, "the scheduler is not running; see `dkron-ha status`"));
     let before = dkron.executions(name).await?;
     // dkron's own route ignores `concurrency: forbid`.
     if job.forbids_overlap() {
@@ -49,7 +49,7 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
                 "{name} forbids overlapping runs, and {} is unfinished; wait for it, or see `dkron-ha status`",
                 describe(other)
             );
-            bail!(RunError::new(RUN_IN_PROGRESS, detail));
+            bail!(JobError::new(RUN_IN_PROGRESS, detail));
         }
     }
 
@@ -73,7 +73,7 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
             }
             _ => continue,
         };
-        bail!(RunError::new(JOB_NOT_AVAILABLE, format!("{name}: {detail}")));
+        bail!(JobError::new(JOB_NOT_AVAILABLE, format!("{name}: {detail}")));
     }
 }
 
@@ -96,7 +96,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
             "a server is still busy with {}, so closing it would not unblock {name}; {cause}",
             describe(execution)
         );
-        bail!(RunError::new(RUN_IN_PROGRESS, detail));
+        bail!(JobError::new(RUN_IN_PROGRESS, detail));
     }
     if unfinished.is_empty() {
         return Ok(format!("{name} has no unfinished execution"));
@@ -123,14 +123,14 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
         injected::SIDECAR_CONTAINER
     );
     result
-        .map_err(|_| RunError::new(JOB_BLOCKED, format!("the sidecar did not close the execution; run `{logs}`")))??;
+        .map_err(|_| JobError::new(JOB_BLOCKED, format!("the sidecar did not close the execution; run `{logs}`")))??;
     Ok(format!("unblocked {name}: recorded {} as failed", count_of(unfinished.len(), "unfinished execution")))
 }
 
 /// Fails if the leader's sidecar sees the job running, or has not reported it as blocked.
 async fn ensure_not_running(client: &Client, pod: &Value, name: &str) -> anyhow::Result<()> {
     let status = fetch_jobs_status(client, pod).await;
-    let status = status.map_err(|error| RunError::new(RUNS_NOT_CHECKED, format!("{error}; or pass --force")))?;
+    let status = status.map_err(|error| JobError::new(RUNS_NOT_CHECKED, format!("{error}; or pass --force")))?;
     let problem = if status.running.iter().any(|job| job == name) {
         "a run is still active in its container"
     } else if status.scheduler == SchedulerState::Stopped || status.blocked.iter().all(|job| job.job != name) {
@@ -138,11 +138,11 @@ async fn ensure_not_running(client: &Client, pod: &Value, name: &str) -> anyhow:
     } else {
         return Ok(());
     };
-    bail!(RunError::new(RUN_IN_PROGRESS, format!("{name}: {problem}; pass --force if you know that the run has ended")))
+    bail!(JobError::new(RUN_IN_PROGRESS, format!("{name}: {problem}; pass --force if you know that the run has ended")))
 }
 
 async fn read_job(dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
-    let not_found = || RunError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `dkron-ha jobs list`"));
+    let not_found = || JobError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `dkron-ha jobs list`"));
     // dkron allows no other characters in a name. Checking them also keeps `..` out of the URL.
     let is_valid = !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter));
     ensure!(is_valid, not_found());

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::error::describe_watch;
 
-/// The number of objects per page of a watch's initial list. A page is held in memory both as text and parsed.
+/// The most objects per page of a watch's initial list. A page is held in memory both as text and parsed.
 const PAGE_SIZE: u32 = 200;
 
 const INTERRUPTED_MESSAGE: &str = "watch interrupted, reconnecting; if this keeps happening, run dkron-ha check";
@@ -42,7 +42,8 @@ pub async fn watch_forever<K>(api: Api<K>, config: Config, mut on_event: impl Fn
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + 'static,
 {
-    let mut events = pin!(watcher(api, config.page_size(PAGE_SIZE)).backoff(reconnect_backoff()));
+    let page_size = config.page_size.map_or(PAGE_SIZE, |size| size.min(PAGE_SIZE));
+    let mut events = pin!(watcher(api, config.page_size(page_size)).backoff(reconnect_backoff()));
     let mut is_interrupted = false;
     while let Some(event) = events.next().await {
         match event {

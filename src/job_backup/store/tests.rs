@@ -40,7 +40,7 @@ impl FakeSecret {
     }
 
     /// Advances the clock and reconciles. Like the sidecar, stores the data only if the result asks for a write.
-    fn reconcile_after(&mut self, elapsed: Duration, live: &LiveCluster) -> Result<BackupAction, BackupError> {
+    fn reconcile_after(&mut self, elapsed: Duration, live: &LiveCluster) -> Result<BackupAction, JobError> {
         self.now += elapsed;
         let mut data = self.data.clone();
         let action = ClusterBackup::open(&mut data, "billing", "dkron")?.reconcile(live, self.now, MINUTE)?;
@@ -60,7 +60,7 @@ impl FakeSecret {
         matches!(self.observe(id, names), BackupAction::Restore(_, ListSummary { job_count: 2, .. }))
     }
 
-    fn finish_restore(&mut self, id: &str) -> Result<(), BackupError> {
+    fn finish_restore(&mut self, id: &str) -> Result<(), JobError> {
         ClusterBackup::open(&mut self.data, "billing", "dkron")?.finish_restore(id)
     }
 

@@ -63,7 +63,7 @@ pub struct Audit<'a> {
 }
 
 /// What the search for blocked jobs has found out about unfinished executions, by job name.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Unfinished {
     /// The run is active, although no server is waiting for its result.
     pub running: BTreeSet<String>,

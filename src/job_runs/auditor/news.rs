@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::common::diagnostics::{CATCH_UP_FAILED, RUNS_MISSED};
 use crate::common::k8s::event_limiter::REPEAT_INTERVAL;
 use crate::common::text::{count_of, list_names};
-use crate::job_runs::RunError;
+use crate::job_runs::JobError;
 use crate::job_runs::report::{Cause, Miss, Outcome};
 
 /// The findings that no Event has announced yet.
@@ -109,7 +109,7 @@ impl News {
     pub fn failed_note(&self) -> Option<String> {
         let (problem, jobs) = self.failed.first_key_value()?;
         let detail = format!("{}: {problem}", list_names(jobs.iter().map(String::as_str)));
-        Some(RunError::new(CATCH_UP_FAILED, detail).to_string())
+        Some(JobError::new(CATCH_UP_FAILED, detail).to_string())
     }
 
     pub fn clear_failed(&mut self) {

@@ -9,15 +9,13 @@ use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use hyper::Method;
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::ListParams;
-use kube::{Api, Client};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::common::names::{env, label};
+use super::context::Context;
+use super::job_monitor::Pods;
 use crate::common::protocol::announcement::Announcement;
-use crate::sidecar::stateful_set::{PAGE_SIZE, Snapshot};
+use crate::health::PodSummary;
 use crate::sidecar::{SidecarConfig, wrapper_client};
 
 /// A new leader repeats its announcement after this time. The interval then doubles, up to [`MAX_INTERVAL`].
@@ -28,23 +26,17 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 const CONCURRENT_REQUESTS: usize = 8;
 
 /// Announces this pod whenever its dkron leads, forever.
-pub async fn run(
-    client: Client,
-    config: SidecarConfig,
-    snapshots: watch::Receiver<Option<Snapshot>>,
-    mut is_leader: watch::Receiver<bool>,
-) {
-    let pods = Api::namespaced(client, &config.namespace);
+pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<bool>) {
     while is_leader.wait_for(|leads| *leads).await.is_ok() {
         let announce_repeatedly = async {
             let mut interval = FIRST_INTERVAL;
             loop {
-                let own_pod = snapshots.borrow().as_ref().and_then(|snapshot| snapshot.announcement.clone());
-                if let Some(own_pod) = own_pod
-                    && let Err(error) = announce(&pods, &config, &own_pod).await
-                {
-                    tracing::debug!(%error, "failed to list the agents");
-                }
+                let own_pod = context.snapshots.borrow().as_ref().and_then(|snapshot| snapshot.announcement.clone());
+                let Some((own_pod, pods)) = own_pod.zip(pods.list(context)) else {
+                    sleep(context.config.timing.retry_delay).await;
+                    continue;
+                };
+                announce(pods, &context.config, &own_pod).await;
                 sleep(interval).await;
                 interval = MAX_INTERVAL.min(interval * 2);
             }
@@ -57,48 +49,33 @@ pub async fn run(
 }
 
 /// Sends `own_pod` to every agent. An agent that cannot be reached is skipped: it can still find the servers by itself.
-async fn announce(pods: &Api<Pod>, config: &SidecarConfig, own_pod: &Announcement) -> anyhow::Result<()> {
+async fn announce(pods: Vec<PodSummary>, config: &SidecarConfig, own_pod: &Announcement) {
     let path = own_pod.to_request_path();
-    let agents = format!("{}=true,!{}", label::INJECTED, label::SERVER_OF);
-    let mut params = ListParams::default().labels(&agents).limit(PAGE_SIZE);
-    loop {
-        let page = timeout(config.timing.api_timeout, pods.list(&params)).await??;
-        let addresses: Vec<_> = page.items.into_iter().filter_map(|pod| wrapper_address(&pod)).collect();
-        let send = |ip| wrapper_client::request(config, ip, Method::POST, &path).map(drop);
-        stream::iter(addresses).for_each_concurrent(CONCURRENT_REQUESTS, send).await;
-        match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => params = params.continue_token(&token),
-            None => return Ok(()),
-        }
-    }
+    let addresses: Vec<_> = pods.into_iter().filter_map(|pod| agent_address(&pod)).collect();
+    let send = |ip| wrapper_client::request(config, ip, Method::POST, &path).map(drop);
+    stream::iter(addresses).for_each_concurrent(CONCURRENT_REQUESTS, send).await;
 }
 
 /// The address of an agent's wrapper, if the agent is running and its wrapper listens. Otherwise the port may belong to
 /// another program.
-fn wrapper_address(pod: &Pod) -> Option<IpAddr> {
-    let mut variables =
-        pod.spec.iter().flat_map(|spec| &spec.containers).flat_map(|container| container.env.iter().flatten());
-    let is_closed =
-        variables.any(|variable| variable.name == env::REPORT_RUNS && variable.value.as_deref() == Some("false"));
-    let status = pod.status.as_ref().filter(|status| status.phase.as_deref() == Some("Running") && !is_closed)?;
-    status.pod_ip.as_ref()?.parse().ok()
+fn agent_address(pod: &PodSummary) -> Option<IpAddr> {
+    pod.ips.first().copied().filter(|_| !pod.is_server && pod.running_since.is_some() && pod.wrapper_port.is_some())
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use k8s_openapi::jiff::Timestamp;
 
     use super::*;
 
     #[test]
     fn contacts_only_a_running_agent_whose_wrapper_listens() {
-        let address = |phase: &str, report_runs: &str| {
-            let container = json!({"name": "dkron", "env": [{"name": env::REPORT_RUNS, "value": report_runs}]});
-            let pod = json!({"spec": {"containers": [container]}, "status": {"phase": phase, "podIP": "10.0.0.9"}});
-            wrapper_address(&serde_json::from_value(pod).expect("a pod"))
-        };
-        assert_eq!(address("Running", "true"), Some([10, 0, 0, 9].into()));
-        assert_eq!(address("Running", "false"), None);
-        assert_eq!(address("Failed", "true"), None);
+        let ip = IpAddr::from([10, 0, 0, 9]);
+        let running_since = Some(Timestamp::UNIX_EPOCH);
+        let agent = PodSummary { ips: vec![ip], running_since, wrapper_port: Some(8947), ..PodSummary::default() };
+        assert_eq!(agent_address(&agent), Some(ip));
+        assert_eq!(agent_address(&PodSummary { wrapper_port: None, ..agent.clone() }), None);
+        assert_eq!(agent_address(&PodSummary { running_since: None, ..agent.clone() }), None);
+        assert_eq!(agent_address(&PodSummary { is_server: true, ..agent }), None);
     }
 }

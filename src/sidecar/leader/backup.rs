@@ -1,7 +1,6 @@
 //! Backs up the jobs to a Secret, and restores them, while this server is the leader and its scheduler is running.
 //!
-//! This module schedules the rounds of [`crate::job_backup::sync`], and reports their results. Each round begins by
-//! reading the [job list](super::job_list), even if the backup is off, because the job monitor needs it too.
+//! This module runs a round of [`crate::job_backup::sync`] for each [job list](super::job_list), and reports its result.
 
 use std::time::{Duration, Instant};
 
@@ -15,22 +14,19 @@ use kube::api::PostParams;
 use kube::runtime::events::EventType;
 use serde::de::IgnoredAny;
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use super::context::Context;
-use super::job_list::{self, LatestJobs};
-use crate::common::diagnostics::{self, Code};
+use crate::common::diagnostics;
 use crate::common::k8s::error::root_cause;
-use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::k8s::request::within;
 use crate::common::names::{injected, object};
 use crate::common::text::{count_of, list_names};
 use crate::dkron::direct::DkronSession;
 use crate::dkron::{DkronError, DkronTransport};
-use crate::job_backup::BackupError;
 use crate::job_backup::list::JobList;
 use crate::job_backup::store::{ListSummary, Retained};
 use crate::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
+use crate::job_runs::JobError;
 use crate::job_runs::status::BackupStatus;
 use crate::sidecar::events;
 use crate::sidecar::stateful_set::Snapshot;
@@ -44,82 +40,67 @@ const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8
 
 const EVENT_ACTION: &str = "CopyingJobs";
 
-/// The state of the backup loop. It is discarded when the scheduler stops.
-struct BackupLoop<'a> {
+/// The state of the backup. It is discarded when the scheduler stops.
+pub(super) struct Backup<'a> {
     context: &'a Context,
-    latest_jobs: &'a watch::Sender<LatestJobs>,
+    /// Whether the cluster has the jobs that it is going to get from the backup.
+    is_restore_over: &'a watch::Sender<bool>,
     synchronizer: Synchronizer,
     /// Since when every round has failed in a way that a retry may fix.
     failing_since: Option<Instant>,
     /// Problems that are detected only once, and whose Event has not been published yet.
-    unreported: Vec<BackupError>,
-    /// Limits the warning Events, by diagnostic code.
-    limiter: EventLimiter,
-}
-
-/// Runs the backup loop until it is cancelled. dkron's scheduler must be running, or the job list may be incomplete.
-pub(super) async fn run(
-    context: &Context,
-    latest_jobs: &watch::Sender<LatestJobs>,
-    mut is_leader: watch::Receiver<bool>,
-) {
-    let mut backup = BackupLoop {
-        context,
-        latest_jobs,
-        synchronizer: Synchronizer::default(),
-        failing_since: None,
-        unreported: Vec::new(),
-        limiter: EventLimiter::default(),
-    };
-    while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
-        // Stop at the first sign of lost leadership. dkron would forward the rest of a restore to the next leader,
-        // whose own sidecar continues it too.
-        let delay = tokio::select! {
-            delay = backup.run_round() => delay,
-            _ = is_leader.wait_for(|is_leader| !*is_leader) => continue,
-        };
-        sleep(delay).await;
-    }
+    unreported: Vec<JobError>,
 }
 
 /// Reports in the status and the metric that the backup cannot start, because the scheduler's state cannot be read.
 pub(super) fn report_blocked(context: &Context) {
     if context.snapshots.borrow().as_ref().is_some_and(|snapshot| snapshot.backup_enabled) {
-        let problem = BackupError::transient("dkron does not answer GET /debug/vars");
+        let problem = JobError::transient("dkron does not answer GET /debug/vars");
         context.metrics.set_backup_problem(Some(problem.code));
         let backup = BackupStatus::Failed { error: problem.to_string(), restoring: false };
-        context.status.send_modify(|status| status.backup = backup);
+        context.show(|status| status.backup = backup);
     }
 }
 
-impl BackupLoop<'_> {
-    /// Runs and reports one round, and returns the delay before the next.
-    async fn run_round(&mut self) -> Duration {
-        let Context { config, metrics, snapshots, .. } = self.context;
+impl<'a> Backup<'a> {
+    pub fn new(context: &'a Context, is_restore_over: &'a watch::Sender<bool>) -> Self {
+        let synchronizer = Synchronizer::default();
+        Self { context, is_restore_over, synchronizer, failing_since: None, unreported: Vec::new() }
+    }
+
+    /// Runs and reports one round, for a cluster with `job_count` jobs. Returns the delay before the next round, if it
+    /// should come early.
+    pub async fn run_round(
+        &mut self,
+        snapshot: &Snapshot,
+        jobs: Result<Option<JobList>, JobError>,
+        job_count: usize,
+    ) -> Option<Duration> {
+        let Context { config, metrics, .. } = self.context;
         let timing = config.timing;
-        let Some(snapshot) = snapshots.borrow().clone() else { return timing.retry_delay };
-        let jobs = job_list::read(self.context, self.latest_jobs, snapshot.backup_enabled).await;
-        let mut interval = timing.job_list_interval(self.context.status.borrow().count.unwrap_or(0));
+        let mut delay = None;
         let result = match jobs {
-            Ok(Some(jobs)) => self.sync(&snapshot, jobs).await,
+            Ok(Some(jobs)) => self.sync(snapshot, jobs).await,
             Err(problem) if snapshot.backup_enabled => Err(problem),
             result => {
                 metrics.set_backup_problem(None);
                 self.set_status(BackupStatus::Disabled);
                 self.synchronizer = Synchronizer::default();
-                return if result.is_ok() { interval } else { timing.backup_retry_delay };
+                self.is_restore_over.send_replace(true);
+                return result.is_err().then_some(timing.backup_retry_delay);
             }
         };
         let problem = match result {
             Ok(Some(outcome)) => {
                 // The job monitor is waiting for the restored jobs.
                 if matches!(outcome, Outcome::Restored { .. } | Outcome::Resumed { .. }) {
-                    interval = timing.retry_delay;
+                    delay = Some(timing.retry_delay);
                 }
+                self.is_restore_over.send_replace(true);
                 self.report(outcome).await;
                 None
             }
-            Ok(None) => return timing.backup_retry_delay,
+            Ok(None) => return Some(timing.backup_retry_delay),
             Err(problem) => Some(problem),
         };
         while let Some(unreported) = self.unreported.last().cloned()
@@ -132,7 +113,7 @@ impl BackupLoop<'_> {
         let recent_restore_problem =
             [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED, diagnostics::ONE_OFF_JOBS_DISABLED]
                 .into_iter()
-                .find(|code| self.has_warned_recently(*code));
+                .find(|code| self.context.has_warned(&code.to_string()));
         metrics.set_backup_problem(problem.as_ref().map(|problem| problem.code).or(recent_restore_problem));
 
         // A refusal may be transient too, because the controller grants access only once the first pod exists.
@@ -143,21 +124,22 @@ impl BackupLoop<'_> {
         match problem {
             Some(problem) if self.failing_since.is_some_and(|since| since.elapsed() < timing.backup_interval) => {
                 tracing::info!("{problem}");
-                return timing.backup_retry_delay;
+                return Some(timing.backup_retry_delay);
             }
             Some(problem) => {
                 self.synchronizer.resync();
                 let restoring = self.synchronizer.is_restoring;
+                self.is_restore_over.send_replace(!restoring && job_count > 0);
                 self.set_status(BackupStatus::Failed { error: problem.to_string(), restoring });
                 self.warn(&problem).await;
             }
             None => {}
         }
-        interval
+        delay
     }
 
     /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
-    async fn sync(&mut self, snapshot: &Snapshot, jobs: JobList) -> Result<Option<Outcome>, BackupError> {
+    async fn sync(&mut self, snapshot: &Snapshot, jobs: JobList) -> Result<Option<Outcome>, JobError> {
         let Context { config, metrics, .. } = self.context;
         let environment = PodEnvironment {
             context: self.context,
@@ -169,7 +151,7 @@ impl BackupLoop<'_> {
             return Err(problem);
         }
         let state = events::fetch_wrapper_state(config).await;
-        let state = state.ok_or_else(|| BackupError::transient("failed to read the wrapper's state"))?;
+        let state = state.ok_or_else(|| JobError::transient("failed to read the wrapper's state"))?;
         let Some(owner) = state.owner else { return Ok(None) };
         let Some(id) = &owner.cluster_id else { return Ok(None) };
         // A cluster that already ran before it was injected has no ID at first, and later takes its StatefulSet's UID.
@@ -207,7 +189,7 @@ impl BackupLoop<'_> {
                 self.set_saved(Some(backup), created.count == backup.job_count);
                 self.unreported.extend(created.rejection());
                 let held = (!held.is_empty()).then(|| list_names(held.iter().map(String::as_str)));
-                self.unreported.extend(held.map(|names| BackupError::new(diagnostics::ONE_OFF_JOBS_DISABLED, names)));
+                self.unreported.extend(held.map(|names| JobError::new(diagnostics::ONE_OFF_JOBS_DISABLED, names)));
                 let restored = count_of(backup.job_count.saturating_sub(created.rejected.len()), "job");
                 self.announce(
                     "JobsRestored",
@@ -232,7 +214,7 @@ impl BackupLoop<'_> {
     }
 
     fn set_status(&self, backup: BackupStatus) {
-        self.context.status.send_modify(|status| status.backup = backup);
+        self.context.show(|status| status.backup = backup);
     }
 
     fn set_saved(&self, latest: Option<ListSummary>, current: bool) {
@@ -240,16 +222,9 @@ impl BackupLoop<'_> {
         self.set_status(latest.map_or(BackupStatus::Empty, saved));
     }
 
-    fn has_warned_recently(&self, code: Code) -> bool {
-        !self.limiter.is_due(&code.to_string(), Instant::now())
-    }
-
     /// Logs the problem and publishes a warning Event, unless a problem with the same code was reported recently.
     /// Returns `false` if the attempt should be retried.
-    async fn warn(&mut self, problem: &BackupError) -> bool {
-        if self.has_warned_recently(problem.code) {
-            return true;
-        }
+    async fn warn(&self, problem: &JobError) -> bool {
         let reason = match problem.code {
             diagnostics::BACKUP_EXPOSED_TO_JOBS | diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
             diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REJECTED | diagnostics::ONE_OFF_JOBS_DISABLED => {
@@ -259,23 +234,17 @@ impl BackupLoop<'_> {
             diagnostics::JOBS_VANISHED => "JobsVanished",
             _ => "JobsCopyFailed",
         };
-        tracing::warn!("{problem}");
-        let is_published =
-            self.context.publish_event(EventType::Warning, EVENT_ACTION, reason, &problem.to_string()).await;
-        if is_published {
-            self.limiter.record_published(problem.code.to_string(), Instant::now());
-        }
-        is_published
+        self.context.warn_once(&[problem.code.to_string()], EVENT_ACTION, reason, &problem.to_string()).await
     }
 }
 
-fn describe_retained(retained: &Retained) -> BackupError {
+fn describe_retained(retained: &Retained) -> JobError {
     let (code, names) = match retained {
         Retained::Vanished(names) => (diagnostics::JOBS_VANISHED, names),
         Retained::NotRestored(names) => (diagnostics::CLUSTER_HAS_JOBS, names),
     };
     let names = list_names(names.iter().map(String::as_str));
-    BackupError::new(code, format!("{names}; `dkron-ha jobs export --copy=kept` has them for 7 days"))
+    JobError::new(code, format!("{names}; `dkron-ha jobs export --copy=kept` has them for 7 days"))
 }
 
 /// This pod's dkron and API server.
@@ -288,23 +257,23 @@ struct PodEnvironment<'a> {
 
 impl PodEnvironment<'_> {
     /// Returns the problem to report if jobs can read the ServiceAccount's token.
-    fn exposure(&self) -> Option<BackupError> {
+    fn exposure(&self) -> Option<JobError> {
         let detail = format!("container {} mounts the ServiceAccount token", self.token_shared_with.as_ref()?);
-        Some(BackupError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail))
+        Some(JobError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail))
     }
 
     fn secrets(&self) -> Api<Secret> {
         Api::namespaced(self.context.client.clone(), &self.context.config.namespace)
     }
 
-    async fn send<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, BackupError> {
+    async fn send<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, JobError> {
         match within(SECRET_REQUEST_TIMEOUT, request).await {
             Ok(response) => Ok(response),
             Err(kube::Error::Api(status)) => {
                 let lacks_role = status.code == 403 && status.message.contains("cannot ");
-                Err(self.exposure().filter(|_| lacks_role).unwrap_or_else(|| BackupError::transient(status.message)))
+                Err(self.exposure().filter(|_| lacks_role).unwrap_or_else(|| JobError::transient(status.message)))
             }
-            Err(error) => Err(BackupError::transient(format!("cannot reach the API server: {}", root_cause(&error)))),
+            Err(error) => Err(JobError::transient(format!("cannot reach the API server: {}", root_cause(&error)))),
         }
     }
 }
@@ -316,11 +285,11 @@ impl DkronTransport for PodEnvironment<'_> {
 }
 
 impl Environment for PodEnvironment<'_> {
-    async fn read_secret(&self) -> Result<Secret, BackupError> {
+    async fn read_secret(&self) -> Result<Secret, JobError> {
         self.send(self.secrets().get(object::JOB_BACKUP_SECRET)).await
     }
 
-    async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
+    async fn write_secret(&self, secret: Secret) -> Result<(), JobError> {
         let params = PostParams { field_manager: Some(injected::SIDECAR_CONTAINER.into()), ..PostParams::default() };
         let replace = async {
             // `Api::replace` would keep several copies of the Secret in memory, most of them for the response.
@@ -335,7 +304,7 @@ impl Environment for PodEnvironment<'_> {
         self.send(replace).await.map(drop)
     }
 
-    async fn confirm_leadership(&self) -> Result<(), BackupError> {
+    async fn confirm_leadership(&self) -> Result<(), JobError> {
         Ok(self.context.confirm_leadership().await?)
     }
 

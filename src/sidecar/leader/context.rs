@@ -1,7 +1,8 @@
-//! The clients and shared state of the loops that run on the leader: the job backup and the job monitor.
+//! The clients of the loops that run on the leader, and the status and the Events that those loops publish.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use hyper::Method;
 use k8s_openapi::jiff::tz::TimeZone;
@@ -10,6 +11,7 @@ use kube::runtime::events::{Event, EventType};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::names::path;
 use crate::common::protocol::runs::RunActivity;
 use crate::dkron::direct::DkronApi;
@@ -22,15 +24,47 @@ use crate::sidecar::metrics::Metrics;
 use crate::sidecar::stateful_set::Snapshot;
 use crate::sidecar::{events, wrapper_client};
 
+/// The `action` of the Events about blocked jobs, missed runs and findings.
+pub(super) const MONITORING: &str = "MonitoringJobs";
+
 pub struct Context {
     pub client: Client,
     pub config: SidecarConfig,
     pub metrics: Arc<Metrics>,
     pub snapshots: watch::Receiver<Option<Snapshot>>,
-    pub status: watch::Sender<JobsStatus>,
+    status: watch::Sender<JobsStatus>,
+    limiter: Mutex<EventLimiter>,
 }
 
 impl Context {
+    pub fn new(
+        client: Client,
+        config: SidecarConfig,
+        metrics: Arc<Metrics>,
+        snapshots: watch::Receiver<Option<Snapshot>>,
+        status: watch::Sender<JobsStatus>,
+    ) -> Self {
+        Self { client, config, metrics, snapshots, status, limiter: Mutex::default() }
+    }
+
+    /// Changes the status that the sidecar serves.
+    pub(super) fn show(&self, change: impl FnOnce(&mut JobsStatus)) {
+        self.status.send_modify(change);
+    }
+
+    /// The status as `dkron-ha status` would receive it. It is for display, so no decision about a job may depend on it.
+    pub(super) fn shown(&self) -> JobsStatus {
+        self.status.borrow().clone()
+    }
+
+    /// Forgets what has been published during a scheduler's term.
+    pub(super) fn reset(&self) {
+        self.status.send_replace(JobsStatus::default());
+        self.metrics.set_backup_problem(None);
+        self.metrics.set_findings(&[]);
+        *self.limiter() = EventLimiter::default();
+    }
+
     pub(super) fn dkron(&self) -> Dkron<'_, DkronApi> {
         Dkron(&self.config.dkron)
     }
@@ -74,11 +108,31 @@ impl Context {
         None
     }
 
-    /// Logs a finding of the job monitor, and publishes it as a warning Event. Returns `false` if the attempt should be
-    /// retried.
-    pub(super) async fn warn(&self, reason: &str, note: &str) -> bool {
+    /// Logs a problem, and publishes it as a warning Event. Returns `false` if the attempt should be retried.
+    pub(super) async fn warn(&self, action: &str, reason: &str, note: &str) -> bool {
         tracing::warn!("{note}");
-        self.publish_event(EventType::Warning, "MonitoringJobs", reason, note).await
+        self.publish_event(EventType::Warning, action, reason, note).await
+    }
+
+    /// Like [`Self::warn`], unless there has been a recent warning about each of the things that `keys` name.
+    pub(super) async fn warn_once(&self, keys: &[String], action: &str, reason: &str, note: &str) -> bool {
+        if keys.iter().all(|key| self.has_warned(key)) {
+            return true;
+        }
+        let is_published = self.warn(action, reason, note).await;
+        for key in keys.iter().filter(|_| is_published) {
+            self.limiter().record_published(key.clone(), Instant::now());
+        }
+        is_published
+    }
+
+    /// Whether [`Self::warn_once`] has recently published an Event with this key.
+    pub(super) fn has_warned(&self, key: &str) -> bool {
+        !self.limiter().is_due(key, Instant::now())
+    }
+
+    fn limiter(&self) -> MutexGuard<'_, EventLimiter> {
+        self.limiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Publishes an Event on the StatefulSet, which outlives its pods, or on this pod if it has none. Returns `false` if

@@ -1,5 +1,6 @@
 //! The leader's sidecar tells the agents in its namespace where the leader is.
 
+use dkron_ha::common::names::env;
 use dkron_ha::common::protocol::announcement::Announcement;
 use serde_json::json;
 use test_support::wait::asynchronous::wait_until;
@@ -12,7 +13,11 @@ use crate::sidecar::{TestSidecar, patient_timing};
 async fn only_the_leader_announces_itself() {
     let agent = json!({
         "metadata": {"name": "worker", "namespace": "jobs", "labels": {"dkron-ha.io/injected": "true"}},
-        "status": {"phase": "Running", "podIP": "127.0.0.1"}
+        "spec": {"containers": [{"name": "dkron", "env": [{"name": env::ROLE, "value": "agent"}]}]},
+        "status": {
+            "phase": "Running", "podIP": "127.0.0.1",
+            "containerStatuses": [{"name": "dkron", "state": {"running": {"startedAt": "2026-06-01T09:00:00Z"}}}]
+        }
     });
     let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.9", false), agent]).await;
     let dkron = MockServer::start(FOLLOWER).await;

@@ -1,7 +1,7 @@
 //! Derives the cluster's [findings](crate::health) while this server is the leader, and publishes them as metrics and
 //! Events.
 
-use std::time::Instant;
+use std::slice;
 
 use hyper::Method;
 use k8s_openapi::jiff::Timestamp;
@@ -9,15 +9,13 @@ use tokio::time::sleep;
 
 use super::pods::Pods;
 use crate::common::diagnostics;
-use crate::common::k8s::event_limiter::EventLimiter;
 use crate::health::{self, Cluster, Finding, JobsReport, PodSummary, Wrappers};
-use crate::job_runs::RunError;
-use crate::sidecar::leader::context::Context;
+use crate::job_runs::JobError;
+use crate::sidecar::leader::context::{Context, MONITORING};
 use crate::sidecar::wrapper_client;
 
 /// Runs forever.
 pub async fn run(context: &Context, pods: &Pods) {
-    let mut limiter = EventLimiter::default();
     loop {
         sleep(context.config.timing.findings_interval).await;
         let Some(cluster) = observe(context, pods).await else { continue };
@@ -25,10 +23,8 @@ pub async fn run(context: &Context, pods: &Pods) {
         context.metrics.set_findings(&findings);
         for finding in &findings {
             let Some(reason) = event_reason(finding, &cluster) else { continue };
-            let note = RunError::new(finding.code, format!("{}; {}", finding.problem, finding.fix)).to_string();
-            if limiter.is_due(&finding.problem, Instant::now()) && context.warn(reason, &note).await {
-                limiter.record_published(finding.problem.clone(), Instant::now());
-            }
+            let note = JobError::new(finding.code, format!("{}; {}", finding.problem, finding.fix)).to_string();
+            context.warn_once(slice::from_ref(&finding.problem), MONITORING, reason, &note).await;
         }
     }
 }
@@ -46,10 +42,10 @@ fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
 }
 
 async fn observe(context: &Context, pods: &Pods) -> Option<Cluster> {
-    let pods: Vec<_> = pods.summaries.borrow().as_ref()?.values().cloned().collect();
+    let pods = pods.list(context)?;
     let name = pods.iter().find(|pod| pod.name == context.config.pod)?.cluster.clone()?;
     let replicas = context.snapshots.borrow().as_ref()?.replicas;
-    let status = context.status.borrow().clone();
+    let status = context.shown();
     Some(Cluster {
         namespace: context.config.namespace.clone(),
         replicas,

@@ -4,6 +4,7 @@
 //!
 //! | module | purpose | I/O |
 //! | --- | --- | --- |
+//! | `term` | what the loops of one scheduler's term pass to each other | no |
 //! | `proof` | whether the run behind an unfinished execution has ended | no |
 //! | `scan` | whose executions to read next | no |
 //! | `unblock` | finds and closes lost executions | yes |
@@ -18,6 +19,7 @@ mod pods;
 mod proof;
 mod records;
 mod scan;
+mod term;
 mod unblock;
 
 use std::time::Duration;
@@ -26,13 +28,15 @@ use k8s_openapi::jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::backup;
+pub use pods::Pods;
+
+use super::backup::{self, Backup};
 use super::context::Context;
+use super::job_list::JobReader;
 use crate::job_runs::report::SchedulerStart;
-use crate::job_runs::status::{BackupStatus, JobsStatus, SchedulerState};
-use audit::{AuditLoop, Sighting};
-use pods::Pods;
-use proof::Terminations;
+use crate::job_runs::status::{BackupStatus, SchedulerState};
+use audit::AuditLoop;
+use term::{Sighting, Term};
 use unblock::Unblocker;
 
 /// Each job lengthens the interval between two checks of the scheduler by this much, because dkron's answer lists all
@@ -46,24 +50,18 @@ const TOLERATED_LEADER_POLLS: u32 = 6;
 const MAX_SIGHTING_DELAY: Duration = Duration::from_secs(10);
 
 /// Monitors the jobs whenever this server is the leader.
-pub async fn run(context: Context, mut is_leader: watch::Receiver<bool>) {
-    let pods = Pods::default();
-    let monitor = async {
-        while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
-            let mut audit = AuditLoop::new(&context);
-            // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
-            tokio::select! {
-                () = monitor_scheduler(&context, &mut audit, &pods.terminations, is_leader.clone()) => {}
-                () = findings::run(&context, &pods) => {}
-                () = wait_for_lost_leadership(&context, &mut is_leader) => {}
-            }
-            context.status.send_replace(JobsStatus::default());
-            context.metrics.set_backup_problem(None);
-            context.metrics.set_findings(&[]);
-            audit.record_stop().await;
+pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<bool>) {
+    while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
+        let mut audit = AuditLoop::new(context);
+        // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
+        tokio::select! {
+            () = run_term(context, &mut audit, pods, is_leader.clone()) => {}
+            () = findings::run(context, pods) => {}
+            () = wait_for_lost_leadership(context, &mut is_leader) => {}
         }
-    };
-    tokio::join!(monitor, pods.watch(&context));
+        context.reset();
+        audit.record_stop().await;
+    }
 }
 
 /// Returns once dkron has not been the leader for several polls. A single poll can fail because dkron is busy.
@@ -75,67 +73,64 @@ async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Rece
 }
 
 /// Waits for dkron's scheduler to start, and backs up and monitors the jobs until it stops.
-async fn monitor_scheduler(
-    context: &Context,
-    audit: &mut AuditLoop<'_>,
-    terminations: &watch::Sender<Terminations>,
-    is_leader: watch::Receiver<bool>,
-) {
-    // A new leader's job list is incomplete until its scheduler has started.
+async fn run_term(context: &Context, audit: &mut AuditLoop<'_>, pods: &Pods, is_leader: watch::Receiver<bool>) {
+    let term = Term::new(wait_for_scheduler(context).await);
+    let work = async {
+        let zone = context.local_zone().await;
+        let unblocker = Unblocker::new(context, &pods.terminations, zone.clone());
+        tokio::join!(unblocker.run(&term.jobs, &term.unfinished), audit.run(&term, zone));
+    };
+    let backup = Backup::new(context, &term.is_restore_over);
+    // The loops run concurrently, because a restore can take minutes and must not delay the heartbeats.
+    tokio::select! {
+        () = work => {}
+        () = JobReader::new(context, &term.jobs).run(backup, is_leader) => {}
+        () = follow_scheduler(context, &term) => {}
+    }
+}
+
+/// A new leader's job list is incomplete until this returns.
+async fn wait_for_scheduler(context: &Context) -> SchedulerStart {
+    let timing = context.config.timing;
     let mut idle_at = None;
-    let began_at = Timestamp::now();
-    context.status.send_modify(|status| status.waiting_since = Some(began_at));
-    loop {
+    let elected_by = Timestamp::now();
+    context.show(|status| status.waiting_since = Some(elected_by));
+    let state = loop {
         let asked_at = Timestamp::now();
         match check_scheduler(context).await {
-            Some(SchedulerState::Running | SchedulerState::Unknown) => break,
             Some(SchedulerState::Stopped) => idle_at = Some(asked_at),
-            None if asked_at > idle_at.unwrap_or(began_at) + context.config.timing.backup_interval => {
-                backup::report_blocked(context);
+            Some(state) => break state,
+            None if asked_at > idle_at.unwrap_or(elected_by) + timing.backup_interval => {
+                backup::report_blocked(context)
             }
             None => {}
         }
-        sleep(context.config.timing.leader_poll_interval).await;
-    }
-    context.status.send_modify(|status| {
+        sleep(timing.leader_poll_interval).await;
+    };
+    context.show(|status| {
         status.waiting_since = None;
         status.backup = BackupStatus::Pending;
     });
     let started_by = Timestamp::now();
-    if context.status.borrow().scheduler == SchedulerState::Unknown {
-        sleep(context.config.timing.log_replay_delay).await;
+    if state == SchedulerState::Unknown {
+        sleep(timing.log_replay_delay).await;
     }
-    let sighting = watch::Sender::new(Sighting { at: started_by, next_within: Duration::ZERO });
-    let start = SchedulerStart { elected_by: began_at, idle_at, started_by, is_history_lost: false };
-    let latest_jobs = watch::Sender::new(None);
-    let work = async {
-        let zone = context.local_zone().await;
-        let unblocker = Unblocker::new(context, terminations, zone.clone());
-        tokio::join!(
-            unblocker.run(latest_jobs.subscribe()),
-            audit.run(start, latest_jobs.subscribe(), zone, sighting.subscribe())
-        );
-    };
-    tokio::select! {
-        () = work => {}
-        () = backup::run(context, &latest_jobs, is_leader) => {}
-        () = follow_scheduler(context, &sighting) => {}
-    }
+    SchedulerStart { elected_by, idle_at, started_by, is_history_lost: false }
 }
 
-/// Keeps `sighting` up to date, and returns when the scheduler has stopped or may have been interrupted.
-async fn follow_scheduler(context: &Context, sighting: &watch::Sender<Sighting>) {
+/// Keeps the term's sighting up to date, and returns when the scheduler has stopped or may have been interrupted.
+async fn follow_scheduler(context: &Context, term: &Term) {
     let timing = context.config.timing;
     let mut previous: Option<Sighting> = None;
     let mut snapshots = context.snapshots.clone();
     loop {
         let at = Timestamp::now();
-        let jobs = u32::try_from(context.status.borrow().count.unwrap_or(0)).unwrap_or(0);
+        let jobs = u32::try_from(term.jobs.count()).unwrap_or(0);
         let interval = timing.scheduler_poll_interval + SCHEDULER_POLL_DELAY_PER_JOB * jobs;
         match check_scheduler(context).await {
             Some(SchedulerState::Stopped) => return,
             Some(_) if previous.is_some_and(|seen| at > seen.at + seen.next_within + MAX_SIGHTING_DELAY) => return,
-            Some(_) => drop(sighting.send_replace(*previous.insert(Sighting { at, next_within: interval }))),
+            Some(_) => drop(term.sighting.send_replace(*previous.insert(Sighting { at, next_within: interval }))),
             None => {}
         }
         // The scheduler of a terminating pod is about to stop. Check it more often, so that the gap starts precisely.
@@ -156,6 +151,6 @@ async fn check_scheduler(context: &Context) -> Option<SchedulerState> {
             return None;
         }
     };
-    context.status.send_modify(|status| status.scheduler = state);
+    context.show(|status| status.scheduler = state);
     Some(state)
 }

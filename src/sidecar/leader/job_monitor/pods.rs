@@ -1,17 +1,14 @@
 //! Watches the injected pods of the namespace. Followers do this too, because the status of a deleted pod is gone by the
 //! time that another server has become the leader.
 
-use std::collections::BTreeMap;
-
-use futures_util::StreamExt as _;
 use k8s_openapi::api::core::v1::Pod;
-use kube::runtime::watcher::Event;
-use kube::runtime::{WatchStreamExt as _, watcher};
-use kube::{Api, ResourceExt as _};
+use kube::Api;
+use kube::runtime::watcher::{Config, Event};
 use tokio::sync::watch;
 
 use super::proof::Terminations;
-use crate::common::k8s::watch::reconnect_backoff;
+use crate::common::k8s::cache::Cache;
+use crate::common::k8s::watch::watch_forever;
 use crate::common::names::label;
 use crate::health::PodSummary;
 use crate::sidecar::leader::context::Context;
@@ -20,41 +17,25 @@ use crate::sidecar::stateful_set::PAGE_SIZE;
 #[derive(Default)]
 pub struct Pods {
     pub terminations: watch::Sender<Terminations>,
-    /// The pods that exist, by name. `None` until they have been listed.
-    pub summaries: watch::Sender<Option<Summaries>>,
+    summaries: Cache<PodSummary>,
 }
-
-type Summaries = BTreeMap<String, PodSummary>;
 
 impl Pods {
     /// Runs forever.
     pub async fn watch(&self, context: &Context) {
         let pods = Api::<Pod>::namespaced(context.client.clone(), &context.config.namespace);
-        let filter = watcher::Config::default().labels(&format!("{}=true", label::INJECTED)).page_size(PAGE_SIZE);
-        let mut events = watcher(pods, filter).backoff(reconnect_backoff()).boxed();
-        let mut listed = Summaries::new();
-        while let Some(event) = events.next().await {
-            if let Ok(Event::InitApply(pod) | Event::Apply(pod) | Event::Delete(pod)) = &event {
+        let filter = Config::default().labels(&format!("{}=true", label::INJECTED)).page_size(PAGE_SIZE);
+        let record = |event: &Event<Pod>| {
+            if let Event::InitApply(pod) | Event::Apply(pod) | Event::Delete(pod) = event {
                 self.terminations.send_modify(|terminations| terminations.record(pod));
             }
-            match event {
-                Ok(Event::Init) => listed.clear(),
-                Ok(Event::InitApply(pod)) => {
-                    listed.extend(PodSummary::new(&pod).map(|summary| (pod.name_any(), summary)));
-                }
-                Ok(Event::InitDone) => drop(self.summaries.send_replace(Some(std::mem::take(&mut listed)))),
-                Ok(Event::Apply(pod)) => self.replace(pod.name_any(), PodSummary::new(&pod)),
-                Ok(Event::Delete(pod)) => self.replace(pod.name_any(), None),
-                Err(error) => tracing::debug!(%error, "the watch of dkron containers was interrupted"),
-            }
-        }
+            self.summaries.apply(event, PodSummary::new);
+        };
+        watch_forever(pods, filter, record).await;
     }
 
-    fn replace(&self, name: String, summary: Option<PodSummary>) {
-        self.summaries.send_modify(|summaries| {
-            let summaries = summaries.get_or_insert_default();
-            summaries.remove(&name);
-            summaries.extend(summary.map(|summary| (name, summary)));
-        });
+    /// Returns `None` until the pods have been listed.
+    pub fn list(&self, context: &Context) -> Option<Vec<PodSummary>> {
+        self.summaries.has_synced().then(|| self.summaries.list(&context.config.namespace))
     }
 }

@@ -14,15 +14,15 @@ use tokio::time::sleep;
 use super::proof::{self, Evidence, FollowUp, Proof, Terminations, Verdict};
 use super::scan::{self, Priority};
 use crate::common::diagnostics;
-use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::text::list_names;
 use crate::dkron::types::{Execution, Job, Member};
 use crate::dkron::{DkronError, grpc, if_found};
+use crate::job_runs::audit;
 use crate::job_runs::budget::Budget;
 use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
-use crate::job_runs::{Jobs, RunError};
-use crate::sidecar::leader::context::Context;
-use crate::sidecar::leader::job_list::{self, LatestJobs};
+use crate::job_runs::{JobError, Jobs};
+use crate::sidecar::leader::context::{Context, MONITORING};
+use crate::sidecar::leader::job_list::LatestJobs;
 use crate::sidecar::stateful_set::Snapshot;
 
 /// The start of the output of every execution that the sidecar closes.
@@ -67,7 +67,6 @@ pub struct Unblocker<'a> {
     unfinished: BTreeMap<String, Vec<Unfinished>>,
     /// The last request from `dkron-ha jobs unblock` that was carried out.
     handled_request: Option<UnblockRequest>,
-    limiter: EventLimiter,
 }
 
 impl<'a> Unblocker<'a> {
@@ -80,25 +79,24 @@ impl<'a> Unblocker<'a> {
             last_read: HashMap::new(),
             unfinished: BTreeMap::new(),
             handled_request: None,
-            limiter: EventLimiter::default(),
         }
     }
 
-    /// Runs forever, and searches each new job list.
-    pub async fn run(mut self, mut latest_jobs: watch::Receiver<LatestJobs>) {
+    /// Runs forever, and searches each new job list. Sends what it has found to `found`.
+    pub async fn run(mut self, latest_jobs: &LatestJobs, found: &watch::Sender<audit::Unfinished>) {
         let timing = self.context.config.timing;
         let mut snapshots = self.context.snapshots.clone();
         let mut searched = Timestamp::MIN;
         loop {
             let mut result = self.handle_request().await;
-            if let Some(jobs) = job_list::newer_than(&mut latest_jobs, searched) {
+            if let Some(jobs) = latest_jobs.newer_than(searched) {
                 let search = self.search(&jobs).await;
                 searched = if search.is_ok() { jobs.read_at } else { searched };
                 result = result.and(search);
             }
             result = result.and(self.follow_up().await);
             let is_idle = self.unfinished.is_empty() && result.is_ok();
-            self.report(result.err()).await;
+            self.report(result.err(), found).await;
 
             let seen = self.request();
             let has_new_request = |snapshot: &Option<Snapshot>| {
@@ -108,7 +106,7 @@ impl<'a> Unblocker<'a> {
             tokio::select! {
                 () = sleep(delay), if !is_idle || seen != self.handled_request => {}
                 () = snapshots.wait_for(has_new_request).map(drop) => {}
-                _ = job_list::read_after(&mut latest_jobs, searched), if is_idle => {}
+                () = latest_jobs.wait_for_newer(searched), if is_idle => {}
             }
         }
     }
@@ -345,11 +343,11 @@ impl<'a> Unblocker<'a> {
              check whether that run did its work",
             list_names(jobs.iter().map(String::as_str))
         );
-        self.context.warn("JobUnblocked", &note).await;
+        self.context.warn(MONITORING, "JobUnblocked", &note).await;
     }
 
     /// Publishes the blocked jobs in the status, and in an Event if any has not been reported recently.
-    async fn report(&mut self, error: Option<DkronError>) {
+    async fn report(&self, error: Option<DkronError>, found: &watch::Sender<audit::Unfinished>) {
         let entries = || self.unfinished.values().flatten();
         // dkron takes a running retry for finished, so its lost result blocks the job only while a server waits for it.
         let is_overdue = |entry: &&Unfinished| {
@@ -361,25 +359,23 @@ impl<'a> Unblocker<'a> {
             self.unfinished.values().filter_map(|entries| entries.iter().find(is_overdue)?.to_blocked_job()).collect();
         let running = entries().filter(|entry| entry.verdict == Verdict::Running);
         let running: BTreeSet<_> = running.map(|entry| entry.execution.job_name.clone()).collect();
-        self.context.status.send_modify(|status| {
+        self.context.show(|status| {
             status.blocked.clone_from(&blocked);
-            status.running = running.into_iter().collect();
+            status.running = running.iter().cloned().collect();
             status.blocked_error = error.map(|error| error.to_string());
         });
+        found.send_replace(audit::Unfinished { running, blocked: blocked.iter().map(|job| job.job.clone()).collect() });
 
-        let now = Instant::now();
         let key = |job: &BlockedJob| format!("{}/{}", job.job, job.started_at);
-        let due: Vec<_> = blocked.iter().filter(|job| self.limiter.is_due(&key(job), now)).collect();
+        let due: Vec<_> = blocked.iter().filter(|job| !self.context.has_warned(&key(job))).collect();
         let detail = match due[..] {
             [] => return,
             [job] => format!("{}: {}", list_names([&*job.job]), job.detail),
             _ => format!("{}; run `dkron-ha status` for the causes", list_names(due.iter().map(|job| &*job.job))),
         };
-        if self.context.warn("JobBlocked", &RunError::new(diagnostics::JOB_BLOCKED, detail).to_string()).await {
-            for job in due {
-                self.limiter.record_published(key(job), now);
-            }
-        }
+        let keys: Vec<_> = due.into_iter().map(key).collect();
+        let note = JobError::new(diagnostics::JOB_BLOCKED, detail).to_string();
+        self.context.warn_once(&keys, MONITORING, "JobBlocked", &note).await;
     }
 }
 

@@ -9,10 +9,11 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{Method, Response};
 use dkron_ha::dkron::{DkronError, DkronTransport};
+use dkron_ha::job_backup::order;
 use dkron_ha::job_backup::restore::{self, ManualRestore};
 use dkron_ha::job_backup::store::Retained;
 use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
-use dkron_ha::job_backup::{BackupError, order};
+use dkron_ha::job_runs::JobError;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use test_support::job_api::{Job, JobApi};
@@ -198,12 +199,12 @@ impl DkronTransport for Server<'_> {
     }
 }
 
-fn result_of(delivery: Delivery) -> Result<(), BackupError> {
-    if delivery == Delivery::Succeeds { Ok(()) } else { Err(BackupError::transient("the request failed")) }
+fn result_of(delivery: Delivery) -> Result<(), JobError> {
+    if delivery == Delivery::Succeeds { Ok(()) } else { Err(JobError::transient("the request failed")) }
 }
 
 impl Environment for Server<'_> {
-    async fn read_secret(&self) -> Result<Secret, BackupError> {
+    async fn read_secret(&self) -> Result<Secret, JobError> {
         let delivery = self.wait_for_turn().await;
         let mut world = lock(self.world);
         self.log(&mut world, &format!("reads the Secret: {delivery:?}"));
@@ -212,7 +213,7 @@ impl Environment for Server<'_> {
         result_of(delivery).map(|()| world.secret.read(is_outdated))
     }
 
-    async fn write_secret(&self, secret: Secret) -> Result<(), BackupError> {
+    async fn write_secret(&self, secret: Secret) -> Result<(), JobError> {
         let delivery = self.wait_for_turn().await;
         let world = &mut *lock(self.world);
         // A conflict does the most harm during a restore, so it is more frequent then.
@@ -225,7 +226,7 @@ impl Environment for Server<'_> {
             let is_last_write = world.secret.record.restoring && !lock(&self.reads).job_read_at.is_empty();
             world.coverage.count_if(is_last_write, Situation::LastSecretWriteFailed);
             self.log(world, "fails to write the Secret");
-            return Err(BackupError::transient("the Secret was not written"));
+            return Err(JobError::transient("the Secret was not written"));
         }
         if !world.has(Defect::SecretWritesAreDropped) {
             world.secret.write(secret);
@@ -237,7 +238,7 @@ impl Environment for Server<'_> {
         result_of(delivery)
     }
 
-    async fn confirm_leadership(&self) -> Result<(), BackupError> {
+    async fn confirm_leadership(&self) -> Result<(), JobError> {
         let delivery = self.wait_for_turn().await;
         let mut world = lock(self.world);
         let is_confirmed = self.is_leader(&world) || world.has(Defect::FormerLeaderIsConfirmed);

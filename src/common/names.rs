@@ -252,6 +252,9 @@ pub mod path {
     /// The route on which a wrapper lists what could be a run of one job in its container. The job's name follows this
     /// prefix.
     pub const RUNS: &str = "/v1/runs/";
+    /// The route on which a wrapper serves a time zone file of its container. The zone's name follows this prefix, and is
+    /// empty for the local zone.
+    pub const ZONES: &str = "/v1/zones/";
     /// The route on which the leader's sidecar reports whether jobs are running.
     pub const JOBS_STATUS: &str = "/v1/jobs-status";
     /// The wrapper's route for the liveness probe of the dkron container.

@@ -45,6 +45,12 @@ pub mod flag {
     pub const USERNAME: &str = "username";
     /// The password that the HTTP API of Dkron Pro requires.
     pub const PASSWORD: &str = "password";
+    /// How often the leader tries again to send a run to its node.
+    pub const RUN_MAX_RETRIES: &str = "agent-run-max-retries";
+    /// The pause before the first of those retries. It doubles with each further one.
+    pub const RUN_RETRY_INITIAL_INTERVAL: &str = "agent-run-retry-initial-interval";
+    /// The longest of those pauses.
+    pub const RUN_RETRY_MAX_INTERVAL: &str = "agent-run-retry-max-interval";
 }
 
 /// The dkron subcommand that runs both servers and agents.

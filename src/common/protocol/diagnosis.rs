@@ -25,6 +25,17 @@ pub struct DkronSettings {
     pub region: Option<String>,
     pub api_on_loopback: bool,
     pub data_dir: Option<PathBuf>,
+    pub dispatch_retries: DispatchRetries,
+}
+
+/// How dkron 4.1 tries again to send a run to a node that it cannot reach. The values are as the user wrote them, and
+/// `None` if they are not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DispatchRetries {
+    pub count: Option<String>,
+    pub initial_interval: Option<String>,
+    pub max_interval: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

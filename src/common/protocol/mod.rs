@@ -12,3 +12,4 @@ pub mod diagnosis;
 pub mod notices;
 pub mod runs;
 pub mod state;
+pub mod zone;

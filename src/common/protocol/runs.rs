@@ -23,7 +23,8 @@ pub struct RunActivity {
     pub sockets: Vec<PluginSocket>,
     /// The number of plugins that have outlived their dkron. Such a plugin can continue a run that has no socket.
     pub orphaned_plugins: usize,
-    /// The time zone in which dkron evaluates schedules that name none, if the wrapper can tell.
+    /// The time zone in which dkron evaluates schedules that name none, if the wrapper can tell. Only the sidecars of
+    /// earlier releases read it.
     pub local_zone: Option<LocalZone>,
 }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::sources::SettingSources;
 use crate::common::dkron_args::{FlagValue, flag, is_loopback_address, parse_go_bool};
 use crate::common::names::port;
+use crate::common::protocol::diagnosis::DispatchRetries;
 
 /// dkron's default data directory. It is relative to the working directory.
 const DEFAULT_DATA_DIR: &str = "dkron.data";
@@ -43,6 +44,7 @@ pub struct EffectiveConfig {
     pub joins: Vec<String>,
     /// The `username:password` of Dkron Pro's HTTP API.
     pub login: Option<String>,
+    pub dispatch_retries: DispatchRetries,
 }
 
 impl EffectiveConfig {
@@ -72,6 +74,11 @@ impl EffectiveConfig {
             joins: [sources.values(flag::RETRY_JOIN), sources.values(flag::JOIN)].concat(),
             login: value_or(flag::USERNAME, None)
                 .map(|username| format!("{username}:{}", value_or(flag::PASSWORD, None).unwrap_or_default())),
+            dispatch_retries: DispatchRetries {
+                count: value_or(flag::RUN_MAX_RETRIES, None).map(str::to_owned),
+                initial_interval: value_or(flag::RUN_RETRY_INITIAL_INTERVAL, None).map(str::to_owned),
+                max_interval: value_or(flag::RUN_RETRY_MAX_INTERVAL, None).map(str::to_owned),
+            },
         }
     }
 
@@ -138,8 +145,18 @@ mod tests {
             http_port: None,
             joins: Vec::new(),
             login: None,
+            dispatch_retries: DispatchRetries::default(),
         };
         assert_eq!(resolve(&["dkron", "agent"], &[], &Values::default()), expected);
+    }
+
+    #[test]
+    fn finds_the_retries_of_a_dispatch_in_every_source() {
+        let argv = ["dkron", "agent", "--agent-run-max-retries", "9"];
+        let file = config_file(&[("agent-run-retry-max-interval", "1m")]);
+        let found = resolve(&argv, &[("DKRON_AGENT_RUN_RETRY_INITIAL_INTERVAL", "2s")], &file).dispatch_retries;
+        let values = [found.count, found.initial_interval, found.max_interval];
+        assert_eq!(values, ["9", "2s", "1m"].map(|value| Some(value.to_owned())));
     }
 
     #[test]
@@ -158,6 +175,7 @@ mod tests {
             http_port: Some(http_port),
             joins: Vec::new(),
             login: None,
+            dispatch_retries: DispatchRetries::default(),
         };
         let file = config_file(&[
             ("server", "true"),

@@ -8,7 +8,9 @@ use super::shared_status::SharedStatus;
 use crate::common::names::path;
 use crate::common::protocol::announcement::{Announcement, ClusterRef};
 use crate::common::protocol::state::WrapperState;
+use crate::common::protocol::zone::ZoneFile;
 use crate::wrapper::agent::MemberReport;
+use crate::wrapper::process::time_zones;
 
 const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -20,13 +22,14 @@ const METHOD_NOT_ALLOWED: &str = "405 Method Not Allowed";
 const INTERNAL_SERVER_ERROR: &str = "500 Internal Server Error";
 const SERVICE_UNAVAILABLE: &str = "503 Service Unavailable";
 
-/// The paths of all `GET` routes. [`path::MEMBER`] and [`path::RUNS`] are only prefixes, to which requests append a name.
-const PATHS: [&str; 9] = [
+/// The paths of all `GET` routes. Those that end with a slash are only prefixes, to which requests append a name.
+const PATHS: [&str; 10] = [
     path::STATE,
     path::DIAGNOSIS,
     path::NOTICES,
     path::MEMBER,
     path::RUNS,
+    path::ZONES,
     path::PROBE_LIVE,
     path::PROBE_READY,
     path::PROBE_START,
@@ -101,21 +104,25 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
         return post_announcement(request.query, status);
     }
     let snapshot = status.snapshot();
-    let member_name = request.path.strip_prefix(path::MEMBER);
-    let job_name = request.path.strip_prefix(path::RUNS);
-    if !PATHS.contains(&request.path) && member_name.is_none() && job_name.is_none() {
+    if !PATHS.iter().any(|path| request.path == *path || (path.ends_with('/') && request.path.starts_with(path))) {
         return Response::text(NOT_FOUND, &format!("unknown path; try one of {}", PATHS.join(", ")));
     }
     if request.method != "GET" {
         return Response::text(METHOD_NOT_ALLOWED, "only GET is supported");
     }
-    if let Some(name) = member_name {
+    if let Some(name) = request.path.strip_prefix(path::MEMBER) {
         return get_member(name, snapshot.state.as_ref(), status);
     }
-    if let Some(job) = job_name {
+    if let Some(job) = request.path.strip_prefix(path::RUNS) {
         return match status.runs.observe(&percent_decode_str(job).decode_utf8_lossy()) {
             Ok(activity) => Response::json(&activity),
             Err(error) => Response::text(SERVICE_UNAVAILABLE, &format!("cannot read /proc: {error}")),
+        };
+    }
+    if let Some(zone) = request.path.strip_prefix(path::ZONES) {
+        return match time_zones::read(&percent_decode_str(zone).decode_utf8_lossy()) {
+            Ok(contents) => Response::json(&ZoneFile::new(contents)),
+            Err(error) => Response::text(SERVICE_UNAVAILABLE, &format!("cannot read the time zone file: {error}")),
         };
     }
     match request.path {

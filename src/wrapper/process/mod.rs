@@ -9,6 +9,7 @@
 //! | `process_tree` | identifies dkron, its plugins and its jobs among the wrapper's descendants |
 //! | `jobs` | counts the jobs that run on an agent |
 //! | `run_activity` | lists the processes and sockets that could be a run of a job |
+//! | `time_zones` | finds the time zone files that dkron uses |
 
 pub mod child;
 pub mod dkron_cli;
@@ -18,3 +19,4 @@ pub mod jobs;
 pub mod process_tree;
 pub mod run_activity;
 pub mod signals;
+pub mod time_zones;

@@ -2,23 +2,21 @@
 //! what they mean.
 
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
-use std::{env, fs};
 
-use super::process_tree;
+use super::{process_tree, time_zones};
 use crate::common::clock;
-use crate::common::protocol::runs::{JobProcess, LocalZone, PluginSocket, RunActivity};
+use crate::common::protocol::runs::{JobProcess, PluginSocket, RunActivity};
 use crate::common::protocol::state::Name;
 
 const UNIX_SOCKET_TABLE: &str = "/proc/net/unix";
 
 /// The value in the flags column of `/proc/net/unix` for a listening socket.
 const LISTENING: &str = "00010000";
-
-const LOCAL_TIME_FILE: &str = "/etc/localtime";
 
 /// Identifies this container, and remembers since when dkron has run in it.
 #[derive(Debug, Default)]
@@ -70,7 +68,7 @@ impl RunObserver {
             processes: processes.collect(),
             sockets: sockets.into_iter().map(|path| PluginSocket { created_at: created_at(path) }).collect(),
             orphaned_plugins: process_tree::orphaned_plugins().len(),
-            local_zone: local_zone(),
+            local_zone: time_zones::local_rule(),
         })
     }
 }
@@ -90,29 +88,6 @@ fn plugin_sockets<'a>(table: &'a str, excluded: &BTreeSet<u64>) -> Vec<&'a Path>
         (number.parse::<u64>().is_ok() && !excluded.contains(&inode)).then_some(path)
     });
     paths.collect()
-}
-
-/// Finds dkron's local time zone the way Go does: from the variable `TZ`, or else from `/etc/localtime`.
-fn local_zone() -> Option<LocalZone> {
-    let utc = || Some(LocalZone::Name("UTC".into()));
-    match process_tree::dkron_variable("TZ").or_else(|| env::var("TZ").ok()) {
-        Some(name) => match name.trim_start_matches(':') {
-            "" => utc(),
-            path if path.starts_with('/') => zone_rule(&fs::read(path).ok()?),
-            name => Some(LocalZone::Name(name.into())),
-        },
-        None => match fs::read(LOCAL_TIME_FILE) {
-            Ok(file) => zone_rule(&file),
-            Err(error) if error.kind() == ErrorKind::NotFound => utc(),
-            Err(_) => None,
-        },
-    }
-}
-
-/// Returns the rule in the last line of a time zone file (RFC 8536), which describes the zone's present and future.
-fn zone_rule(file: &[u8]) -> Option<LocalZone> {
-    let last_line = file.strip_prefix(b"TZif")?.strip_suffix(b"\n")?.rsplit(|byte| *byte == b'\n').next()?;
-    str::from_utf8(last_line).ok().filter(|rule| !rule.is_empty()).map(|rule| LocalZone::Rule(rule.into()))
 }
 
 #[cfg(test)]
@@ -162,13 +137,5 @@ mod tests {
         let created_at = fs::metadata(&path).and_then(|file| file.modified()).ok().map(unix_millis);
         let activity = RunObserver::default().observe("job").expect("/proc is readable");
         assert!(activity.sockets.contains(&PluginSocket { created_at }), "{activity:?}");
-    }
-
-    #[test]
-    fn reads_the_rule_of_a_time_zone_file() {
-        let rule = "CET-1CEST,M3.5.0,M10.5.0/3";
-        assert_eq!(zone_rule(format!("TZif2\0\n\u{1}\n{rule}\n").as_bytes()), Some(LocalZone::Rule(rule.into())));
-        assert_eq!(zone_rule(b"TZif2\0\n\n"), None);
-        assert_eq!(zone_rule(b"Europe/Berlin\n"), None);
     }
 }

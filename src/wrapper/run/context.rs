@@ -132,6 +132,7 @@ impl<'a> RunContext<'a> {
             region: region.clone(),
             api_on_loopback: *api_on_loopback,
             data_dir: data_dir.as_ref().map(|path| path.canonicalize().unwrap_or_else(|_| path.clone())),
+            dispatch_retries: self.dkron.dispatch_retries.clone(),
         };
         self.container.status.update_diagnosis(|diagnosis| diagnosis.settings = settings);
         if let Some(node) = &self.dkron.node_name {

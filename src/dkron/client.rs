@@ -103,7 +103,16 @@ impl<T: DkronTransport> Dkron<'_, T> {
 
     /// Reads a job's stored executions. dkron scans its whole store for each call.
     pub async fn executions(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
-        self.get_list(&format!("{}/executions?output_size_limit=0", job_path(job))).await
+        self.executions_with_output(job, 0).await
+    }
+
+    /// Like [`Self::executions`], with the last `max_bytes` of each output.
+    pub async fn executions_with_output<V: DeserializeOwned>(
+        &self,
+        job: &str,
+        max_bytes: usize,
+    ) -> Result<Vec<V>, DkronError> {
+        self.get_list(&format!("{}/executions?output_size_limit={max_bytes}", job_path(job))).await
     }
 
     /// Reads the end of the output of a job's latest failed execution, if dkron still has one.
@@ -115,8 +124,7 @@ impl<T: DkronTransport> Dkron<'_, T> {
             #[serde(default)]
             output: String,
         }
-        let all: Vec<WithOutput> =
-            self.get_list(&format!("{}/executions?output_size_limit={max_bytes}", job_path(job))).await?;
+        let all: Vec<WithOutput> = self.executions_with_output(job, max_bytes).await?;
         let failed = all.into_iter().filter(|run| !run.execution.success && run.execution.ended_at().is_some());
         Ok(failed.max_by_key(|run| run.execution.finished_at).map(|run| run.output))
     }
@@ -136,7 +144,7 @@ impl<T: DkronTransport> Dkron<'_, T> {
         let leader = self.own_tags().await?;
         let is_local = |member: &Member| member.tags.get("region") == leader.get("region");
         let (local, in_other_regions) = self.members().await?.into_iter().partition(is_local);
-        Ok(Nodes { local, in_other_regions })
+        Ok(Nodes { local, in_other_regions, leader })
     }
 
     /// Reads the Serf tags of the server that answers.

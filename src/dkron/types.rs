@@ -6,12 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use flate2::Crc;
 use k8s_openapi::jiff::Timestamp;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::common::names::annotation;
 
-/// dkron deletes a job's oldest executions beyond this number.
-pub const MAX_EXECUTIONS: usize = 100;
+/// The start of the output of an execution whose node stopped responding during the run.
+const BROKEN_STREAM: &str = "grpc: Error on execution streaming";
 
 /// The `Status` of a Serf member that is alive.
 const SERF_STATUS_ALIVE: u8 = 1;
@@ -30,7 +30,15 @@ pub struct Job {
     pub concurrency: Box<str>,
     pub executor: Box<str>,
     pub retries: u32,
+    #[serde(deserialize_with = "counter")]
+    pub success_count: u32,
+    #[serde(deserialize_with = "counter")]
     pub error_count: u32,
+    /// Whether the job has ever had a result. Unlike the counters, this outlasts the clearing of its history.
+    #[serde(rename = "status", deserialize_with = "is_set")]
+    pub has_status: bool,
+    /// The jobs that dkron starts after this one, whatever their `parent_job` says.
+    pub dependent_jobs: Option<Box<[Box<str>]>>,
     #[serde(deserialize_with = "job_tags")]
     pub tags: Box<[JobTag]>,
     /// The value of `dkron-ha.io/catch-up` in the job's metadata.
@@ -40,27 +48,36 @@ pub struct Job {
     pub last_success: Option<Timestamp>,
     #[serde(deserialize_with = "optional_time")]
     pub last_error: Option<Timestamp>,
-    #[serde(deserialize_with = "optional_time")]
+    #[serde(deserialize_with = "start_time")]
     pub starts_at: Option<Timestamp>,
-    #[serde(deserialize_with = "optional_time")]
+    #[serde(deserialize_with = "expiry_time")]
     pub expires_at: Option<Timestamp>,
-    /// When dkron expects the next run. It can be wrong, so use it only for a schedule that cannot be evaluated.
+    /// When dkron expects the next run. The scheduler moves it on just before it chooses the nodes for a run, except for
+    /// `@at`. dkron also computes it when a job is created or rescheduled, and when a server replays its log. It then
+    /// ignores the job's `timezone`.
     #[serde(deserialize_with = "optional_time")]
     pub next: Option<Timestamp>,
 }
 
 /// A tag that a node must have to run a job. The value may end with a colon and the number of nodes to choose.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct JobTag {
     pub key: Box<str>,
     pub value: Box<str>,
 }
 
 impl JobTag {
-    /// Whether the tag asks for at least one node. dkron takes a count that is not a number for 0.
+    /// The most nodes that the tag lets dkron choose. dkron takes a count that is not a number for 0.
+    fn max_nodes(&self) -> usize {
+        match self.value.split_once(':') {
+            Some((_, count)) if !count.contains(':') => count.parse().unwrap_or(0),
+            _ => usize::MAX,
+        }
+    }
+
+    /// Whether the tag asks for at least one node.
     pub fn has_valid_count(&self) -> bool {
-        let (_, count) = self.value.split_once(':').unwrap_or(("", "1"));
-        count.contains(':') || count.parse::<i64>().is_ok_and(|count| count > 0)
+        self.max_nodes() > 0
     }
 }
 
@@ -68,6 +85,11 @@ impl Job {
     /// Whether dkron may choose a node with these tags, if it is in the leader's region.
     pub fn can_run_on(&self, node: &Tags) -> bool {
         self.tags.iter().all(|tag| node.get(&tag.key) == tag.value.split(':').next() && tag.has_valid_count())
+    }
+
+    /// The most nodes on which one run starts. Without a count, it starts on all that have the job's tags.
+    pub fn max_nodes(&self) -> usize {
+        self.tags.iter().map(JobTag::max_nodes).min().unwrap_or(usize::MAX)
     }
 
     /// A checksum of the fields that decide when the job is due. It is stored, so it must not change between releases.
@@ -103,6 +125,11 @@ impl Job {
         self.starts_at.is_none_or(|start| start <= time) && self.expires_at.is_none_or(|end| time < end)
     }
 
+    /// The number of executions that have ended, as far as the job still shows it.
+    pub fn results(&self) -> u32 {
+        self.success_count.saturating_add(self.error_count).max(self.has_status.into())
+    }
+
     /// When the most recent run with a recorded result ended.
     pub fn last_result(&self) -> Option<Timestamp> {
         self.last_success.max(self.last_error)
@@ -124,6 +151,9 @@ pub struct Execution {
     pub group: i64,
     pub attempt: u32,
     pub success: bool,
+    /// Whether the connection to the node broke during the run. It is only set if the output has been read.
+    #[serde(rename = "output", deserialize_with = "reports_broken_stream")]
+    pub has_broken_stream: bool,
 }
 
 impl Execution {
@@ -178,7 +208,7 @@ impl Member {
     }
 
     pub fn is_server(&self) -> bool {
-        self.tags.get("server") == Some("true")
+        self.tags.is_server()
     }
 
     /// Whether the member has left gracefully. It then still finishes its runs.
@@ -192,15 +222,20 @@ impl Member {
 pub struct Nodes {
     pub local: Vec<Member>,
     pub in_other_regions: Vec<Member>,
+    pub leader: Tags,
 }
 
 /// The Serf tags of a node: those that dkron sets itself, and the user's.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tags(pub BTreeMap<String, String>);
 
 impl Tags {
     pub fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str)
+    }
+
+    pub fn is_server(&self) -> bool {
+        self.get("server") == Some("true")
     }
 
     /// The address of the gRPC API.
@@ -219,6 +254,11 @@ impl Tags {
     pub fn blocks_on_lost_results(&self) -> bool {
         self.release().is_none_or(|release| release >= [4, 0, 9])
     }
+
+    /// Whether an attempt with a [broken stream](Execution::has_broken_stream) gets a retry. It does since dkron 4.1.
+    pub fn retries_broken_streams(&self) -> bool {
+        self.release().is_none_or(|release| release >= [4, 1, 0])
+    }
 }
 
 fn job_tags<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<[JobTag]>, D::Error> {
@@ -229,6 +269,30 @@ fn job_tags<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<[JobTag]>,
 fn catch_up_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<str>>, D::Error> {
     let metadata = Option::<BTreeMap<Box<str>, Box<str>>>::deserialize(deserializer)?;
     Ok(metadata.and_then(|mut metadata| metadata.remove(annotation::CATCH_UP)))
+}
+
+/// A client can set the counters to any number.
+fn counter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
+    Ok(i64::deserialize(deserializer)?.max(0).try_into().unwrap_or(u32::MAX))
+}
+
+fn is_set<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Ok(Option::<String>::deserialize(deserializer)?.is_some_and(|text| !text.is_empty()))
+}
+
+fn reports_broken_stream<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Ok(Option::<String>::deserialize(deserializer)?.is_some_and(|output| output.starts_with(BROKEN_STREAM)))
+}
+
+/// A start in 1970 or earlier is no limit. One that is out of range, on the last day of the year 9999, never comes.
+fn start_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
+    let time = Option::<String>::deserialize(deserializer)?.map(|text| text.parse().unwrap_or(Timestamp::MAX));
+    Ok(time.filter(|time| *time > Timestamp::UNIX_EPOCH))
+}
+
+/// dkron honours an expiry in any year. One that is out of range, on the last day of the year 9999, is no limit.
+fn expiry_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
+    Ok(Option::<String>::deserialize(deserializer)?.and_then(|text| text.parse().ok()))
 }
 
 /// Parses a time that dkron may leave unset: as `null`, or as Go's zero time in the year 1. A time that is out of
@@ -249,6 +313,27 @@ mod tests {
         let job: Job = serde_json::from_str(json).unwrap();
         assert_eq!((job.last_result(), job.expires_at), (None, None));
         assert_eq!(job.starts_at, "2026-01-01T00:00:00Z".parse().ok());
+    }
+
+    #[test]
+    fn a_start_and_an_expiry_count_whatever_their_year_is() {
+        let is_active = |field: &str, time: &str| {
+            let job: Job = serde_json::from_value(serde_json::json!({field: time})).unwrap();
+            job.is_active_at("2026-06-01T00:00:00Z".parse().unwrap())
+        };
+        for past in ["1970-01-01T00:00:00Z", "0001-01-01T00:00:00Z"] {
+            assert_eq!([is_active("starts_at", past), is_active("expires_at", past)], [true, false], "{past}");
+        }
+        let end = "9999-12-31T23:59:59Z";
+        assert_eq!([is_active("starts_at", end), is_active("expires_at", end)], [false, true]);
+    }
+
+    #[test]
+    fn a_cleared_job_still_shows_that_it_has_had_a_result() {
+        let results = |json| serde_json::from_str::<Job>(json).unwrap().results();
+        assert_eq!(results(r#"{"status": "", "success_count": -1}"#), 0);
+        assert_eq!(results(r#"{"status": "success", "success_count": 0}"#), 1);
+        assert_eq!(results(r#"{"status": "failed", "success_count": 2, "error_count": 3}"#), 5);
     }
 
     #[test]

@@ -6,10 +6,11 @@ use super::cluster::{Cluster, JobsReport};
 use super::finding::Finding;
 use super::finding::Severity::{Error, Unknown, Warning};
 use crate::common::diagnostics::{
-    self, CATCH_UP_INVALID, Code, JOB_BLOCKED, JOBS_FAILING, JOBS_INACCESSIBLE, JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD,
-    NO_ACTIVE_JOB, NO_SCHEDULER, RUNS_MISSED, RUNS_NOT_CHECKED,
+    self, CATCH_UP_INVALID, CHILD_DECLARED_TWICE, Code, JOB_BLOCKED, JOB_NEVER_RUNS, JOBS_FAILING, JOBS_INACCESSIBLE,
+    JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, RUNS_MISSED, RUNS_NOT_CHECKED,
 };
 use crate::common::text::{Names, count_of, excerpt, list_names};
+use crate::job_runs::report::NeverRuns;
 use crate::job_runs::status::{BackupStatus, BlockCause, BlockedJob, JobsStatus};
 use crate::job_runs::survey::{FailingJob, Survey, TagGroup};
 
@@ -50,6 +51,13 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
         let lasting = survey.without_node.iter().filter(|group| group.since < survey.at);
         findings.extend(lasting.map(|group| describe_missing_node(group, survey)));
         findings.extend(check_failing(cluster, survey));
+        if survey.repeated_children.count > 0 {
+            let children = survey.repeated_children.clone();
+            let problem =
+                format!("the parent's dependent_jobs lists {children} more than once, so dkron repeats each run");
+            let fix = "delete the child, and create it again with only parent_job";
+            findings.push(Finding::new(Warning, CHILD_DECLARED_TWICE, problem, fix).about(children));
+        }
         let inactive: usize = survey.inactive.values().map(|jobs| jobs.count).sum();
         if inactive > 0 && Some(inactive) == status.count {
             let problem = "every job is disabled or expired, or is not due again";
@@ -130,6 +138,24 @@ fn check_failing(cluster: &Cluster, survey: &Survey) -> Vec<Finding> {
     findings
 }
 
+fn describe_never_run(reason: NeverRuns, jobs: &[String]) -> Finding {
+    let jobs: Names = jobs.iter().map(String::as_str).collect();
+    let (cause, fix) = match reason {
+        NeverRuns::CreatedTooLate => {
+            ("the time in @at had passed when the job was saved", "use `dkron-ha jobs run`, or delete the job")
+        }
+        NeverRuns::SavedTooOften => (
+            "the job is saved again within each @every period, which restarts that period",
+            "save the job only when it has changed, or use a cron expression",
+        ),
+        NeverRuns::NotListed => {
+            ("the parent's dependent_jobs does not list the job", "delete the child, and create it again")
+        }
+        NeverRuns::Other => ("of a cause that this version does not know", "upgrade dkron-ha"),
+    };
+    Finding::new(Warning, JOB_NEVER_RUNS, format!("dkron does not start {jobs}, because {cause}"), fix).about(jobs)
+}
+
 /// Checks the audit of runs and the backup.
 fn check_monitoring(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -141,6 +167,7 @@ fn check_monitoring(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
             Finding::new(Warning, RUNS_MISSED, problem, fix).about(Names { count: audit.lost_jobs, first: Vec::new() }),
         );
     }
+    findings.extend(audit.never_run.iter().map(|(reason, jobs)| describe_never_run(*reason, jobs)));
     let mut warn_about = |jobs: &[String], code, describe: fn(&Names) -> String, fix: &str| {
         let jobs: Names = jobs.iter().map(String::as_str).collect();
         findings.extend((jobs.count > 0).then(|| Finding::new(Warning, code, describe(&jobs), fix).about(jobs)));

@@ -248,6 +248,17 @@ warning 617: also failing: 2 more jobs";
 }
 
 #[test]
+fn names_jobs_that_never_run_and_children_that_run_twice() {
+    let survey = json!({"repeatedChildren": {"count": 1, "first": ["remind"]}});
+    let audit = json!({"neverRun": {"createdTooLate": ["once"], "savedTooOften": ["sync"]}});
+    let expected = "\
+warning 620: the parent's dependent_jobs lists remind more than once, so dkron repeats each run
+warning 619: dkron does not start once, because the time in @at had passed when the job was saved
+warning 619: dkron does not start sync, because the job is saved again within each @every period, which restarts that period";
+    assert_eq!(Case::healthy().with(json!({"jobs": {"survey": survey, "audit": audit}})).describe(), expected);
+}
+
+#[test]
 fn passes_on_what_the_sidecar_reports_with_its_code() {
     let inactive = json!({"survey": {"inactive": {"disabled": {"count": 1}, "expired": {"count": 1}}}});
     for (status, expected) in [

@@ -3,7 +3,6 @@
 //! dkron deletes a job with `ephemeral: true` after its first success, together with its executions. If such a job is
 //! missing, nothing shows whether it has run or was lost.
 
-use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -11,6 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::dkron::types::Job;
 use crate::job_runs::schedule::Schedule;
+use crate::job_runs::zones::Zones;
 
 /// A run that was due this long before the backup may still have been in progress.
 const MAX_RUN_TIME: SignedDuration = SignedDuration::from_hours(24);
@@ -43,7 +43,7 @@ impl Unobserved {
             return false;
         }
         let since = self.backed_up_at.saturating_sub(MAX_RUN_TIME).unwrap_or(Timestamp::MIN);
-        match Schedule::of(&job, Some(&TimeZone::UTC)) {
+        match Schedule::of(&job, &Zones::UTC) {
             Ok(Schedule::Never) => !job.parent_job.is_empty(),
             Ok(Schedule::Once(due)) => due <= self.now,
             Ok(schedule @ Schedule::Cron { .. }) => schedule.next_after(since).is_some_and(|due| due <= self.now),

@@ -1,11 +1,13 @@
 //! Decides whether to start a job for a run that it has missed. Does no I/O.
 
-use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::audit::{NodeHistory, Unfinished};
-use super::report::Outcome;
+use super::audit::Unfinished;
+use super::history::History;
+use super::report::{Doubt, Miss, NodeHistory, Outcome, Trigger};
+use super::rule::{self, Evidence, Verdict};
 use super::schedule::Schedule;
+use super::zones::Zones;
 use crate::common::config::options::parse_catch_up_seconds;
 use crate::dkron::types::{Execution, Job};
 
@@ -61,40 +63,65 @@ pub enum Decision {
 pub struct CatchUp<'a> {
     /// `None` if the job has been deleted.
     pub job: Option<&'a Job>,
-    /// The latest due time that the job has missed.
-    pub due: Timestamp,
+    /// The job's latest miss.
+    pub miss: &'a Miss,
     pub deadline: Timestamp,
     pub default_window: Window,
     /// The executions in dkron's `/v1/busy`.
     pub dispatched: &'a [Execution],
     pub unfinished: &'a Unfinished,
     pub nodes: &'a NodeHistory,
-    pub zone: Option<&'a TimeZone>,
+    pub zones: &'a Zones,
     pub now: Timestamp,
 }
 
 impl CatchUp<'_> {
     /// Decides without the job's executions, which are expensive to read. Returns `None` if they are needed.
     pub fn decide_without_history(&self) -> Option<Decision> {
-        let has_later_result = self.job.is_some_and(|job| job.last_result() > Some(self.due));
-        self.find_obstacle(&[]).filter(|_| !has_later_result)
+        let has_later_result = self.job.is_some_and(|job| job.last_result() > Some(self.miss.last_due));
+        self.find_obstacle(None).filter(|_| !has_later_result)
     }
 
-    pub fn decide(&self, executions: &[Execution]) -> Decision {
+    pub fn decide(&self, history: &History) -> Decision {
         // A later due time will get a run, or replace this miss once the audit has found that it did not.
         let is_due_again = |job: &Job| {
-            let next = Schedule::of(job, self.zone).ok().and_then(|schedule| schedule.next_after(self.due));
+            let next = Schedule::of(job, self.zones).ok().and_then(|schedule| schedule.next_after(self.miss.last_due));
             next.is_some_and(|next| next <= self.now + SCHEDULER_MARGIN && job.is_active_at(next))
         };
         let decision = if self.job.is_some_and(is_due_again) { Decision::Wait } else { Decision::Start };
-        self.find_obstacle(executions).unwrap_or(decision)
+        self.find_obstacle(Some(history)).unwrap_or(decision)
     }
 
-    fn find_obstacle(&self, executions: &[Execution]) -> Option<Decision> {
+    /// What has become of the audit's evidence since it found the miss.
+    fn evidence(&self, job: &Job, history: Option<&History>, has_run: bool) -> Evidence {
+        let Miss { stamp, trigger, last_due, cause, .. } = *self.miss;
+        let doubt = history.filter(|history| has_lost_results(self.miss, job, history)).map(|_| Doubt::HistoryErased);
+        let evidence = Evidence { was_due: true, is_pending: false, cause, has_run, doubt, is_same_job: true };
+        if let Some(stamp) = stamp {
+            return Evidence { is_same_job: job.fingerprint() == stamp.fingerprint, ..evidence };
+        }
+        // An earlier release did not apply the rule. Only a fixed due time can be verified afterwards.
+        match Schedule::of(job, self.zones) {
+            Ok(schedule) if trigger == Trigger::Schedule && schedule.has_fixed_times() => {
+                Evidence { is_same_job: schedule.includes(last_due) && job.is_active_at(last_due), ..evidence }
+            }
+            _ => Evidence { doubt: Some(Doubt::EarlierRelease), ..evidence },
+        }
+    }
+
+    fn find_obstacle(&self, history: Option<&History>) -> Option<Decision> {
         let Some(job) = self.job else { return Some(Decision::Finish(Outcome::Cancelled)) };
+        let due = self.miss.last_due;
+        let executions = history.map_or(&[][..], |history| &history.own);
         let dispatched = || self.dispatched.iter().filter(|execution| *execution.job_name == *job.name);
-        if let Some(at) = first_start_since(executions.iter().chain(dispatched()), self.due) {
-            return Some(Decision::Finish(Outcome::Superseded { at }));
+        let erased_run = || history?.erased_results(job).find(|end| *end >= due);
+        let ran_at = first_start_since(executions.iter().chain(dispatched()), due).or_else(erased_run);
+        match rule::judge(self.evidence(job, history, ran_at.is_some())) {
+            Verdict::NotMissed => return Some(Decision::Finish(Outcome::Superseded { at: ran_at.unwrap_or(due) })),
+            Verdict::Undecided => return Some(Decision::Wait),
+            Verdict::Obsolete => return Some(Decision::Finish(Outcome::Cancelled)),
+            Verdict::Unknown(doubt) => return Some(Decision::Finish(doubt.into())),
+            Verdict::Missed => {}
         }
         if job.disabled || !job.is_active_at(self.now) || !is_requested(job, self.default_window) {
             return Some(Decision::Finish(Outcome::Cancelled));
@@ -112,6 +139,21 @@ impl CatchUp<'_> {
     }
 }
 
+/// What has become of a catch-up that was claimed at the time `at`, if dkron has no execution of it. Returns `None` if
+/// the job's counters show no run either.
+pub fn outcome_without_execution(miss: &Miss, at: Timestamp, job: Option<&Job>, history: &History) -> Option<Outcome> {
+    if job.is_some_and(|job| history.erased_results(job).any(|end| end >= at)) {
+        return Some(Outcome::CaughtUp { at });
+    }
+    job.is_none_or(|job| has_lost_results(miss, job, history)).then_some(Outcome::Unconfirmed { at })
+}
+
+/// Whether the job has been cleared since the miss was found, or has gained a result whose execution is gone.
+fn has_lost_results(miss: &Miss, job: &Job, history: &History) -> bool {
+    let known = miss.stamp.map_or(0, |stamp| stamp.results);
+    job.results() < known || (job.results() > known && history.is_erased_since(miss.last_due, job))
+}
+
 /// When the first of these executions started that was dispatched at or after `time`, or is a retry that began then.
 pub fn first_start_since<'a>(executions: impl Iterator<Item = &'a Execution>, time: Timestamp) -> Option<Timestamp> {
     let start = |run: &Execution| if run.attempt > 1 { run.started_at } else { run.dispatched_at() };
@@ -121,24 +163,77 @@ pub fn first_start_since<'a>(executions: impl Iterator<Item = &'a Execution>, ti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::job_runs::report::{Cause, JobStamp};
     use crate::job_runs::test_data::{at, finished, job, nodes, running};
 
     const HALF_AN_HOUR: Window = Some(SignedDuration::from_mins(30));
 
     /// Decides at `now` about a run that was due at second 3600.
     fn decide(job: Option<&Job>, executions: &[Execution], now: i64) -> Decision {
+        decide_about(&miss_of(job), job, executions, now)
+    }
+
+    fn miss_of(job: Option<&Job>) -> Miss {
+        Miss { stamp: job.map(JobStamp::of), ..Miss::new("job", at(3600), Cause::NoNode) }
+    }
+
+    fn decide_about(miss: &Miss, job: Option<&Job>, executions: &[Execution], now: i64) -> Decision {
         let catch_up = CatchUp {
             job,
-            due: at(3600),
+            miss,
             deadline: at(5400),
             default_window: HALF_AN_HOUR,
             dispatched: &[],
             unfinished: &Unfinished::default(),
             nodes: &nodes(&[(0, "a")]),
-            zone: Some(&TimeZone::UTC),
+            zones: &Zones::UTC,
             now: at(now),
         };
-        catch_up.decide(executions)
+        catch_up.decide(&History { own: executions.to_vec(), ..History::default() })
+    }
+
+    #[test]
+    fn a_new_schedule_cancels_a_catch_up_and_corrected_tags_do_not() {
+        let mistyped: Job =
+            serde_json::from_str(r#"{"name": "job", "schedule": "@daily", "tags": {"a": "b"}}"#).unwrap();
+        let decide = |job| decide_about(&miss_of(Some(&mistyped)), Some(&job), &[], 3700);
+        assert_eq!(decide(job("@daily")), Decision::Start);
+        assert_eq!(decide(job("0 0 1,13 * * *")), Decision::Finish(Outcome::Cancelled));
+    }
+
+    #[test]
+    fn a_job_whose_history_was_erased_while_it_waited_is_not_started() {
+        let daily = |success_count, last_success| Job { success_count, last_success, ..job("0 0 1 * * *") };
+        let decide = |job| decide_about(&miss_of(Some(&daily(5, Some(at(0))))), Some(&job), &[], 3700);
+        assert_eq!(decide(daily(5, Some(at(0)))), Decision::Start);
+        assert_eq!(decide(daily(6, Some(at(3650)))), Decision::Finish(Outcome::Superseded { at: at(3650) }));
+        assert_eq!(decide(daily(0, None)), Decision::Finish(Doubt::HistoryErased.into()));
+    }
+
+    #[test]
+    fn a_miss_of_an_earlier_release_is_started_only_if_it_can_be_verified() {
+        let decide = |miss, job| decide_about(&miss, Some(&job), &[], 3700);
+        let (old, daily) = (|| miss_of(None), || job("0 0 1 * * *"));
+        let unknown = |doubt: Doubt| Decision::Finish(doubt.into());
+        assert_eq!(decide(old(), daily()), Decision::Start);
+        assert_eq!(decide(old(), job("0 0 2 * * *")), Decision::Finish(Outcome::Cancelled));
+        assert_eq!(decide(Miss { cause: Cause::Unknown, ..old() }, daily()), unknown(Doubt::NoCause));
+        assert_eq!(decide(old(), Job { has_status: true, ..daily() }), unknown(Doubt::HistoryErased));
+        assert_eq!(decide(old(), job("@every 1h")), unknown(Doubt::EarlierRelease));
+        assert_eq!(decide(Miss { trigger: Trigger::Retry, ..old() }, daily()), unknown(Doubt::EarlierRelease));
+    }
+
+    #[test]
+    fn a_claim_is_withdrawn_only_if_the_counters_confirm_that_nothing_ran() {
+        let daily = || job("0 0 1 * * *");
+        let at = at(3700);
+        let outcome = |job| outcome_without_execution(&miss_of(Some(&daily())), at, Some(&job), &History::default());
+        assert_eq!(outcome(daily()), None);
+        assert_eq!(
+            outcome(Job { success_count: 1, last_success: Some(at), ..daily() }),
+            Some(Outcome::CaughtUp { at })
+        );
+        assert_eq!(outcome(Job { has_status: true, ..daily() }), Some(Outcome::Unconfirmed { at }));
     }
 
     #[test]

@@ -4,7 +4,8 @@ use std::iter::successors;
 
 use k8s_openapi::jiff::Timestamp;
 
-use crate::dkron::types::Job;
+use super::zones::Zones;
+use crate::dkron::types::{Job, Nodes};
 
 /// Ancestors beyond this depth are ignored. dkron does not prevent a cycle of parents.
 pub(super) const MAX_DEPTH: usize = 100;
@@ -17,6 +18,9 @@ pub struct Jobs {
     by_parent: Vec<usize>,
     /// When the read of the list began.
     pub read_at: Timestamp,
+    pub zones: Zones,
+    /// The members at the time of the read, if they are known.
+    pub nodes: Option<Nodes>,
 }
 
 impl Jobs {
@@ -24,7 +28,12 @@ impl Jobs {
         jobs.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         let mut by_parent: Vec<_> = (0..jobs.len()).filter(|index| !jobs[*index].parent_job.is_empty()).collect();
         by_parent.sort_by_key(|index| &jobs[*index].parent_job);
-        Self { by_name: jobs, by_parent, read_at }
+        Self { by_name: jobs, by_parent, read_at, zones: Zones::default(), nodes: None }
+    }
+
+    #[must_use]
+    pub fn observed_with(self, zones: Zones, nodes: Option<Nodes>) -> Self {
+        Self { zones, nodes, ..self }
     }
 
     pub fn all(&self) -> &[Job] {
@@ -41,6 +50,12 @@ impl Jobs {
             .iter()
             .map(|index| &self.by_name[*index])
             .take_while(move |job| *job.parent_job == *parent)
+    }
+
+    /// How often dkron starts a child after one run of its parent: once for each time that the parent lists it.
+    pub fn starts_after_parent(&self, child: &Job) -> usize {
+        let listed = self.get(&child.parent_job).and_then(|parent| parent.dependent_jobs.as_deref());
+        listed.into_iter().flatten().filter(|name| **name == child.name).count()
     }
 
     /// Returns up to `limit` of a job's children, their children, and so on.

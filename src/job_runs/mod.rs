@@ -4,7 +4,10 @@
 //! | module | contents | I/O |
 //! | --- | --- | --- |
 //! | [`schedule`] | when a schedule is due | no |
-//! | [`audit`] | which runs were missed, and why | no |
+//! | [`zones`] | the time zones for that | no |
+//! | [`rule`] | whether a run without an execution was missed | no |
+//! | [`audit`] | the due times, and the evidence for the rule | no |
+//! | [`history`] | a job's executions, and whether some were erased | no |
 //! | [`catch_up`] | whether to start a job for a missed run | no |
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
 //! | [`state`] | whether a job is going to run | no |
@@ -17,14 +20,17 @@ pub mod audit;
 pub mod auditor;
 pub mod budget;
 pub mod catch_up;
+pub mod history;
 mod jobs;
 pub mod report;
+pub mod rule;
 pub mod schedule;
 pub mod state;
 pub mod status;
 pub mod survey;
 #[cfg(test)]
 mod test_data;
+pub mod zones;
 
 pub use jobs::Jobs;
 

@@ -3,12 +3,12 @@
 use std::iter::successors;
 
 use k8s_openapi::jiff::Timestamp;
-use k8s_openapi::jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use super::Jobs;
 use super::jobs::MAX_DEPTH;
 use super::schedule::Schedule;
+use super::zones::Zones;
 use crate::dkron::types::Job;
 
 /// The states that need attention sort first.
@@ -17,6 +17,8 @@ use crate::dkron::types::Job;
 pub enum JobState {
     Blocked,
     NoNode,
+    /// It is enabled, but dkron [never gets to start it](super::report::NeverRuns).
+    NeverRuns,
     Failing,
     Running,
     Ok,
@@ -34,7 +36,7 @@ pub enum JobState {
 }
 
 impl JobState {
-    /// Returns any state but `Blocked` and `Running`, which depend on the executions.
+    /// Returns any state but `Blocked`, `NeverRuns` and `Running`, which only the leader's sidecar can tell.
     pub fn of(job: &Job, jobs: &Jobs, has_node: bool, now: Timestamp) -> Self {
         let mut ancestors = successors(jobs.get(&job.parent_job), |job| jobs.get(&job.parent_job)).take(MAX_DEPTH);
         let has_idle_ancestor = ancestors.any(|ancestor| Self::why_idle(ancestor, now).is_some());
@@ -54,9 +56,8 @@ impl JobState {
             Some(Self::NotStarted)
         } else {
             // Whether a schedule is ever due again hardly depends on the time zone.
-            let schedule = Schedule::of(job, Some(&TimeZone::UTC)).ok()?;
-            let has_fixed_times = matches!(schedule, Schedule::Cron { .. } | Schedule::Once(_));
-            (has_fixed_times && schedule.next_after(now).is_none()).then_some(Self::NoNextRun)
+            let schedule = Schedule::of(job, &Zones::UTC).ok()?;
+            (schedule.has_fixed_times() && schedule.next_after(now).is_none()).then_some(Self::NoNextRun)
         }
     }
 
@@ -69,6 +70,7 @@ impl JobState {
         match self {
             Self::Blocked => "blocked",
             Self::NoNode => "no node",
+            Self::NeverRuns => "never runs",
             Self::Failing => "failing",
             Self::Running => "running",
             Self::Ok => "ok",

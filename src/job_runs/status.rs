@@ -1,10 +1,12 @@
 //! What the leader's sidecar and the CLI exchange: the response of `GET /v1/jobs-status`, and the request to unblock a
 //! job. Fields may be added, and readers ignore those that they do not know.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::report::GapSummary;
+use super::report::{GapSummary, NeverRuns};
 use super::survey::Survey;
 
 /// Whether a cluster's jobs are running, as the leader's sidecar sees it.
@@ -53,6 +55,8 @@ pub struct AuditStatus {
     pub unchecked_jobs: Vec<String>,
     /// The enabled jobs with an invalid value for `dkron-ha.io/catch-up`.
     pub invalid_catch_up: Vec<String>,
+    /// The enabled jobs that dkron never gets to start, by the reason.
+    pub never_run: BTreeMap<NeverRuns, Vec<String>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -32,6 +32,8 @@ pub struct Survey {
     /// The first few of the failing jobs.
     pub failing: Vec<FailingJob>,
     pub inactive: BTreeMap<JobState, Names>,
+    /// The enabled child jobs that their parent lists more than once.
+    pub repeated_children: Names,
     /// The live members, in any region.
     pub members: Vec<LiveMember>,
     /// The `key=value` tags of the live nodes that can receive runs.
@@ -99,6 +101,9 @@ impl Survey {
 
         let mut counter = NodeCounter::new(nodes);
         for job in jobs.all() {
+            if !job.disabled && jobs.starts_after_parent(job) > 1 {
+                survey.repeated_children.add(&job.name);
+            }
             match JobState::of(job, jobs, counter.count(job) > 0, jobs.read_at) {
                 JobState::NoNode => survey.add_without_node(job, nodes, previous),
                 JobState::Failing => survey.add_failing(job),
@@ -168,6 +173,7 @@ mod tests {
         let nodes = Nodes {
             local: vec![member("a", 1, "web"), member("b", 4, "dead")],
             in_other_regions: vec![member("c", 1, "far")],
+            ..Nodes::default()
         };
         Survey::new(&Jobs::new(tags.iter().enumerate().map(job).collect(), at(second)), &nodes, previous)
     }

@@ -2,8 +2,8 @@
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::audit::NodeHistory;
-use crate::dkron::types::{Execution, Job, Member};
+use super::report::NodeHistory;
+use crate::dkron::types::{Execution, Job, Member, Tags};
 
 pub const MIDNIGHT: i64 = 20_000 * 86_400;
 
@@ -33,13 +33,16 @@ pub fn finished(second: i64, duration: i64) -> Execution {
     Execution { finished_at, success: true, ..running(second) }
 }
 
-/// Each read lists its nodes by one letter each: lower case if it is alive, and upper case if it has failed.
+/// Each read lists its nodes by one letter each: lower case if it is alive, and upper case if it has failed. The
+/// node `s` is a server, and every other node has the tag `pool=workers`.
 pub fn nodes(reads: &[(i64, &str)]) -> NodeHistory {
     let mut history = NodeHistory::default();
+    let tag = |key: &str, value: &str| Tags([(key.into(), value.into())].into());
     let member = |letter: char| Member {
         name: letter.to_lowercase().collect(),
         status: if letter.is_lowercase() { 1 } else { 4 },
-        ..Member::default()
+        tags: if letter.eq_ignore_ascii_case(&'s') { tag("server", "true") } else { tag("pool", "workers") },
+        addr: None,
     };
     for (second, letters) in reads {
         history.record(&letters.chars().map(member).collect::<Vec<_>>(), at(*second));

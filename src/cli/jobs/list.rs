@@ -17,6 +17,7 @@ use crate::job_runs::schedule::Schedule;
 use crate::job_runs::state::JobState;
 use crate::job_runs::status::JobsStatus;
 use crate::job_runs::survey::NodeCounter;
+use crate::job_runs::zones::Zones;
 use crate::job_runs::{Jobs, catch_up};
 
 /// The lengths at which the table cuts a name, and any other text of a job. The JSON output cuts nothing.
@@ -40,6 +41,8 @@ struct Entry {
     last_result: Option<LastResult>,
     /// The number of live nodes that have the job's tags.
     nodes: usize,
+    /// The number of runs that dkron starts each time that the job is due.
+    runs: usize,
     /// How late the job may start. `None` without catch-up.
     catch_up: Option<String>,
 }
@@ -82,6 +85,8 @@ impl List {
             .chain(&observed.status.running)
             .map(String::as_str)
             .collect();
+        let never_run = observed.status.audit.iter().flat_map(|audit| audit.never_run.values().flatten());
+        let never_run: BTreeSet<_> = never_run.map(String::as_str).collect();
         let mut counter = NodeCounter::new(observed.nodes);
         let mut entries = Vec::new();
         for job in jobs.all() {
@@ -90,8 +95,10 @@ impl List {
             let state = match (blocked.contains(&*job.name), running.contains(&*job.name)) {
                 (true, _) => JobState::Blocked,
                 (false, true) => own_state.min(JobState::Running),
+                (false, false) if never_run.contains(&*job.name) => own_state.min(JobState::NeverRuns),
                 (false, false) => own_state,
             };
+            let starts = if job.parent_job.is_empty() { 1 } else { jobs.starts_after_parent(job) };
             let window = job.catch_up.as_deref().or(observed.default_catch_up);
             entries.push(Entry {
                 name: job.name.to_string(),
@@ -101,6 +108,7 @@ impl List {
                 next_run: next_run(job, jobs.read_at),
                 last_result: job.last_result().map(|at| LastResult { success: job.last_success == Some(at), at }),
                 nodes,
+                runs: nodes.min(job.max_nodes()) * starts,
                 catch_up: window.filter(|text| matches!(catch_up::parse_window(text), Ok(Some(_)))).map(str::to_owned),
             });
         }
@@ -112,9 +120,10 @@ impl List {
         if self.jobs.is_empty() {
             return Ok("The cluster has no jobs.\n".into());
         }
-        let header = ["NAME", "STATE", "SCHEDULE", "NEXT RUN", "LAST RESULT", "NODES", "CATCH-UP"].map(String::from);
+        let header =
+            ["NAME", "STATE", "SCHEDULE", "NEXT RUN", "LAST RESULT", "NODES", "RUNS", "CATCH-UP"].map(String::from);
         let rows: Vec<_> = [header].into_iter().chain(self.jobs.iter().map(Entry::cells)).collect();
-        let widths: [usize; 7] =
+        let widths: [usize; 8] =
             std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
         let mut text = String::new();
         for row in rows {
@@ -126,7 +135,7 @@ impl List {
 }
 
 impl Entry {
-    fn cells(&self) -> [String; 7] {
+    fn cells(&self) -> [String; 8] {
         let schedule = self.parent.as_ref().map_or_else(|| self.schedule.clone(), |parent| format!("after {parent}"));
         let result =
             |LastResult { success, at }: &LastResult| format!("{} {at:.0}", if *success { "ok" } else { "failed" });
@@ -137,6 +146,7 @@ impl Entry {
             self.next_run.map_or_else(|| "-".into(), |time| format!("{time:.0}")),
             self.last_result.as_ref().map_or_else(|| "-".into(), result),
             self.nodes.to_string(),
+            self.runs.to_string(),
             excerpt(self.catch_up.as_deref().unwrap_or("-"), MAX_CELL_BYTES),
         ]
     }
@@ -144,7 +154,7 @@ impl Entry {
 
 /// Only dkron knows the phase of an `@every` job, and the time zone of a job that names none.
 fn next_run(job: &Job, now: Timestamp) -> Option<Timestamp> {
-    let next = match Schedule::of(job, None) {
+    let next = match Schedule::of(job, &Zones::default()) {
         Ok(Schedule::Every(_)) | Err(_) => job.next.filter(|next| *next >= now),
         Ok(schedule) => schedule.next_after(job.starts_at.map_or(now, |start| start.max(now))),
     };
@@ -158,13 +168,14 @@ mod tests {
     use super::*;
 
     fn list(jobs: Value) -> List {
-        let node = serde_json::from_value(json!({"Name": "a", "Status": 1, "Tags": {"pool": "web"}})).unwrap();
+        let node = |name| serde_json::from_value(json!({"Name": name, "Status": 1, "Tags": {"pool": "web"}})).unwrap();
         let blocked =
             json!({"job": "stuck", "node": "a", "startedAt": "2026-06-01T09:00:00Z", "cause": "manual", "detail": ""});
+        let audit = json!({"neverRun": {"savedTooOften": ["saved"]}});
         let observed = Observed {
-            nodes: &Nodes { local: vec![node], in_other_regions: Vec::new() },
+            nodes: &Nodes { local: vec![node("a"), node("b")], ..Nodes::default() },
             dispatched: &[Execution { job_name: "busy".into(), ..Execution::default() }],
-            status: &serde_json::from_value(json!({"blocked": [blocked]})).unwrap(),
+            status: &serde_json::from_value(json!({"blocked": [blocked], "audit": audit})).unwrap(),
             default_catch_up: Some("30m"),
         };
         List::new(&Jobs::new(serde_json::from_value(jobs).unwrap(), "2026-06-01T12:00:00Z".parse().unwrap()), &observed)
@@ -174,20 +185,23 @@ mod tests {
     fn lists_problems_first() {
         let list = list(json!([
             {"name": "a-off", "schedule": "@daily", "timezone": "UTC", "disabled": true},
-            {"name": "bill", "schedule": "0 0 9 * * *", "timezone": "UTC", "last_success": "2026-06-01T09:00:01Z"},
+            {"name": "bill", "schedule": "0 0 9 * * *", "timezone": "UTC", "last_success": "2026-06-01T09:00:01Z",
+                "tags": {"pool": "web:1"}, "dependent_jobs": ["child", "child"]},
             {"name": "busy", "schedule": "@every 1h", "next": "2026-06-01T12:30:00Z", "metadata": {"dkron-ha.io/catch-up": "0"}},
             {"name": "child", "parent_job": "bill", "last_error": "2026-06-01T09:00:02Z"},
             {"name": "gpu", "schedule": "@manually", "tags": {"pool": "gpu"}},
+            {"name": "saved", "schedule": "@every 1m"},
             {"name": "stuck", "schedule": "@manually"},
         ]));
         let expected = "\
-NAME   STATE     SCHEDULE     NEXT RUN              LAST RESULT                  NODES  CATCH-UP
-stuck  blocked   @manually    -                     -                            1      30m
-gpu    no node   @manually    -                     -                            0      30m
-child  failing   after bill   -                     failed 2026-06-01T09:00:02Z  1      30m
-busy   running   @every 1h    2026-06-01T12:30:00Z  -                            1      -
-bill   ok        0 0 9 * * *  2026-06-02T09:00:00Z  ok 2026-06-01T09:00:01Z      1      30m
-a-off  disabled  @daily       -                     -                            1      30m
+NAME   STATE       SCHEDULE     NEXT RUN              LAST RESULT                  NODES  RUNS  CATCH-UP
+stuck  blocked     @manually    -                     -                            2      2     30m
+gpu    no node     @manually    -                     -                            0      0     30m
+saved  never runs  @every 1m    -                     -                            2      2     30m
+child  failing     after bill   -                     failed 2026-06-01T09:00:02Z  2      4     30m
+busy   running     @every 1h    2026-06-01T12:30:00Z  -                            2      2     -
+bill   ok          0 0 9 * * *  2026-06-02T09:00:00Z  ok 2026-06-01T09:00:01Z      2      1     30m
+a-off  disabled    @daily       -                     -                            2      2     30m
 ";
         assert_eq!(list.format().unwrap(), expected);
     }

@@ -69,7 +69,7 @@ impl Missed {
         Self {
             misses: report.misses,
             omitted: report.gaps.iter().fold(report.omitted, |sum, gap| sum.saturating_add(gap.omitted)),
-            checked_until: stored_mark.max(heartbeat.and_then(|heartbeat| heartbeat.checked_until)),
+            checked_until: stored_mark.max(heartbeat.and_then(|heartbeat| heartbeat.progress.checked_until)),
             no_scheduler_since: heartbeat.filter(is_overdue).map(|heartbeat| heartbeat.running_at),
             gaps,
         }

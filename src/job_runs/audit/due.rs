@@ -5,16 +5,20 @@ use std::iter::successors;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::{History, JobAudit};
+use super::JobAudit;
 use crate::dkron::types::{Execution, Job};
+use crate::job_runs::history::History;
 use crate::job_runs::report::Trigger;
 use crate::job_runs::schedule::Schedule;
 
 /// Of the due times in one interval, only this many at its start and at its end are listed.
 pub(super) const MAX_DUE_TIMES: usize = 120;
 
-/// The end of a run is measured on the clock of its node, which may be this far ahead of the leader's.
-const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(30);
+/// dkron waits half a second per attempt before a retry, and at most this much more after a long run.
+const RETRY_BACKOFF: SignedDuration = SignedDuration::from_secs(10);
+
+/// A node's clock may be corrected by this much during a run.
+const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_secs(1);
 
 /// A time at which a run should have started.
 #[derive(Clone, Copy, Debug)]
@@ -32,9 +36,29 @@ impl Due<'_> {
         Self { at, trigger, after: None, follows_omitted: false }
     }
 
-    /// The earliest time at which the run can have been dispatched, on the leader's clock.
+    /// The earliest time at which the run can have been dispatched, on the leader's clock. The end of the run before it
+    /// is on the clock of its node, so only that run's duration is used.
     pub fn earliest_dispatch(&self) -> Timestamp {
-        self.after.map_or(self.at, |after| after.dispatched_at().max(self.at - MAX_CLOCK_SKEW))
+        let end = |after: &Execution| {
+            let duration = self.at.duration_since(after.started_at) - CLOCK_TOLERANCE;
+            after.dispatched_at().checked_add(duration.max(SignedDuration::ZERO)).ok()
+        };
+        self.after.and_then(end).unwrap_or(self.at)
+    }
+
+    /// How long dkron may wait on purpose before it dispatches the run.
+    pub fn backoff(&self) -> SignedDuration {
+        let attempt = self.after.map_or(0, |failed| failed.attempt);
+        let backoff = RETRY_BACKOFF + SignedDuration::from_millis(500 * i64::from(attempt));
+        if self.trigger == Trigger::Retry { backoff } else { SignedDuration::ZERO }
+    }
+
+    /// Whether starting the job would repeat more than this run. dkron retries only the node that has failed.
+    pub fn is_part_of_a_run(&self, history: Option<&History>) -> bool {
+        let failed = self.after.filter(|_| self.trigger == Trigger::Retry);
+        let is_elsewhere =
+            |failed: &Execution, other: &Execution| other.group == failed.group && !other.is_same_run(failed);
+        failed.zip(history).is_some_and(|(failed, history)| history.own.iter().any(|other| is_elsewhere(failed, other)))
     }
 }
 
@@ -60,29 +84,30 @@ impl JobAudit<'_> {
             return list(after, until, |time| self.schedule.next_after(time));
         };
         // Each start begins a new period.
-        let origin = self.period_start(history);
+        let origin = self.period_start(history, self.checked_until());
         let later_starts = history.iter().flat_map(|history| history.starts()).filter(|start| *start > origin);
         let starts: Vec<_> = [origin].into_iter().chain(later_starts).collect();
         let ends = starts.iter().skip(1).chain([&until]);
         let in_period = |(start, end): (&Timestamp, &Timestamp)| {
-            let after = active_after.into_iter().fold(self.audit.checked_since.max(*start), Timestamp::max);
+            let after = active_after.into_iter().fold(self.checked_until().max(*start), Timestamp::max);
             list(after, until.min(*end), |time| next_in_phase(*start, period, time))
         };
         starts.iter().zip(ends).flat_map(in_period).collect()
     }
 
-    /// When the period of an `@every` job began that was running at its mark.
-    pub(super) fn period_start(&self, history: Option<&History>) -> Timestamp {
-        let last_start = match history {
-            Some(history) => history.starts().into_iter().rfind(|start| *start <= self.checked_until()),
-            None => self.last_start.or(self.job.last_result()),
-        };
-        last_start.max(self.mark.period_start).unwrap_or(self.checked_until())
+    /// The time from which the periods of an `@every` job are counted at `time`: its last known start.
+    pub(super) fn period_start(&self, history: Option<&History>, time: Timestamp) -> Timestamp {
+        let last_start = history.and_then(|history| history.starts().into_iter().rfind(|start| *start <= time));
+        let estimate = || self.job.last_result().filter(|end| *end <= time).unwrap_or(self.checked_until());
+        last_start.max(self.mark.period_start).unwrap_or_else(estimate)
     }
 
     /// dkron starts a job's children when all executions of one run have succeeded. A run that needed a retry does not
     /// count, because its failed attempt is one of them.
     fn after_parent<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
+        if self.audit.jobs.starts_after_parent(self.job) == 0 {
+            return Vec::new();
+        }
         let Some(history) = history else {
             let success = self.parent().and_then(|parent| parent.last_success);
             return success.map(|at| Due::new(at.min(self.audit.until), Trigger::Parent)).into_iter().collect();
@@ -96,6 +121,8 @@ impl JobAudit<'_> {
         last.filter_map(|execution| follow(execution, Trigger::Parent)).collect()
     }
 
+    /// Up to dkron 4.0.9, an attempt with a broken stream gets no retry, because it may have succeeded. Only for those
+    /// versions is the output read that shows it.
     fn after_failure<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
         let Job { retries, last_error, .. } = self.job;
         let Some(history) = history else {
@@ -103,7 +130,8 @@ impl JobAudit<'_> {
             return failure.map(|at| Due::new(at.min(self.audit.until), Trigger::Retry)).into_iter().collect();
         };
         let needs_retry = |execution: &&Execution| {
-            !execution.success && execution.attempt <= *retries && execution.has_started() && !execution.was_closed()
+            let has_failed = !execution.success && execution.has_started() && !execution.was_closed();
+            has_failed && execution.attempt <= *retries && !execution.has_broken_stream
         };
         history.own.iter().filter(needs_retry).filter_map(|execution| follow(execution, Trigger::Retry)).collect()
     }

@@ -2,38 +2,39 @@
 //! I/O.
 //!
 //! A job is checked from its mark on. The mark moves past a due time once the run has an execution, was rightly skipped,
-//! or has been reported. dkron's field `next` is not used, because a restart recomputes it, and because it also advances
-//! for a run that is never dispatched.
+//! or has been reported. The due times come from the schedule and not from dkron's field `next`, because a restart
+//! recomputes that field, and because it also advances for a run that is never dispatched.
 //!
 //! | module | question |
 //! | --- | --- |
-//! | `due` | When was the job due? |
-//! | `verdict` | Why does a due time have no execution? |
-//! | `nodes` | Which nodes were alive at that time? |
+//! | `changes` | What has happened to the job since the last round? |
+//! | `due` | When was it due? |
+//! | `lateness` | Can a run still start? |
+//! | `cause` | What was seen to prevent it? |
+//! | `evidence` | What does the [rule](super::rule) need to know about it? |
 
+mod cause;
+mod changes;
 mod due;
-mod nodes;
+mod evidence;
+mod lateness;
 #[cfg(test)]
 mod tests;
-mod verdict;
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-pub use nodes::NodeHistory;
-pub use verdict::Backlog;
+pub use changes::Previous;
+pub use lateness::{Backlog, dispatch_limit};
 
 use super::Jobs;
-use super::report::{Cause, Gap, JobMark, Miss, Outcome, Trigger};
+use super::history::History;
+use super::report::{Cause, Gap, JobMark, JobStamp, Miss, NodeHistory, Trigger};
+use super::rule::{self, Verdict};
 use super::schedule::Schedule;
-use crate::dkron::types::{Execution, Job, MAX_EXECUTIONS};
+use crate::dkron::types::{Execution, Job};
 use due::Due;
-use verdict::Verdict;
-
-/// If a new job is due again within this time, a due time before it was first seen is not examined.
-const FREQUENT_PERIOD: SignedDuration = SignedDuration::from_mins(10);
 
 /// How long a child's due time stays undecided while a later run of its parent may have been credited with its run.
 const MAX_AMBIGUITY: SignedDuration = SignedDuration::from_mins(5);
@@ -42,8 +43,8 @@ const MAX_AMBIGUITY: SignedDuration = SignedDuration::from_mins(5);
 #[derive(Clone, Copy)]
 pub struct Audit<'a> {
     pub jobs: &'a Jobs,
-    /// See [`super::report::Report::checked_since`].
-    pub checked_since: Timestamp,
+    /// See [`super::report::Report::restored_at`].
+    pub restored_at: Option<Timestamp>,
     /// The mark of every job that has none of its own.
     pub checked_until: Timestamp,
     /// Runs that were due until this time are examined.
@@ -58,8 +59,8 @@ pub struct Audit<'a> {
     pub dispatched_before: &'a [Execution],
     pub unfinished: &'a Unfinished,
     pub backlog: Backlog,
-    /// The time zone of dkron's container.
-    pub zone: Option<&'a TimeZone>,
+    /// See [`dispatch_limit`].
+    pub dispatch_limit: SignedDuration,
 }
 
 /// What the search for blocked jobs has found out about unfinished executions, by job name.
@@ -68,23 +69,6 @@ pub struct Unfinished {
     /// The run is active, although no server is waiting for its result.
     pub running: BTreeSet<String>,
     pub blocked: BTreeSet<String>,
-}
-
-/// The stored executions of a job and of its relatives.
-#[derive(Debug, Default)]
-pub struct History {
-    pub own: Vec<Execution>,
-    pub parent: Vec<Execution>,
-    /// Only needed for a `forbid` job, whose run lasts until those of its descendants have ended.
-    pub descendants: Vec<Execution>,
-}
-
-impl History {
-    /// When each run of the job was dispatched, oldest first. The attempts and nodes of one run share that time.
-    fn starts(&self) -> Vec<Timestamp> {
-        let started = self.own.iter().filter(|execution| execution.has_started());
-        started.map(Execution::dispatched_at).collect::<BTreeSet<_>>().into_iter().collect()
-    }
 }
 
 /// How much the check of a job depends on its executions. The greatest need sorts first.
@@ -100,10 +84,9 @@ pub enum Need {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Finding {
     pub mark: JobMark,
-    /// One entry for each series of missed runs with the same cause. Its outcome is `Lost` or `Unknown`.
+    /// One entry for each series of missed runs with the same cause. Its outcome is `Lost` or `Unknown`. It has a
+    /// stamp if the job may be started for it.
     pub misses: Vec<Miss>,
-    /// The last start of an `@every` job, if its executions were read.
-    pub last_start: Option<Timestamp>,
 }
 
 /// The audit of one enabled job.
@@ -112,28 +95,29 @@ pub struct JobAudit<'a> {
     job: &'a Job,
     schedule: Schedule,
     mark: JobMark,
-    /// See [`Finding::last_start`].
-    last_start: Option<Timestamp>,
+    /// When the job's schedule is next due after this round.
+    next_due: Option<Timestamp>,
 }
 
 impl<'a> JobAudit<'a> {
     /// # Errors
     /// Returns the reason why the job's schedule cannot be evaluated.
-    pub fn new(
-        audit: &'a Audit<'a>,
-        job: &'a Job,
-        mark: JobMark,
-        last_start: Option<Timestamp>,
-    ) -> Result<Self, String> {
-        Ok(Self { audit, job, schedule: Schedule::of(job, audit.zone)?, mark, last_start })
+    pub fn new(audit: &'a Audit<'a>, job: &'a Job, previous: Previous) -> Result<Self, String> {
+        let schedule = Schedule::of(job, &audit.jobs.zones)?;
+        let mut this = Self { audit, job, next_due: schedule.next_after(audit.until), schedule, mark: previous.mark };
+        this.mark_changes(previous);
+        if let Some(period) = this.period() {
+            this.next_due = due::next_in_phase(this.period_start(None, audit.until), period, audit.until);
+        }
+        Ok(this)
     }
 
     /// Returns how much [`Self::check`] depends on the executions, or `None` if they make no difference.
     pub fn need(&self) -> Option<Need> {
         let due_times = self.due_times(None);
         let Some(first) = due_times.first() else {
-            let is_period_estimated = self.last_start.is_none() && self.job.last_result() > self.mark.period_start;
-            return (self.is_periodic() && is_period_estimated).then_some(Need::ConfirmsRun);
+            let has_unseen_start = self.job.last_result() > self.mark.period_start.map(|_| self.checked_until());
+            return (self.period().is_some() && has_unseen_start).then_some(Need::ConfirmsRun);
         };
         let was_idle = |due: &Due<'_>| self.audit.gaps.iter().any(|gap| gap.was_idle_at(due.at));
         Some(if self.seems_to_have_run(&due_times) {
@@ -145,12 +129,8 @@ impl<'a> JobAudit<'a> {
         })
     }
 
-    /// When the job's schedule is next due after this round.
     pub fn next_due(&self) -> Option<Timestamp> {
-        match self.schedule {
-            Schedule::Every(period) => due::next_in_phase(self.period_start(None), period, self.audit.until),
-            _ => self.schedule.next_after(self.audit.until),
-        }
+        self.next_due
     }
 
     /// Compares the due times with the executions. `history` is `None` if they have not been read.
@@ -163,48 +143,51 @@ impl<'a> JobAudit<'a> {
         }
         let mut misses = Vec::new();
         let mut undecided = None;
-        let mut period_start = self.is_periodic().then(|| self.period_start(history));
+        let mut skipped = None;
         for due in due_times {
-            let verdict = if self.may_predate_job(&due) { Verdict::NotMissed } else { self.judge(&due, history) };
-            match verdict {
+            let evidence = self.collect_evidence(&due, history);
+            let miss = Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, evidence.cause) };
+            match rule::judge(evidence) {
                 Verdict::Undecided => {
                     // The job list shows only the latest result, so earlier runs may have been due as well.
                     let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
                     undecided = Some(if is_exact { due.at } else { self.checked_until() });
                     break;
                 }
-                Verdict::NotMissed => {}
-                Verdict::Missed(cause) => self.add(&mut misses, &due, cause, Outcome::Lost),
-                Verdict::Unknown { cause, reason } => {
-                    self.add(&mut misses, &due, cause, Outcome::Unknown { reason: reason.into() });
+                Verdict::NotMissed if !evidence.was_due && evidence.cause == Cause::Unknown => skipped = Some(due.at),
+                Verdict::NotMissed | Verdict::Obsolete => {}
+                Verdict::Unknown(doubt) => self.add(&mut misses, &due, Miss { outcome: doubt.into(), ..miss }),
+                Verdict::Missed => {
+                    let stamp = (!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job));
+                    self.add(&mut misses, &due, Miss { stamp, ..miss });
                 }
-            }
-            if due.trigger == Trigger::Schedule {
-                period_start = period_start.map(|_| due.at);
             }
         }
 
         let behind = undecided.map(|due| self.checked_until().max(due - SignedDuration::from_nanos(1)));
         let checked_until = behind.unwrap_or(self.audit.until);
-        let starts = history.filter(|_| self.is_periodic()).map(History::starts).unwrap_or_default();
-        let last_start = starts.into_iter().rfind(|start| *start <= checked_until);
-        let known_start = if history.is_some() { last_start } else { self.last_start.or(self.job.last_result()) };
         let mark = JobMark {
             checked_until: behind,
             known_since: self.mark.known_since.filter(|since| *since > checked_until),
-            period_start: period_start.filter(|start| Some(*start) > known_start),
+            period_start: self.period().map(|period| self.marked_period_start(period, history, checked_until)),
+            doubt: self.mark.doubt.filter(|doubt| doubt.until > checked_until),
+            never_runs: self.find_never_runs(skipped),
         };
-        // Without the executions, a result that is newer than the known start shows that this start is outdated.
-        let is_current =
-            |start: &Timestamp| history.is_none() && self.job.last_success < self.schedule.next_after(*start);
-        Finding { mark, misses, last_start: last_start.or(self.last_start.filter(is_current)) }
+        Finding { mark, misses }
     }
 
-    fn add(&self, misses: &mut Vec<Miss>, due: &Due<'_>, cause: Cause, outcome: Outcome) {
-        let miss = Miss { trigger: due.trigger, outcome, ..Miss::new(&self.job.name, due.at, cause) };
+    /// Keeps the mark's time for as long as the job starts at whole periods after it, so that its runs cause no write.
+    fn marked_period_start(&self, period: SignedDuration, history: Option<&History>, time: Timestamp) -> Timestamp {
+        let start = self.period_start(history, time);
+        let is_in_phase = |marked: &Timestamp| (start.as_second() - marked.as_second()) % period.as_secs() == 0;
+        self.mark.period_start.filter(is_in_phase).unwrap_or(start)
+    }
+
+    fn add(&self, misses: &mut Vec<Miss>, due: &Due<'_>, miss: Miss) {
         let gap = |miss: &Miss| self.audit.gaps.iter().position(|gap| gap.contains(miss.last_due));
         let is_same_series = |last: &&mut Miss| {
-            (last.trigger, last.cause, &last.outcome, gap(last)) == (miss.trigger, cause, &miss.outcome, gap(&miss))
+            (last.trigger, last.cause, &last.outcome, last.stamp, gap(last))
+                == (miss.trigger, miss.cause, &miss.outcome, miss.stamp, gap(&miss))
         };
         if let Some(last) = misses.last_mut().filter(is_same_series) {
             last.runs += 1;
@@ -215,12 +198,8 @@ impl<'a> JobAudit<'a> {
         }
     }
 
-    /// Removes the due times that have an execution, or may have had one that dkron has deleted since.
+    /// Removes the due times that have an execution, or a result whose execution dkron has erased.
     fn remove_started(&self, due_times: &mut Vec<Due<'_>>, history: &History) {
-        if history.own.len() >= MAX_EXECUTIONS {
-            let oldest = history.starts().first().copied().unwrap_or(Timestamp::UNIX_EPOCH);
-            due_times.retain(|due| oldest.duration_since(due.at) < SignedDuration::from_secs(1));
-        }
         // A run is in `/v1/busy` before its execution is stored.
         let executions = || history.own.iter().chain(self.dispatched(&self.job.name));
         let is_retried =
@@ -229,7 +208,8 @@ impl<'a> JobAudit<'a> {
 
         // Each start counts for the latest due time before it that has no run yet. It can be very late: a dkron that was
         // frozen starts each overdue job once.
-        let starts: BTreeSet<_> = executions().filter(|run| run.has_started()).map(Execution::dispatched_at).collect();
+        let starts = executions().filter(|run| run.has_started()).map(Execution::dispatched_at);
+        let starts: BTreeSet<_> = starts.chain(history.erased_results(self.job)).collect();
         let next_due = self.due_after_round(due_times, history);
         let mut credited_chains = 0;
         for start in starts.into_iter().filter(|start| next_due.is_none_or(|due| *start < due)) {
@@ -271,24 +251,17 @@ impl<'a> JobAudit<'a> {
         self.job.last_result() < Some(time) && !is_running && self.dispatched(&self.job.name).next().is_none()
     }
 
-    /// Whether a due time lies before a job was first seen, and is not worth an entry that says so.
-    fn may_predate_job(&self, due: &Due<'_>) -> bool {
-        let is_frequent = || self.schedule.next_after(due.at).is_some_and(|next| next < due.at + FREQUENT_PERIOD);
-        self.is_before_first_seen(due) && (due.trigger == Trigger::Parent || is_frequent())
-    }
-
-    /// A retry follows from an execution, and a one-off job is meant to run even if it was created just too late.
-    fn is_before_first_seen(&self, due: &Due<'_>) -> bool {
-        let is_exempt = due.trigger == Trigger::Retry || matches!(self.schedule, Schedule::Once(_));
-        Some(due.at) <= self.mark.known_since && !is_exempt
-    }
-
-    fn checked_until(&self) -> Timestamp {
+    pub fn checked_until(&self) -> Timestamp {
         self.mark.checked_until.unwrap_or(self.audit.checked_until)
     }
 
-    fn is_periodic(&self) -> bool {
-        matches!(self.schedule, Schedule::Every(_))
+    /// The period of an `@every` job.
+    fn period(&self) -> Option<SignedDuration> {
+        if let Schedule::Every(period) = self.schedule { Some(period) } else { None }
+    }
+
+    fn scheduler_start(&self) -> Option<Timestamp> {
+        self.audit.gaps.last().map(|gap| gap.end)
     }
 
     fn parent(&self) -> Option<&Job> {

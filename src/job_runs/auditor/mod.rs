@@ -16,19 +16,21 @@ mod round;
 mod starts;
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 
-use k8s_openapi::jiff::tz::TimeZone;
+use futures_util::{StreamExt as _, stream};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
 
 pub use news::News;
 
 use super::Jobs;
-use super::audit::{NodeHistory, Unfinished};
+use super::audit::Unfinished;
 use super::budget::Budget;
 use super::catch_up::Window;
-use super::report::{Heartbeat, Report, SchedulerStart, Stored};
+use super::report::{Heartbeat, Progress, Report, SchedulerStart, Stored};
 use super::status::AuditStatus;
+use crate::dkron::types::{Member, Nodes};
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 
 /// The share of the time that dkron may spend on listing executions for the audit.
@@ -36,6 +38,8 @@ const BUDGET_SHARE: f64 = 0.015;
 
 /// The members are read from this long before a due time, so that a miss can be explained.
 const NODE_LOOKAHEAD: SignedDuration = SignedDuration::from_secs(10);
+
+const CONCURRENT_CONNECTIONS: usize = 64;
 
 /// The status counts the misses of this period.
 const STATUS_PERIOD: SignedDuration = SignedDuration::from_hours(24);
@@ -50,6 +54,9 @@ pub trait Environment: DkronTransport {
 
     /// Fails unless this server is still the leader, with a running scheduler.
     fn confirm_leadership(&self) -> impl Future<Output = Result<(), DkronError>> + Send;
+
+    /// Whether a TCP connection can be opened from where dkron runs.
+    fn can_connect(&self, address: SocketAddr) -> impl Future<Output = bool> + Send;
 
     /// Asks dkron in the background to run a job. The receiver gets a message once it is certain that dkron will not
     /// start the run later: it has answered, or has never received the request.
@@ -85,7 +92,8 @@ pub struct Observed<'a> {
     /// The latest job list, if there is one at the moment.
     pub jobs: Option<&'a Jobs>,
     pub unfinished: Unfinished,
-    pub zone: Option<&'a TimeZone>,
+    /// See [`super::audit::dispatch_limit`].
+    pub dispatch_limit: SignedDuration,
     pub default_window: Window,
     /// Whether this server is about to stop, so that it could not see a catch-up through.
     pub is_terminating: bool,
@@ -101,7 +109,8 @@ pub struct Auditor {
     attempted: Option<Vec<u8>>,
     /// The mark up to which the stored report is complete.
     stored_mark: Option<Timestamp>,
-    nodes: NodeHistory,
+    /// See [`crate::dkron::types::Tags::retries_broken_streams`].
+    retries_broken_streams: bool,
     rounds: round::Rounds,
     starts: starts::Starts,
     pub news: News,
@@ -116,7 +125,6 @@ impl Auditor {
         env: &impl Environment,
         start: SchedulerStart,
         heartbeat: Option<&Heartbeat>,
-        nodes: &mut NodeHistory,
     ) -> Result<Self, AuditError> {
         let stored = env.read_report().await?.data;
         let only_report = || Stored { gap_log: None, ..stored.clone() }.decode();
@@ -126,14 +134,15 @@ impl Auditor {
             only_report().or_else(|_| only_gap_log()).unwrap_or_default()
         });
         report.resume(start, heartbeat);
+        let latest_result = heartbeat.and_then(|heartbeat| heartbeat.progress.latest_result);
         Ok(Self {
             stored_mark: stored.report.is_some().then_some(report.checked_until),
-            rounds: round::Rounds::new(Budget::new(BUDGET_SHARE, env.now()), start.started_by),
+            rounds: round::Rounds::new(Budget::new(BUDGET_SHARE, env.now()), start.started_by, latest_result),
             report,
             is_changed: true,
             stored: stored.report,
             attempted: None,
-            nodes: std::mem::take(nodes),
+            retries_broken_streams: true,
             starts: starts::Starts { requests: HashMap::new(), postponed: HashMap::new(), has_backlog: false },
             news: News::default(),
         })
@@ -151,19 +160,46 @@ impl Auditor {
     }
 
     async fn audit(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), DkronError> {
+        let new_list = observed.jobs.filter(|jobs| jobs.read_at > self.rounds.last_list);
+        if let Some(Jobs { nodes: Some(nodes), read_at, .. }) = new_list {
+            self.record_nodes(nodes, *read_at);
+        }
         let is_run_near = self.rounds.next_due.is_some_and(|due| due <= env.now() + NODE_LOOKAHEAD);
-        if is_run_near || self.report.misses.iter().any(|miss| miss.outcome.deadline().is_some()) {
+        let is_waiting = self.report.misses.iter().any(|miss| miss.outcome.deadline().is_some());
+        let lacks_nodes = new_list.is_some_and(|jobs| jobs.nodes.is_none() || !self.rounds.has_begun);
+        if is_run_near || is_waiting || lacks_nodes {
             self.read_nodes(env).await?;
         }
-        match observed.jobs.filter(|jobs| jobs.read_at > self.rounds.last_list) {
+        match new_list {
             Some(jobs) => self.check_jobs(env, jobs, observed).await,
             None => Ok(()),
         }
     }
 
+    /// Once a run may have been due, this also tries the port to which dkron sends runs. Serf does not notice if only that is
+    /// blocked, or if a node is down for a few seconds.
     async fn read_nodes(&mut self, env: &impl Environment) -> Result<(), DkronError> {
-        self.nodes.record(&Dkron(env).nodes().await?.local, env.now());
+        let nodes = Dkron(env).nodes().await?;
+        let now = env.now();
+        self.record_nodes(&nodes, now);
+        if !self.rounds.has_begun || self.rounds.next_due.is_some_and(|due| due <= now) {
+            let live = nodes.local.into_iter().filter(Member::is_alive);
+            let check = async |member: Member| match member.tags.rpc_address() {
+                Some(address) if !env.can_connect(address).await => Some(member.name),
+                _ => None,
+            };
+            let results: Vec<_> =
+                stream::iter(live).map(check).buffer_unordered(CONCURRENT_CONNECTIONS).collect().await;
+            for node in results.into_iter().flatten() {
+                self.is_changed |= self.report.nodes.record_unreachable(&node, now);
+            }
+        }
         Ok(())
+    }
+
+    fn record_nodes(&mut self, nodes: &Nodes, at: Timestamp) {
+        self.retries_broken_streams = nodes.leader.retries_broken_streams();
+        self.is_changed |= self.report.nodes.record(&nodes.local, at);
     }
 
     /// Writes the report if it has changed.
@@ -196,9 +232,8 @@ impl Auditor {
         !self.is_changed
     }
 
-    /// The value for [`Heartbeat::checked_until`].
-    pub fn stored_mark(&self) -> Option<Timestamp> {
-        self.stored_mark
+    pub fn progress(&self) -> Progress {
+        Progress { checked_until: self.stored_mark, latest_result: self.rounds.latest_result }
     }
 
     /// Whether the next step should follow soon, because catch-ups are being started.
@@ -214,6 +249,9 @@ impl Auditor {
             invalid_catch_up: self.rounds.invalid_catch_up.clone(),
             ..AuditStatus::default()
         };
+        for (job, reason) in self.report.marks.iter().filter_map(|(job, mark)| Some((job, mark.never_runs?))) {
+            status.never_run.entry(reason).or_default().push(job.clone());
+        }
         let is_recent = |time: Timestamp| now.duration_since(time) < STATUS_PERIOD;
         for misses in self.report.misses.chunk_by(|a, b| a.job == b.job) {
             status.lost_jobs += usize::from(misses.iter().any(|miss| miss.lost_at.is_some_and(is_recent)));

@@ -68,6 +68,7 @@ impl News {
             Outcome::Unconfirmed { .. } => {
                 ("unconfirmed", Some("dkron may have been asked to start the job, but has recorded no execution"))
             }
+            Outcome::Unknown { .. } => ("unknown", Some("it is no longer certain that the run was missed")),
             Outcome::Superseded { .. } => ("superseded", None),
             _ => ("cancelled", None),
         };

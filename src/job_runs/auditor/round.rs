@@ -1,6 +1,6 @@
 //! One round of the audit: checks every enabled job, and reads the executions of those that were due.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::task::coop::consume_budget;
@@ -8,9 +8,10 @@ use tokio::task::coop::consume_budget;
 use super::{Auditor, Environment, Observed};
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
-use crate::job_runs::audit::{Audit, Backlog, Finding, History, JobAudit, Need};
+use crate::job_runs::audit::{Audit, Backlog, Finding, JobAudit, Need, Previous};
 use crate::job_runs::budget::Budget;
-use crate::job_runs::report::{Cause, Gap, JobMark, Miss, Outcome, Report};
+use crate::job_runs::history::History;
+use crate::job_runs::report::{Cause, Gap, JobMark, JobStamp, KnownJobs, Miss, Outcome, Report};
 use crate::job_runs::{Jobs, catch_up};
 
 /// A result is in the job list at most this long after the end of its run, even if the node's clock is a little slow.
@@ -19,6 +20,9 @@ const RESULT_DELAY: SignedDuration = SignedDuration::from_secs(5);
 /// The number of descendants whose executions are read for a `forbid` job.
 const MAX_DESCENDANTS: usize = 20;
 
+/// The length of an output that is enough to recognise a broken stream.
+const BROKEN_STREAM_BYTES: usize = 1024;
+
 /// What the rounds of one scheduler remember.
 pub(super) struct Rounds {
     budget: Budget,
@@ -26,24 +30,27 @@ pub(super) struct Rounds {
     pub last_list: Timestamp,
     /// The earliest due time that has not been decided.
     pub next_due: Option<Timestamp>,
-    /// See [`Finding::last_start`].
-    last_starts: HashMap<Box<str>, Timestamp>,
+    /// See [`crate::job_runs::report::Progress::latest_result`]. Until the first round, it is the previous leader's.
+    pub latest_result: Option<JobStamp>,
+    /// The sorted fingerprints of the jobs that were disabled in the last round.
+    disabled: Vec<u32>,
     /// See [`Audit::dispatched_before`].
     dispatched: Vec<Execution>,
     backlog: Backlog,
     /// Whether a round has been completed.
-    has_begun: bool,
+    pub has_begun: bool,
     pub unchecked_jobs: Vec<String>,
     pub invalid_catch_up: Vec<String>,
 }
 
 impl Rounds {
-    pub fn new(budget: Budget, started_by: Timestamp) -> Self {
+    pub fn new(budget: Budget, started_by: Timestamp, latest_result: Option<JobStamp>) -> Self {
         Self {
             budget,
             last_list: started_by,
             next_due: None,
-            last_starts: HashMap::new(),
+            latest_result,
+            disabled: Vec::new(),
             dispatched: Vec::new(),
             backlog: Backlog::default(),
             has_begun: false,
@@ -56,7 +63,7 @@ impl Rounds {
 /// A job whose executions should be read.
 struct DueJob<'a> {
     need: Need,
-    mark: JobMark,
+    checked_until: Timestamp,
     job: &'a Job,
 }
 
@@ -65,16 +72,14 @@ struct DueJob<'a> {
 struct Findings {
     marks: BTreeMap<String, JobMark>,
     misses: Vec<Miss>,
-    last_starts: HashMap<Box<str>, Timestamp>,
     next_due: Option<Timestamp>,
     unchecked_jobs: Vec<String>,
 }
 
 impl Findings {
-    fn add(&mut self, job: &Job, Finding { mark, misses, last_start }: Finding) {
+    fn add(&mut self, job: &Job, Finding { mark, misses }: Finding) {
         self.expect_run(mark.checked_until);
         self.marks.extend((mark != JobMark::default()).then(|| (job.name.to_string(), mark)));
-        self.last_starts.extend(last_start.map(|start| (job.name.clone(), start)));
         self.misses.extend(misses);
     }
 
@@ -90,6 +95,9 @@ impl Auditor {
         jobs: &Jobs,
         observed: &Observed<'_>,
     ) -> Result<(), DkronError> {
+        if !self.rounds.has_begun {
+            self.notice_older_disks(jobs);
+        }
         let mut findings = Findings::default();
         let due_jobs = self.find_due_jobs(jobs, &self.facts(jobs, observed, env.now()), &mut findings).await;
         if !due_jobs.is_empty() {
@@ -99,20 +107,39 @@ impl Auditor {
         Ok(())
     }
 
+    /// A leader that lacks the latest result of the previous one may lack later executions too.
+    fn notice_older_disks(&mut self, jobs: &Jobs) {
+        let Some(latest) = self.rounds.latest_result else { return };
+        let has_result = |job: &Job| job.results() >= latest.results && job.fingerprint() == latest.fingerprint;
+        if let Some(gap) = self.report.gaps.last_mut().filter(|_| !jobs.all().iter().any(has_result)) {
+            gap.is_history_lost = true;
+            self.is_changed = true;
+        }
+    }
+
+    fn previous(&self, job: &Job) -> Previous {
+        let change = self.report.known_jobs.find_change(job);
+        Previous {
+            mark: self.report.marks.get(&*job.name).copied().unwrap_or_default(),
+            change,
+            was_disabled: change.is_some() && self.rounds.disabled.binary_search(&job.fingerprint()).is_ok(),
+        }
+    }
+
     fn facts<'a>(&'a self, jobs: &'a Jobs, observed: &'a Observed<'_>, now: Timestamp) -> Audit<'a> {
         Audit {
             jobs,
-            checked_since: self.report.checked_since,
+            restored_at: self.report.restored_at,
             checked_until: self.report.checked_until,
             until: examined_until(&self.report, jobs),
             now,
             gaps: &self.report.gaps,
-            nodes: &self.nodes,
+            nodes: &self.report.nodes,
             dispatched: &[],
             dispatched_before: &self.rounds.dispatched,
             unfinished: &observed.unfinished,
             backlog: self.rounds.backlog,
-            zone: observed.zone,
+            dispatch_limit: observed.dispatch_limit,
         }
     }
 
@@ -121,12 +148,14 @@ impl Auditor {
         let mut due_jobs = Vec::new();
         for job in jobs.all().iter().filter(|job| !job.disabled) {
             consume_budget().await;
-            let mark = mark_of(&self.report, job, audit.now);
-            match JobAudit::new(audit, job, mark, self.rounds.last_starts.get(&job.name).copied()) {
+            match JobAudit::new(audit, job, self.previous(job)) {
                 Ok(job_audit) => {
                     findings.expect_run(job_audit.next_due());
                     match job_audit.need() {
-                        Some(need) => due_jobs.push(DueJob { need, mark, job }),
+                        Some(need) => {
+                            let checked_until = job_audit.checked_until();
+                            due_jobs.push(DueJob { need, checked_until, job });
+                        }
                         None => findings.add(job, job_audit.check(None)),
                     }
                 }
@@ -142,7 +171,7 @@ impl Auditor {
                 }
             }
         }
-        due_jobs.sort_by_key(|due| (due.need, due.mark.checked_until.unwrap_or(audit.checked_until)));
+        due_jobs.sort_by_key(|due| (due.need, due.checked_until));
         due_jobs
     }
 
@@ -154,12 +183,11 @@ impl Auditor {
         due_jobs: Vec<DueJob<'_>>,
         findings: &mut Findings,
     ) -> Result<(), DkronError> {
-        self.read_nodes(env).await?;
         let now = env.now();
         // Read `/v1/busy` first. A run that ends in between then shows as finished in its job's executions.
         let dispatched = Dkron(env).dispatched_executions().await?;
         self.rounds.backlog.update(due_jobs.iter().filter(|due| due.need == Need::Required).count(), now);
-        for DueJob { need, mark, job } in due_jobs {
+        for DueJob { need, job, .. } in due_jobs {
             consume_budget().await;
             let budget = &mut self.rounds.budget;
             let started = env.now();
@@ -167,14 +195,14 @@ impl Auditor {
             let can_read =
                 if need == Need::Required { budget.is_available(started) } else { budget.has_spare(started) };
             if can_read {
-                history = read_history(env, jobs, job).await?;
+                history = read_history(env, jobs, job, self.retries_broken_streams).await?;
                 budget.charge(env.now().duration_since(started));
                 if history.is_none() {
                     continue;
                 }
             }
             let audit = Audit { dispatched: &dispatched, ..self.facts(jobs, observed, now) };
-            if let Ok(job_audit) = JobAudit::new(&audit, job, mark, self.rounds.last_starts.get(&job.name).copied()) {
+            if let Ok(job_audit) = JobAudit::new(&audit, job, self.previous(job)) {
                 findings.add(job, job_audit.check(history.as_ref()));
             }
         }
@@ -183,16 +211,17 @@ impl Auditor {
     }
 
     fn apply(&mut self, findings: Findings, jobs: &Jobs, observed: &Observed<'_>, now: Timestamp) {
-        let Findings { marks, mut misses, last_starts, next_due, unchecked_jobs } = findings;
+        let Findings { marks, mut misses, next_due, unchecked_jobs } = findings;
         let enabled = || jobs.all().iter().filter(|job| !job.disabled);
-        let mut known_jobs: Vec<_> = enabled().map(Job::fingerprint).collect();
-        known_jobs.sort_unstable();
-        let known_jobs = Some(known_jobs);
-        self.is_changed |= !misses.is_empty() || marks != self.report.marks || known_jobs != self.report.known_jobs;
+        let known_jobs = KnownJobs::new(enabled());
+        self.is_changed |=
+            !misses.is_empty() || marks != self.report.marks || self.report.known_jobs.is_outdated_by(&known_jobs);
 
         for miss in misses.iter_mut().filter(|miss| !miss.is_unknown()) {
             if let Some(job) = jobs.get(&miss.job) {
-                miss.set_outcome(catch_up::first_outcome(job, observed.default_window, miss.last_due, now), now);
+                let outcome =
+                    miss.stamp.map(|_| catch_up::first_outcome(job, observed.default_window, miss.last_due, now));
+                miss.set_outcome(outcome.unwrap_or(Outcome::Lost), now);
             }
         }
         let is_transfer = self.report.gaps.last().is_some_and(Gap::is_transfer);
@@ -209,7 +238,10 @@ impl Auditor {
         let has_invalid_window = |job: &&Job| catch_up::window_of(job, None).is_err();
         self.rounds.invalid_catch_up = enabled().filter(has_invalid_window).map(|job| job.name.to_string()).collect();
         self.rounds.unchecked_jobs = unchecked_jobs;
-        self.rounds.last_starts = last_starts;
+        self.rounds.disabled = jobs.all().iter().filter(|job| job.disabled).map(Job::fingerprint).collect();
+        self.rounds.disabled.sort_unstable();
+        let latest = jobs.all().iter().filter(|job| job.last_result().is_some()).max_by_key(|job| job.last_result());
+        self.rounds.latest_result = latest.map(JobStamp::of);
         self.rounds.next_due = next_due;
         self.rounds.last_list = jobs.read_at;
         self.rounds.has_begun = true;
@@ -220,22 +252,21 @@ fn examined_until(report: &Report, jobs: &Jobs) -> Timestamp {
     report.checked_until.max(jobs.read_at - RESULT_DELAY)
 }
 
-/// Returns a job's mark. A job that has been created, enabled or rescheduled since the last round gets a new one.
-fn mark_of(report: &Report, job: &Job, now: Timestamp) -> JobMark {
-    if report.known_jobs.as_ref().is_some_and(|known| known.binary_search(&job.fingerprint()).is_err()) {
-        return JobMark { checked_until: None, known_since: Some(now), period_start: Some(now) };
-    }
-    report.marks.get(&*job.name).copied().unwrap_or_default()
-}
-
 /// Returns `None` if the job has been deleted.
-async fn read_history(env: &impl Environment, jobs: &Jobs, job: &Job) -> Result<Option<History>, DkronError> {
+async fn read_history(
+    env: &impl Environment,
+    jobs: &Jobs,
+    job: &Job,
+    retries_broken_streams: bool,
+) -> Result<Option<History>, DkronError> {
     let mut history = History::default();
     // Read the parent first, so that every run of it that has made the job due is older than the job's executions.
     if !job.parent_job.is_empty() {
         history.parent = read_executions(env, &job.parent_job).await?.unwrap_or_default();
     }
-    let Some(own) = read_executions(env, &job.name).await? else { return Ok(None) };
+    let may_lack_retry = !retries_broken_streams && job.retries > 0 && job.last_error.is_some();
+    let own = Dkron(env).executions_with_output(&job.name, if may_lack_retry { BROKEN_STREAM_BYTES } else { 0 }).await;
+    let Some(own) = if_found(own)? else { return Ok(None) };
     history.own = own;
     if job.forbids_overlap() {
         for descendant in jobs.descendants(&job.name, MAX_DESCENDANTS) {

@@ -1,7 +1,7 @@
 //! Starts the jobs that are waiting for catch-up.
 //!
 //! A job is started only after its claim has been stored, and only by the sidecar that stored it. The claim is given up
-//! only if dkron has answered and has no execution. In any other case, a second start could repeat the run.
+//! only if dkron has answered, and shows no sign of a run. In any other case, a second start could repeat the run.
 
 use std::collections::HashMap;
 
@@ -13,8 +13,9 @@ use super::{AuditError, Auditor, Environment, Observed};
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::Jobs;
-use crate::job_runs::catch_up::{CatchUp, Decision, first_start_since};
-use crate::job_runs::report::Outcome;
+use crate::job_runs::catch_up::{CatchUp, Decision, first_start_since, outcome_without_execution};
+use crate::job_runs::history::History;
+use crate::job_runs::report::{Miss, Outcome};
 
 /// The number of jobs that one step examines closely, and so at most starts. Steps are at least a second apart.
 const BATCH_SIZE: usize = 10;
@@ -22,8 +23,8 @@ const BATCH_SIZE: usize = 10;
 /// No more jobs are started while this many claims have no execution.
 const MAX_OPEN_CLAIMS: usize = 50;
 
-/// How long a claim may have no execution. dkron tries to reach an unresponsive node for 47 s.
-const CLAIM_TIMEOUT: SignedDuration = SignedDuration::from_secs(75);
+/// How long a claim may have no execution after dkron must have given up on reaching its node.
+const CLAIM_MARGIN: SignedDuration = SignedDuration::from_secs(20);
 
 /// How long to wait before a job is examined again that could not be started.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
@@ -38,8 +39,7 @@ pub(super) struct Starts {
 
 /// The latest miss of a job whose catch-up is not finished.
 struct Pending {
-    job: String,
-    due: Timestamp,
+    miss: Miss,
     deadline: Timestamp,
     claimed_at: Option<Timestamp>,
 }
@@ -54,7 +54,7 @@ impl Auditor {
         }
         let mut open_claims = 0;
         for claim in &claimed {
-            open_claims += usize::from(!self.confirm(env, claim).await?);
+            open_claims += usize::from(!self.confirm(env, claim, observed.dispatch_limit + CLAIM_MARGIN).await?);
         }
         let mut batch = Vec::new();
         if let Some(jobs) = observed.jobs.filter(|_| open_claims < MAX_OPEN_CLAIMS && !observed.is_terminating) {
@@ -87,36 +87,51 @@ impl Auditor {
             let claimed_at =
                 |outcome: &Outcome| if let Outcome::Claimed { at, .. } = outcome { Some(*at) } else { None };
             let (miss, deadline) = unfinished.max_by_key(|(miss, _)| (claimed_at(&miss.outcome), miss.last_due))?;
-            Some(Pending { job: miss.job.clone(), due: miss.last_due, deadline, claimed_at: claimed_at(&miss.outcome) })
+            Some(Pending { miss: miss.clone(), deadline, claimed_at: claimed_at(&miss.outcome) })
         })
     }
 
     /// Looks for the execution of a claim. Returns whether the claim has been resolved.
-    async fn confirm(&mut self, env: &impl Environment, claim: &Pending) -> Result<bool, DkronError> {
-        let Pending { job, claimed_at: Some(at), .. } = claim else { return Ok(true) };
+    async fn confirm(
+        &mut self,
+        env: &impl Environment,
+        claim: &Pending,
+        timeout: SignedDuration,
+    ) -> Result<bool, DkronError> {
+        let Pending { miss: Miss { job, last_due, .. }, claimed_at: Some(at), .. } = claim else { return Ok(true) };
         let now = env.now();
         // The message stays in the channel, in case one of the following requests fails.
         let is_answered = self.starts.requests.get(job).is_some_and(|answer| !answer.is_empty());
-        let executions = read_executions(env, job).await?;
-        let outcome = match executions.map(|executions| first_start_since(executions.iter(), *at)) {
+        let own = read_executions(env, job).await?;
+        let is_overdue = now.duration_since(*at) > timeout;
+        let outcome = match own.as_ref().map(|own| first_start_since(own.iter(), *at)) {
             Some(Some(at)) => Outcome::CaughtUp { at },
+            _ if !is_answered && !is_overdue => return Ok(false),
             // dkron deletes an ephemeral job after its run.
             None if is_answered => Outcome::CaughtUp { at: *at },
-            Some(None) if is_answered => {
-                // Only the leader is sure to have every execution.
-                env.confirm_leadership().await?;
-                self.starts.requests.remove(job);
-                self.starts.postponed.insert(job.clone(), now + RETRY_DELAY);
-                self.release(job, now);
-                return Ok(true);
+            _ => {
+                let history = History { own: own.unwrap_or_default(), ..History::default() };
+                let current = if_found(Dkron(env).job(job).await)?;
+                match outcome_without_execution(&claim.miss, *at, current.as_ref(), &history) {
+                    None if is_answered => return self.withdraw(env, job).await.map(|()| true),
+                    outcome => outcome.unwrap_or(Outcome::Unconfirmed { at: *at }),
+                }
             }
-            _ if now.duration_since(*at) > CLAIM_TIMEOUT => Outcome::Unconfirmed { at: *at },
-            _ => return Ok(false),
         };
         self.starts.requests.remove(job);
         self.change(job, now, |old| matches!(old, Outcome::Claimed { .. }).then(|| outcome.clone()));
-        self.news.add_outcome(job, claim.due, &outcome);
+        self.news.add_outcome(job, *last_due, &outcome);
         Ok(true)
+    }
+
+    /// Lets a job wait again that dkron has failed to start.
+    async fn withdraw(&mut self, env: &impl Environment, job: &str) -> Result<(), DkronError> {
+        // Only the leader is sure to have every execution.
+        env.confirm_leadership().await?;
+        self.starts.requests.remove(job);
+        self.starts.postponed.insert(job.to_owned(), env.now() + RETRY_DELAY);
+        self.release(job, env.now());
+        Ok(())
     }
 
     /// Returns the jobs to start now, and finishes the catch-ups that will never start.
@@ -127,7 +142,7 @@ impl Auditor {
         observed: &Observed<'_>,
         mut waiting: Vec<Pending>,
     ) -> Result<Vec<String>, DkronError> {
-        waiting.retain(|pending| !self.starts.postponed.contains_key(&pending.job));
+        waiting.retain(|pending| !self.starts.postponed.contains_key(&pending.miss.job));
         if waiting.is_empty() {
             return Ok(Vec::new());
         }
@@ -136,41 +151,42 @@ impl Auditor {
         let mut batch = Vec::new();
         let mut examined = 0;
         for pending in waiting {
-            let facts = Facts { observed, dispatched: &dispatched, now: env.now() };
-            let mut decision = self.describe(&pending, jobs.get(&pending.job), &facts).decide_without_history();
+            let facts = Facts { observed, jobs, dispatched: &dispatched, now: env.now() };
+            let mut decision = self.describe(&pending, jobs.get(&pending.miss.job), &facts).decide_without_history();
             if decision.is_none() && examined < BATCH_SIZE {
                 examined += 1;
                 // The list can be a minute old, and the job may have been disabled since.
-                let job = if_found(Dkron(env).job(&pending.job).await)?;
-                let executions = read_executions(env, &pending.job).await?.unwrap_or_default();
-                decision = Some(self.describe(&pending, job.as_ref(), &facts).decide(&executions));
+                let job = if_found(Dkron(env).job(&pending.miss.job).await)?;
+                let own = read_executions(env, &pending.miss.job).await?.unwrap_or_default();
+                decision =
+                    Some(self.describe(&pending, job.as_ref(), &facts).decide(&History { own, ..History::default() }));
                 if decision == Some(Decision::Wait) {
-                    self.starts.postponed.insert(pending.job.clone(), facts.now + RETRY_DELAY);
+                    self.starts.postponed.insert(pending.miss.job.clone(), facts.now + RETRY_DELAY);
                 }
             }
             match decision {
                 None => self.starts.has_backlog = true,
                 Some(Decision::Wait) => {}
-                Some(Decision::Start) => batch.push(pending.job),
+                Some(Decision::Start) => batch.push(pending.miss.job),
                 Some(Decision::Finish(outcome)) => {
-                    self.change(&pending.job, facts.now, |old| old.deadline().map(|_| outcome.clone()));
-                    self.news.add_outcome(&pending.job, pending.due, &outcome);
+                    self.change(&pending.miss.job, facts.now, |old| old.deadline().map(|_| outcome.clone()));
+                    self.news.add_outcome(&pending.miss.job, pending.miss.last_due, &outcome);
                 }
             }
         }
         Ok(batch)
     }
 
-    fn describe<'a>(&'a self, pending: &Pending, job: Option<&'a Job>, facts: &Facts<'a>) -> CatchUp<'a> {
+    fn describe<'a>(&'a self, pending: &'a Pending, job: Option<&'a Job>, facts: &Facts<'a>) -> CatchUp<'a> {
         CatchUp {
             job,
-            due: pending.due,
+            miss: &pending.miss,
             deadline: pending.deadline,
             default_window: facts.observed.default_window,
             dispatched: facts.dispatched,
             unfinished: &facts.observed.unfinished,
-            nodes: &self.nodes,
-            zone: facts.observed.zone,
+            nodes: &self.report.nodes,
+            zones: &facts.jobs.zones,
             now: facts.now,
         }
     }
@@ -193,6 +209,7 @@ impl Auditor {
 /// What one step knows about the cluster.
 struct Facts<'a> {
     observed: &'a Observed<'a>,
+    jobs: &'a Jobs,
     dispatched: &'a [Execution],
     now: Timestamp,
 }

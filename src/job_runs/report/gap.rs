@@ -1,8 +1,10 @@
 //! Scheduling gaps, and the heartbeat from which a new leader learns where its gap began.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
+use super::JobStamp;
 use crate::common::names::annotation;
 
 /// A run that was due this shortly before the scheduler was last seen may not have been dispatched.
@@ -20,12 +22,30 @@ pub struct Heartbeat {
     pub running_at: Timestamp,
     /// If this is the last heartbeat, the scheduler had stopped by this time.
     pub stopped_by: Timestamp,
+    /// Whether the scheduler was seen to stop. If not, it may have outlived its sidecar's access to the API server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_stopped: bool,
     /// The cluster's ID, which changes when it is bootstrapped again.
     pub cluster_id: Option<String>,
+    #[serde(flatten)]
+    pub progress: Progress,
+    /// Whether the Lease was created after the scheduler had stopped, as when a tool restores it. Other schedulers may
+    /// then have run after this heartbeat.
+    #[serde(skip)]
+    pub is_from_backup: bool,
+}
+
+/// The audit's part of a heartbeat.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Progress {
     /// The stored report is complete up to this time. The report is only written when it changes, so its own mark can
     /// be older. Sidecars that only report gaps do not write this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checked_until: Option<Timestamp>,
+    /// The job with the newest result. If the next leader lacks that result, its disk is older than this heartbeat.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest_result: Option<JobStamp>,
 }
 
 impl Heartbeat {
@@ -37,6 +57,13 @@ impl Heartbeat {
     /// Returns `None` for a damaged annotation.
     pub fn parse(json: &str) -> Option<Self> {
         serde_json::from_str::<Self>(json).ok().filter(|heartbeat| heartbeat.running_at > Timestamp::UNIX_EPOCH)
+    }
+
+    /// Reads a cluster's heartbeat from the metadata of the Lease.
+    pub fn from_lease(lease: &ObjectMeta, cluster: &str) -> Option<Self> {
+        let heartbeat = Self::parse(lease.annotations.as_ref()?.get(&Self::key(cluster))?)?;
+        let is_from_backup = lease.creation_timestamp.as_ref().is_some_and(|created| created.0 > heartbeat.stopped_by);
+        Some(Self { is_from_backup, ..heartbeat })
     }
 
     /// Whether the cluster has been bootstrapped again since this heartbeat, and now has the ID `id`.
@@ -68,9 +95,11 @@ pub struct Gap {
     pub end: Timestamp,
     /// Until this time, the previous scheduler may still have been running.
     pub stopped_by: Timestamp,
+    /// See [`Heartbeat::has_stopped`].
+    pub was_stop_seen: bool,
     /// See [`SchedulerStart::idle_at`].
     pub idle_at: Option<Timestamp>,
-    /// See [`SchedulerStart::is_history_lost`].
+    /// Whether the next scheduler lacks executions that the previous one had, because the disks were lost or restored.
     pub is_history_lost: bool,
     /// The number of this gap's misses that did not fit into the report.
     pub omitted: usize,
@@ -82,15 +111,18 @@ impl Gap {
     pub(super) fn before(current: SchedulerStart, heartbeat: &Heartbeat, previous: Option<&Self>) -> Self {
         let SchedulerStart { elected_by, idle_at, started_by, is_history_lost } = current;
         let start = previous.iter().map(|gap| gap.end).fold(heartbeat.running_at - DISPATCH_DELAY, Timestamp::max);
-        let stopped_by = if start > heartbeat.running_at { elected_by } else { heartbeat.stopped_by.min(elected_by) };
-        Self { start, end: started_by, stopped_by, idle_at, is_history_lost, omitted: 0 }
+        let is_last_sign = start <= heartbeat.running_at && !heartbeat.is_from_backup;
+        let stopped_by = if is_last_sign { heartbeat.stopped_by.min(elected_by) } else { elected_by };
+        let is_history_lost = is_history_lost || heartbeat.is_from_backup;
+        let was_stop_seen = is_last_sign && heartbeat.has_stopped;
+        Self { start, end: started_by, stopped_by, was_stop_seen, idle_at, is_history_lost, omitted: 0 }
     }
 
     pub fn contains(&self, time: Timestamp) -> bool {
         self.start < time && time <= self.end
     }
 
-    /// Whether it is known that no scheduler was running at `time`.
+    /// Whether no scheduler was running at `time`, unless the previous one went on without heartbeats.
     pub fn was_idle_at(&self, time: Timestamp) -> bool {
         self.stopped_by.max(self.start) < time && Some(time) <= self.idle_at
     }

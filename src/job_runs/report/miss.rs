@@ -3,6 +3,8 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::JobStamp;
+
 /// A job's misses with the same cause share an entry if they are at most this far apart.
 const MERGE_DISTANCE: SignedDuration = SignedDuration::from_hours(1);
 
@@ -22,6 +24,9 @@ pub struct Miss {
     /// When it last became clear that one of these runs stays lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_at: Option<Timestamp>,
+    /// The job as it was when the miss was found, for as long as a catch-up is possible. Earlier releases store none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<JobStamp>,
 }
 
 /// What made a run due.
@@ -42,7 +47,7 @@ pub enum Cause {
     NoScheduler,
     /// No live node had the job's tags.
     NoNode,
-    /// A node that dkron may have chosen failed or left at that time.
+    /// A node that dkron needed for the run had just failed or left, or could not be reached.
     NodeGone,
     /// The job forbids overlapping runs, and dkron took a run that had ended for unfinished.
     Blocked,
@@ -78,13 +83,13 @@ pub enum Outcome {
     },
     /// The deadline passed before the job could be started.
     Expired,
-    /// The job was deleted or disabled, expired, or no longer asks for catch-up.
+    /// The job was deleted, disabled or rescheduled, has expired, or no longer asks for catch-up.
     Cancelled,
     /// A claim has led to no execution, and dkron's answer to it is unknown.
     Unconfirmed {
         at: Timestamp,
     },
-    /// The job does not ask for catch-up.
+    /// The job does not ask for catch-up, or starting it would repeat the run on other nodes.
     #[serde(other)]
     Lost,
 }
@@ -144,6 +149,7 @@ impl Miss {
             cause,
             outcome: Outcome::Lost,
             lost_at: None,
+            stamp: None,
         }
     }
 
@@ -153,6 +159,7 @@ impl Miss {
 
     pub fn set_outcome(&mut self, outcome: Outcome, now: Timestamp) {
         self.lost_at = outcome.is_lost().then_some(now).or(self.lost_at);
+        self.stamp = outcome.deadline().and(self.stamp);
         self.outcome = outcome;
     }
 
@@ -174,5 +181,6 @@ impl Miss {
         self.last_due = later.last_due;
         self.at_least |= later.at_least;
         self.outcome = later.outcome;
+        self.stamp = later.stamp;
     }
 }

@@ -4,13 +4,20 @@
 //! | module | contents |
 //! | --- | --- |
 //! | `miss` | an entry, with its cause and outcome |
+//! | `doubt` | the reasons for the outcome `unknown` |
+//! | `mark`, `known` | what the audit remembers about the jobs |
+//! | `nodes` | what it remembers about the nodes |
 //! | `gap` | scheduling gaps, and the scheduler's heartbeat |
 //! | `gap_log` | the format of earlier releases |
 //! | `stored` | compression and size limits |
 
+mod doubt;
 mod gap;
 mod gap_log;
+mod known;
+mod mark;
 mod miss;
+mod nodes;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -20,9 +27,13 @@ use std::collections::BTreeMap;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-pub use gap::{DISPATCH_DELAY, Gap, Heartbeat, SchedulerStart};
+pub use doubt::Doubt;
+pub use gap::{DISPATCH_DELAY, Gap, Heartbeat, Progress, SchedulerStart};
 pub use gap_log::{GapLog, GapSummary};
+pub use known::{Change, KnownJobs};
+pub use mark::{JobMark, JobStamp, NeverRuns};
 pub use miss::{Cause, Miss, Outcome, Trigger};
+pub use nodes::NodeHistory;
 pub use stored::{GAP_LOG_SUFFIX, Stored};
 
 /// The number of gaps whose misses are kept however old they are.
@@ -37,7 +48,7 @@ const EMPTY_GAP_RETENTION: SignedDuration = SignedDuration::from_mins(15);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Report {
-    /// When the audit began, or began again after a leader that did not audit. Earlier runs are not examined.
+    /// When the audit began, or began again after a leader that did not audit. Only earlier releases read it.
     pub checked_since: Timestamp,
     /// Every run that was due until this time has an execution or is among `misses`, unless its job is in `marks`.
     pub checked_until: Timestamp,
@@ -49,56 +60,58 @@ pub struct Report {
     pub omitted: usize,
     /// The jobs for which `checked_until` does not say everything.
     pub marks: BTreeMap<String, JobMark>,
-    /// The sorted [fingerprints](crate::dkron::types::Job::fingerprint) of the jobs that were enabled at
-    /// `checked_until`. dkron does not record when a job was created or changed. If this is `None`, every job counts as
-    /// known.
-    pub known_jobs: Option<Vec<u32>>,
-}
-
-/// How far one job has been checked.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct JobMark {
-    /// Set while a later run is undecided, so that the job is behind the report's own mark.
+    #[serde(flatten)]
+    pub known_jobs: KnownJobs,
+    pub nodes: NodeHistory,
+    /// Until this time, a scheduler may have started runs that neither dkron nor this report knows about.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub checked_until: Option<Timestamp>,
-    /// When a new or changed job was first seen. It may not have existed at an earlier due time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub known_since: Option<Timestamp>,
-    /// When the current period of an `@every` job began, if that was later than its last run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub period_start: Option<Timestamp>,
+    pub restored_at: Option<Timestamp>,
 }
 
 impl Report {
     /// Prepares a stored or empty report for a new scheduler. `heartbeat` is the last one that was written.
     pub fn resume(&mut self, start: SchedulerStart, heartbeat: Option<&Heartbeat>) {
         let is_stored = self.checked_until > Timestamp::UNIX_EPOCH;
-        // Without the Lease, the report's own mark is the last sign of a scheduler.
-        let at_mark =
-            Heartbeat { running_at: self.checked_until, stopped_by: start.elected_by, ..Heartbeat::default() };
+        let no_jobs = || KnownJobs::new([].iter());
+        // Without the Lease, the report's own mark is the last sign of a scheduler, and nothing shows that it is recent.
+        let at_mark = Heartbeat { running_at: self.checked_until, is_from_backup: true, ..Heartbeat::default() };
         let Some(heartbeat) = heartbeat.or(is_stored.then_some(&at_mark)) else {
-            self.begin_at(start.started_by, Some(Vec::new()));
+            self.begin_at(start.started_by, no_jobs());
             return;
         };
         let gap = Gap::before(start, heartbeat, self.gaps.last());
-        match heartbeat.checked_until {
-            Some(mark) if is_stored => self.checked_until = self.checked_until.max(mark),
+        match heartbeat.progress.checked_until {
+            Some(mark) if is_stored => {
+                self.checked_until = self.checked_until.max(mark);
+                self.nodes.confirm_until(mark);
+            }
             None if heartbeat.running_at <= self.checked_until => {}
-            _ if gap.start < gap.end => self.begin_at(gap.start, None),
+            _ if gap.start < gap.end => self.begin_at(gap.start, KnownJobs::default()),
             // The heartbeat is this scheduler's own, so the report was deleted while it was running.
-            _ => self.begin_at(gap.start, Some(Vec::new())),
+            _ => self.begin_at(gap.start, no_jobs()),
         }
         if gap.start < gap.end {
+            if heartbeat.is_from_backup {
+                self.distrust_until(start.elected_by);
+            }
             self.gaps.push(gap);
         }
     }
 
-    fn begin_at(&mut self, time: Timestamp, known_jobs: Option<Vec<u32>>) {
+    fn begin_at(&mut self, time: Timestamp, known_jobs: KnownJobs) {
         self.checked_since = time;
         self.checked_until = time;
         self.marks.clear();
         self.known_jobs = known_jobs;
+        self.nodes = NodeHistory::default();
+    }
+
+    /// A catch-up that was waiting at the time of a backup may have been started since.
+    fn distrust_until(&mut self, time: Timestamp) {
+        self.restored_at = Some(time);
+        for miss in self.misses.iter_mut().filter(|miss| miss.outcome.deadline().is_some()) {
+            miss.set_outcome(Doubt::Restored.into(), time);
+        }
     }
 
     /// Adds misses, each of which is later than all earlier ones of its job. Calls `on_added` for each with the entry
@@ -172,6 +185,8 @@ impl Report {
                 || kept.iter().any(|gap| is_caused_by(miss, gap))
         });
         self.gaps = kept;
+        let undecided = self.marks.values().filter_map(|mark| mark.checked_until);
+        self.nodes.prune(undecided.fold(self.checked_until, Timestamp::min));
     }
 }
 

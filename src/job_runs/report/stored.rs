@@ -12,7 +12,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Outcome, Report, is_caused_by};
+use super::{KnownJobs, NodeHistory, Outcome, Report, is_caused_by};
 
 /// The suffix of a cluster's key for the report. A format that older releases would misread needs a new suffix.
 const REPORT_SUFFIX: &str = ".v2.json.gz";
@@ -79,10 +79,19 @@ impl Report {
             if report.len() <= MAX_COMPRESSED_BYTES && u64::from(json_bytes) < MAX_JSON_BYTES {
                 return Ok(Stored { report: Some(report), gap_log: Some(compress(&self.gap_log())?) });
             }
-            if self.drop_misses(self.misses.len().div_ceil(4)) == 0 && self.known_jobs.take().is_none() {
+            if self.drop_misses(self.misses.len().div_ceil(4)) == 0 && !self.drop_observations() {
                 return Err(io::Error::other("too many jobs have undecided runs to store the report"));
             }
         }
+    }
+
+    /// Forgets all but the undecided runs. Returns whether there was anything to forget.
+    fn drop_observations(&mut self) -> bool {
+        let marks = self.marks.len();
+        self.marks.retain(|_, mark| mark.checked_until.is_some());
+        let had_jobs = std::mem::take(&mut self.known_jobs) != KnownJobs::default();
+        let had_nodes = std::mem::take(&mut self.nodes) != NodeHistory::default();
+        had_jobs || had_nodes || self.marks.len() < marks
     }
 
     /// Drops up to `count` misses, the oldest first, and returns how many it has dropped. A claim is never dropped, and

@@ -1,6 +1,9 @@
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+
 use super::stored::MAX_COMPRESSED_BYTES;
 use super::*;
-use crate::job_runs::test_data::at;
+use crate::dkron::types::Job;
+use crate::job_runs::test_data::{at, job, nodes};
 
 fn miss(job: &str, second: i64, cause: Cause) -> Miss {
     Miss::new(job, at(second), cause)
@@ -20,8 +23,12 @@ fn start(elected: i64, started: i64) -> SchedulerStart {
 }
 
 fn heartbeat(running_at: i64, checked_until: Option<i64>) -> Heartbeat {
-    let checked_until = checked_until.map(at);
-    Heartbeat { running_at: at(running_at), stopped_by: at(running_at + 20), checked_until, ..Heartbeat::default() }
+    let progress = Progress { checked_until: checked_until.map(at), latest_result: None };
+    Heartbeat { running_at: at(running_at), stopped_by: at(running_at + 20), progress, ..Heartbeat::default() }
+}
+
+fn one_job() -> KnownJobs {
+    KnownJobs::new([job("@daily")].iter())
 }
 
 #[test]
@@ -59,9 +66,9 @@ fn a_job_that_keeps_waiting_for_catch_up_has_lost_a_run_after_one_window() {
 
 #[test]
 fn a_new_leader_continues_at_the_later_of_the_two_marks() {
-    let mut report = Report { checked_until: at(100), known_jobs: Some(vec![1]), ..Report::default() };
+    let mut report = Report { checked_until: at(100), known_jobs: one_job(), ..Report::default() };
     report.resume(start(1005, 1015), Some(&heartbeat(1000, Some(990))));
-    assert_eq!((report.checked_until, &report.known_jobs), (at(990), &Some(vec![1])));
+    assert_eq!((report.checked_until, &report.known_jobs), (at(990), &one_job()));
     assert_eq!([1004, 1006, 1015].map(|second| report.gaps[0].was_idle_at(at(second))), [false, true, false]);
 
     // That leader fails before its first heartbeat, so the next one does not know for how long it ran.
@@ -72,17 +79,58 @@ fn a_new_leader_continues_at_the_later_of_the_two_marks() {
 #[test]
 fn the_time_under_a_leader_that_did_not_audit_is_not_examined() {
     let marks = [("job".into(), JobMark { checked_until: Some(at(90)), ..JobMark::default() })].into();
-    let mut report = Report { checked_until: at(100), marks, known_jobs: Some(vec![1]), ..Report::default() };
+    let mut report = Report { checked_until: at(100), marks, known_jobs: one_job(), ..Report::default() };
     report.resume(start(9005, 9015), Some(&heartbeat(9000, None)));
     assert_eq!((report.checked_since, report.checked_until), (at(8998), at(8998)));
-    assert!(report.marks.is_empty() && report.known_jobs.is_none());
+    assert!(report.marks.is_empty() && report.known_jobs == KnownJobs::default());
 }
 
 #[test]
 fn a_deleted_report_does_not_make_the_leader_examine_its_whole_term_again() {
     let mut report = Report::default();
     report.resume(start(5, 15), Some(&heartbeat(90_000, Some(89_990))));
-    assert_eq!((report.checked_until, report.known_jobs, report.gaps), (at(89_998), Some(Vec::new()), Vec::new()));
+    assert_eq!(
+        (report.checked_until, report.known_jobs, report.gaps),
+        (at(89_998), KnownJobs::new([].iter()), Vec::new())
+    );
+}
+
+#[test]
+fn a_lease_that_is_younger_than_its_heartbeat_comes_from_a_backup() {
+    let resume = |created_at: Option<i64>| {
+        let annotations = [(Heartbeat::key("dkron"), serde_json::to_string(&heartbeat(1000, Some(990))).unwrap())];
+        let lease = created_at.map(|second| ObjectMeta {
+            annotations: Some(annotations.into()),
+            creation_timestamp: Some(Time(at(second))),
+            ..ObjectMeta::default()
+        });
+        let waiting = Miss { outcome: Outcome::Waiting { deadline: at(9000) }, ..miss("job", 50, Cause::NoNode) };
+        let mut report = Report { checked_until: at(100), misses: vec![waiting], ..Report::default() };
+        report.resume(start(5005, 5015), lease.and_then(|lease| Heartbeat::from_lease(&lease, "dkron")).as_ref());
+        (report.restored_at, report.gaps[0].was_idle_at(at(3000)), report.misses[0].is_unknown())
+    };
+    assert_eq!(resume(Some(1005)), (None, true, false), "the first heartbeat creates the Lease");
+    assert_eq!(resume(Some(4900)), (Some(at(5005)), false, true));
+    assert_eq!(resume(None), (Some(at(5005)), false, true), "only the ConfigMap was restored");
+}
+
+#[test]
+fn the_next_leader_knows_which_node_was_gone_and_which_job_has_lost_results() {
+    let daily = |success_count| Job { success_count, ..job("@daily") };
+    let known_jobs = KnownJobs::new([daily(3)].iter());
+    let nodes = nodes(&[(48, "ab"), (53, "b")]);
+    let mut report = Report { checked_until: at(49), known_jobs, nodes, ..Report::default() };
+    let report = report.encode(at(60)).unwrap().decode().unwrap();
+    assert_eq!(report.nodes.explain(&daily(3), at(50)), Some(Cause::NodeGone));
+    assert!(!report.nodes.was_watching_at(at(50)));
+    let changes = [daily(4), daily(0), job("@hourly")].map(|job| report.known_jobs.find_change(&job));
+    assert_eq!(changes, [None, Some(Change::LostResults), Some(Change::New)]);
+}
+
+#[test]
+fn a_run_causes_no_write_unless_it_is_the_first() {
+    let known = |success_count| KnownJobs::new([Job { success_count, ..job("@daily") }].iter());
+    assert_eq!([(1, 2), (0, 1), (2, 0)].map(|(old, new)| known(old).is_outdated_by(&known(new))), [false, true, true]);
 }
 
 #[test]
@@ -102,10 +150,12 @@ fn keeps_ten_gaps_with_misses_and_the_latest_gap_for_ever() {
 #[test]
 fn holds_ten_thousand_jobs_counts_those_that_do_not_fit_and_keeps_every_claim() {
     let mut random = fastrand::Rng::with_seed(1);
-    let known_jobs = Some((0..10_000).map(|_| random.u32(..)).collect());
+    let new_job = |number: u32| Job { success_count: random.u32(..1000), ..job(&number.to_string()) };
+    let known_jobs = KnownJobs::new((0..10_000).map(new_job).collect::<Vec<_>>().iter());
     let mut report = Report { gaps: vec![gap(0, 10_000)], known_jobs, ..Report::default() };
-    let waiting = |second| Miss {
+    let waiting = |second: i64| Miss {
         outcome: Outcome::Waiting { deadline: at(second + 1800) },
+        stamp: Some(JobStamp::of(&Job { success_count: 500, ..job(&second.to_string()) })),
         ..miss(&format!("invoice-customer-{second}"), second, Cause::NoScheduler)
     };
     report.add((1..=10_000).map(waiting).collect(), at(10_000), |_, _| {});

@@ -1,13 +1,13 @@
 //! The clients of the loops that run on the leader, and the status and the Events that those loops publish.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use hyper::Method;
-use k8s_openapi::jiff::tz::TimeZone;
 use kube::Client;
 use kube::runtime::events::{Event, EventType};
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -17,7 +17,6 @@ use crate::common::protocol::runs::RunActivity;
 use crate::dkron::direct::DkronApi;
 use crate::dkron::{Dkron, DkronError, escape_name};
 use crate::job_runs::catch_up::Window;
-use crate::job_runs::schedule;
 use crate::job_runs::status::JobsStatus;
 use crate::sidecar::config::SidecarConfig;
 use crate::sidecar::metrics::Metrics;
@@ -97,11 +96,11 @@ impl Context {
         wrapper_client::request(&self.config, ip, Method::GET, &path).await.ok()?.json()
     }
 
-    /// Asks this pod's wrapper for the time zone in which dkron evaluates schedules that name none.
-    pub(super) async fn local_zone(&self) -> Option<TimeZone> {
+    /// Asks this pod's wrapper, and tries again if it is busy. Returns `None` if it does not say.
+    pub(super) async fn ask_wrapper<V: DeserializeOwned>(&self, path: &str) -> Option<V> {
         for _attempt in 0..3 {
-            if let Some(activity) = self.run_activity(Ipv4Addr::LOCALHOST.into(), "").await {
-                return schedule::resolve_local_zone(&activity.local_zone?);
+            if let Ok(response) = wrapper_client::get(&self.config, path).await {
+                return response.json();
             }
             sleep(self.config.timing.retry_delay).await;
         }

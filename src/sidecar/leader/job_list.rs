@@ -1,21 +1,27 @@
 //! Reads dkron's job list once for the backup, the unblocking and the audit. With 10,000 jobs, a read costs dkron a
 //! quarter of a second of CPU time.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::backup::Backup;
 use super::context::Context;
-use crate::dkron::DkronError;
+use crate::common::names::path;
+use crate::common::protocol::zone::ZoneFile;
 use crate::dkron::types::Job;
+use crate::dkron::{DkronError, escape_name};
 use crate::job_backup::list::{self, JobList, JobListBuilder};
 use crate::job_runs::JobError;
+use crate::job_runs::schedule::Zoned;
 use crate::job_runs::survey::Survey;
+use crate::job_runs::zones::{self, Zones};
 use crate::job_runs::{Jobs, catch_up, schedule};
 
 /// An `@every` period of this length is likely to be cut short by a change of leader.
@@ -53,11 +59,13 @@ pub(super) struct JobReader<'a> {
     context: &'a Context,
     latest: &'a LatestJobs,
     survey: Option<Survey>,
+    /// The time zones that have been read from dkron's container.
+    zones: BTreeMap<Box<str>, Option<TimeZone>>,
 }
 
 impl<'a> JobReader<'a> {
     pub fn new(context: &'a Context, latest: &'a LatestJobs) -> Self {
-        Self { context, latest, survey: None }
+        Self { context, latest, survey: None, zones: BTreeMap::new() }
     }
 
     /// Reads the jobs until it is cancelled. dkron's scheduler must be running, or the list may be incomplete.
@@ -94,6 +102,7 @@ impl<'a> JobReader<'a> {
         // A list that is too large for the backup is still monitored.
         let mut backup = Ok(for_backup.then(|| JobListBuilder::new(list::MAX_JSON_BYTES)));
         let dkron = context.dkron();
+        let nodes = dkron.nodes().await.ok();
         let read = dkron.for_each_job(|json| {
             if let Ok(Some(builder)) = &mut backup
                 && let Err(error) = builder.add(json)
@@ -110,15 +119,29 @@ impl<'a> JobReader<'a> {
             context.show(|status| status.blocked_error = Some(error.to_string()));
             return Err(error.into());
         }
-        let jobs = Arc::new(Jobs::new(jobs, read_at));
+        let zones = self.read_zones(&jobs).await;
+        let jobs = Arc::new(Jobs::new(jobs, read_at).observed_with(zones, nodes));
         self.latest.count.store(jobs.all().len(), Ordering::Relaxed);
         self.latest.list.send_replace(Some(Arc::clone(&jobs)));
         // If the members cannot be read, the previous survey stays. Its time shows how old it is.
-        if let Ok(nodes) = dkron.nodes().await {
-            self.survey = Some(Survey::new(&jobs, &nodes, self.survey.as_ref()));
+        if let Some(nodes) = &jobs.nodes {
+            self.survey = Some(Survey::new(&jobs, nodes, self.survey.as_ref()));
         }
         self.show(&jobs);
         backup?.map(JobListBuilder::finish).transpose()
+    }
+
+    /// Asks the wrapper for the zones that are new among the jobs. If it does not say, it is asked again for the next list.
+    async fn read_zones(&mut self, jobs: &[Job]) -> Zones {
+        let names = jobs.iter().map(|job| Zoned::new(&job.schedule, &job.timezone).zone);
+        for name in names.chain(jobs.first().map(|_| zones::LOCAL)) {
+            if !self.zones.contains_key(name) {
+                let path = format!("{}{}", path::ZONES, escape_name(name));
+                let Some(file) = self.context.ask_wrapper::<ZoneFile>(&path).await else { break };
+                self.zones.insert(name.into(), zones::parse_file(name, file.contents().as_deref()));
+            }
+        }
+        Zones::OfDkron(self.zones.clone())
     }
 
     fn show(&self, jobs: &Jobs) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use dkron_ha::dkron::types::Job;
 use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -62,10 +63,11 @@ async fn handle_request(State(dkron): State<Arc<Mutex<FakeDkron>>>, uri: Uri) ->
             let mut jobs = dkron.jobs.as_array().into_iter().flatten();
             jobs.find(|other| other["name"] == job).ok_or(StatusCode::NOT_FOUND)?.clone()
         }
+        "/v1/zones/" => json!({"file": null}),
         path if path.starts_with("/v1/runs/") => json!({
             "namespace": "jobs", "pod": "dkron-0", "node": "dkron-0", "since": 0,
             "now": Timestamp::now().as_millisecond(), "sockets": [], "orphanedPlugins": 0,
-            "processes": dkron.processes.as_ref().ok_or(StatusCode::NOT_FOUND)?, "localZone": {"name": "UTC"},
+            "processes": dkron.processes.as_ref().ok_or(StatusCode::NOT_FOUND)?,
         }),
         _ => return Err(StatusCode::NOT_FOUND),
     };
@@ -202,6 +204,31 @@ async fn starts_only_the_job_that_asks_for_catch_up_and_names_one_with_an_invali
     assert_eq!((audit.lost_jobs, audit.waiting_jobs), (2, 0));
     let metrics = get(fixture.sidecar.port, "/metrics").await.body;
     assert!(metrics.contains("dkron_ha_label_catch_ups_total{outcome=\"started\"} 1\n"), "{metrics}");
+}
+
+#[tokio::test]
+async fn starts_nothing_after_the_lease_has_been_restored() {
+    let fixture = Fixture::after_an_outage().await;
+    fixture.dkron().jobs[0]["metadata"] = json!({"dkron-ha.io/catch-up": "2h"});
+    let restore = |lease: &mut Value| lease["metadata"]["creationTimestamp"] = json!(format!("{:.0}", hours_ago(0)));
+    fixture.kubernetes.state().applied.get_mut(LEASE).map(restore);
+    fixture.dkron().is_scheduling = true;
+    fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.unknown_jobs == 1)).await;
+    assert!(fixture.dkron().started.is_empty());
+}
+
+#[tokio::test]
+async fn starts_nothing_that_may_have_run_on_disks_that_were_restored() {
+    let fixture = Fixture::after_an_outage().await;
+    fixture.dkron().jobs[0]["metadata"] = json!({"dkron-ha.io/catch-up": "2h"});
+    let job: Job = serde_json::from_value(fixture.dkron().jobs[0].clone()).expect("a job");
+    let latest_result = json!({"fingerprint": job.fingerprint(), "results": 1});
+    let heartbeat = json!({"runningAt": hours_ago(2), "stoppedBy": hours_ago(0), "latestResult": latest_result});
+    let lease = json!({"metadata": {"annotations": {HEARTBEAT: heartbeat.to_string()}}});
+    fixture.kubernetes.state().applied.insert(LEASE.into(), lease);
+    fixture.dkron().is_scheduling = true;
+    fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.unknown_jobs == 1)).await;
+    assert!(fixture.dkron().started.is_empty());
 }
 
 #[tokio::test]

@@ -1,13 +1,33 @@
+mod evidence;
+
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::job_runs::report::{Change, Doubt, Outcome};
 use crate::job_runs::test_data::{MIDNIGHT, at, finished, job, nodes, running};
+use crate::job_runs::zones::Zones;
+
+const DOUBTS: [Doubt; 10] = [
+    Doubt::NoCause,
+    Doubt::DisksLost,
+    Doubt::Restored,
+    Doubt::HistoryErased,
+    Doubt::HistoryNotRead,
+    Doubt::JobWasNew,
+    Doubt::TagsChanged,
+    Doubt::DkronDisagrees,
+    Doubt::ParentStuck,
+    Doubt::MayBeStale,
+];
 
 /// One round for the job `job`. By default it examines the seconds from 0 to 100, at second 200.
 struct Case {
     job: Job,
     relatives: Vec<Job>,
     mark: JobMark,
+    change: Option<Change>,
+    restored_at: Option<Timestamp>,
+    dispatch_limit: i64,
     from: i64,
     until: i64,
     now: i64,
@@ -25,6 +45,9 @@ impl Case {
             job,
             relatives: Vec::new(),
             mark: JobMark::default(),
+            change: None,
+            restored_at: None,
+            dispatch_limit: 55,
             from: 0,
             until: 100,
             now: 200,
@@ -41,16 +64,19 @@ impl Case {
     fn child(own: Vec<Execution>, parent: &[Execution]) -> Self {
         let child = |name: &str| Job { name: name.into(), parent_job: "parent".into(), ..job("* * * * * *") };
         let last_success = parent.iter().filter(|run| run.success).filter_map(Execution::ended_at).max();
-        let relatives = vec![Job { name: "parent".into(), last_success, ..job("@manually") }, child("first")];
+        let dependent_jobs = Some(["first".into(), "job".into()].into());
+        let relatives =
+            vec![Job { name: "parent".into(), last_success, dependent_jobs, ..job("@manually") }, child("first")];
         let parent = parent.iter().cloned().map(|run| of("parent", run)).collect();
         Self { relatives, history: Some(History { own, parent, ..History::default() }), ..Self::new(child("job"), []) }
     }
 
     fn with_audit<V>(&self, use_audit: impl FnOnce(JobAudit<'_>) -> V) -> V {
-        let jobs = Jobs::new([&self.job].into_iter().chain(&self.relatives).cloned().collect(), at(self.until));
+        let jobs = Jobs::new([&self.job].into_iter().chain(&self.relatives).cloned().collect(), at(self.now));
+        let jobs = jobs.observed_with(Zones::UTC, None);
         let audit = Audit {
             jobs: &jobs,
-            checked_since: at(0),
+            restored_at: self.restored_at,
             checked_until: at(self.from),
             until: at(self.until),
             now: at(self.now),
@@ -60,23 +86,26 @@ impl Case {
             dispatched_before: &[],
             unfinished: &self.unfinished,
             backlog: self.backlog,
-            zone: Some(&TimeZone::UTC),
+            dispatch_limit: SignedDuration::from_secs(self.dispatch_limit),
         };
-        use_audit(JobAudit::new(&audit, &self.job, self.mark, None).unwrap())
+        let previous = Previous { mark: self.mark, change: self.change, was_disabled: false };
+        use_audit(JobAudit::new(&audit, &self.job, previous).unwrap())
     }
 
     fn check(&self) -> Finding {
         self.with_audit(|audit| audit.check(self.history.as_ref()))
     }
 
-    /// Describes each entry as `RUNS FIRST-LAST CAUSE`, and an undecided due time as `SECOND?`.
+    /// Describes each entry as `RUNS FIRST-LAST CAUSE`, with the doubt in place of the cause if its outcome is
+    /// unknown. An undecided due time is `SECOND?`.
     fn result(&self) -> String {
         let second = |time: Timestamp| time.as_second() - MIDNIGHT;
-        let Finding { misses, mark, .. } = self.check();
+        let Finding { misses, mark } = self.check();
         let describe = |miss: &Miss| {
-            let runs = if miss.is_unknown() { "?".into() } else { miss.runs.to_string() };
+            let doubt = DOUBTS.into_iter().find(|doubt| Outcome::from(*doubt) == miss.outcome);
+            let reason = doubt.map_or_else(|| format!("{:?}", miss.cause), |doubt| format!("{doubt:?}"));
             let bound = if miss.at_least { "+" } else { "" };
-            format!("{runs}{bound} {}-{} {:?}", second(miss.first_due), second(miss.last_due), miss.cause)
+            format!("{}{bound} {}-{} {reason}", miss.runs, second(miss.first_due), second(miss.last_due))
         };
         let undecided = mark.checked_until.map(|time| format!("{}?", second(time + SignedDuration::from_nanos(1))));
         misses.iter().map(describe).chain(undecided).collect::<Vec<_>>().join(", ")
@@ -93,7 +122,14 @@ fn failed(second: i64, duration: i64) -> Execution {
 
 /// The old scheduler may have run for 20 s after `start`, and the new one was seen idle a second before `end`.
 fn gap(start: i64, end: i64) -> Gap {
-    Gap { start: at(start), end: at(end), stopped_by: at(start + 20), idle_at: Some(at(end - 1)), ..Gap::default() }
+    Gap {
+        start: at(start),
+        end: at(end),
+        stopped_by: at(start + 20),
+        idle_at: Some(at(end - 1)),
+        was_stop_seen: true,
+        ..Gap::default()
+    }
 }
 
 fn at_50() -> Job {
@@ -106,17 +142,17 @@ fn forbid(schedule: &str) -> Job {
 
 #[test]
 fn names_the_runs_that_were_due_and_have_no_execution() {
-    assert_eq!(Case::new(job("*/20 * * * * *"), [finished(20, 1), running(60)]).result(), "3 40-100 Unknown");
-    assert_eq!(Case::new(job(&format!("@at {}", at(50))), []).result(), "1 50-50 Unknown");
+    assert_eq!(Case::new(job("*/20 * * * * *"), [finished(20, 1), running(60)]).result(), "3 40-100 NoCause");
+    assert_eq!(Case::new(job(&format!("@at {}", at(50))), []).result(), "1 50-50 NoCause");
     assert_eq!(Case::new(job("0 0 5 * * *"), []).result(), "");
     let limited = Job { starts_at: Some(at(40)), expires_at: Some(at(70)), ..job("*/10 * * * * *") };
-    assert_eq!(Case::new(limited, []).result(), "3 40-60 Unknown");
+    assert_eq!(Case::new(limited, []).result(), "3 40-60 NoCause");
 }
 
 #[test]
 fn a_run_that_can_still_start_is_not_reported_and_a_late_one_is_not_missed() {
     assert_eq!(Case { now: 104, ..Case::new(at_50(), []) }.result(), "50?");
-    assert_eq!(Case { now: 105, ..Case::new(at_50(), []) }.result(), "1 50-50 Unknown");
+    assert_eq!(Case { now: 105, ..Case::new(at_50(), []) }.result(), "1 50-50 NoCause");
     assert_eq!(Case::new(at_50(), [finished(150, 1)]).result(), "");
     assert_eq!(Case { dispatched: vec![running(50)], ..Case::new(at_50(), []) }.result(), "");
 }
@@ -125,7 +161,7 @@ fn a_run_that_can_still_start_is_not_reported_and_a_late_one_is_not_missed() {
 fn a_failure_that_no_node_has_confirmed_is_no_start() {
     assert_eq!(
         Case::new(at_50(), [Execution { node_name: String::new(), ..failed(50, 1) }]).result(),
-        "1 50-50 Unknown"
+        "1 50-50 NodeGone"
     );
 }
 
@@ -156,13 +192,13 @@ fn tells_a_missing_node_from_one_that_was_gone() {
     assert_eq!(result(&[(48, "a"), (53, "")]), "1 50-50 NoNode");
     assert_eq!(result(&[(48, "ab"), (53, "ab"), (58, "Ab")]), "1 50-50 NodeGone");
     assert_eq!(result(&[(48, "ab"), (53, "b")]), "1 50-50 NodeGone");
-    assert_eq!(result(&[(48, "Ab"), (53, "Ab"), (150, "AB")]), "1 50-50 Unknown");
+    assert_eq!(result(&[(48, "Ab"), (85, "Ab"), (90, "AB")]), "1 50-50 NoCause");
 }
 
 #[test]
 fn a_forbid_job_has_missed_nothing_while_its_run_is_really_going() {
     let case = |execution| Case { until: 45, ..Case::new(forbid("*/10 * * * * *"), [execution]) };
-    assert_eq!(case(finished(0, 25)).result(), "2 30-40 Unknown");
+    assert_eq!(case(finished(0, 25)).result(), "2 30-40 NoCause");
     assert_eq!(Case { dispatched: vec![running(0)], ..case(running(0)) }.result(), "");
     let job = || BTreeSet::from(["job".to_owned()]);
     assert_eq!(
@@ -193,7 +229,7 @@ fn the_last_of_thousands_of_runs_that_were_due_together_may_be_minutes_late() {
         backlog.update(due_jobs, at(now));
         Case { now, backlog, ..Case::new(at_50(), []) }.result()
     };
-    assert_eq!([result(5000, 60), result(100, 195), result(1, 270)], ["50?", "50?", "1 50-50 Unknown"]);
+    assert_eq!([result(5000, 60), result(100, 195), result(1, 270)], ["50?", "50?", "1 50-50 NoCause"]);
 }
 
 #[test]
@@ -205,17 +241,17 @@ fn the_run_of_a_forbid_job_includes_its_retries_and_its_children() {
 
     let history = History { own: vec![finished(0, 1)], descendants: vec![finished(1, 25)], ..History::default() };
     let case = Case { until: 45, history: Some(history), ..Case::new(forbid("*/10 * * * * *"), []) };
-    assert_eq!(case.result(), "2 30-40 Unknown");
+    assert_eq!(case.result(), "2 30-40 NoCause");
 }
 
 #[test]
 fn a_retry_is_due_after_a_failed_attempt() {
     let case = |executions: &[Execution]| Case::new(Job { retries: 1, ..job("@manually") }, executions.to_vec());
-    assert_eq!(Case { nodes: nodes(&[(25, "b")]), ..case(&[failed(10, 10)]) }.result(), "1 20-20 NodeGone");
+    assert_eq!(Case { nodes: nodes(&[(15, "ab"), (25, "b")]), ..case(&[failed(10, 10)]) }.result(), "1 20-20 NodeGone");
     assert_eq!(Case { now: 80, ..case(&[failed(10, 10)]) }.result(), "20?");
     assert_eq!(
         case(&[failed(-20_000, 20_020)]).result(),
-        "? 20-20 NodeGone",
+        "1 20-20 MayBeStale",
         "dkron may have closed a stale execution"
     );
     let running_retry = Execution { attempt: 2, started_at: at(22), ..failed(10, 10) };
@@ -228,17 +264,15 @@ fn a_retry_is_due_after_a_failed_attempt() {
 
 #[test]
 fn a_child_is_due_after_each_run_of_its_parent_that_succeeded_everywhere() {
-    assert_eq!(Case::child(vec![finished(62, 1)], &[finished(10, 2), finished(60, 2)]).result(), "1 12-12 Unknown");
+    assert_eq!(Case::child(vec![finished(62, 1)], &[finished(10, 2), finished(60, 2)]).result(), "1 12-12 NoCause");
     let on_b = |execution| Execution { node_name: "b".into(), ..execution };
     for other in [on_b(failed(10, 1)), on_b(running(10))] {
         assert_eq!(Case::child(Vec::new(), &[finished(10, 2), other]).result(), "");
     }
     let overlapping = Case::child(vec![finished(-10, 1)], &[finished(-110, 100), finished(-50, 100)]);
-    assert_eq!(overlapping.result(), "1 50-50 Unknown");
+    assert_eq!(overlapping.result(), "1 50-50 NoCause");
     let unread = Case { history: None, ..Case::child(Vec::new(), &[finished(10, 2), finished(60, 2)]) };
     assert_eq!(unread.result(), "0?", "the mark must not pass the earlier success");
-    // The clock of the parent's node is ahead of the leader's.
-    assert_eq!(Case::child(vec![finished(11, 1)], &[finished(10, 4)]).result(), "");
 }
 
 #[test]
@@ -250,7 +284,7 @@ fn a_child_waits_for_its_siblings_and_is_unknown_if_their_node_has_failed() {
         ..Case::child(Vec::new(), &[finished(10, 2)])
     };
     assert_eq!(case(nodes(&[(4990, "a")])).result(), "12?");
-    assert_eq!(case(nodes(&[(4990, "a"), (4995, "A")])).result(), "? 12-12 Unknown");
+    assert_eq!(case(nodes(&[(4990, "a"), (4995, "A")])).result(), "1 12-12 ParentStuck");
 }
 
 #[test]
@@ -285,23 +319,23 @@ fn the_period_of_an_every_job_that_has_never_run_survives_in_its_mark() {
     let first = Case::new(job("@every 3m"), []).check().mark;
     assert_eq!(first.period_start, Some(at(0)));
     let later = Case { mark: first, from: 170, until: 185, now: 300, ..Case::new(job("@every 3m"), []) };
-    assert_eq!(later.result(), "1 180-180 Unknown");
+    assert_eq!(later.result(), "1 180-180 NoCause");
 }
 
 #[test]
 fn a_due_time_before_a_job_was_first_seen_is_never_called_missed() {
-    let result =
-        |job| Case { mark: JobMark { known_since: Some(at(70)), ..JobMark::default() }, ..Case::new(job, []) }.result();
-    assert_eq!(result(job("*/20 * * * * *")), "2 80-100 Unknown");
-    assert_eq!(result(at_50()), "? 50-50 Unknown");
-    assert_eq!(result(job(&format!("@at {}", at(50)))), "1 50-50 Unknown");
+    let mark = JobMark { known_since: Some(at(70)), ..JobMark::default() };
+    let result = |job, gaps| Case { mark, gaps, ..Case::new(job, []) }.result();
+    assert_eq!(result(job("*/20 * * * * *"), vec![gap(10, 110)]), "2 80-100 NoScheduler");
+    assert_eq!(result(at_50(), vec![gap(10, 110)]), "1 50-50 JobWasNew");
+    assert_eq!(result(at_50(), Vec::new()), "");
 }
 
 #[test]
 fn a_run_that_may_have_started_before_the_disks_were_lost_is_unknown() {
     let gaps = vec![Gap { is_history_lost: true, ..gap(10, 90) }];
     let case = Case { gaps, until: 90, ..Case::new(job("*/20 * * * * *"), []) };
-    assert_eq!(case.result(), "? 20-20 NoScheduler, 3 40-80 NoScheduler");
+    assert_eq!(case.result(), "1 20-20 DisksLost, 3 40-80 NoScheduler");
 }
 
 #[test]
@@ -313,17 +347,15 @@ fn without_its_executions_a_job_is_only_reported_if_nothing_can_have_started_it(
     let succeeded = unread(Job { last_success: Some(at(51)), ..at_50() });
     assert_eq!((need(&succeeded), &*succeeded.result()), (Some(Need::ConfirmsRun), ""));
     assert_eq!((need(&unread(at_50())), &*unread(at_50()).result()), (Some(Need::Required), "50?"));
-    assert_eq!(Case { now: 700, ..unread(at_50()) }.result(), "? 50-50 Unknown");
+    assert_eq!(Case { now: 700, ..unread(at_50()) }.result(), "1 50-50 HistoryNotRead");
     assert_eq!(need(&unread(job("0 0 5 * * *"))), None);
 }
 
 #[test]
 fn runs_whose_executions_dkron_has_deleted_are_not_missed() {
     let executions = (100..200).map(|second| finished(second, 0));
-    assert_eq!(
-        Case { until: 202, now: 300, ..Case::new(job("* * * * * *"), executions) }.result(),
-        "3 200-202 Unknown"
-    );
+    let job = Job { success_count: 199, last_success: finished(199, 0).finished_at, ..job("* * * * * *") };
+    assert_eq!(Case { until: 202, now: 300, ..Case::new(job, executions) }.result(), "3 200-202 NoCause");
 }
 
 #[test]
@@ -354,7 +386,9 @@ fn consecutive_rounds_report_exactly_what_a_simulated_scheduler_missed() {
             (case.from, case.until) = (case.until, case.until + random.i64(5..=20));
             case.now = case.until + 5;
             let stored = ran.iter().zip(&stored_at).filter(|(_, stored_at)| **stored_at <= case.now);
-            let own = stored.rev().take(MAX_EXECUTIONS).map(|(second, _)| running(*second)).collect();
+            case.job.success_count = stored.clone().count().try_into().unwrap();
+            let own: Vec<_> = stored.rev().take(100).map(|(second, _)| finished(*second, 0)).collect();
+            case.job.last_success = own.first().and_then(Execution::ended_at);
             case.history = Some(History { own, ..History::default() });
             let finding = case.check();
             case.mark = finding.mark;

@@ -4,8 +4,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use k8s_openapi::jiff::Timestamp;
-use k8s_openapi::jiff::tz::TimeZone;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::runtime::events::EventType;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -13,11 +12,13 @@ use tokio::time::{sleep, timeout};
 use super::records::Records;
 use super::term::{Sighting, Term};
 use crate::common::diagnostics;
+use crate::common::names::path;
+use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::text::list_names;
 use crate::job_runs::JobError;
-use crate::job_runs::audit::NodeHistory;
+use crate::job_runs::audit::dispatch_limit;
 use crate::job_runs::auditor::{AuditError, Auditor, Observed};
-use crate::job_runs::report::{DISPATCH_DELAY, Heartbeat, SchedulerStart};
+use crate::job_runs::report::{DISPATCH_DELAY, Heartbeat, Progress, SchedulerStart};
 use crate::job_runs::status::AuditStatus;
 use crate::sidecar::leader::context::{Context, MONITORING};
 
@@ -34,9 +35,10 @@ pub struct AuditLoop<'a> {
 
 struct Heartbeats<'a> {
     records: Records<'a>,
+    interval: Duration,
     started_by: Timestamp,
     sighting: watch::Receiver<Sighting>,
-    checked_until: watch::Receiver<Option<Timestamp>>,
+    progress: watch::Receiver<Progress>,
 }
 
 impl<'a> AuditLoop<'a> {
@@ -45,25 +47,13 @@ impl<'a> AuditLoop<'a> {
     }
 
     /// Audits the runs, and writes heartbeats, forever.
-    pub async fn run(&mut self, term: &Term, zone: Option<TimeZone>) {
+    pub async fn run(&mut self, term: &Term) {
         let context = self.context;
-        let delay = context.config.timing.audit_interval;
-        let mut nodes = NodeHistory::default();
-        // The first runs can only be explained if the nodes are known from the start. A cluster without jobs has none.
-        let read_nodes = async {
-            term.jobs.wait_for_newer(term.start.started_by).await;
-            if term.jobs.count() > 0
-                && let Ok(members) = context.dkron().nodes().await
-            {
-                nodes.record(&members.local, Timestamp::now());
-            }
-        };
         // The delay lets dkron record the first runs, and lets the previous leader write its last heartbeat.
-        let _ = tokio::join!(sleep(delay), timeout(delay, read_nodes));
+        sleep(context.config.timing.audit_interval).await;
         let (heartbeat_error_tx, heartbeat_error) = watch::channel(None);
-        let mut steps = Steps { context, term, zone, nodes, failures: 0, is_failing: false, heartbeat_error };
-        let checked_until = watch::Sender::new(None);
-        let mut progress = checked_until.subscribe();
+        let mut steps = Steps { context, term, failures: 0, is_failing: false, heartbeat_error };
+        let (progress_tx, mut progress) = watch::channel(Progress::default());
         let heartbeats = async {
             let _ = progress.changed().await;
             let records = loop {
@@ -72,41 +62,47 @@ impl<'a> AuditLoop<'a> {
                     Err(_) => sleep(context.config.timing.retry_delay).await,
                 }
             };
+            let interval = context.config.timing.heartbeat_interval;
             let (started_by, sighting) = (term.start.started_by, term.sighting.subscribe());
-            let heartbeats =
-                self.heartbeats.insert(Heartbeats { records, started_by, sighting, checked_until: progress });
-            heartbeats.run(context.config.timing.heartbeat_interval, &heartbeat_error_tx).await;
+            let heartbeats = self.heartbeats.insert(Heartbeats { records, interval, started_by, sighting, progress });
+            heartbeats.run(&heartbeat_error_tx).await;
         };
-        tokio::join!(steps.run(&checked_until), heartbeats);
+        tokio::join!(steps.run(&progress_tx), heartbeats);
     }
 
     /// Writes a last heartbeat after the scheduler has stopped, which makes the start of the next gap precise.
     pub async fn record_stop(&mut self) {
         if let Some(heartbeats) = &self.heartbeats {
-            heartbeats.write(|_| Timestamp::now()).await;
+            heartbeats
+                .write(Heartbeat { stopped_by: Timestamp::now(), has_stopped: true, ..heartbeats.latest() })
+                .await;
         }
     }
 }
 
 impl Heartbeats<'_> {
-    async fn run(&mut self, interval: Duration, error: &watch::Sender<Option<AuditError>>) {
+    async fn run(&mut self, error: &watch::Sender<Option<AuditError>>) {
         loop {
             let started = Instant::now();
-            error.send_replace(self.write(|seen| seen.at + interval + seen.next_within + DISPATCH_DELAY).await);
+            error.send_replace(self.write(self.latest()).await);
             // Write the next heartbeat right after a sighting, so that it is as recent as possible.
-            while self.sighting.changed().await.is_ok() && started.elapsed() < interval {}
+            while self.sighting.changed().await.is_ok() && started.elapsed() < self.interval {}
         }
     }
 
-    async fn write(&self, stopped_by: impl Fn(Sighting) -> Timestamp) -> Option<AuditError> {
+    fn latest(&self) -> Heartbeat {
         let seen = *self.sighting.borrow();
-        let heartbeat = Heartbeat {
+        Heartbeat {
             running_since: self.started_by,
             running_at: seen.at,
-            stopped_by: stopped_by(seen),
+            stopped_by: seen.at + self.interval + seen.next_within + DISPATCH_DELAY,
             cluster_id: self.records.cluster_id.clone(),
-            checked_until: *self.checked_until.borrow(),
-        };
+            progress: *self.progress.borrow(),
+            ..Heartbeat::default()
+        }
+    }
+
+    async fn write(&self, heartbeat: Heartbeat) -> Option<AuditError> {
         self.records.write_heartbeat(&heartbeat).await.err()
     }
 }
@@ -114,9 +110,6 @@ impl Heartbeats<'_> {
 struct Steps<'a> {
     context: &'a Context,
     term: &'a Term,
-    zone: Option<TimeZone>,
-    /// What is known about the nodes until an auditor takes it over.
-    nodes: NodeHistory,
     /// The number of consecutive steps that have failed.
     failures: u32,
     /// Whether a failure has been logged, and has not ended since.
@@ -126,17 +119,17 @@ struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    /// Sends the mark for the heartbeat to `checked_until`, beginning when heartbeats may be written.
-    async fn run(&mut self, checked_until: &watch::Sender<Option<Timestamp>>) {
+    /// Sends the audit's part of the heartbeat to `progress`, beginning when heartbeats may be written.
+    async fn run(&mut self, progress: &watch::Sender<Progress>) {
         loop {
-            let Err(error) = self.audit(checked_until).await;
+            let Err(error) = self.audit(progress).await;
             self.record_result(Some(&error));
             sleep(self.context.config.timing.audit_interval).await;
         }
     }
 
     /// Opens the stored report, and runs steps until someone else changes it.
-    async fn audit(&mut self, checked_until: &watch::Sender<Option<Timestamp>>) -> Result<Infallible, AuditError> {
+    async fn audit(&mut self, progress: &watch::Sender<Progress>) -> Result<Infallible, AuditError> {
         let timing = self.context.config.timing;
         let mut start = self.term.start;
         let records = Records::find(self.context).await?;
@@ -146,11 +139,14 @@ impl Steps<'_> {
             let _ = self.term.is_restore_over.subscribe().wait_for(|is_over| *is_over).await;
             start = SchedulerStart { started_by: Timestamp::now(), is_history_lost: true, ..start };
         }
-        let mut auditor = Auditor::open(&records, start, heartbeat.as_ref(), &mut self.nodes).await?;
+        let mut auditor = Auditor::open(&records, start, heartbeat.as_ref()).await?;
+        let diagnosis = self.context.ask_wrapper::<Diagnosis>(path::DIAGNOSIS).await.unwrap_or_default();
+        let dispatch_limit = dispatch_limit(&diagnosis.settings.dispatch_retries);
         loop {
             let jobs = self.term.jobs.newer_than(start.started_by);
             let read_at = jobs.as_ref().map_or(start.started_by, |jobs| jobs.read_at);
-            let result = auditor.step(&records, &Observed { jobs: jobs.as_deref(), ..self.observe() }).await;
+            let result =
+                auditor.step(&records, &Observed { jobs: jobs.as_deref(), ..self.observe(dispatch_limit) }).await;
             drop(jobs);
             if result == Err(AuditError::Outdated) {
                 return Err(AuditError::Outdated);
@@ -160,12 +156,8 @@ impl Steps<'_> {
             self.publish_status(&mut auditor, status.clone());
             // A refusal, for example by a quota, must not hold back the Events or the heartbeat.
             if auditor.is_stored() || matches!(result, Err(AuditError::Refused(_))) {
-                checked_until.send_replace(auditor.stored_mark());
+                progress.send_replace(auditor.progress());
                 self.announce(&mut auditor, &status).await;
-            }
-            // The wrapper may have been too busy to name its time zone when the scheduler started.
-            if self.zone.is_none() && !status.unchecked_jobs.is_empty() {
-                self.zone = self.context.local_zone().await;
             }
             sleep(timing.retry_delay).await;
             if !auditor.is_catching_up() {
@@ -175,11 +167,11 @@ impl Steps<'_> {
         }
     }
 
-    fn observe(&self) -> Observed<'_> {
+    fn observe(&self, dispatch_limit: SignedDuration) -> Observed<'_> {
         Observed {
             jobs: None,
             unfinished: self.term.unfinished.borrow().clone(),
-            zone: self.zone.as_ref(),
+            dispatch_limit,
             default_window: self.context.default_catch_up(),
             is_terminating: self.context.is_terminating(),
         }

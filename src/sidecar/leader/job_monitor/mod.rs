@@ -22,7 +22,7 @@ mod scan;
 mod term;
 mod unblock;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use k8s_openapi::jiff::Timestamp;
 use tokio::sync::watch;
@@ -75,17 +75,14 @@ async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Rece
 /// Waits for dkron's scheduler to start, and backs up and monitors the jobs until it stops.
 async fn run_term(context: &Context, audit: &mut AuditLoop<'_>, pods: &Pods, is_leader: watch::Receiver<bool>) {
     let term = Term::new(wait_for_scheduler(context).await);
-    let work = async {
-        let zone = context.local_zone().await;
-        let unblocker = Unblocker::new(context, &pods.terminations, zone.clone());
-        tokio::join!(unblocker.run(&term.jobs, &term.unfinished), audit.run(&term, zone));
-    };
+    let unblocker = Unblocker::new(context, &pods.terminations);
     let backup = Backup::new(context, &term.is_restore_over);
     // The loops run concurrently, because a restore can take minutes and must not delay the heartbeats.
     tokio::select! {
-        () = work => {}
-        () = JobReader::new(context, &term.jobs).run(backup, is_leader) => {}
-        () = follow_scheduler(context, &term) => {}
+        () = unblocker.run(&term.jobs, &term.unfinished) => {}
+        () = audit.run(&term) => {}
+        () = JobReader::new(context, &term.jobs).run(backup, is_leader.clone()) => {}
+        () = follow_scheduler(context, &term, is_leader) => {}
     }
 }
 
@@ -101,7 +98,7 @@ async fn wait_for_scheduler(context: &Context) -> SchedulerStart {
             Some(SchedulerState::Stopped) => idle_at = Some(asked_at),
             Some(state) => break state,
             None if asked_at > idle_at.unwrap_or(elected_by) + timing.backup_interval => {
-                backup::report_blocked(context)
+                backup::report_blocked(context);
             }
             None => {}
         }
@@ -119,24 +116,32 @@ async fn wait_for_scheduler(context: &Context) -> SchedulerStart {
 }
 
 /// Keeps the term's sighting up to date, and returns when the scheduler has stopped or may have been interrupted.
-async fn follow_scheduler(context: &Context, term: &Term) {
+async fn follow_scheduler(context: &Context, term: &Term, mut is_leader: watch::Receiver<bool>) {
     let timing = context.config.timing;
-    let mut previous: Option<Sighting> = None;
+    // This uses the monotonic clock, as dkron's timers do. A step of the wall clock delays its runs, but loses none.
+    let mut expected_by: Option<Instant> = None;
     let mut snapshots = context.snapshots.clone();
     loop {
-        let at = Timestamp::now();
+        let (at, asked_at) = (Timestamp::now(), Instant::now());
         let jobs = u32::try_from(term.jobs.count()).unwrap_or(0);
         let interval = timing.scheduler_poll_interval + SCHEDULER_POLL_DELAY_PER_JOB * jobs;
         match check_scheduler(context).await {
             Some(SchedulerState::Stopped) => return,
-            Some(_) if previous.is_some_and(|seen| at > seen.at + seen.next_within + MAX_SIGHTING_DELAY) => return,
-            Some(_) => drop(term.sighting.send_replace(*previous.insert(Sighting { at, next_within: interval }))),
+            Some(_) if expected_by.is_some_and(|time| asked_at > time) => return,
+            Some(_) => {
+                expected_by = Some(asked_at + interval + MAX_SIGHTING_DELAY);
+                term.sighting.send_replace(Sighting { at, next_within: interval });
+            }
             None => {}
         }
-        // The scheduler of a terminating pod is about to stop. Check it more often, so that the gap starts precisely.
+        // Check more often while the scheduler is likely to stop, so that the gap starts precisely. A leader that is
+        // elected again at once could otherwise stop and start its scheduler between two checks.
         sleep(timing.leader_poll_interval).await;
-        let terminating = snapshots.wait_for(|snapshot| snapshot.as_ref().is_some_and(|pod| pod.is_terminating));
-        let _ = timeout(interval, terminating).await;
+        tokio::select! {
+            () = sleep(interval) => {}
+            _ = snapshots.wait_for(|snapshot| snapshot.as_ref().is_some_and(|pod| pod.is_terminating)) => {}
+            _ = is_leader.wait_for(|is_leader| !*is_leader) => {}
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -17,8 +18,9 @@ use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::{Api, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::common::k8s::error::root_cause;
 use crate::common::k8s::request::within;
@@ -55,8 +57,7 @@ impl<'a> Records<'a> {
 
     pub async fn read_heartbeat(&self) -> Result<Option<Heartbeat>, AuditError> {
         let lease = with_timeout(self.api::<Lease>().get_opt(object::SCHEDULER_LEASE)).await?;
-        let json = lease.and_then(|lease| lease.metadata.annotations?.remove(&Heartbeat::key(&self.cluster)));
-        Ok(json.and_then(|json| Heartbeat::parse(&json)))
+        Ok(lease.and_then(|lease| Heartbeat::from_lease(&lease.metadata, &self.cluster)))
     }
 
     pub async fn write_heartbeat(&self, heartbeat: &Heartbeat) -> Result<(), AuditError> {
@@ -112,6 +113,11 @@ impl Environment for Records<'_> {
 
     async fn confirm_leadership(&self) -> Result<(), DkronError> {
         self.context.confirm_leadership().await
+    }
+
+    async fn can_connect(&self, address: SocketAddr) -> bool {
+        let connect = timeout(self.context.config.timing.local_request_timeout, TcpStream::connect(address));
+        matches!(connect.await, Ok(Ok(_)))
     }
 
     fn request_run(&self, job: &str) -> oneshot::Receiver<()> {

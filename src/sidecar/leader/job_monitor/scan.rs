@@ -4,11 +4,11 @@
 //! Reading them for 10,000 jobs would take two minutes of CPU time. The search therefore starts with the likely jobs,
 //! and is limited to a small share of dkron's time.
 
-use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::dkron::types::Job;
 use crate::job_runs::schedule::Schedule;
+use crate::job_runs::zones::Zones;
 
 /// The share of the time that dkron may spend on the search.
 pub const BUDGET_SHARE: f64 = 0.006;
@@ -38,9 +38,9 @@ pub enum Priority {
 }
 
 /// Returns why the executions of `job` should be read at `now`, if they should. `last_read` is the previous read.
-pub fn priority(job: &Job, last_read: Option<Timestamp>, now: Timestamp, zone: Option<&TimeZone>) -> Option<Priority> {
+pub fn priority(job: &Job, last_read: Option<Timestamp>, now: Timestamp, zones: &Zones) -> Option<Priority> {
     let is_stale = |interval| last_read.is_none_or(|time| now.duration_since(time) >= interval);
-    let schedule = Schedule::parse(&job.name, &job.schedule, &job.timezone, zone);
+    let schedule = Schedule::parse(&job.name, &job.schedule, &job.timezone, zones);
     let Some(schedule) = schedule.ok().filter(|_| job.parent_job.is_empty()) else {
         return is_stale(UNSCHEDULED_INTERVAL).then_some(Priority::Unscheduled);
     };
@@ -64,7 +64,7 @@ mod tests {
     fn a_daily_job_is_suspect_as_soon_as_its_result_is_missing() {
         let check = |last_success: Timestamp, last_read: Option<&str>, now| {
             let job = Job { schedule: "0 0 9 * * *".into(), last_success: Some(last_success), ..Job::default() };
-            priority(&job, last_read.map(at), at(now), Some(&TimeZone::UTC))
+            priority(&job, last_read.map(at), at(now), &Zones::UTC)
         };
         let yesterday = at("09:00:05") - SignedDuration::from_hours(24);
         assert_eq!(check(yesterday, Some("08:59:00"), "08:59:30"), None);
@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn a_child_job_is_read_every_minute() {
         let job = Job { parent_job: "parent".into(), ..Job::default() };
-        let check = |now| priority(&job, Some(at("09:00:00")), at(now), None);
+        let check = |now| priority(&job, Some(at("09:00:00")), at(now), &Zones::UTC);
         assert_eq!([check("09:00:59"), check("09:01:00")], [None, Some(Priority::Unscheduled)]);
     }
 }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
 use futures_util::FutureExt as _;
-use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
@@ -59,7 +58,6 @@ struct Obstacle {
 pub struct Unblocker<'a> {
     context: &'a Context,
     terminations: &'a watch::Sender<Terminations>,
-    zone: Option<TimeZone>,
     budget: Budget,
     /// When each job's executions were last read.
     last_read: HashMap<Box<str>, Timestamp>,
@@ -70,11 +68,10 @@ pub struct Unblocker<'a> {
 }
 
 impl<'a> Unblocker<'a> {
-    pub fn new(context: &'a Context, terminations: &'a watch::Sender<Terminations>, zone: Option<TimeZone>) -> Self {
+    pub fn new(context: &'a Context, terminations: &'a watch::Sender<Terminations>) -> Self {
         Self {
             context,
             terminations,
-            zone,
             budget: Budget::new(scan::BUDGET_SHARE, Timestamp::now()),
             last_read: HashMap::new(),
             unfinished: BTreeMap::new(),
@@ -142,7 +139,7 @@ impl<'a> Unblocker<'a> {
             } else if self.unfinished.contains_key(&*job.name) {
                 Some(Priority::ResultMissing)
             } else {
-                scan::priority(job, last_read, now, self.zone.as_ref())
+                scan::priority(job, last_read, now, &all_jobs.zones)
             };
             queue.extend(priority.map(|priority| Candidate { priority, last_read, job }));
         }

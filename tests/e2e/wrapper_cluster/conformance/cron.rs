@@ -1,9 +1,10 @@
-//! Compares dkron-ha's evaluation of schedules with real dkron's. The fake dkron has no time zones, so it is left out.
+//! Compares dkron-ha's evaluation of schedules with real dkron's. The fake dkron is left out.
 //!
 //! dkron only reveals the first due time after the present. To reach a daylight-saving change, a schedule therefore
 //! names the date of that change.
 
 use dkron_ha::job_runs::schedule::Schedule;
+use dkron_ha::job_runs::zones::Zones;
 use fastrand::Rng;
 use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -23,7 +24,7 @@ const RANDOM_SCHEDULES: usize = 120;
 const ZONES: [&str; 6] =
     ["Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "America/Santiago", "Asia/Kathmandu", "UTC"];
 
-const FIXED_SCHEDULES: [&str; 14] = [
+const FIXED_SCHEDULES: [&str; 16] = [
     "@yearly",
     "@annually",
     "@monthly",
@@ -38,6 +39,8 @@ const FIXED_SCHEDULES: [&str; 14] = [
     "0 0 12 */1 * fri",
     "0 0 12 1-31 * 3",
     "~ ~ ~ ~ ~ ~",
+    "0  ~ 1 * * *",
+    " ~ ~ 1 * * *",
 ];
 
 /// One field of a cron expression.
@@ -142,7 +145,7 @@ fn find_mismatch(node: &Node, name: &str, schedule: &str) -> Result<Option<Strin
     create_job(node, &json!({"name": name, "schedule": schedule, "disabled": true, "executor": "shell"}))?;
     let actual = next_run(node, name)?;
     let after = Timestamp::now();
-    let parsed = match Schedule::parse(name, schedule, "", Some(&TimeZone::UTC)) {
+    let parsed = match Schedule::parse(name, schedule, "", &Zones::UTC) {
         Ok(parsed) => parsed,
         // On this island, dkron skips most runs on the days of a clock change. dkron-ha reports its jobs as unknown.
         Err(error) if schedule.contains("Lord_Howe") && error.contains("half an hour") => return Ok(None),
@@ -154,6 +157,20 @@ fn find_mismatch(node: &Node, name: &str, schedule: &str) -> Result<Option<Strin
     Ok((!expected.contains(&actual)).then(|| format!("{name} {schedule:?}: dkron {actual:?}, dkron-ha {expected:?}")))
 }
 
+/// dkron's search for a day steps over one that has no midnight. The audit relies on `next` to show that.
+fn find_skipped_day(node: &Node, zone_name: &str) -> Result<Option<String>, Failed> {
+    let zone = Zones::UTC.get(zone_name).ok_or("unknown time zone")?;
+    let change = zone.following(Timestamp::now()).find(|change| change.dst().is_dst()).ok_or("no daylight saving")?;
+    let day = change.timestamp().to_zoned(zone.clone());
+    let name = format!("skipped-{}", zone_name.to_lowercase().replace('/', "-"));
+    let schedule = format!("CRON_TZ={zone_name} 0 0 9 {} {} *", day.day(), day.month());
+    create_job(node, &json!({"name": name, "schedule": schedule, "disabled": true, "executor": "shell"}))?;
+    let due = Schedule::parse(&name, &schedule, "", &Zones::UTC)?.next_after(Timestamp::now());
+    let next = next_run(node, &name)?;
+    let is_that_day = due.is_some_and(|due| due > change.timestamp());
+    Ok((is_that_day && next <= due).then(|| format!("{schedule:?}: dkron does not skip {due:?}, but has {next:?}")))
+}
+
 fn compare_all(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let node = start_single_server(&env)?;
@@ -161,6 +178,9 @@ fn compare_all(subject: &Subject) -> Result<(), Failed> {
     let mut mismatches = Vec::new();
     for (index, schedule) in schedules.iter().enumerate() {
         mismatches.extend(find_mismatch(&node, &format!("job-{index}"), schedule)?);
+    }
+    for zone in ["Africa/Cairo", "Asia/Beirut"] {
+        mismatches.extend(find_skipped_day(&node, zone)?);
     }
     if mismatches.is_empty() {
         return Ok(());

@@ -1,5 +1,6 @@
 //! Runs the real auditor against a model of dkron and the API server, through seeded random failures: changes of leader
-//! after which the old sidecar goes on, write conflicts, lost requests and responses, and API server outages.
+//! after which the old sidecar goes on, write conflicts, lost requests and responses, API server outages, and erased
+//! histories.
 //!
 //! No due time may be started twice, and none may be dropped silently.
 
@@ -11,11 +12,11 @@ use std::pin::Pin;
 use std::sync::Mutex;
 use std::task::{Context, Waker};
 
-use dkron_ha::job_runs::report::Outcome;
+use dkron_ha::job_runs::report::{Miss, Outcome};
 
 use crate::backup_properties::{lock, number_from_env};
 use sidecar::Sidecar;
-use world::{Defect, END, Situation, World};
+use world::{Defect, END, Remains, Situation, World};
 
 const DEFAULT_CASES: u64 = 20;
 
@@ -44,11 +45,15 @@ fn find_violation(world: &mut World) -> Option<String> {
     for job in &world.jobs {
         let outcomes: Vec<_> =
             report.misses.iter().filter(|miss| miss.job == job.name).map(|miss| &miss.outcome).collect();
+        let is_cleared = job.executions.iter().any(|execution| execution.remains == Remains::Status);
         let situation = match (job.scheduled_starts, job.requested_starts, &outcomes[..]) {
             (1, 0, []) => continue,
             (0, 0, [Outcome::Lost]) if !job.has_catch_up => Situation::Lost,
             (0, 1, [Outcome::CaughtUp { .. }]) if job.has_catch_up => Situation::CaughtUp,
             (0, 0, [Outcome::Unconfirmed { .. }]) if job.has_catch_up => Situation::Unconfirmed,
+            (0, 1, [Outcome::Unconfirmed { .. }]) if is_cleared => Situation::Unconfirmed,
+            (0, 0, [Outcome::Unknown { .. }]) => Situation::Unknown,
+            (1, 0, [Outcome::Unknown { .. }]) if is_cleared => continue,
             _ => return Some(format!("{job:?} has the outcomes {outcomes:?}")),
         };
         world.situations.insert(situation);
@@ -61,20 +66,26 @@ async fn no_due_time_is_started_twice_or_dropped_silently() {
     let first = number_from_env("DKRON_HA_FIRST", 0);
     let cases = number_from_env("DKRON_HA_AUDITS", DEFAULT_CASES);
     let mut situations = BTreeSet::new();
+    let (mut missed, mut unknown) = (0, 0);
     for seed in first..first + cases {
         let mut world = tokio::task::unconstrained(async { run(seed, None) }).await;
         let violation = find_violation(&mut world);
         assert_eq!(violation, None, "replay it with DKRON_HA_FIRST={seed} DKRON_HA_AUDITS=1");
+        let was_missed = |miss: &&Miss| world.jobs.iter().any(|job| job.name == miss.job && job.scheduled_starts == 0);
+        let misses = world.config_map.decode().expect("a valid report").misses;
+        missed += misses.iter().filter(was_missed).count();
+        unknown += misses.iter().filter(was_missed).filter(|miss| miss.is_unknown()).count();
         situations.extend(world.situations);
     }
     if cases >= DEFAULT_CASES {
         assert_eq!(situations, Situation::ALL.into(), "the cases do not reach every situation");
+        assert!(unknown * 10 < missed, "{unknown} of {missed} missed runs were only reported as unknown");
     }
 }
 
 #[tokio::test]
 async fn the_test_detects_a_broken_assumption() {
-    for defect in [Defect::FormerLeaderCanWrite, Defect::AnswerComesBeforeTheStart] {
+    for defect in [Defect::FormerLeaderCanWrite, Defect::AnswerComesBeforeTheStart, Defect::ErasureLeavesNoSign] {
         let detect = async { (0..200).any(|seed| find_violation(&mut run(seed, Some(defect))).is_some()) };
         assert!(tokio::task::unconstrained(detect).await, "{defect:?}");
     }

@@ -1,6 +1,7 @@
 //! Runs the auditor of one leader, and answers its requests from the [`World`].
 
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::task::Poll;
 
@@ -8,14 +9,14 @@ use axum::body::Body;
 use axum::http::{Method, Response};
 use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_runs::Jobs;
-use dkron_ha::job_runs::audit::{NodeHistory, Unfinished};
+use dkron_ha::job_runs::audit::Unfinished;
 use dkron_ha::job_runs::auditor::{AuditError, Auditor, Environment, Observed, Versioned};
 use dkron_ha::job_runs::report::{Heartbeat, SchedulerStart};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use super::world::{Defect, Execution, Job, Situation, World};
+use super::world::{Defect, Execution, Job, Remains, Situation, World};
 use crate::backup_properties::lock;
 
 const LIST_INTERVAL: SignedDuration = SignedDuration::from_secs(15);
@@ -61,13 +62,19 @@ impl<'a> Sidecar<'a> {
             auditor
         } else {
             let heartbeat = self.reach_api_server().await?.heartbeat.clone();
-            auditor.insert(Auditor::open(self, start, heartbeat.as_ref(), &mut NodeHistory::default()).await?)
+            auditor.insert(Auditor::open(self, start, heartbeat.as_ref()).await?)
         };
         let unfinished = Unfinished::default();
         auditor
             .step(
                 self,
-                &Observed { jobs: Some(jobs), unfinished, zone: None, default_window: None, is_terminating: false },
+                &Observed {
+                    jobs: Some(jobs),
+                    unfinished,
+                    dispatch_limit: SignedDuration::from_secs(55),
+                    default_window: None,
+                    is_terminating: false,
+                },
             )
             .await
     }
@@ -77,12 +84,8 @@ impl<'a> Sidecar<'a> {
             && let Ok(mut world) = self.reach_api_server().await
         {
             let stopped_by = running_at + SignedDuration::from_secs(20);
-            world.heartbeat = Some(Heartbeat {
-                running_at,
-                stopped_by,
-                checked_until: auditor.stored_mark(),
-                ..Heartbeat::default()
-            });
+            world.heartbeat =
+                Some(Heartbeat { running_at, stopped_by, progress: auditor.progress(), ..Heartbeat::default() });
         }
     }
 
@@ -92,16 +95,19 @@ impl<'a> Sidecar<'a> {
         Jobs::new(world.jobs.iter().map(parse).collect(), world.now)
     }
 
-    fn executions<'j>(&self, job: &'j Job) -> impl Iterator<Item = &'j Execution> {
+    fn executions<'j>(&self, job: &'j Job, remains: Remains) -> impl Iterator<Item = &'j Execution> {
         let term = self.term;
-        job.executions.iter().filter(move |execution| execution.term <= term)
+        job.executions.iter().filter(move |execution| execution.term <= term && execution.remains >= remains)
     }
 
     fn describe(&self, job: &Job) -> Value {
         json!({
             "name": job.name,
             "schedule": format!("@at {}", job.due),
-            "last_success": self.executions(job).map(|execution| execution.stored_at).max(),
+            "next": job.due,
+            "status": self.executions(job, Remains::Status).next().map(|_| "success"),
+            "success_count": self.executions(job, Remains::Counters).count(),
+            "last_success": self.executions(job, Remains::Counters).map(|execution| execution.stored_at).max(),
             "metadata": job.has_catch_up.then(|| json!({"dkron-ha.io/catch-up": "1h"})),
         })
     }
@@ -140,8 +146,11 @@ impl DkronTransport for Sidecar<'_> {
         let response = match path {
             "/v1/busy" => json!([]),
             "/v1" => json!({"tags": {}}),
-            "/v1/members" => json!([{"Name": "a", "Status": if world.now < world.no_node_until { 3 } else { 1 }}]),
-            _ if path.contains("/executions") => self.executions(job()).map(execution).collect(),
+            "/v1/members" => {
+                let status = if world.now < world.no_node_until { 3 } else { 1 };
+                json!([{"Name": "a", "Status": status, "Tags": {"rpc_addr": "127.0.0.1:6868"}}])
+            }
+            _ if path.contains("/executions") => self.executions(job(), Remains::Everything).map(execution).collect(),
             _ => self.describe(job()),
         };
         Ok(Response::new(response.to_string().into()))
@@ -176,6 +185,11 @@ impl Environment for Sidecar<'_> {
         }
         world.situations.insert(Situation::FormerLeaderRefused);
         Err(DkronError::Failed("this server is no longer the leader".into()))
+    }
+
+    async fn can_connect(&self, _: SocketAddr) -> bool {
+        let world = lock(self.world);
+        world.now >= world.unreachable_until
     }
 
     /// A former leader forwards the request to its successor.

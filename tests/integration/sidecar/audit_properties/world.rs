@@ -21,6 +21,8 @@ pub enum Defect {
     /// A former leader believes that it still leads, and its writes never conflict.
     FormerLeaderCanWrite,
     AnswerComesBeforeTheStart,
+    /// Erasing a history leaves no sign that the job has run.
+    ErasureLeavesNoSign,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +30,8 @@ pub enum Situation {
     Lost,
     CaughtUp,
     Unconfirmed,
+    Unknown,
+    ErasedRun,
     LateStart,
     AnsweredWithoutStart,
     Conflict,
@@ -37,10 +41,12 @@ pub enum Situation {
 }
 
 impl Situation {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Lost,
         Self::CaughtUp,
         Self::Unconfirmed,
+        Self::Unknown,
+        Self::ErasedRun,
         Self::LateStart,
         Self::AnsweredWithoutStart,
         Self::Conflict,
@@ -68,6 +74,18 @@ pub struct Execution {
     pub stored_at: Timestamp,
     /// The first leader that has the execution.
     pub term: usize,
+    pub remains: Remains,
+}
+
+/// What dkron still shows of an execution.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Remains {
+    Nothing,
+    /// The job's history has been cleared.
+    Status,
+    /// A job has been deleted whose name is a prefix of this job's.
+    Counters,
+    Everything,
 }
 
 /// A run that the leader is trying to send to its node. It is dropped if leadership changes.
@@ -93,6 +111,8 @@ pub struct World {
     /// When the current leader's scheduler starts, if it has not yet.
     scheduler_starts_at: Option<Timestamp>,
     pub no_node_until: Timestamp,
+    /// Until then, a node that Serf lists as alive accepts no connection.
+    pub unreachable_until: Timestamp,
     pub api_down_until: Timestamp,
     pub config_map: Stored,
     pub version: u64,
@@ -121,6 +141,7 @@ impl World {
             elected_at: BEGINNING,
             scheduler_starts_at: Some(BEGINNING),
             no_node_until: BEGINNING,
+            unreachable_until: BEGINNING,
             api_down_until: BEGINNING,
             config_map: Stored::default(),
             version: 0,
@@ -160,6 +181,9 @@ impl World {
         if self.fails(300) {
             self.api_down_until = self.in_seconds(5..60);
         }
+        if self.fails(6) {
+            self.erase_history();
+        }
         // Another cluster in the namespace writes its own keys.
         self.version += u64::from(self.fails(10));
 
@@ -179,12 +203,30 @@ impl World {
         })
     }
 
+    fn erase_history(&mut self) {
+        let remains = match self.defect {
+            Some(Defect::ErasureLeavesNoSign) => Remains::Nothing,
+            _ if self.random.bool() => Remains::Status,
+            _ => Remains::Counters,
+        };
+        let job = self.random.usize(..self.jobs.len());
+        for execution in &mut self.jobs[job].executions {
+            execution.remains = execution.remains.min(remains);
+            self.situations.insert(Situation::ErasedRun);
+        }
+    }
+
     /// Begins to send a run to its node, for the scheduler or for a request whose `answer` is awaited.
     pub fn dispatch(&mut self, job: usize, mut answer: Option<oneshot::Sender<()>>) {
         let is_requested = answer.is_some();
         let has_node = self.now >= self.no_node_until;
-        let ends_at = if has_node && self.fails(4) { self.in_seconds(1..48) } else { self.now };
         let succeeds = has_node && !self.fails(4);
+        let ends_at = match (has_node, succeeds) {
+            (true, false) => self.in_seconds(47..48),
+            (true, true) if self.fails(4) => self.in_seconds(1..48),
+            _ => self.now,
+        };
+        self.unreachable_until = self.unreachable_until.max(ends_at);
         if self.defect == Some(Defect::AnswerComesBeforeTheStart) {
             answer.take().map(|answer| answer.send(()));
         }
@@ -197,7 +239,12 @@ impl World {
         for dispatch in self.dispatches.extract_if(.., |dispatch| dispatch.ends_at <= now) {
             let job = &mut self.jobs[dispatch.job];
             if dispatch.succeeds {
-                job.executions.push(Execution { dispatched_at: dispatch.began_at, stored_at: now, term: self.term });
+                job.executions.push(Execution {
+                    dispatched_at: dispatch.began_at,
+                    stored_at: now,
+                    term: self.term,
+                    remains: Remains::Everything,
+                });
                 *if dispatch.is_requested { &mut job.requested_starts } else { &mut job.scheduled_starts } += 1;
                 self.situations.extend((now > dispatch.began_at + TICK * 60).then_some(Situation::LateStart));
             }

@@ -1,0 +1,84 @@
+//! Brings a job's mark up to date with a new job list: with what has changed, and with what dkron expects.
+
+use k8s_openapi::jiff::Timestamp;
+
+use super::{Audit, JobAudit};
+use crate::dkron::types::Job;
+use crate::job_runs::report::{Change, Doubt, JobMark, NeverRuns};
+use crate::job_runs::schedule::Schedule;
+use crate::job_runs::zones::LOCAL;
+
+/// What the previous round knew about a job.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Previous {
+    pub mark: JobMark,
+    pub change: Option<Change>,
+    pub was_disabled: bool,
+}
+
+impl JobAudit<'_> {
+    pub(super) fn mark_changes(&mut self, previous: Previous) {
+        let now = self.audit.now;
+        match previous.change {
+            Some(Change::New) => self.mark = self.first_mark(previous.was_disabled),
+            Some(Change::Tags) => self.mark.add_doubt(Doubt::TagsChanged, now),
+            Some(Change::LostResults) => self.mark.add_doubt(Doubt::HistoryErased, now),
+            None => {}
+        }
+        if let Some(next) = self.later_next() {
+            self.mark.add_doubt(Doubt::DkronDisagrees, next);
+        }
+    }
+
+    /// The mark of a job that has been created, enabled or rescheduled since the last round.
+    fn first_mark(&self, was_disabled: bool) -> JobMark {
+        let now = self.audit.now;
+        let mark = JobMark { known_since: Some(now), period_start: self.period().map(|_| now), ..JobMark::default() };
+        let Schedule::Once(time) = self.schedule else { return mark };
+        // dkron gives a one-off job its time as `next` only if that is still ahead. A replay of the log resets it.
+        let has_no_run = time <= now && self.job.results() == 0;
+        match self.job.next {
+            Some(next) if next == time && !was_disabled => JobMark::default(),
+            None if has_no_run && !self.may_have_been_due_before(time) => {
+                JobMark { never_runs: Some(NeverRuns::CreatedTooLate), ..mark }
+            }
+            _ => mark,
+        }
+    }
+
+    /// Whether a job that an earlier leader did not get to see may have been due under that leader, or without one.
+    fn may_have_been_due_before(&self, time: Timestamp) -> bool {
+        self.audit.checked_until < time && Some(time) <= self.scheduler_start()
+    }
+
+    /// dkron's `next`, if it is reliable and skips one of the schedule's due times. dkron does that on some days on which
+    /// the clocks go forward.
+    fn later_next(&self) -> Option<Timestamp> {
+        let Schedule::Cron { .. } = self.schedule else { return None };
+        let Job { name, schedule, timezone, starts_at, next, .. } = self.job;
+        let Audit { jobs, now, .. } = self.audit;
+        let next = next.filter(|next| Some(*next) > self.next_due)?;
+        let expected = self.schedule.next_after(starts_at.map_or(*now, |start| start.max(*now)))?;
+        let may_ignore_zone = || {
+            let in_local_zone = Schedule::parse(name, schedule, LOCAL, &jobs.zones);
+            !timezone.is_empty() && in_local_zone.is_ok_and(|schedule| schedule.includes(next))
+        };
+        (next > expected && !may_ignore_zone()).then_some(next)
+    }
+
+    /// Why dkron does not get to start the job, if that is so. `skipped` is the latest due time that it did not attempt.
+    pub(super) fn find_never_runs(&self, skipped: Option<Timestamp>) -> Option<NeverRuns> {
+        let is_a_period_overdue = |time: Timestamp| {
+            self.job.next.zip(self.period()).is_some_and(|(next, period)| time.duration_since(next) >= period)
+        };
+        let known = self.mark.never_runs;
+        let was_starved = known == Some(NeverRuns::SavedTooOften) && is_a_period_overdue(self.audit.until);
+        if !self.job.parent_job.is_empty() && self.audit.jobs.starts_after_parent(self.job) == 0 {
+            Some(NeverRuns::NotListed)
+        } else if was_starved || skipped.is_some_and(is_a_period_overdue) {
+            Some(NeverRuns::SavedTooOften)
+        } else {
+            known.filter(|reason| *reason == NeverRuns::CreatedTooLate && self.job.results() == 0)
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The enabled jobs as the audit last saw them. dkron does not record when a job was created, changed or cleared, so that
+//! only shows in the difference between two job lists.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+use serde::{Deserialize, Serialize};
+
+use crate::dkron::types::Job;
+
+/// The three lists have one entry for each job, in the same order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KnownJobs {
+    /// The sorted [fingerprints](Job::fingerprint). If this is `None`, every job counts as known.
+    #[serde(rename = "knownJobs")]
+    fingerprints: Option<Vec<u32>>,
+    /// The numbers of [results](Job::results). The stored ones are lower bounds, and earlier releases store none.
+    #[serde(rename = "knownResults")]
+    results: Vec<u32>,
+    /// Hashes of the tags.
+    #[serde(skip)]
+    tags: Vec<u64>,
+}
+
+/// How a job differs from what was known about it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// It has been created, enabled or rescheduled.
+    New,
+    Tags,
+    /// Its counters have gone down, because it was cleared, created again or restored.
+    LostResults,
+}
+
+impl KnownJobs {
+    pub fn new<'a>(jobs: impl Iterator<Item = &'a Job>) -> Self {
+        let mut jobs: Vec<_> = jobs.collect();
+        jobs.sort_by_cached_key(|job| job.fingerprint());
+        Self {
+            fingerprints: Some(jobs.iter().map(|job| job.fingerprint()).collect()),
+            results: jobs.iter().map(|job| job.results()).collect(),
+            tags: jobs.iter().map(|job| hash_tags(job)).collect(),
+        }
+    }
+
+    pub fn find_change(&self, job: &Job) -> Option<Change> {
+        let (known, fingerprint) = (self.fingerprints.as_ref()?, job.fingerprint());
+        // Several jobs can have the same fingerprint.
+        let same =
+            known.partition_point(|other| *other < fingerprint)..known.partition_point(|other| *other <= fingerprint);
+        if same.is_empty() {
+            Some(Change::New)
+        } else if self.tags.get(same.clone()).is_some_and(|tags| !tags.contains(&hash_tags(job))) {
+            Some(Change::Tags)
+        } else {
+            self.results.get(same)?.iter().all(|results| job.results() < *results).then_some(Change::LostResults)
+        }
+    }
+
+    /// Whether `later` has to be stored. A counter that only rises further is not worth a write.
+    pub fn is_outdated_by(&self, later: &Self) -> bool {
+        let has_changed = |(old, new): (&u32, &u32)| new < old || (*old == 0 && *new > 0);
+        self.fingerprints != later.fingerprints
+            || self.results.len() != later.results.len()
+            || self.results.iter().zip(&later.results).any(has_changed)
+    }
+}
+
+fn hash_tags(job: &Job) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(&job.tags)
+}

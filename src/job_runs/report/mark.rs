@@ -1,0 +1,74 @@
+//! What the audit remembers about single jobs.
+
+use k8s_openapi::jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::Doubt;
+use crate::dkron::types::Job;
+
+/// How far one job has been checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct JobMark {
+    /// Set while a later run is undecided, so that the job is behind the report's own mark.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked_until: Option<Timestamp>,
+    /// When a new or changed job was first seen. It may not have existed at an earlier due time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub known_since: Option<Timestamp>,
+    /// When a period of an `@every` job began. The job is due at whole periods after it, so it only changes if the job
+    /// starts at another time. It is stored because dkron's executions can be erased or lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub period_start: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<MarkedDoubt>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub never_runs: Option<NeverRuns>,
+}
+
+/// A doubt about all of a job's due times before `until`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarkedDoubt {
+    pub reason: Doubt,
+    pub until: Timestamp,
+}
+
+impl JobMark {
+    /// Keeps whichever doubt lasts longer.
+    pub fn add_doubt(&mut self, reason: Doubt, until: Timestamp) {
+        self.doubt = self.doubt.filter(|doubt| doubt.until >= until).or(Some(MarkedDoubt { reason, until }));
+    }
+
+    pub fn doubt_at(&self, due: Timestamp) -> Option<Doubt> {
+        self.doubt.filter(|doubt| due < doubt.until).map(|doubt| doubt.reason)
+    }
+}
+
+/// Why dkron does not start an enabled job, although nothing has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum NeverRuns {
+    /// It is a one-off job whose time had passed when it was created.
+    CreatedTooLate,
+    /// It is an `@every` job that is saved more than once in each period.
+    SavedTooOften,
+    /// It is a child that its parent's `dependent_jobs` lacks.
+    NotListed,
+    #[serde(other)]
+    Other,
+}
+
+/// A job's schedule and counters at one time, for finding out later whether it has been changed or has lost results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobStamp {
+    /// See [`Job::fingerprint`].
+    pub fingerprint: u32,
+    /// See [`Job::results`].
+    pub results: u32,
+}
+
+impl JobStamp {
+    pub fn of(job: &Job) -> Self {
+        Self { fingerprint: job.fingerprint(), results: job.results() }
+    }
+}

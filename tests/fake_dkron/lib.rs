@@ -10,12 +10,16 @@
 //! - leaving the cluster, signal handling, and plugins as child processes
 //! - enough of jobs to count scheduled runs, and to lose or keep the result of a long run
 //! - retries and child jobs, and the time that a restarted server needs to apply a log with large outputs
+//! - when a job is due: time zones, `~`, `starts_at` and `expires_at`
+//! - what saving, restoring and deleting a job do to counters, children and the executions of other jobs
 //! - the processes and sockets by which the wrapper recognises a run
 //! - the gRPC calls and the exchange of Serf member lists that dkron-ha uses
 //!
+//! It also has two features that only dkron 4.1 has: `DELETE /v1/jobs/NAME/executions`, and the schedule `@after`.
+//!
 //! It does not model other gRPC calls, snapshots, TLS, encryption between fakes (`--encrypt` only keeps out nodes with
-//! another key), the web UI, restore, pause, metrics, discovery providers, executors other than `shell` and `http` (GET
-//! only), time zones, or the start and expiry dates of jobs.
+//! another key), the web UI, pause, metrics, discovery providers, executors other than `shell` and `http` (GET only),
+//! names of months and weekdays, or the runs that dkron skips where clocks change at midnight or by half an hour.
 //!
 //! This library has no binary, because `cargo install --git` would then have to choose between packages. The test program
 //! `wrapper_cluster` calls [`main`] when it is run under the name `dkron`.

@@ -26,6 +26,7 @@ pub enum Request {
     Leave,
     SetJob(Job),
     DeleteJob(String),
+    DeleteExecutions(String),
     RunJob(String),
     GetActiveExecutions,
     /// Runs a job on the called node, which replies when the execution starts and again when it finishes.

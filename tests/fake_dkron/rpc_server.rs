@@ -96,6 +96,7 @@ pub fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
         Request::Leave => empty_reply(node.leave()),
         Request::SetJob(job) => empty_reply(set_job(node, raft, job)),
         Request::DeleteJob(name) => delete_job(node, raft, &name).and_then(|job| json_reply(&job)),
+        Request::DeleteExecutions(name) => delete_executions(raft, &name).and_then(|job| json_reply(&job)),
         Request::RunJob(name) => run::run_job(node, &Execution::new(&name)).and_then(|job| json_reply(&job)),
         Request::GetActiveExecutions => json_reply(&node.active_executions().values().collect::<Vec<_>>()),
         Request::ExecutionDone(execution) => empty_reply(handle_execution_done(node, raft, execution)),
@@ -151,6 +152,12 @@ fn delete_job(node: &Node, raft: &Raft, name: &str) -> Result<Job, String> {
     Ok(job)
 }
 
+fn delete_executions(raft: &Raft, name: &str) -> Result<Job, String> {
+    raft.apply_command(Command::DeleteExecutions(name.to_owned()))?;
+    let job = raft.core().store.job(name).cloned();
+    Ok(job.ok_or("grpc: Error wrong response from apply in DeleteExecutions: not found")?)
+}
+
 /// Records a finished execution. Retries it if it failed, and runs the job's dependent jobs one after another if it
 /// succeeded. An ephemeral job is deleted after that.
 ///
@@ -166,13 +173,15 @@ fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) ->
     let job_name = execution.job_name.clone();
     raft.apply_command(Command::ExecutionDone(execution.clone()))?;
     let find_job = |name: &str| raft.core().store.job(name).cloned();
-    if !execution.success && find_job(&job_name).is_some_and(|job| execution.attempt <= job.retries) {
+    // Up to 4.0.9, dkron does not retry after a broken stream, because the run may have succeeded. dkron 4.1 does.
+    let has_failed = !execution.success && !execution.output.starts_with(run::BROKEN_STREAM_ERROR);
+    if has_failed && find_job(&job_name).is_some_and(|job| execution.attempt <= job.retries) {
         let retry = Execution { attempt: execution.attempt + 1, output: String::new(), ..execution };
         thread::sleep(retry.backoff());
         return run::run_job(node, &retry).map(drop);
     }
     let Some(job) = find_job(&job_name).filter(|job| job.status == "success") else { return Ok(()) };
-    for child in job.dependent_jobs.iter().flatten().filter_map(|name| find_job(name)).filter(|child| !child.disabled) {
+    for child in job.dependent_jobs.iter().flatten().filter_map(|name| find_job(name)) {
         run::run_due_job(node, &child);
     }
     if job.ephemeral {

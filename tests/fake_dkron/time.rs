@@ -2,6 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use jiff::fmt::temporal::Pieces;
+use jiff::{SignedDuration, civil};
+use serde::{Deserialize, Serialize};
+
 /// Nanoseconds since the Unix epoch. 0 represents Go's zero time, which dkron shows for events that have not happened.
 pub type UnixNanos = u64;
 
@@ -44,6 +48,51 @@ pub fn format_http_date(timestamp: UnixNanos) -> String {
     let weekday = name_at(&WEEKDAYS, weekday);
     let month = name_at(&MONTHS, month - 1);
     format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
+}
+
+/// A time in a field of a job, in UTC. Users choose these times, and neither [`UnixNanos`] nor jiff's `Timestamp` can
+/// hold all of them, such as the last second of the year 9999. The default is Go's zero time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct JobTime(civil::DateTime);
+
+impl JobTime {
+    pub fn now() -> Self {
+        now().into()
+    }
+}
+
+impl Default for JobTime {
+    fn default() -> Self {
+        Self(civil::datetime(1, 1, 1, 0, 0, 0, 0))
+    }
+}
+
+impl From<UnixNanos> for JobTime {
+    fn from(timestamp: UnixNanos) -> Self {
+        if timestamp == 0 {
+            return Self::default();
+        }
+        Self(civil::datetime(1970, 1, 1, 0, 0, 0, 0) + Duration::from_nanos(timestamp))
+    }
+}
+
+impl TryFrom<String> for JobTime {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let invalid = || format!("parsing time {text:?}");
+        let pieces = Pieces::parse(&text).map_err(|_| invalid())?;
+        let offset = pieces.to_numeric_offset().map_or(0, jiff::tz::Offset::seconds);
+        let on_local_clock = pieces.date().to_datetime(pieces.time().ok_or_else(invalid)?);
+        Ok(Self(on_local_clock.saturating_sub(SignedDuration::from_secs(offset.into()))))
+    }
+}
+
+impl From<JobTime> for String {
+    fn from(time: JobTime) -> Self {
+        format!("{}Z", time.0)
+    }
 }
 
 /// A calendar date and time in UTC.

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::time;
 
 /// The limit on the buffered bytes of a request. Reading fails if the head or body is still incomplete at this size.
-const MAX_BUFFERED_BYTES: usize = 1 << 20;
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
 
 pub struct Request {
     pub method: String,
@@ -67,6 +67,15 @@ impl Request {
             closes_connection: connection == "close" || (version == "HTTP/1.0" && connection != "keep-alive"),
             body: buffer.drain(..body_length).collect(),
         })
+    }
+
+    /// The text of the file that a `multipart/form-data` body has in `field`. The body's first line is its boundary.
+    pub fn form_file(&self, field: &str) -> Option<&str> {
+        let (boundary, parts) = str::from_utf8(&self.body).ok()?.trim_start().split_once("\r\n")?;
+        let delimiter = format!("\r\n{boundary}");
+        let name = format!(" name=\"{field}\"");
+        let mut parts = parts.split(&delimiter).filter_map(|part| part.split_once("\r\n\r\n"));
+        parts.find(|(head, _)| head.contains(&name) && head.contains(" filename=")).map(|(_, text)| text)
     }
 }
 
@@ -180,6 +189,7 @@ fn reason_phrase(status: u16) -> &'static str {
         201 => "Created",
         400 => "Bad Request",
         404 => "Not Found",
+        422 => "Unprocessable Entity",
         _ => "Internal Server Error",
     }
 }

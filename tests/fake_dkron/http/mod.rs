@@ -3,6 +3,7 @@
 //! The web UI, restore, pause and metrics are not modelled.
 
 mod message;
+mod restore;
 mod routes;
 
 use std::net::{TcpListener, TcpStream};

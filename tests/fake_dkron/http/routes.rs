@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::message::{Request, Response};
+use super::restore::restore;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
 use crate::jobs::run::fetch_active_executions;
@@ -31,6 +32,10 @@ pub fn handle_request(node: &Arc<Node>, request: &Request) -> Response {
         ("DELETE", ["v1", "jobs", name]) => delete_job(node, request, name),
         ("POST", ["v1", "jobs", name] | ["v1", "jobs", name, "run"]) => run_job(node, request, name),
         ("GET", ["v1", "jobs", name, "executions"]) => list_executions(node, request, name),
+        // Only dkron 4.1 has this route. The fake serves it anyway, so that tests can clear a job's history.
+        ("DELETE", ["v1", "jobs", name, "executions"]) => delete_executions(node, request, name),
+        ("POST", ["v1", "jobs", name, "toggle"]) => toggle_job(node, request, name),
+        ("POST", ["v1", "restore"]) => restore(node, request),
         _ => Response::unknown_route(),
     }
 }
@@ -161,6 +166,22 @@ fn set_job(node: &Node, request: &Request) -> Response {
 fn delete_job(node: &Node, request: &Request, name: &str) -> Response {
     let deleted = rpc::call_grpc::<Job>(&node.leader_address(), &rpc::Request::DeleteJob(name.to_owned()));
     deleted.map_or_else(|_| Response::empty(404), |job| ok_response(request, &json!(job)))
+}
+
+/// Like dkron, this answers 500 for an unknown job.
+fn delete_executions(node: &Node, request: &Request, name: &str) -> Response {
+    let cleared = rpc::call_grpc::<Job>(&node.leader_address(), &rpc::Request::DeleteExecutions(name.to_owned()));
+    cleared.map_or_else(|_| Response::empty(500), |job| ok_response(request, &json!(job)))
+}
+
+/// Enables or disables a job, by saving this server's copy of it.
+fn toggle_job(node: &Node, request: &Request, name: &str) -> Response {
+    let Some(mut job) = find_job(node, name) else { return Response::empty(404) };
+    job.disabled = !job.disabled;
+    match rpc::call_grpc::<()>(&node.leader_address(), &rpc::Request::SetJob(job.clone())) {
+        Ok(()) => ok_response(request, &json!(job)).with_header("Location", request.path.clone()),
+        Err(_) => Response::empty(422),
+    }
 }
 
 /// Runs a job now. The response is only sent once all of its executions have finished.

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::schedule::Schedule;
+use super::schedule::{self, Schedule};
+use super::zone;
+use crate::settings;
+use crate::time::{self, JobTime};
 use crate::version::MajorVersion;
-use crate::{settings, time};
 
 /// A job, with dkron's JSON keys as its field names. Fields that the fake does not act on are still stored and
 /// returned.
@@ -24,8 +26,8 @@ pub struct Job {
     owner_email: String,
     pub success_count: u64,
     pub error_count: u64,
-    pub last_success: Option<String>,
-    pub last_error: Option<String>,
+    pub last_success: Option<JobTime>,
+    pub last_error: Option<JobTime>,
     pub disabled: bool,
     pub tags: Option<BTreeMap<String, String>>,
     metadata: Option<BTreeMap<String, String>>,
@@ -37,10 +39,10 @@ pub struct Job {
     pub executor: String,
     pub executor_config: Option<BTreeMap<String, String>>,
     pub status: String,
-    pub next: String,
+    pub next: JobTime,
     pub ephemeral: bool,
-    starts_at: Option<String>,
-    expires_at: Option<String>,
+    pub starts_at: Option<JobTime>,
+    expires_at: Option<JobTime>,
 }
 
 /// Selects the nodes on which a job runs.
@@ -63,14 +65,11 @@ impl Job {
         if job.concurrency.is_empty() {
             "allow".clone_into(&mut job.concurrency);
         }
-        if job.next.is_empty() {
-            job.next = time::format_rfc3339(0);
-        }
         let error_prefix = match version {
             MajorVersion::V3 => "Job contains invalid value",
             MajorVersion::V4 => "Job validation failed",
         };
-        job.validate().map_err(|error| format!("{error_prefix}: {error}."))?;
+        job.validate(version).map_err(|error| format!("{error_prefix}: {error}."))?;
         Ok(job)
     }
 
@@ -79,7 +78,9 @@ impl Job {
         Self { name, executor, executor_config: Some(config), ..Self::default() }
     }
 
-    fn validate(&self) -> Result<(), String> {
+    /// # Errors
+    /// Returns dkron's message for the first invalid field.
+    pub fn validate(&self, version: MajorVersion) -> Result<(), String> {
         let is_allowed_in_name = |c: &char| c.is_lowercase() || c.is_ascii_digit() || "_-".contains(*c);
         if self.name.is_empty() {
             return Err("name cannot be empty".to_owned());
@@ -87,18 +88,58 @@ impl Job {
         if let Some(illegal) = self.name.chars().find(|c| !is_allowed_in_name(c)) {
             return Err(format!("name contains illegal character '{illegal}'"));
         }
+        if self.parent_job == self.name {
+            return Err("the job can not have itself as parent".to_owned());
+        }
         // Only a job with a parent may omit the schedule.
         if !self.schedule.is_empty() || self.parent_job.is_empty() {
-            Schedule::parse(&self.schedule).map_err(|error| format!("can't parse job schedule: {error}"))?;
+            let text = match version {
+                // dkron 3 does not know `~`.
+                MajorVersion::V3 => self.schedule.clone(),
+                MajorVersion::V4 => self.schedule_without_tildes(),
+            };
+            Schedule::parse(&text).map_err(|error| format!("can't parse job schedule: {error}"))?;
         }
         if !["allow", "forbid"].contains(&self.concurrency.as_str()) {
             return Err("invalid concurrency policy value, use \"allow\" or \"forbid\"".to_owned());
         }
+        zone::load(&self.timezone)?;
         let timeout = self.executor_option("timeout");
         if self.executor == "shell" && !timeout.is_empty() && settings::parse_duration(timeout).is_none() {
             return Err("Error parsing job timeout value".to_owned());
         }
         Ok(())
+    }
+
+    fn schedule_without_tildes(&self) -> String {
+        schedule::replace_tildes(&self.schedule, &self.name)
+    }
+
+    /// The schedule that the scheduler follows. The field `timezone` applies neither to descriptors such as `@daily`,
+    /// nor to a schedule that names a zone itself.
+    pub fn effective_schedule(&self) -> Option<Schedule> {
+        let text = self.schedule_without_tildes();
+        if self.timezone.is_empty() || text.starts_with('@') || schedule::strip_zone_key(&text).is_some() {
+            return Schedule::parse(&text).ok();
+        }
+        Schedule::parse(&format!("CRON_TZ={} {text}", self.timezone)).ok()
+    }
+
+    /// The `next` that is stored with a new or changed schedule. Like dkron, this ignores the field `timezone`, and
+    /// returns a future `starts_at` even if the job is not due then.
+    pub fn first_next(&self) -> JobTime {
+        self.starts_at.filter(|start| *start > JobTime::now()).unwrap_or_else(|| {
+            let schedule = Schedule::parse(&self.schedule_without_tildes()).ok();
+            schedule.and_then(|mut schedule| schedule.next_after(time::now())).unwrap_or(0).into()
+        })
+    }
+
+    /// Whether the job is enabled, has reached its `starts_at`, and has not passed its `expires_at`.
+    pub fn is_active(&self) -> bool {
+        let now = JobTime::now();
+        !self.disabled
+            && self.starts_at.is_none_or(|start| start <= now)
+            && self.expires_at.is_none_or(|end| now <= end)
     }
 
     /// Replaces empty maps and lists with null. dkron stores jobs as Protocol Buffers, which cannot tell the two apart.

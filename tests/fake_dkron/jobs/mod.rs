@@ -8,3 +8,4 @@ pub mod run;
 pub mod schedule;
 pub mod scheduler;
 pub mod store;
+pub mod zone;

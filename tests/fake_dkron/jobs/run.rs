@@ -22,11 +22,14 @@ use crate::rpc::{self, Reply, Request};
 use crate::time;
 use crate::wire;
 
-const BROKEN_STREAM_ERROR: &str = "grpc: Error on execution streaming, agent connection was abruptly terminated";
+pub const BROKEN_STREAM_ERROR: &str = "grpc: Error on execution streaming, agent connection was abruptly terminated";
 
-/// Runs a job that its schedule or its parent job has triggered, unless its concurrency policy forbids that. Logs any
-/// error.
+/// Runs a job that its schedule or its parent job has triggered, unless it is inactive or its concurrency policy
+/// forbids that. Logs any error.
 pub fn run_due_job(node: &Arc<Node>, job: &Job) {
+    if !job.is_active() {
+        return;
+    }
     let raft = node.raft();
     let is_running = || {
         may_be_active(node, &job.name) || raft.is_some_and(|raft| raft.core().store.has_unfinished_execution(&job.name))
@@ -69,7 +72,7 @@ pub fn run_job(node: &Arc<Node>, execution: &Execution) -> Result<Job, String> {
     if job.parent_job.is_empty() {
         let next_run = node.scheduler.next_run(name);
         let next_run = next_run.ok_or_else(|| format!("agent: Run error retrieving job: {name} from scheduler"))?;
-        job.next = time::format_rfc3339(next_run);
+        job.next = next_run.into();
         raft.apply_command(Command::SetJob(Box::new(job.clone())))
             .map_err(|error| format!("agent: Run error storing job {name} before running: {error}"))?;
     }

@@ -69,7 +69,7 @@ impl Scheduler {
         let mut state = lock(&self.state);
         state.entries.remove(&job.name);
         let runs_on_schedule = !job.disabled && job.parent_job.is_empty();
-        if runs_on_schedule && let Ok(schedule) = Schedule::parse(&job.schedule) {
+        if runs_on_schedule && let Some(mut schedule) = job.effective_schedule() {
             let next_run = schedule.next_after(time::now());
             state.entries.insert(job.name.clone(), Entry { job, schedule, next_run });
         }

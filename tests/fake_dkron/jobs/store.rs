@@ -4,13 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::execution::Execution;
 use super::job::Job;
-use super::schedule::Schedule;
-use crate::time;
+use crate::time::{self, JobTime};
+use crate::version::MajorVersion;
 
 /// dkron keeps only this many of a job's latest executions.
 const MAX_EXECUTIONS_PER_JOB: usize = 100;
@@ -23,18 +22,23 @@ const COST_PER_OUTPUT_BYTE: Duration = Duration::from_nanos(16);
 pub enum Command {
     SetJob(Box<Job>),
     DeleteJob(String),
+    DeleteExecutions(String),
     SetExecution(Execution),
     ExecutionDone(Execution),
 }
 
 /// Jobs and their executions, by job name.
-#[derive(Default)]
 pub struct Store {
+    version: MajorVersion,
     jobs: BTreeMap<String, Job>,
     executions: BTreeMap<String, Vec<Execution>>,
 }
 
 impl Store {
+    pub fn new(version: MajorVersion) -> Self {
+        Self { version, jobs: BTreeMap::new(), executions: BTreeMap::new() }
+    }
+
     pub fn jobs(&self) -> impl Iterator<Item = &Job> {
         self.jobs.values()
     }
@@ -67,29 +71,42 @@ impl Store {
         match command {
             Command::SetJob(job) => self.set_job(job),
             Command::DeleteJob(name) => self.delete_job(name),
+            Command::DeleteExecutions(name) => self.clear_history(name),
             Command::SetExecution(execution) => self.set_execution(execution),
             Command::ExecutionDone(execution) => self.finish_execution(execution),
         }
     }
 
-    /// Creates or replaces a job. An existing job keeps its counters, last results, status and dependent jobs.
+    /// Creates or replaces a job, and moves it to its new parent's dependent jobs.
     fn set_job(&mut self, job: &Job) {
         let mut job = job.clone();
         job.id.clone_from(&job.name);
         job.processors.get_or_insert_default();
         job.clear_empty_collections();
-        job.next = self.next_to_store(&job);
-        if let Some(existing) = self.jobs.get(&job.name) {
-            job.success_count = existing.success_count;
-            job.error_count = existing.error_count;
-            job.last_success.clone_from(&existing.last_success);
-            job.last_error.clone_from(&existing.last_error);
-            job.status.clone_from(&existing.status);
-            job.dependent_jobs = existing.dependent_jobs.clone().or(job.dependent_jobs);
-        } else if let Some(parent) = self.jobs.get_mut(&job.parent_job) {
-            // Add the new job to its parent's dependent jobs. Like dkron, this adds a duplicate if the parent already
-            // lists the job.
-            parent.dependent_jobs.get_or_insert_default().push(job.name.clone());
+        if self.version == MajorVersion::V3 {
+            // dkron 3 does not have this field.
+            job.starts_at = None;
+        }
+        // Like dkron, treat a new job as a change to an empty one.
+        let existing = self.jobs.remove(&job.name).unwrap_or_default();
+        job.next = next_to_store(&job, &existing);
+        job.success_count = job.success_count.max(existing.success_count);
+        job.error_count = job.error_count.max(existing.error_count);
+        job.last_success = job.last_success.max(existing.last_success);
+        job.last_error = job.last_error.max(existing.last_error);
+        if !existing.status.is_empty() {
+            job.status = existing.status;
+        }
+        // dkron 3 takes the list from the request, so it forgets the children of a parent that is saved without them.
+        if self.version == MajorVersion::V4 {
+            job.dependent_jobs = existing.dependent_jobs.or(job.dependent_jobs);
+        }
+        if job.parent_job != existing.parent_job {
+            self.remove_child(&existing.parent_job, &job.name);
+            if let Some(parent) = self.jobs.get_mut(&job.parent_job) {
+                // Like dkron, this adds a duplicate if the parent already lists the job.
+                parent.dependent_jobs.get_or_insert_default().push(job.name.clone());
+            }
         }
         self.jobs.insert(job.name.clone(), job);
     }
@@ -100,21 +117,28 @@ impl Store {
         let Some(job) = self.jobs.get(name).filter(|job| job.dependent_jobs.is_none()) else { return };
         let parent_name = job.parent_job.clone();
         self.jobs.remove(name);
-        self.executions.remove(name);
-        if let Some(parent) = self.jobs.get_mut(&parent_name) {
-            parent.dependent_jobs.get_or_insert_default().retain(|dependent| dependent != name);
+        self.erase_executions(name);
+        self.remove_child(&parent_name, name);
+    }
+
+    fn remove_child(&mut self, parent_name: &str, child_name: &str) {
+        if let Some(parent) = self.jobs.get_mut(parent_name) {
+            parent.dependent_jobs.get_or_insert_default().retain(|dependent| dependent != child_name);
             parent.clear_empty_collections();
         }
     }
 
-    /// The `next` of a job that is being stored. For a new or changed schedule it is computed from the present, even
-    /// when the Raft log is replayed. Otherwise it never moves back.
-    fn next_to_store(&self, job: &Job) -> String {
-        let Some(existing) = self.jobs.get(&job.name).filter(|existing| existing.schedule == job.schedule) else {
-            let next = Schedule::parse(&job.schedule).ok().and_then(|schedule| schedule.next_after(time::now()));
-            return time::format_rfc3339(next.unwrap_or(0));
-        };
-        std::cmp::max_by_key(&job.next, &existing.next, |next| next.parse::<Timestamp>().ok()).clone()
+    /// Erases a job's executions, counters and last results. Its `status` and `next` stay.
+    fn clear_history(&mut self, name: &str) {
+        let Some(job) = self.jobs.get_mut(name) else { return };
+        (job.success_count, job.error_count) = (0, 0);
+        (job.last_success, job.last_error) = (None, None);
+        self.erase_executions(name);
+    }
+
+    /// This reproduces a bug in dkron: it erases the executions of every job whose name begins with `name`.
+    fn erase_executions(&mut self, name: &str) {
+        self.executions.retain(|job_name, _| !job_name.starts_with(name));
     }
 
     /// Stores an execution, unless it is already stored with a later end. Like dkron 4.0.9, this compares whole
@@ -155,7 +179,7 @@ impl Store {
         };
         let Some(job) = self.jobs.get_mut(&execution.job_name) else { return };
         status.clone_into(&mut job.status);
-        let finished_at = Some(time::format_rfc3339(execution.finished_at));
+        let finished_at = Some(execution.finished_at.into());
         if execution.success {
             job.success_count += 1;
             job.last_success = finished_at;
@@ -164,4 +188,10 @@ impl Store {
             job.last_error = finished_at;
         }
     }
+}
+
+/// The `next` of a job that is being stored. For a new or changed schedule it is computed from the present, even when
+/// the Raft log is replayed. Otherwise it never moves back.
+fn next_to_store(job: &Job, existing: &Job) -> JobTime {
+    if job.schedule == existing.schedule { job.next.max(existing.next) } else { job.first_next() }
 }

@@ -9,6 +9,7 @@ use super::message::{AppendRequest, AppendResponse, ElectionKind, VoteRequest, V
 use super::storage::{Entry, Payload, Server, Storage};
 use crate::jobs::store::Store;
 use crate::random;
+use crate::version::MajorVersion;
 
 /// How much work on the job store may be done at once, to make up for the time between two ticks.
 const MAX_APPLY_BURST: Duration = Duration::from_millis(50);
@@ -75,14 +76,14 @@ pub struct Core {
 }
 
 impl Core {
-    pub fn new(local: Server, uses_pre_vote: bool, timeouts: Timeouts, storage: Storage, now: Instant) -> Self {
+    pub fn new(local: Server, version: MajorVersion, timeouts: Timeouts, storage: Storage, now: Instant) -> Self {
         Self {
             id: local.id,
             address: local.address,
-            uses_pre_vote,
+            uses_pre_vote: version == MajorVersion::V4,
             timeouts,
             storage,
-            store: Store::default(),
+            store: Store::new(version),
             role: Role::Follower,
             leader: None,
             commit_index: 0,

@@ -68,8 +68,7 @@ impl Raft {
         let has_state = storage.has_state();
         let election_timeout = Duration::from_secs(1) * config.timeout_multiplier;
         let timeouts = Timeouts { election: election_timeout, leader_lease: election_timeout / 2 };
-        let uses_pre_vote = config.version == MajorVersion::V4;
-        let core = Core::new(config.local.clone(), uses_pre_vote, timeouts, storage, Instant::now());
+        let core = Core::new(config.local.clone(), config.version, timeouts, storage, Instant::now());
         let raft = Arc::new(Self {
             local: config.local,
             version: config.version,

@@ -100,7 +100,8 @@ impl Job {
             };
             Schedule::parse(&text).map_err(|error| format!("can't parse job schedule: {error}"))?;
         }
-        if !["allow", "forbid"].contains(&self.concurrency.as_str()) {
+        // A restored job may have no policy, because only `parse` fills in the default.
+        if !["", "allow", "forbid"].contains(&self.concurrency.as_str()) {
             return Err("invalid concurrency policy value, use \"allow\" or \"forbid\"".to_owned());
         }
         zone::load(&self.timezone)?;

@@ -10,9 +10,12 @@ mod cluster;
 mod command_line;
 mod configuration;
 mod cron;
+mod due_times;
 mod faults;
 mod follow_ups;
+mod history;
 mod http_api;
+mod job_restore;
 mod job_updates;
 mod jobs;
 mod member_names;
@@ -28,6 +31,7 @@ mod shutdown;
 mod startup;
 mod storage;
 mod subject;
+mod time_zones;
 
 use std::ops::RangeInclusive;
 
@@ -69,10 +73,13 @@ pub fn trials() -> Vec<Trial> {
             storage::CHECKS,
             jobs::CHECKS,
             job_updates::CHECKS,
+            job_restore::CHECKS,
+            history::CHECKS,
             runs::CHECKS,
             follow_ups::CHECKS,
             run_evidence::CHECKS,
             scheduling::CHECKS,
+            due_times::CHECKS,
             set_execution::CHECKS,
         ]
         .concat()
@@ -80,6 +87,7 @@ pub fn trials() -> Vec<Trial> {
     let subjects = Subject::all();
     let mut trials = cron::trials(&subjects);
     trials.extend(storage::read_only_trials(&subjects));
+    trials.extend(time_zones::trials(&subjects));
     for subject in subjects {
         let fault_checks = if subject.is_fake { faults::CHECKS } else { &[] };
         for Check { name, versions, run } in checks().into_iter().chain(fault_checks.iter().cloned()) {

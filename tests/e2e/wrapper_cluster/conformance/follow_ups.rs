@@ -2,6 +2,7 @@
 //! on this behaviour.
 
 use std::net::SocketAddr;
+use std::thread;
 use std::time::{Instant, SystemTime};
 
 use dkron_ha::wrapper::dkron::runs::RunLister;
@@ -11,9 +12,11 @@ use serde_json::{Value, json};
 use test_support::pod_client::jobs::in_two_seconds;
 
 use super::Check;
-use super::jobs::{executions, tagged_servers_with_leader_last};
+use super::job_updates::job;
+use super::jobs::{create_job, executions, tagged_servers_with_leader_last};
 use super::node::{Node, TestEnv, poll, seconds, watch};
 use super::rpc::timeout_now;
+use super::scheduling::start_scheduling_server;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -21,6 +24,7 @@ pub const CHECKS: &[Check] = &[
     Check::new("never starts the later children if it exits during the first", 4..=4, loses_a_chain_when_it_exits),
     Check::new("retries a failed run after a pause, and lists both attempts", 4..=4, retries_after_a_pause),
     Check::new("loses a retry if leadership moves during the pause", 4..=4, loses_a_retry_with_its_leadership),
+    Check::new("retries a run whose stream broke only since 4.1", 4..=4, retries_a_broken_stream_since_4_1),
 ];
 
 /// Three servers. All jobs run on `runner`.
@@ -127,5 +131,35 @@ fn loses_a_retry_with_its_leadership(subject: &Subject) -> Result<(), Failed> {
     fixture.start_failing_job()?;
     fixture.transfer_leadership()?;
     assert_eq!(watch(seconds(6), || executions(&fixture.successor, "failing").get(1).cloned()), None);
+    Ok(())
+}
+
+fn retries_a_broken_stream_since_4_1(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let server = start_scheduling_server(&env)?;
+    let start_agent = || env.start(9, 9, &[&format!("--retry-join={}", server.address), "--tag=here=yes"]);
+    let mut agent = start_agent();
+    let has_joined = || server.member(&agent.name)["Tags"]["rpc_addr"] == agent.rpc_address();
+    poll(seconds(30), || (has_joined() && agent.is_listening(6868)).then_some(())).ok_or("the agent did not join")?;
+    let marker = env.path("started");
+    let command = format!("[ -e '{0}' ] || {{ touch '{0}'; sleep 120; }}", marker.display());
+    let config = json!({"shell": "true", "command": command});
+    create_job(&server, &job("job", &json!({"retries": 1, "tags": {"here": "yes"}, "executor_config": config})))?;
+    thread::scope(|scope| {
+        // The response only comes after all retries have ended.
+        let manual_run = scope.spawn(|| server.post("/v1/jobs/job/run", ""));
+        poll(seconds(30), || executions(&server, "job").pop().filter(|_| marker.exists())).ok_or("no run started")?;
+        agent.kill();
+        // A retry goes to the same node, so that node has to return.
+        let _restarted_agent = start_agent();
+        assert_eq!(manual_run.join().ok().flatten().map(|response| response.status), Some(200));
+        Ok::<_, Failed>(())
+    })?;
+    let mut attempts = executions(&server, "job");
+    attempts.sort_by_key(|execution| execution["attempt"].as_u64());
+    let output = attempts[0]["output"].as_str().unwrap_or_default();
+    assert!(output.starts_with("grpc: Error on execution streaming"), "{output}");
+    let successes: Vec<bool> = attempts.iter().map(|execution| execution["success"] == true).collect();
+    assert_eq!(successes, if subject.is_at_least_4_1() { vec![false, true] } else { vec![false] });
     Ok(())
 }

@@ -8,6 +8,7 @@ use super::Check;
 use super::http_api::start_single_server;
 use super::jobs::{create_job, executions, stored_job};
 use super::node::{Node, TestEnv, poll, seconds};
+use super::scheduling::start_scheduling_server;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -17,10 +18,14 @@ pub const CHECKS: &[Check] = &[
     Check::new("does not run a disabled child", 4..=4, skips_a_disabled_child),
     Check::new("deletes an ephemeral job after a successful run", 4..=4, deletes_an_ephemeral_job),
     Check::new("deletes a parent only after its children", 3..=4, deletes_children_first),
+    Check::new("forgets the children of a parent that is saved without them, up to version 3", 3..=4, forgets_children),
+    Check::new("moves a child to its new parent", 3..=4, moves_a_child),
+    Check::new("keeps the greater counters and the later results when a job is saved", 3..=4, merges_results),
+    Check::new("toggles a job, and schedules it once it is enabled", 4..=4, toggles_a_job),
 ];
 
 /// A shell job that only runs on request. `fields` are added to it, and replace those of the same name.
-fn job(name: &str, fields: &Value) -> Value {
+pub fn job(name: &str, fields: &Value) -> Value {
     let mut job =
         json!({"name": name, "schedule": "@manually", "executor": "shell", "executor_config": {"command": "true"}});
     for (key, value) in fields.as_object().into_iter().flatten() {
@@ -29,19 +34,19 @@ fn job(name: &str, fields: &Value) -> Value {
     job
 }
 
-fn status(node: &Node, method: &str, path: &str) -> Option<u16> {
+pub fn status(node: &Node, method: &str, path: &str) -> Option<u16> {
     node.request(method, &format!("/v1/jobs/{path}"), "").map(|response| response.status)
 }
 
 /// Reads a job, and sends it back with one field changed.
-fn update(node: &Node, name: &str, field: &str, value: Value) -> Result<(), Failed> {
+pub fn update(node: &Node, name: &str, field: &str, value: Value) -> Result<(), Failed> {
     let mut job = stored_job(node, name)?;
     job[field] = value;
     create_job(node, &job)
 }
 
 /// Runs a job. dkron responds once the job and its children have ended.
-fn run(node: &Node, name: &str) {
+pub fn run(node: &Node, name: &str) {
     assert_eq!(status(node, "POST", &format!("{name}/run")), Some(200), "{name}");
 }
 
@@ -67,7 +72,6 @@ fn accepts_a_returned_job(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let node = start_single_server(&env)?;
     create_job(&node, &job("parent", &json!({"schedule": "@yearly", "disabled": true})))?;
-    let parent_without_child = stored_job(&node, "parent")?;
     create_job(&node, &job("child", &json!({"schedule": "", "parent_job": "parent", "disabled": true})))?;
     for name in ["child", "parent"] {
         let mut expected = stored_job(&node, name)?;
@@ -75,8 +79,6 @@ fn accepts_a_returned_job(subject: &Subject) -> Result<(), Failed> {
         create_job(&node, &expected)?;
         assert_eq!(stored_job(&node, name)?, expected);
     }
-    assert_eq!(stored_job(&node, "parent")?["dependent_jobs"], json!(["child"]));
-    create_job(&node, &parent_without_child)?;
     assert_eq!(stored_job(&node, "parent")?["dependent_jobs"], json!(["child"]));
     Ok(())
 }
@@ -132,5 +134,77 @@ fn deletes_children_first(subject: &Subject) -> Result<(), Failed> {
     assert_eq!(status(&node, "GET", "parent"), Some(200));
     assert_eq!(["child", "parent"].map(|name| status(&node, "DELETE", name)), [Some(200); 2]);
     assert_eq!(status(&node, "GET", "parent"), Some(404));
+    Ok(())
+}
+
+fn forgets_children(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let node = start_single_server(&env)?;
+    create_job(&node, &job("parent", &json!({})))?;
+    create_job(&node, &job("child", &json!({"parent_job": "parent"})))?;
+    for requested in [json!(["other"]), Value::Null] {
+        create_job(&node, &job("parent", &json!({"dependent_jobs": requested})))?;
+        let expected = if subject.major_version == 3 { requested } else { json!(["child"]) };
+        assert_eq!(stored_job(&node, "parent")?["dependent_jobs"], expected);
+    }
+    assert_eq!(stored_job(&node, "child")?["parent_job"], "parent");
+    Ok(())
+}
+
+fn moves_a_child(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let node = start_single_server(&env)?;
+    for name in ["first", "second", "child"] {
+        create_job(&node, &job(name, &json!({})))?;
+    }
+    for new_parent in ["first", "second", ""] {
+        update(&node, "child", "parent_job", json!(new_parent))?;
+        for parent in ["first", "second"] {
+            let expected = if parent == new_parent { json!(["child"]) } else { Value::Null };
+            assert_eq!(stored_job(&node, parent)?["dependent_jobs"], expected, "{parent}, after {new_parent:?}");
+        }
+    }
+    assert!(update(&node, "child", "parent_job", json!("child")).is_err());
+    Ok(())
+}
+
+fn merges_results(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let node = start_single_server(&env)?;
+    let assert_saved_as = |requested: &Value, expected: &Value| {
+        create_job(&node, &job("job", requested))?;
+        let stored = stored_job(&node, "job")?;
+        for (field, value) in expected.as_object().into_iter().flatten() {
+            assert_eq!(&stored[field], value, "{field} after {requested}");
+        }
+        Ok(())
+    };
+    let [early, middle, late] = ["2020-01-01T00:00:00Z", "2020-01-01T00:00:00.5Z", "2021-01-01T00:00:00Z"];
+    let first = json!({"success_count": 5, "error_count": 5, "last_success": middle, "last_error": middle,
+        "status": "failed"});
+    assert_saved_as(&first, &first)?;
+    assert_saved_as(&json!({}), &first)?;
+    assert_saved_as(
+        &json!({"success_count": 7, "error_count": 3, "last_success": early, "last_error": late, "status": "success"}),
+        &json!({"success_count": 7, "error_count": 5, "last_success": middle, "last_error": late, "status": "failed"}),
+    )
+}
+
+fn toggles_a_job(subject: &Subject) -> Result<(), Failed> {
+    let env = TestEnv::new(subject);
+    let node = start_scheduling_server(&env)?;
+    assert_eq!(status(&node, "POST", "job/toggle"), Some(404));
+    create_job(&node, &job("job", &json!({})))?;
+    let assert_toggles_to = |disabled: bool| {
+        let response = node.post("/v1/jobs/job/toggle", "").ok_or("no response")?;
+        assert_eq!((response.status, response.header("Location")), (200, "/v1/jobs/job/toggle"));
+        assert_eq!(response.json_or_null()["disabled"], disabled);
+        Ok::<_, Failed>(())
+    };
+    assert_toggles_to(true)?;
+    update(&node, "job", "schedule", json!("* * * * * *"))?;
+    assert!(executions(&node, "job").is_empty());
+    assert_toggles_to(false)?;
+    poll(seconds(30), || executions(&node, "job").pop()).ok_or("the enabled job did not run")?;
     Ok(())
 }

@@ -77,7 +77,10 @@ impl<'a> TestEnv<'a> {
         command.args(["--bind-addr", &format!("{address}:8946"), "--advertise-addr", &format!("{address}:8946")]);
         command.args(["--http-addr", &format!("{address}:8080")]);
         command.arg("--data-dir").arg(self.path(&format!("data-{number}")));
-        command.env("TMPDIR", self.temp_dir()).env("TZ", "UTC");
+        command.env("TMPDIR", self.temp_dir());
+        if command.get_envs().all(|(name, _)| name != "TZ") {
+            command.env("TZ", "UTC");
+        }
         command.args(args).current_dir(self.directory.path());
         command.stdin(Stdio::null()).stdout(file.try_clone().expect("a second handle")).stderr(file);
         let child = command.process_group(0).spawn().expect("the program starts");

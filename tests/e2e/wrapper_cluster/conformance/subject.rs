@@ -43,6 +43,16 @@ impl Subject {
         Self { program: program.to_owned(), label: format!("real {version}"), major_version, is_fake: false }
     }
 
+    /// Whether this is dkron 4.1 or later.
+    pub fn is_at_least_4_1(&self) -> bool {
+        self.major_version == 4 && !self.label.contains("4.0.")
+    }
+
+    /// Whether this dkron can clear a job's history, and knows `@after`. The fake has both, although it imitates 4.0.9.
+    pub fn has_features_of_4_1(&self) -> bool {
+        self.is_fake || self.is_at_least_4_1()
+    }
+
     /// Builds a command that runs this dkron without any inherited `DKRON_` variables.
     pub fn command(&self) -> Command {
         self.with_environment(Command::new(&self.program))

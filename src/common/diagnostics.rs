@@ -160,7 +160,7 @@ codes! {
     JOBS_WITHOUT_NODE = 616, "no live node has a job's tags";
     JOBS_FAILING = 617, "the last run of a job has failed";
     NO_ACTIVE_JOB = 618, "none of the jobs is scheduled";
-    JOB_NEVER_RUNS = 619, "dkron never gets to start an enabled job";
+    JOB_NEVER_RUNS = 619, "dkron never starts an enabled job";
     CHILD_DECLARED_TWICE = 620, "a child job is declared twice, and so runs twice";
 }
 

@@ -12,7 +12,7 @@ use super::report::{Cause, Doubt};
 pub struct Evidence {
     /// Without a fault, dkron would have started the run.
     pub was_due: bool,
-    /// dkron may not have given up on the run yet, or more has to be read.
+    /// dkron may not have given up on the run yet, or the sidecar has yet to read its executions.
     pub is_pending: bool,
     /// What was seen to prevent the run.
     pub cause: Cause,
@@ -28,10 +28,10 @@ pub struct Evidence {
 pub enum Verdict {
     NotMissed,
     Undecided,
-    /// The run no longer belongs to the job.
+    /// The job was rescheduled after the run was due.
     Obsolete,
     Unknown(Doubt),
-    /// Only this verdict reports a run as lost, or starts a job.
+    /// Only this verdict counts as a miss, and allows a catch-up.
     Missed,
 }
 

@@ -15,4 +15,6 @@ pub mod text;
 #[cfg(feature = "webhook")]
 pub mod config;
 #[cfg(feature = "webhook")]
+pub mod job_error;
+#[cfg(feature = "webhook")]
 pub mod k8s;

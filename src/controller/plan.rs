@@ -14,9 +14,9 @@ use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, na
 use super::rollout::Replacement;
 use super::{accounts, backup_access, budget, services};
 use crate::common::diagnostics;
+use crate::common::job_error::JobError;
 use crate::common::names::{label, object};
 use crate::install;
-use crate::job_runs::JobError;
 
 /// The changes that one reconcile makes. They are executed in the order of the fields.
 #[derive(Debug, Default, PartialEq)]

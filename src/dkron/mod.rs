@@ -21,6 +21,8 @@ use hyper::StatusCode;
 
 pub use client::{Dkron, DkronTransport, Written, escape_name};
 
+use crate::common::job_error::JobError;
+
 /// A request to dkron failed. The message contains no field of a job but its name, because the others can hold
 /// passwords.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,6 +34,12 @@ pub enum DkronError {
     Status { request: String, status: StatusCode },
     #[error("{0}")]
     Failed(String),
+}
+
+impl From<DkronError> for JobError {
+    fn from(error: DkronError) -> Self {
+        Self::transient(error.to_string())
+    }
 }
 
 /// Returns `None` if a request has failed because its job does not exist.

@@ -7,7 +7,7 @@ use serde::Deserialize as _;
 use serde_json::value::RawValue;
 
 use crate::common::diagnostics;
-use crate::job_runs::JobError;
+use crate::common::job_error::JobError;
 
 /// An iterator over the items of a JSON array. It ends after the first error.
 ///

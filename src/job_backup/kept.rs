@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use super::items::Items;
 use super::list::{self, JobList, JobListBuilder};
 use super::one_off::Unobserved;
-use crate::job_runs::JobError;
+use crate::common::job_error::JobError;
 
 /// The minimum time for which a job stays in the `kept` list.
 pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -13,7 +13,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::JobFields;
 use super::pause::{self, Mark};
 use crate::common::diagnostics;
-use crate::job_runs::JobError;
+use crate::common::job_error::JobError;
 
 /// The size limit of a list that the sidecar backs up, before compression. It bounds the memory of a restore.
 pub const MAX_JSON_BYTES: usize = 16 << 20;

@@ -15,8 +15,8 @@ use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD};
 use super::one_off::Unobserved;
 use super::pause::DISABLED_FIELD;
 use crate::common::diagnostics;
+use crate::common::job_error::JobError;
 use crate::common::text::list_names;
-use crate::job_runs::JobError;
 
 /// A valid job list, and the order in which to restore it.
 #[derive(Debug, PartialEq, Eq)]

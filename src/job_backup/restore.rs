@@ -19,9 +19,9 @@ use super::list::{JobList, JobListBuilder};
 use super::order::{Job, RestorePlan};
 use super::pause::{self, Mark};
 use crate::common::diagnostics;
+use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::{Dkron, DkronTransport, Written};
-use crate::job_runs::JobError;
 
 /// The maximum number of jobs that are written at once. Writing them concurrently lets Raft commit several together.
 const MAX_CONCURRENT_WRITES: usize = 8;

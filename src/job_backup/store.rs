@@ -42,8 +42,8 @@ use super::list::{self, JobList};
 use super::one_off::Unobserved;
 use super::order::RestorePlan;
 use crate::common::diagnostics;
+use crate::common::job_error::JobError;
 use crate::common::protocol::cluster_id;
-use crate::job_runs::JobError;
 
 /// The format version of `<cluster>_record.json` and of the job lists in the Secret. Adding a field does not change the
 /// version.

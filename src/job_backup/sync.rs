@@ -15,8 +15,8 @@ use super::order::RestorePlan;
 use super::pause::Mark;
 use super::restore::{self, Created};
 use super::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Retained};
+use crate::common::job_error::JobError;
 use crate::dkron::DkronTransport;
-use crate::job_runs::JobError;
 
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);

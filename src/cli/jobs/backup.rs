@@ -14,6 +14,7 @@ use crate::cli::input::read_input;
 use crate::cli::kubernetes::ClusterFlags;
 use crate::cli::progress::with_progress;
 use crate::common::diagnostics;
+use crate::common::job_error::JobError;
 use crate::common::k8s::manifest;
 use crate::common::names::object;
 use crate::common::text::list_names;
@@ -23,7 +24,6 @@ use crate::job_backup::order;
 use crate::job_backup::pause::Mark;
 use crate::job_backup::restore::{self, ManualRestore, Rejected};
 use crate::job_backup::store::{self, Version};
-use crate::job_runs::JobError;
 
 /// How long to wait for a new leader to start its scheduler and restore the backup. With 10,000 jobs that can take over a minute.
 const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(120);

@@ -15,11 +15,11 @@ use crate::cli::api_client::{self, PodProxy, object_name};
 use crate::cli::cluster_health::fetch_jobs_status;
 use crate::cli::text_wrap::printable;
 use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
+use crate::common::job_error::JobError;
 use crate::common::names::{annotation, injected};
 use crate::common::text::count_of;
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
-use crate::job_runs::JobError;
 use crate::job_runs::status::{SchedulerState, UnblockRequest};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

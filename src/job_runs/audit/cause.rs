@@ -2,7 +2,7 @@
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::due::{Due, next_in_phase};
+use super::due::Due;
 use super::{Audit, JobAudit};
 use crate::dkron::types::Execution;
 use crate::job_runs::history::History;
@@ -11,6 +11,9 @@ use crate::job_runs::schedule::Schedule;
 
 /// dkron counts a run as unfinished for about this long after its end, until it has stored the result.
 const RESULT_DELAY: SignedDuration = SignedDuration::from_millis(500);
+
+/// An execution is closed at most this long after it was last reported as unfinished.
+const CLOSING_DELAY: SignedDuration = SignedDuration::from_secs(15);
 
 /// What kept a `forbid` job from starting.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,9 +66,8 @@ impl JobAudit<'_> {
             (Some(next), Schedule::Cron { .. } | Schedule::Every(_)) if next <= due.at => None,
             // A run by hand begins a new period for the audit, but not for dkron.
             (Some(next), Schedule::Every(period)) => {
-                let periods = next.duration_since(due.at).as_secs() / period.as_secs() + 2;
-                let long_before = next.checked_sub(period.checked_mul(periods.try_into().ok()?)?).ok()?;
-                next_in_phase(long_before, *period, due.at + DISPATCH_DELAY.min(*period / 2) - *period)
+                let latest = (due.at + DISPATCH_DELAY.min(*period / 2)).as_second();
+                Timestamp::from_second(latest - (latest - next.as_second()).rem_euclid(period.as_secs())).ok()
             }
             _ => Some(due.at),
         }
@@ -74,8 +76,7 @@ impl JobAudit<'_> {
     /// Whether the run cannot have started. Otherwise its cause only makes that likely.
     pub(super) fn is_certain(&self, due: &Due<'_>, cause: Cause) -> bool {
         let was_not_attempted = cause != Cause::Unknown && self.attempted_at(due).is_none();
-        // The loss of the disks erases every history, so only the heartbeats are left to go by.
-        let was_idle = self.idle_gap(due).is_some_and(|gap| gap.was_stop_seen || gap.is_history_lost);
+        let was_idle = due.trigger == Trigger::Schedule && self.audit.gaps.iter().any(|gap| gap.rules_out(due.at));
         was_idle || self.had_no_node(due, cause) || was_not_attempted
     }
 
@@ -119,7 +120,9 @@ impl JobAudit<'_> {
         } else if previous().any(|run| run.ended_at().is_none()) {
             Some(Obstacle::Unexamined)
         } else {
-            previous().any(|run| run.was_closed() || is_dispatched(run)).then_some(Obstacle::LostResult)
+            let last_open = self.audit.unfinished.last_seen.get(&*self.job.name);
+            let was_open = last_open.is_some_and(|seen| due.at <= *seen + CLOSING_DELAY);
+            previous().any(|run| (run.was_closed() && was_open) || is_dispatched(run)).then_some(Obstacle::LostResult)
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Brings a job's mark up to date with a new job list: with what has changed, and with what dkron expects.
 
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Audit, JobAudit};
 use crate::dkron::types::Job;
 use crate::job_runs::report::{Change, Doubt, JobMark, NeverRuns};
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::zones::LOCAL;
+
+const DAY: SignedDuration = SignedDuration::from_hours(24);
 
 /// What the previous round knew about a job.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,7 +54,8 @@ impl JobAudit<'_> {
     }
 
     /// dkron's `next`, if it is reliable and skips one of the schedule's due times. dkron does that on some days on which
-    /// the clocks go forward.
+    /// the clocks go forward. A `next` that skips more than a day is left over from an earlier definition of the job,
+    /// because dkron never moves it back.
     fn later_next(&self) -> Option<Timestamp> {
         let Schedule::Cron { .. } = self.schedule else { return None };
         let Job { name, schedule, timezone, starts_at, next, .. } = self.job;
@@ -63,7 +66,8 @@ impl JobAudit<'_> {
             let in_local_zone = Schedule::parse(name, schedule, LOCAL, &jobs.zones);
             !timezone.is_empty() && in_local_zone.is_ok_and(|schedule| schedule.includes(next))
         };
-        (next > expected && !may_ignore_zone()).then_some(next)
+        let skips_one_day = || Some(next) <= self.schedule.next_after(expected.checked_add(DAY).unwrap_or(expected));
+        (next > expected && skips_one_day() && !may_ignore_zone()).then_some(next)
     }
 
     /// Why dkron does not get to start the job, if that is so. `skipped` is the latest due time that it did not attempt.

@@ -113,7 +113,7 @@ impl JobAudit<'_> {
             (Trigger::Parent, _) if self.is_in_progress(due) => Some(Doubt::ParentStuck),
             (Trigger::Retry, _) if due.after.is_some_and(may_be_stale) => Some(Doubt::MayBeStale),
             _ if self.is_before_first_seen(due) => Some(Doubt::JobWasNew),
-            (_, doubt @ Some(Doubt::DkronDisagrees)) => doubt,
+            (_, doubt @ Some(Doubt::DkronDisagrees | Doubt::Other)) => doubt,
             (_, doubt @ Some(Doubt::TagsChanged)) if cause != Cause::NoScheduler || !self.is_certain(due, cause) => {
                 doubt
             }

@@ -71,7 +71,8 @@ impl JobAudit<'_> {
             // The siblings' results only belong to this run of the parent if it is the latest.
             Trigger::Parent if self.follows_latest_success(due) => {
                 let results = self.audit.jobs.children(&self.job.parent_job).filter_map(Job::last_result);
-                results.fold(due.at, Timestamp::max)
+                // A client can set a job's results to any time.
+                results.filter(|end| *end <= now + MAX_AMBIGUITY).fold(due.at, Timestamp::max)
             }
             _ => due.at,
         };

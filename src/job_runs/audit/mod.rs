@@ -21,7 +21,7 @@ mod lateness;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -30,7 +30,7 @@ pub use lateness::{Backlog, dispatch_limit};
 
 use super::Jobs;
 use super::history::History;
-use super::report::{Cause, Gap, JobMark, JobStamp, Miss, NodeHistory, Trigger};
+use super::report::{Cause, DISPATCH_DELAY, Gap, JobMark, JobStamp, Miss, NodeHistory, Trigger};
 use super::rule::{self, Verdict};
 use super::schedule::Schedule;
 use crate::dkron::types::{Execution, Job};
@@ -69,6 +69,8 @@ pub struct Unfinished {
     /// The run is active, although no server is waiting for its result.
     pub running: BTreeSet<String>,
     pub blocked: BTreeSet<String>,
+    /// When the job last had an unfinished execution. A closed one does not show when it was closed.
+    pub last_seen: BTreeMap<String, Timestamp>,
 }
 
 /// How much the check of a job depends on its executions. The greatest need sorts first.
@@ -178,9 +180,11 @@ impl<'a> JobAudit<'a> {
 
     /// Keeps the mark's time for as long as the job starts at whole periods after it, so that its runs cause no write.
     fn marked_period_start(&self, period: SignedDuration, history: Option<&History>, time: Timestamp) -> Timestamp {
-        let start = self.period_start(history, time);
-        let is_in_phase = |marked: &Timestamp| (start.as_second() - marked.as_second()) % period.as_secs() == 0;
-        self.mark.period_start.filter(is_in_phase).unwrap_or(start)
+        let start = self.period_start(history, time).as_second();
+        let delay = |marked: &Timestamp| (start - marked.as_second()).rem_euclid(period.as_secs());
+        let marked = self.mark.period_start.filter(|marked| delay(marked) <= DISPATCH_DELAY.as_secs());
+        // Whole seconds take much less space.
+        Timestamp::from_second(marked.map_or(start, Timestamp::as_second)).unwrap_or(time)
     }
 
     fn add(&self, misses: &mut Vec<Miss>, due: &Due<'_>, miss: Miss) {

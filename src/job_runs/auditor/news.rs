@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::common::diagnostics::{CATCH_UP_FAILED, RUNS_MISSED};
+use crate::common::job_error::JobError;
 use crate::common::k8s::event_limiter::REPEAT_INTERVAL;
 use crate::common::text::{count_of, list_names};
-use crate::job_runs::JobError;
 use crate::job_runs::report::{Cause, Miss, Outcome};
 
 /// The findings that no Event has announced yet.

@@ -13,12 +13,14 @@ pub enum Doubt {
     HistoryErased,
     HistoryNotRead,
     JobWasNew,
+    TagsChanged,
     DkronDisagrees,
     ParentStuck,
     MayBeStale,
     EarlierRelease,
+    /// A doubt that this release does not know.
     #[serde(other)]
-    TagsChanged,
+    Other,
 }
 
 impl From<Doubt> for Outcome {
@@ -40,6 +42,7 @@ impl From<Doubt> for Outcome {
                 "its attempt failed after over four hours, which may only mean that its result was lost"
             }
             Doubt::EarlierRelease => "an earlier release of dkron-ha found the miss, and it cannot be verified",
+            Doubt::Other => "a later release of dkron-ha had a doubt about the run",
         };
         Self::Unknown { reason: reason.into() }
     }

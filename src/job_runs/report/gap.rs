@@ -1,7 +1,7 @@
 //! Scheduling gaps, and the heartbeat from which a new leader learns where its gap began.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
 use super::JobStamp;
@@ -125,6 +125,15 @@ impl Gap {
     /// Whether no scheduler was running at `time`, unless the previous one went on without heartbeats.
     pub fn was_idle_at(&self, time: Timestamp) -> bool {
         self.stopped_by.max(self.start) < time && Some(time) <= self.idle_at
+    }
+
+    /// Whether a run that was due at `time` cannot have been started by the previous scheduler, nor by the next.
+    pub fn rules_out(&self, time: Timestamp) -> bool {
+        // A lost history leaves only the heartbeats to go by. The next scheduler's own runs have executions.
+        let is_before_next = Some(time) <= self.idle_at || time + DISPATCH_DELAY <= self.end;
+        self.contains(time)
+            && self.stopped_by < time
+            && (self.is_history_lost || (self.was_stop_seen && is_before_next))
     }
 
     pub fn is_transfer(&self) -> bool {

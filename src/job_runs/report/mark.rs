@@ -18,7 +18,9 @@ pub struct JobMark {
     pub known_since: Option<Timestamp>,
     /// When a period of an `@every` job began. The job is due at whole periods after it, so it only changes if the job
     /// starts at another time. It is stored because dkron's executions can be erased or lost.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    ///
+    /// Earlier releases take `periodStart` for the latest period, and would report every run since as missed.
+    #[serde(rename = "periodOrigin", alias = "periodStart", skip_serializing_if = "Option::is_none")]
     pub period_start: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doubt: Option<MarkedDoubt>,

@@ -42,7 +42,7 @@ const MAX_NOTABLE_GAPS: usize = 10;
 /// How long other misses are kept.
 const RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
 
-/// How long a gap without misses is kept after its end. Runs that were due in it may still be undecided.
+/// How long a gap without misses is kept after the end of the next one. It may still be the cause of an undecided run.
 const EMPTY_GAP_RETENTION: SignedDuration = SignedDuration::from_mins(15);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,10 +169,11 @@ impl Report {
     fn prune(&mut self, now: Timestamp) {
         let mut notable = 0;
         let mut kept = Vec::new();
-        for (age, gap) in std::mem::take(&mut self.gaps).into_iter().rev().enumerate() {
+        let mut next_end = now;
+        for gap in std::mem::take(&mut self.gaps).into_iter().rev() {
             let is_notable = self.is_notable(&gap);
             notable += usize::from(is_notable);
-            let is_recent = age == 0 || now.duration_since(gap.end) < EMPTY_GAP_RETENTION;
+            let is_recent = now.duration_since(std::mem::replace(&mut next_end, gap.end)) < EMPTY_GAP_RETENTION;
             if is_recent || (is_notable && notable <= MAX_NOTABLE_GAPS) {
                 kept.insert(0, gap);
             } else if !is_notable {

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use super::context::Context;
 use crate::common::diagnostics;
+use crate::common::job_error::JobError;
 use crate::common::k8s::error::root_cause;
 use crate::common::k8s::request::within;
 use crate::common::names::{injected, object};
@@ -26,7 +27,6 @@ use crate::dkron::{DkronError, DkronTransport};
 use crate::job_backup::list::JobList;
 use crate::job_backup::store::{ListSummary, Retained};
 use crate::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
-use crate::job_runs::JobError;
 use crate::job_runs::status::BackupStatus;
 use crate::sidecar::events;
 use crate::sidecar::stateful_set::Snapshot;

@@ -9,7 +9,6 @@ use kube::Client;
 use kube::runtime::events::{Event, EventType};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::names::path;
@@ -21,6 +20,7 @@ use crate::job_runs::status::JobsStatus;
 use crate::sidecar::config::SidecarConfig;
 use crate::sidecar::metrics::Metrics;
 use crate::sidecar::stateful_set::Snapshot;
+use crate::sidecar::wrapper_client::WrapperError;
 use crate::sidecar::{events, wrapper_client};
 
 /// The `action` of the Events about blocked jobs, missed runs and findings.
@@ -96,15 +96,9 @@ impl Context {
         wrapper_client::request(&self.config, ip, Method::GET, &path).await.ok()?.json()
     }
 
-    /// Asks this pod's wrapper, and tries again if it is busy. Returns `None` if it does not say.
-    pub(super) async fn ask_wrapper<V: DeserializeOwned>(&self, path: &str) -> Option<V> {
-        for _attempt in 0..3 {
-            if let Ok(response) = wrapper_client::get(&self.config, path).await {
-                return response.json();
-            }
-            sleep(self.config.timing.retry_delay).await;
-        }
-        None
+    /// Asks this pod's wrapper. Returns `None` if it has no answer, as the wrapper of an earlier release may not.
+    pub(super) async fn ask_wrapper<V: DeserializeOwned>(&self, path: &str) -> Result<Option<V>, WrapperError> {
+        Ok(wrapper_client::get(&self.config, path).await?.json())
     }
 
     /// Logs a problem, and publishes it as a warning Event. Returns `false` if the attempt should be retried.

@@ -13,16 +13,17 @@ use tokio::time::sleep;
 
 use super::backup::Backup;
 use super::context::Context;
+use crate::common::job_error::JobError;
 use crate::common::names::path;
 use crate::common::protocol::zone::ZoneFile;
 use crate::dkron::types::Job;
 use crate::dkron::{DkronError, escape_name};
 use crate::job_backup::list::{self, JobList, JobListBuilder};
-use crate::job_runs::JobError;
 use crate::job_runs::schedule::Zoned;
 use crate::job_runs::survey::Survey;
 use crate::job_runs::zones::{self, Zones};
 use crate::job_runs::{Jobs, catch_up, schedule};
+use crate::sidecar::wrapper_client::WrapperError;
 
 /// An `@every` period of this length is likely to be cut short by a change of leader.
 const LONG_PERIOD: SignedDuration = SignedDuration::from_hours(1);
@@ -119,10 +120,14 @@ impl<'a> JobReader<'a> {
             context.show(|status| status.blocked_error = Some(error.to_string()));
             return Err(error.into());
         }
-        let zones = self.read_zones(&jobs).await;
-        let jobs = Arc::new(Jobs::new(jobs, read_at).observed_with(zones, nodes));
-        self.latest.count.store(jobs.all().len(), Ordering::Relaxed);
-        self.latest.list.send_replace(Some(Arc::clone(&jobs)));
+        self.latest.count.store(jobs.len(), Ordering::Relaxed);
+        let result = self.read_zones(&jobs).await;
+        let jobs = Arc::new(Jobs::new(jobs, read_at).observed_with(Zones::OfDkron(self.zones.clone()), nodes));
+        match result {
+            Ok(()) => drop(self.latest.list.send_replace(Some(Arc::clone(&jobs)))),
+            // The audit would pass over the runs in the missing zones, so it has to wait for the next list.
+            Err(error) => context.show(|status| status.blocked_error = Some(error.to_string())),
+        }
         // If the members cannot be read, the previous survey stays. Its time shows how old it is.
         if let Some(nodes) = &jobs.nodes {
             self.survey = Some(Survey::new(&jobs, nodes, self.survey.as_ref()));
@@ -131,17 +136,18 @@ impl<'a> JobReader<'a> {
         backup?.map(JobListBuilder::finish).transpose()
     }
 
-    /// Asks the wrapper for the zones that are new among the jobs. If it does not say, it is asked again for the next list.
-    async fn read_zones(&mut self, jobs: &[Job]) -> Zones {
+    /// Asks the wrapper for the zones that are new among the jobs.
+    async fn read_zones(&mut self, jobs: &[Job]) -> Result<(), WrapperError> {
         let names = jobs.iter().map(|job| Zoned::new(&job.schedule, &job.timezone).zone);
         for name in names.chain(jobs.first().map(|_| zones::LOCAL)) {
             if !self.zones.contains_key(name) {
-                let path = format!("{}{}", path::ZONES, escape_name(name));
-                let Some(file) = self.context.ask_wrapper::<ZoneFile>(&path).await else { break };
-                self.zones.insert(name.into(), zones::parse_file(name, file.contents().as_deref()));
+                let file =
+                    self.context.ask_wrapper::<ZoneFile>(&format!("{}{}", path::ZONES, escape_name(name))).await?;
+                self.zones
+                    .insert(name.into(), file.and_then(|file| zones::parse_file(name, file.contents().as_deref())));
             }
         }
-        Zones::OfDkron(self.zones.clone())
+        Ok(())
     }
 
     fn show(&self, jobs: &Jobs) {

@@ -61,6 +61,16 @@ fn an_erased_history_needs_a_cause_that_is_certain() {
 }
 
 #[test]
+fn an_outage_is_certain_even_if_the_next_scheduler_started_at_once() {
+    let result =
+        |gap| Case { gaps: vec![gap], change: Some(Change::LostResults), ..Case::new(attempted(), []) }.result();
+    let fast = || Gap { idle_at: None, ..gap(10, 90) };
+    assert_eq!(result(fast()), "1 50-50 NoScheduler");
+    assert_eq!(result(Gap { end: at(51), ..fast() }), "1 50-50 HistoryErased");
+    assert_eq!(result(Gap { was_stop_seen: false, is_history_lost: true, ..fast() }), "1 50-50 NoScheduler");
+}
+
+#[test]
 fn a_run_that_was_due_after_a_backup_is_unknown() {
     let restored = |job| Case { restored_at: Some(at(85)), gaps: vec![gap(10, 90)], ..Case::new(job, []) };
     assert_eq!(restored(job("*/30 * * * * *")).result(), "2 30-60 Restored, 1 90-90 NoScheduler");
@@ -83,8 +93,8 @@ fn the_period_of_an_every_job_outlasts_its_executions() {
         assert_eq!([case(executions, 0).result(), case(executions, 150).result()], ["", "1 200-200 PeriodRestarted"]);
     }
     let period_start = |executions| case(executions, 0).check().mark.period_start;
-    let (in_phase, by_hand) = ([finished(-100, 1)], [finished(10, 1)]);
-    assert_eq!([period_start(&in_phase), period_start(&by_hand)], [Some(at(-1000)), Some(by_hand[0].dispatched_at())]);
+    let (in_phase, by_hand) = ([finished(-99, 1)], [finished(10, 1)]);
+    assert_eq!([period_start(&in_phase), period_start(&by_hand)], [Some(at(-1000)), Some(at(10))]);
 }
 
 #[test]
@@ -122,6 +132,9 @@ fn a_due_time_that_dkrons_next_skips_is_not_missed() {
     let mark = before(attempted());
     assert_eq!(Case { mark, from: 10, ..healthy(attempted(), [finished(-DAY, 1)]) }.result(), "");
     assert_eq!(Case { mark, from: 10, ..without_nodes(attempted()) }.result(), "1 50-50 DkronDisagrees");
+
+    let left_over = Job { next: Some(at(90 * DAY + 50)), ..at_50() };
+    assert_eq!(before(left_over), JobMark::default(), "its `starts_at` has been removed");
 
     // A new job's `next` ignores its time zone.
     let in_tokyo = Job { timezone: "Asia/Tokyo".into(), next: Some(at(9 * 3600 + 50)), ..job("50 0 9 * * *") };

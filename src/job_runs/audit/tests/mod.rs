@@ -207,7 +207,14 @@ fn a_forbid_job_has_missed_nothing_while_its_run_is_really_going() {
     );
 
     assert_eq!(case(running(0)).result(), "4 10-40 Blocked");
-    assert_eq!(case(Execution { finished_at: Some(at(0)), ..running(0) }).result(), "4 10-40 Blocked");
+    let closed_after = |second| Case {
+        unfinished: Unfinished { last_seen: [("job".into(), at(second))].into(), ..Unfinished::default() },
+        ..case(Execution { finished_at: Some(at(0)), ..running(0) })
+    };
+    assert_eq!(
+        [closed_after(40).result(), closed_after(5).result()],
+        ["4 10-40 Blocked", "2 10-20 Blocked, 2 30-40 NoCause"]
+    );
     let blocked = Unfinished { blocked: job(), ..Unfinished::default() };
     assert_eq!(
         Case { dispatched: vec![running(0)], unfinished: blocked, ..case(running(0)) }.result(),

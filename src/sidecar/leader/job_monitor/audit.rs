@@ -12,10 +12,10 @@ use tokio::time::{sleep, timeout};
 use super::records::Records;
 use super::term::{Sighting, Term};
 use crate::common::diagnostics;
+use crate::common::job_error::JobError;
 use crate::common::names::path;
 use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::text::list_names;
-use crate::job_runs::JobError;
 use crate::job_runs::audit::dispatch_limit;
 use crate::job_runs::auditor::{AuditError, Auditor, Observed};
 use crate::job_runs::report::{DISPATCH_DELAY, Heartbeat, Progress, SchedulerStart};
@@ -133,6 +133,9 @@ impl Steps<'_> {
         let timing = self.context.config.timing;
         let mut start = self.term.start;
         let records = Records::find(self.context).await?;
+        let diagnosis = self.context.ask_wrapper::<Diagnosis>(path::DIAGNOSIS).await;
+        let diagnosis = diagnosis.map_err(|error| AuditError::Unavailable(error.to_string()))?.unwrap_or_default();
+        let dispatch_limit = dispatch_limit(&diagnosis.settings.dispatch_retries);
         let heartbeat = records.read_heartbeat().await?;
         if heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.is_from_other_cluster(records.cluster_id.as_deref())) {
             // A new cluster has no jobs until the backup is restored, so its gap lasts until then.
@@ -140,8 +143,6 @@ impl Steps<'_> {
             start = SchedulerStart { started_by: Timestamp::now(), is_history_lost: true, ..start };
         }
         let mut auditor = Auditor::open(&records, start, heartbeat.as_ref()).await?;
-        let diagnosis = self.context.ask_wrapper::<Diagnosis>(path::DIAGNOSIS).await.unwrap_or_default();
-        let dispatch_limit = dispatch_limit(&diagnosis.settings.dispatch_retries);
         loop {
             let jobs = self.term.jobs.newer_than(start.started_by);
             let read_at = jobs.as_ref().map_or(start.started_by, |jobs| jobs.read_at);

@@ -9,8 +9,8 @@ use tokio::time::sleep;
 
 use super::pods::Pods;
 use crate::common::diagnostics;
+use crate::common::job_error::JobError;
 use crate::health::{self, Cluster, Finding, JobsReport, PodSummary, Wrappers};
-use crate::job_runs::JobError;
 use crate::sidecar::leader::context::{Context, MONITORING};
 use crate::sidecar::wrapper_client;
 

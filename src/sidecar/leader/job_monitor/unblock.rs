@@ -13,13 +13,14 @@ use tokio::time::sleep;
 use super::proof::{self, Evidence, FollowUp, Proof, Terminations, Verdict};
 use super::scan::{self, Priority};
 use crate::common::diagnostics;
+use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::types::{Execution, Job, Member};
 use crate::dkron::{DkronError, grpc, if_found};
+use crate::job_runs::Jobs;
 use crate::job_runs::audit;
 use crate::job_runs::budget::Budget;
 use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
-use crate::job_runs::{JobError, Jobs};
 use crate::sidecar::leader::context::{Context, MONITORING};
 use crate::sidecar::leader::job_list::LatestJobs;
 use crate::sidecar::stateful_set::Snapshot;
@@ -29,6 +30,9 @@ const CLOSED_OUTPUT: &str = "dkron-ha closed this execution because its result w
 
 /// While a server is waiting for a run, its wrapper is asked about it only once the run is this old.
 const LONG_RUN: SignedDuration = SignedDuration::from_secs(60);
+
+/// How long the audit is told that a job has had an unfinished execution. It has decided the runs of that time by then.
+const LAST_SEEN_RETENTION: SignedDuration = SignedDuration::from_mins(15);
 
 /// A job's descendants beyond this number are ignored.
 const MAX_DESCENDANTS: usize = 1000;
@@ -361,7 +365,13 @@ impl<'a> Unblocker<'a> {
             status.running = running.iter().cloned().collect();
             status.blocked_error = error.map(|error| error.to_string());
         });
-        found.send_replace(audit::Unfinished { running, blocked: blocked.iter().map(|job| job.job.clone()).collect() });
+        let now = Timestamp::now();
+        found.send_modify(|found| {
+            found.running = running;
+            found.blocked = blocked.iter().map(|job| job.job.clone()).collect();
+            found.last_seen.retain(|_, seen| now.duration_since(*seen) < LAST_SEEN_RETENTION);
+            found.last_seen.extend(self.unfinished.keys().map(|job| (job.clone(), now)));
+        });
 
         let key = |job: &BlockedJob| format!("{}/{}", job.job, job.started_at);
         let due: Vec<_> = blocked.iter().filter(|job| !self.context.has_warned(&key(job))).collect();

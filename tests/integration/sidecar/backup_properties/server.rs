@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Response};
+use dkron_ha::common::job_error::JobError;
 use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_backup::order;
 use dkron_ha::job_backup::restore::{self, ManualRestore};
 use dkron_ha::job_backup::store::Retained;
 use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
-use dkron_ha::job_runs::JobError;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use test_support::job_api::{Job, JobApi};

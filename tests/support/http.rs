@@ -54,12 +54,22 @@ pub fn request(
     body: Option<&str>,
     timeout: Duration,
 ) -> Result<Response> {
-    let at = at.into();
+    send(at.into(), &format!("{method} {path}"), "application/json", body.unwrap_or_default(), timeout)
+}
+
+/// Uploads a file as the form field `file`, like `curl --form`.
+pub fn post_file(at: impl Into<SocketAddr>, path: &str, contents: &str, timeout: Duration) -> Result<Response> {
+    const BOUNDARY: &str = "end-of-the-uploaded-file";
+    let disposition = r#"Content-Disposition: form-data; name="file"; filename="upload""#;
+    let body = format!("--{BOUNDARY}\r\n{disposition}\r\n\r\n{contents}\r\n--{BOUNDARY}--\r\n");
+    send(at.into(), &format!("POST {path}"), &format!("multipart/form-data; boundary={BOUNDARY}"), &body, timeout)
+}
+
+fn send(at: SocketAddr, method_and_path: &str, content_type: &str, body: &str, timeout: Duration) -> Result<Response> {
     let deadline = Instant::now() + timeout;
     let stream = TcpStream::connect_timeout(&at, timeout)?;
     stream.set_write_timeout(Some(timeout))?;
-    let body = body.unwrap_or_default();
-    let head = format!("{method} {path} HTTP/1.0\r\nHost: {at}\r\nContent-Type: application/json\r\n");
+    let head = format!("{method_and_path} HTTP/1.0\r\nHost: {at}\r\nContent-Type: {content_type}\r\n");
     exchange(Until { stream, deadline }, format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes())
 }
 

@@ -139,7 +139,8 @@ impl Job {
                 job["executor_config"] = json!({"shell": "true", "command": command});
             }
             Executor::Http => {
-                let url = format!("http://{ledger}/run/{name}/{seconds}");
+                let route = if self.needs_retry { "retried-run" } else { "run" };
+                let url = format!("http://{ledger}/{route}/{name}/{seconds}");
                 job["executor"] = json!("http");
                 job["executor_config"] = json!({"method": "GET", "url": url, "expectCode": "200", "timeout": "900"});
             }

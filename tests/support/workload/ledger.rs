@@ -65,6 +65,7 @@ impl Ledger {
             .route("/start/{job}", get(start))
             .route("/end/{id}", get(end))
             .route("/run/{job}/{seconds}", get(run))
+            .route("/retried-run/{job}/{seconds}", get(retried_run))
             .with_state(runs.clone());
         runtime.spawn(async { axum::serve(listener, router).await });
         Ok(Self { address, runs, _runtime: runtime })
@@ -120,4 +121,12 @@ async fn run(runs: State<Runs>, Path(run): Path<HttpRun>) -> String {
     let id = start(runs.clone(), Path(run.job)).await;
     tokio::time::sleep(Duration::from_secs(run.seconds)).await;
     end(runs, Path(id)).await
+}
+
+/// Like [`run`], but the first attempt fails and is not recorded.
+async fn retried_run(runs: State<Runs>, request: Path<HttpRun>) -> Result<String, StatusCode> {
+    match attempt(runs.clone(), Path(request.job.clone())).await {
+        StatusCode::OK => Ok(run(runs, request).await),
+        failure => Err(failure),
+    }
 }

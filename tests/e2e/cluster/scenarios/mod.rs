@@ -40,12 +40,14 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 43] = [
+pub const SLOW: [(&str, Scenario); 49] = [
     ("sizing::small_outputs", sizing::small_outputs),
     ("sizing::medium_outputs", sizing::medium_outputs),
     ("sizing::large_outputs", sizing::large_outputs),
     ("agent_deployments::idle", agent_deployments::idle),
     ("job_recovery::audit::two_faults", job_recovery::audit::two_faults),
+    ("job_recovery::audit::edited_jobs", job_recovery::audit::edited_jobs),
+    ("job_recovery::audit::restored_namespace", job_recovery::audit::restored_namespace),
     ("findings::jobs::stuck_start_notification", findings::jobs::stuck_start_notification),
     ("findings::jobs::stuck_notification", findings::jobs::stuck_notification),
     ("findings::jobs::without_a_node", findings::jobs::without_a_node),
@@ -70,6 +72,10 @@ pub const SLOW: [(&str, Scenario); 43] = [
     ("job_recovery::audit::period_outlasts_leaders", job_recovery::audit::period_outlasts_leaders),
     ("job_recovery::audit::catch_up_delay", job_recovery::audit::catch_up_delay),
     ("job_recovery::audit::quiet_workload", job_recovery::audit::quiet_workload),
+    ("job_recovery::audit::saved_again", job_recovery::audit::saved_again),
+    ("job_recovery::audit::every_without_volumes", job_recovery::audit::every_without_volumes),
+    ("job_recovery::audit::restored_volume", job_recovery::audit::restored_volume),
+    ("job_recovery::audit::unreachable_node", job_recovery::audit::unreachable_node),
     ("job_recovery::missed::rolling_restarts", job_recovery::missed::rolling_restarts),
     ("job_recovery::missed::outage_without_volumes", job_recovery::missed::outage_without_volumes),
     ("job_recovery::missed::outage_with_volumes", job_recovery::missed::outage_with_volumes),

@@ -1,7 +1,14 @@
 //! Tests that every due run starts or is reported, and that jobs which ask for catch-up are started late.
 
+mod edits;
 mod faults;
+mod job_api;
+mod periods;
+mod reports;
+mod restores;
+mod single_server;
 mod trial;
+mod unreachable;
 
 use std::thread;
 use std::time::Duration;
@@ -27,7 +34,13 @@ use crate::servers::Servers;
 
 use super::{annotate_template, events, runs_of, sleep_until, wait_for_backup, wait_for_heartbeat};
 use faults::{Fault, wait_for_recovery};
-use trial::{DailyJob, Missed, Trial};
+use reports::Missed;
+use trial::{DailyJob, Trial};
+
+pub use edits::edited_jobs;
+pub use periods::{every_without_volumes, saved_again};
+pub use restores::{restored_namespace, restored_volume};
+pub use unreachable::unreachable_node;
 
 /// The time that the leader's sidecar needs to see a new job. An earlier miss is only reported as unknown.
 const NEW_JOB_DELAY: u64 = 40;
@@ -45,6 +58,10 @@ fn start<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
 /// Starts a cluster in which all jobs ask for catch-up through the pod template.
 fn start_with_catch_up(cluster: &Cluster) -> Result<Servers<'_>> {
     start(cluster, &annotate_template(MANIFEST_WITH_VOLUMES, "dkron-ha.io/catch-up: 30m")?)
+}
+
+fn first_seed() -> Result<u64> {
+    std::env::var("DKRON_HA_FIRST").map_or(Ok(1), |seed| seed.parse()).context("parsing DKRON_HA_FIRST")
 }
 
 /// Creates a job for every other second of `period`, half of them with catch-up. Returns when the first is due.
@@ -70,7 +87,7 @@ pub fn random_faults(cluster: &Cluster) -> Result<()> {
     const MAX_PERIOD: u64 = 1200;
     nodes::ensure_three_nodes(cluster)?;
     let servers = start(cluster, MANIFEST_WITH_VOLUMES)?;
-    let seed = std::env::var("DKRON_HA_FIRST").map_or(Ok(1), |seed| seed.parse())?;
+    let seed = first_seed()?;
     let mut random = fastrand::Rng::with_seed(seed);
     let mut faults = Fault::ALL;
     random.shuffle(&mut faults);

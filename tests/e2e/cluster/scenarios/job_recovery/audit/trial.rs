@@ -7,7 +7,6 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use serde::Deserialize;
 use serde_json::json;
 use test_support::pod_client;
 use test_support::report::Row;
@@ -18,47 +17,16 @@ use test_support::workload::unix_time;
 use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
 use crate::scenarios::adoption::wait_for_leader;
-use crate::scenarios::job_recovery::{parse_time, run_cli};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
+
+use super::reports::{Miss, Missed};
 
 /// A miss must be reported before the cluster has been healthy for this long.
 const REPORT_LIMIT: Duration = seconds(120);
 
 /// A run that was due this shortly before a crash may have been cut off between its start and its record.
-const CRASH_WINDOW: Duration = Duration::from_millis(1500);
-
-/// The output of `dkron-ha jobs missed -o json`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Missed {
-    pub misses: Vec<Miss>,
-    checked_until: Option<String>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-pub struct Miss {
-    pub job: String,
-    pub cause: String,
-    pub outcome: Outcome,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-pub struct Outcome {
-    pub state: String,
-    #[serde(default)]
-    reason: String,
-}
-
-impl Missed {
-    pub fn read(servers: &Servers<'_>) -> Result<Self> {
-        Ok(serde_json::from_value(run_cli(servers, &["jobs", "missed", "-o", "json"])?.ok()?.json()?)?)
-    }
-
-    pub fn is_checked_until(&self, time: Duration) -> bool {
-        self.checked_until.as_deref().is_some_and(|until| parse_time(until).is_ok_and(|until| until >= time))
-    }
-}
+pub const CRASH_WINDOW: Duration = Duration::from_millis(1500);
 
 pub struct DailyJob {
     pub name: String,

@@ -40,13 +40,14 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 49] = [
+pub const SLOW: [(&str, Scenario); 50] = [
     ("sizing::small_outputs", sizing::small_outputs),
     ("sizing::medium_outputs", sizing::medium_outputs),
     ("sizing::large_outputs", sizing::large_outputs),
     ("agent_deployments::idle", agent_deployments::idle),
     ("job_recovery::audit::two_faults", job_recovery::audit::two_faults),
     ("job_recovery::audit::edited_jobs", job_recovery::audit::edited_jobs),
+    ("job_recovery::audit::random_operator", job_recovery::audit::random_operator),
     ("job_recovery::audit::restored_namespace", job_recovery::audit::restored_namespace),
     ("findings::jobs::stuck_start_notification", findings::jobs::stuck_start_notification),
     ("findings::jobs::stuck_notification", findings::jobs::stuck_notification),
@@ -121,7 +122,7 @@ pub const CONCURRENT: [(&str, Scenario); 24] = [
 ];
 
 /// Scenarios that need several nodes. They run one at a time, and leave the cluster with three nodes.
-pub const MULTI_NODE: [(&str, Scenario); 10] = [
+pub const MULTI_NODE: [(&str, Scenario); 11] = [
     ("nodes::spreads_servers", nodes::spreads_servers),
     ("nodes::drain", nodes::drain),
     ("nodes::failure_and_recovery", nodes::failure_and_recovery),
@@ -130,6 +131,7 @@ pub const MULTI_NODE: [(&str, Scenario); 10] = [
     ("job_recovery::live_runs::node_partitioned", job_recovery::live_runs::node_partitioned),
     ("nodes::api_server_outage", nodes::api_server_outage),
     ("job_recovery::audit::random_faults", job_recovery::audit::random_faults),
+    ("job_recovery::audit::random_operator_and_faults", job_recovery::audit::random_operator_and_faults),
     ("nodes::power_outage", nodes::power_outage),
     ("nodes::pool_replacement", nodes::pool_replacement),
 ];

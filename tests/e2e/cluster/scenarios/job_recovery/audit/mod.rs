@@ -3,7 +3,9 @@
 mod edits;
 mod faults;
 mod job_api;
+mod operator;
 mod periods;
+mod random_edits;
 mod reports;
 mod restores;
 mod single_server;
@@ -39,6 +41,7 @@ use trial::{DailyJob, Trial};
 
 pub use edits::edited_jobs;
 pub use periods::{every_without_volumes, saved_again};
+pub use random_edits::{random_operator, random_operator_and_faults};
 pub use restores::{restored_namespace, restored_volume};
 pub use unreachable::unreachable_node;
 

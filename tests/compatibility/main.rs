@@ -7,6 +7,7 @@
 
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
+mod catch_up;
 mod first_release;
 mod job_restore;
 mod missed_runs;

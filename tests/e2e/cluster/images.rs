@@ -93,7 +93,7 @@ pub fn qualified_name(name: &str) -> String {
 fn build_dkron(assets: &Assets, directory: &Path) -> Result<PathBuf> {
     let rootfs = create_rootfs(directory, "dkron")?;
     install_program(&assets.dkron, &rootfs.join(DKRON_PATH))?;
-    // Real dkron rejects a job whose time zone has no file. The fake does not need one, so the host may lack it.
+    // dkron rejects a job whose time zone has no file. Few scenarios have such a job, so the host may lack it.
     let zone_file = Path::new("usr/share/zoneinfo").join(TIME_ZONE);
     let host_zone_file = Path::new("/").join(&zone_file);
     if host_zone_file.exists() {

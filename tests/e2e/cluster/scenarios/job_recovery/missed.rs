@@ -60,17 +60,14 @@ impl Timeline {
     }
 
     /// Returns the enabled jobs that have a schedule. Each is due exactly once during the scenario.
-    fn scheduled_jobs(&self, cluster: &Cluster, ledger: SocketAddr) -> Result<Vec<Value>> {
+    fn scheduled_jobs(&self, ledger: SocketAddr) -> Result<Vec<Value>> {
         let mut jobs = Vec::new();
         for (phase, due) in [("before", self.before), ("during", self.during), ("after", self.after)] {
             let mut add = |kind: &str, fields| jobs.push(job(&format!("{phase}-{kind}"), due, ledger, &fields));
             add("daily", json!({}));
             add("hourly", json!({"schedule": format!("{} {} * * * *", due % 60, due / 60 % 60)}));
             add("once", json!({"schedule": format!("@at {}", Timestamp::from_second(due.try_into()?)?)}));
-            // The fake dkron ignores time zones, which only makes no difference while it is down.
-            if cluster.assets.is_real_dkron || due == self.during {
-                add("zoned", json!({"schedule": Schedule::At(due + TIME_ZONE_OFFSET).cron(), "timezone": TIME_ZONE}));
-            }
+            add("zoned", json!({"schedule": Schedule::At(due + TIME_ZONE_OFFSET).cron(), "timezone": TIME_ZONE}));
         }
         Ok(jobs)
     }
@@ -91,7 +88,7 @@ fn outage(cluster: &Cluster, has_volumes: bool) -> Result<()> {
     let ledger = Ledger::start(CONTROL_PLANE_IP)?;
     let leader = wait_for_leader(&servers)?;
     let timeline = Timeline::from_now(has_volumes);
-    let scheduled = timeline.scheduled_jobs(cluster, ledger.address)?;
+    let scheduled = timeline.scheduled_jobs(ledger.address)?;
     let never_due = [
         job("disabled", timeline.during, ledger.address, &json!({"disabled": true})),
         job("child", timeline.during, ledger.address, &json!({"schedule": "", "parent_job": RERUN_JOB})),

@@ -154,11 +154,13 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
             }
         }
     }
+    let unknown = misses.iter().filter(|miss| miss.outcome.state == "unknown");
     let scenario = format!("a random operator and every kind of fault, with the seed {seed}");
     Row::new(cluster, &scenario, "no catch-up repeats a run, apart from the crash window")
         .measure("due times that ran", count_due_times(&ledger, &log))
         .measure("catch-ups", catch_ups.len())
         .measure("runs by outcome", format!("{:?}", count_runs(&misses, |miss| &miss.outcome.state)))
+        .measure("unknown runs", format!("{:?}", count_runs(unknown, |miss| &miss.outcome.reason)))
         .measure("cut off by a crash between start and record", format!("{cut_off:?}"))
         .check(!catch_ups.is_empty(), "no job was caught up")
         .check(unused_actions(&log).is_empty(), &format!("{:?} never succeeded", unused_actions(&log)))

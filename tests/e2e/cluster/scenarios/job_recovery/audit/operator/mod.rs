@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use fastrand::Rng;
-use serde_json::Value;
+use serde_json::{Value, json};
 use test_support::pod_client;
 use test_support::wait::pause;
 use test_support::workload::jobs::Tag;
@@ -96,6 +96,8 @@ pub struct Operator<'a> {
     /// What the operator believes to exist. It does not notice when an ephemeral job deletes itself.
     jobs: Jobs,
     export: (Value, Jobs),
+    /// Whether dkron knows the schedule `@after`, which 4.0.9 lacks.
+    has_after: bool,
     log: Log,
 }
 
@@ -104,7 +106,9 @@ impl<'a> Operator<'a> {
     pub fn start(servers: &'a Servers<'a>, ledger: SocketAddr, profile: Profile, seed: u64) -> Result<Self> {
         let api = JobApi { server: wait_for_leader(servers)?, timeout: seconds(10) };
         let (random, jobs, export, log) = (Rng::with_seed(seed), Jobs::new(), Default::default(), Log::default());
-        let mut operator = Self { servers, api, ledger, profile, random, jobs, export, log };
+        let probe = json!({"name": "probe", "schedule": "@after 2020-01-01T00:00:00Z <PT1S", "disabled": true});
+        let has_after = api.save(&probe).and_then(|()| api.delete("probe")).is_ok();
+        let mut operator = Self { servers, api, ledger, profile, random, jobs, export, has_after, log };
         for number in 1..=operator.profile.job_count {
             let (at, job) = (unix_time(), operator.random_job(number));
             pod_client::jobs::send(api.server, &job.to_json(number, &operator.profile.target, ledger))?;
@@ -220,7 +224,10 @@ impl<'a> Operator<'a> {
     /// A parent has a lower number than its child, so that no edit or restore can make a cycle.
     fn random_timing(&mut self, number: usize) -> Timing {
         let parents: Vec<_> = self.jobs.range(..number).map(|(parent, _)| *parent).collect();
-        Timing::random(&mut self.random, self.profile.frequent_percent, &parents)
+        match Timing::random(&mut self.random, self.profile.frequent_percent, &parents) {
+            Timing::After { due } if !self.has_after => Timing::At { due },
+            timing => timing,
+        }
     }
 
     fn record(&mut self, at: Duration, action: Action, number: usize, result: &Result<()>) {

@@ -20,12 +20,14 @@ pub struct Previous {
 
 impl JobAudit<'_> {
     pub(super) fn mark_changes(&mut self, previous: Previous) {
-        let now = self.audit.now;
+        let Audit { now, gaps, checked_until, .. } = *self.audit;
+        // The loss of the disks resets every counter, and its gap already says which runs it may have hidden.
+        let has_lost_disks = || gaps.iter().any(|gap| gap.is_history_lost && checked_until <= gap.stopped_by);
         match previous.change {
             Some(Change::New) => self.mark = self.first_mark(previous.was_disabled),
             Some(Change::Tags) => self.mark.add_doubt(Doubt::TagsChanged, now),
-            Some(Change::LostResults) => self.mark.add_doubt(Doubt::HistoryErased, now),
-            None => {}
+            Some(Change::LostResults) if !has_lost_disks() => self.mark.add_doubt(Doubt::HistoryErased, now),
+            Some(Change::LostResults) | None => {}
         }
         if let Some(next) = self.later_next() {
             self.mark.add_doubt(Doubt::DkronDisagrees, next);

@@ -129,11 +129,8 @@ impl Gap {
 
     /// Whether a run that was due at `time` cannot have been started by the previous scheduler, nor by the next.
     pub fn rules_out(&self, time: Timestamp) -> bool {
-        // A lost history leaves only the heartbeats to go by. The next scheduler's own runs have executions.
         let is_before_next = Some(time) <= self.idle_at || time + DISPATCH_DELAY <= self.end;
-        self.contains(time)
-            && self.stopped_by < time
-            && (self.is_history_lost || (self.was_stop_seen && is_before_next))
+        self.was_stop_seen && self.contains(time) && self.stopped_by < time && is_before_next
     }
 
     pub fn is_transfer(&self) -> bool {

@@ -71,6 +71,17 @@ fn an_outage_is_certain_even_if_the_next_scheduler_started_at_once() {
 }
 
 #[test]
+fn the_loss_of_the_disks_casts_no_doubt_on_a_run_that_was_due_after_it() {
+    let case = |is_history_lost| Case {
+        mark: JobMark { period_start: Some(at(-210)), ..JobMark::default() },
+        change: Some(Change::LostResults),
+        gaps: vec![Gap { is_history_lost, ..gap(20, 88) }],
+        ..Case::new(Job { next: Some(at(387)), ..job("@every 300s") }, [])
+    };
+    assert_eq!([case(true).result(), case(false).result()], ["1 90-90 PeriodRestarted", "1 90-90 HistoryErased"]);
+}
+
+#[test]
 fn a_run_that_was_due_after_a_backup_is_unknown() {
     let restored = |job| Case { restored_at: Some(at(85)), gaps: vec![gap(10, 90)], ..Case::new(job, []) };
     assert_eq!(restored(job("*/30 * * * * *")).result(), "2 30-60 Restored, 1 90-90 NoScheduler");

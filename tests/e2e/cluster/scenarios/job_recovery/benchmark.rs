@@ -21,14 +21,16 @@ use crate::scenarios::jobs::{leader_sidecar_usage, single_server, wait_for_leade
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 
+use super::audit::reports::Missed;
 use super::{
-    annotate_template, scale, sleep_until, stop_all_servers, wait_for_backup, wait_for_gap, wait_for_heartbeat,
+    SLOW_POLL_INTERVAL, annotate_template, scale, sleep_until, stop_all_servers, wait_for_backup, wait_for_gap,
+    wait_for_heartbeat,
 };
 
 const JOB_COUNT: usize = 10_000;
 
 /// All jobs are due this long after the first is created. The server must be down by then, with all jobs created.
-const SETUP_TIME: Duration = seconds(170);
+const SETUP_TIME: Duration = seconds(240);
 
 const MEMORY_LIMIT_KIB: u64 = 32 << 10;
 
@@ -47,9 +49,15 @@ pub fn many_jobs(cluster: &Cluster) -> Result<()> {
     for numbers in [0..100, 100..1_000, 1_000..JOB_COUNT] {
         let count = numbers.end;
         create_jobs(&servers, numbers, due)?;
+        if count == JOB_COUNT {
+            wait_until_jobs_are_known(&servers, due)?;
+        }
         stop_all_servers(&servers)?;
         if count == JOB_COUNT {
-            println!("    all jobs were created {} s before they were due", due.saturating_sub(unix_time()).as_secs());
+            println!(
+                "    the server was down {} s before the jobs were due",
+                due.saturating_sub(unix_time()).as_secs()
+            );
             sleep_until(due + seconds(1))?;
         }
         scale(&servers, 1)?;
@@ -127,6 +135,15 @@ fn create_jobs(servers: &Servers<'_>, numbers: Range<usize>, due: Duration) -> R
         pod_client::jobs::send(leader, &daily_job(number, due.as_secs()))?;
     }
     Ok(())
+}
+
+/// The run of a job that the sidecar has not seen before the outage would be reported as unknown.
+fn wait_until_jobs_are_known(servers: &Servers<'_>, due: Duration) -> Result<()> {
+    let created_at = unix_time();
+    wait_until("the sidecar to see all jobs", due.saturating_sub(created_at + seconds(15)), || {
+        thread::sleep(SLOW_POLL_INTERVAL);
+        Ok(Missed::read(servers)?.is_checked_until(created_at).then_some(()))
+    })
 }
 
 /// Returns how long a server that has just become the leader takes to start its scheduler.

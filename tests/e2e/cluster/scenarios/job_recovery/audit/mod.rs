@@ -6,7 +6,7 @@ mod job_api;
 mod operator;
 mod periods;
 mod random_edits;
-mod reports;
+pub(super) mod reports;
 mod restores;
 mod single_server;
 mod trial;

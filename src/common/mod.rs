@@ -17,4 +17,6 @@ pub mod config;
 #[cfg(feature = "webhook")]
 pub mod job_error;
 #[cfg(feature = "webhook")]
+pub(crate) mod json_array;
+#[cfg(feature = "webhook")]
 pub mod k8s;

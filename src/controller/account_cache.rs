@@ -3,8 +3,8 @@
 //! Lease.
 
 use k8s_openapi::api::core::v1::ServiceAccount;
+use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
-use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 
 use crate::common::k8s::account::ServiceAccountRef;
@@ -16,7 +16,7 @@ use crate::common::names::object;
 /// Until the cache has synced, the function returns true, so that no admission request waits for it.
 pub fn start(client: &Client) -> impl Fn(&ServiceAccountRef) -> bool + Send + Sync + use<> {
     let watch_by_name = |name: &str| {
-        let selector = Config::default().fields(&format!("metadata.name={name}"));
+        let selector = ListParams::default().fields(&format!("metadata.name={name}"));
         Cache::spawn(Api::<PartialObjectMeta<ServiceAccount>>::all(client.clone()), selector, |_| Some(()))
     };
     let server_accounts = watch_by_name(object::SERVER_ACCOUNT);

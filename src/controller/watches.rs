@@ -3,15 +3,15 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::RoleBinding;
+use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
-use kube::runtime::watcher::{Config, Event};
+use kube::runtime::watcher::Event;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use tokio::sync::Notify;
 
@@ -60,7 +60,7 @@ impl Watches {
         let injected = format!("{}=true", label::INJECTED);
         let managed = format!("{}={}", label::MANAGED_BY, object::CONTROLLER);
         tokio::join!(
-            watch_forever(Api::all(client.clone()), Config::default(), |event| self.on_namespace_event(event)),
+            watch_forever(Api::all(client.clone()), ListParams::default(), |event| self.on_namespace_event(event)),
             self.watch_objects::<StatefulSet>(client, &injected),
             self.watch_objects::<Pod>(client, &injected),
             self.watch_objects::<ServiceAccount>(client, &managed),
@@ -106,14 +106,14 @@ impl Watches {
 
     async fn watch_objects<K>(&self, client: &Client, labels: &str)
     where
-        K: Resource<DynamicType = ()> + Clone + Debug + Send + 'static,
+        K: Resource<DynamicType = ()> + Clone,
     {
         let on_event = |event: &Event<PartialObjectMeta<K>>| match event {
             Event::Init | Event::InitDone => {}
             Event::InitApply(object) => self.track(object, Priority::Listed(Reverse(resource_version(object)))),
             Event::Apply(object) | Event::Delete(object) => self.track(object, Priority::Urgent),
         };
-        watch_forever(Api::all(client.clone()), Config::default().labels(labels), on_event).await;
+        watch_forever(Api::all(client.clone()), ListParams::default().labels(labels), on_event).await;
     }
 
     fn track(&self, object: &impl Resource, priority: Priority) {

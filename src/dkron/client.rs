@@ -12,9 +12,9 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
-use super::json_array::{JsonArray, MAX_ITEM_BYTES};
 use super::types::{Execution, Job, Member, Nodes, Tags};
 use super::{DkronError, if_found};
+use crate::common::json_array::{JsonArray, MAX_ITEM_BYTES};
 use crate::common::text::excerpt;
 
 const JOBS_PATH: &str = "/v1/jobs";

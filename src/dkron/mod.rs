@@ -7,12 +7,10 @@
 //! | [`types`] | jobs, executions and members |
 //! | [`direct`] | the sidecar's transport, with TLS and credentials |
 //! | [`grpc`] | the one call for which the HTTP API has no equivalent |
-//! | `json_array` | splits a list into its items while it arrives |
 
 mod client;
 pub mod direct;
 pub mod grpc;
-mod json_array;
 pub mod types;
 
 use std::net::SocketAddr;

@@ -32,11 +32,14 @@ fn is_controlled_by(pod: &Pod, set: &StatefulSet) -> bool {
     owning_set(pod).is_some_and(|owner| Some(&owner.uid) == set.metadata.uid.as_ref())
 }
 
-/// Whether the pod belongs to a StatefulSet named `set_name`, or has no controller. Pods without a controller always
-/// count, because deleting a StatefulSet with `--cascade=orphan` leaves its pods without one until a new StatefulSet
-/// with the same name adopts them.
+/// Whether the pod belongs to a StatefulSet named `set_name`, or could be adopted by it. Deleting a StatefulSet with
+/// `--cascade=orphan` leaves its pods without a controller until a new one with the same name adopts them. Without
+/// `set_name`, every pod without a controller counts.
 pub(super) fn is_possible_peer(set_name: Option<&str>, pod: &Pod) -> bool {
-    is_bare(pod) || owning_set(pod).is_some_and(|owner| Some(&*owner.name) == set_name)
+    let name = pod.name_any();
+    let named_after = name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok()).map(|(set, _)| set);
+    let is_adoptable = is_bare(pod) && (set_name.is_none() || set_name == named_after);
+    is_adoptable || owning_set(pod).is_some_and(|owner| Some(&*owner.name) == set_name)
 }
 
 /// Returns the pods whose controller `ownerReference` points to this StatefulSet. A pod that merely matches the
@@ -283,8 +286,9 @@ mod tests {
             pod("dkron-0", &json!({"metadata": {"ownerReferences": [owner]}}))
         };
         let bare = pod("dkron-0", &json!({"metadata": {"ownerReferences": null}}));
+        let neighbour = pod("shop-0", &json!({"metadata": {"ownerReferences": null}}));
         let cases = [(owned("StatefulSet", "dkron"), true), (bare, true), (owned("StatefulSet", "other"), false)];
-        for (pod, expected) in cases.into_iter().chain([(owned("ReplicaSet", "dkron"), false)]) {
+        for (pod, expected) in cases.into_iter().chain([(owned("ReplicaSet", "dkron"), false), (neighbour, false)]) {
             assert_eq!(is_possible_peer(Some("dkron"), &pod), expected, "{:?}", pod.metadata.owner_references);
         }
         assert!(

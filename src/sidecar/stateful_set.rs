@@ -7,20 +7,18 @@
 //! API server therefore renews the file, and the file's age counts from the start of that read.
 
 use std::error::Error;
-use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::stream::{BoxStream, select};
-use futures_util::{Stream, StreamExt as _};
+use futures_util::FutureExt as _;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use kube::api::ListParams;
 use kube::core::{Expression, PartialObjectMeta, Selector};
-use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, Resource as _};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::SidecarConfig;
@@ -29,7 +27,8 @@ use super::metrics::Metrics;
 use crate::common::atomic_file::{self, WriteMode};
 use crate::common::clock;
 use crate::common::config::options::UnblockMode;
-use crate::common::k8s::watch::reconnect_backoff;
+use crate::common::k8s::list::{self, Measured};
+use crate::common::k8s::watch::watch_forever;
 use crate::common::moment::Moment;
 use crate::common::names::{annotation, label, object};
 use crate::common::protocol::announcement::Announcement;
@@ -38,10 +37,6 @@ use crate::health::Replicas;
 use crate::job_backup::eligibility;
 use crate::job_runs::catch_up::{self, Window};
 use crate::job_runs::status::UnblockRequest;
-
-/// The number of pods per page when listing pods. Paging is needed because a selector can match far more pods than its
-/// StatefulSet owns, and the sidecar has only 64 MiB of memory.
-pub(super) const PAGE_SIZE: u32 = 50;
 
 /// The delay between a watch event and the read of the StatefulSet and its pods that it triggers. Changes tend to come
 /// in bursts, and the delay lets one read cover a whole burst.
@@ -97,6 +92,10 @@ impl PeerSelector {
     fn is_for_bare_pods(&self) -> bool {
         self.set_name.is_none()
     }
+
+    fn selection(&self) -> ListParams {
+        ListParams::default().labels_from(&self.selector)
+    }
 }
 
 /// The Kubernetes objects from one read of this pod, its StatefulSet and its peers.
@@ -146,7 +145,7 @@ pub(super) async fn run(
                 metrics.set_desired_replicas(objects.set.as_ref().and_then(|set| set.spec.as_ref()?.replicas));
                 write_desired_file(&objects, &config, boot_id.as_deref());
                 snapshots.send_replace(Some(to_snapshot(&objects)));
-                changes = changes.or_else(|| Some(watch_changes(peers.as_ref()?, &client, &config.namespace)));
+                changes = changes.or_else(|| Some(Changes::watch(peers.as_ref()?, &client, &config.namespace)));
                 config.timing.resync_interval
             }
             Err(error) => {
@@ -163,17 +162,17 @@ pub(super) async fn run(
                 config.timing.retry_delay
             }
         };
-        wait_for_change(changes.as_mut().filter(|_| !is_failing), delay).await;
+        wait_for_change(changes.as_ref().filter(|_| !is_failing), delay).await;
     }
 }
 
 /// Waits for a watch event, but no longer than `max_wait`.
-async fn wait_for_change(changes: Option<&mut BoxStream<'static, ()>>, max_wait: Duration) {
-    let Some(changes) = changes else { return sleep(max_wait).await };
-    if let Ok(Some(())) = timeout(max_wait, changes.next()).await {
+async fn wait_for_change(changes: Option<&Changes>, max_wait: Duration) {
+    let Some(Changes { changed, .. }) = changes else { return sleep(max_wait).await };
+    if timeout(max_wait, changed.notified()).await.is_ok() {
         sleep(DEBOUNCE_DELAY).await;
-        // Discard the events that have queued up. The next read covers them all.
-        while let Ok(Some(())) = timeout(Duration::ZERO, changes.next()).await {}
+        // Discard the events that have arrived meanwhile. The next read covers them all.
+        changed.notified().now_or_never();
     }
 }
 
@@ -221,18 +220,16 @@ async fn find_peer_selector(sets: &Api<StatefulSet>, own_pod: &Pod) -> kube::Res
     Ok(selector.map(|selector| PeerSelector { set_name: Some(owner.name.clone()), selector }))
 }
 
+/// Lists the pods that can be servers of this cluster. The selector can match any number of other pods too.
 async fn list_peers(pods: &Api<Pod>, peers: Option<&PeerSelector>) -> kube::Result<Vec<Pod>> {
     let mut found = Vec::new();
     let Some(peers) = peers else { return Ok(found) };
-    let mut params = ListParams::default().labels_from(&peers.selector).limit(PAGE_SIZE);
-    loop {
-        let page = pods.list(&params).await?;
-        found.extend(page.items.into_iter().filter(|pod| desired::is_possible_peer(peers.set_name.as_deref(), pod)));
-        match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => params = params.continue_token(&token),
-            None => return Ok(found),
-        }
-    }
+    let keep_peer = |Measured { object, .. }| {
+        found.extend(Some(object).filter(|pod| desired::is_possible_peer(peers.set_name.as_deref(), pod)));
+        kube::Result::<()>::Ok(())
+    };
+    list::for_each(pods, &peers.selection(), keep_peer).await?;
+    Ok(found)
 }
 
 fn to_snapshot(objects: &Objects) -> Snapshot {
@@ -274,27 +271,25 @@ fn write_desired_file(objects: &Objects, config: &SidecarConfig, boot_id: Option
     }
 }
 
-/// Returns a stream that yields whenever the StatefulSet or one of its pods changes.
-fn watch_changes(peers: &PeerSelector, client: &Client, namespace: &str) -> BoxStream<'static, ()> {
-    let pod_filter = watcher::Config::default().labels_from(&peers.selector);
-    let pods = Api::<PartialObjectMeta<Pod>>::namespaced(client.clone(), namespace);
-    let pod_changes = to_triggers(watcher(pods, pod_filter).backoff(reconnect_backoff()));
-    let Some(set_name) = &peers.set_name else { return pod_changes };
-    let set_filter = watcher::Config::default().fields(&format!("metadata.name={set_name}"));
-    let sets = Api::<PartialObjectMeta<StatefulSet>>::namespaced(client.clone(), namespace);
-    select(pod_changes, to_triggers(watcher(sets, set_filter).backoff(reconnect_backoff()))).boxed()
+/// Watches the StatefulSet and its pods, until it is dropped.
+struct Changes {
+    changed: Arc<Notify>,
+    _watches: JoinSet<()>,
 }
 
-/// Turns each watch event into a trigger for a read. An error also triggers a read, and the watch resumes by itself.
-fn to_triggers<T, E>(stream: impl Stream<Item = Result<T, E>> + Send + 'static) -> BoxStream<'static, ()>
-where
-    T: Send + 'static,
-    E: Display + Send + 'static,
-{
-    let log_error = |event: Result<T, E>| {
-        if let Err(error) = event {
-            tracing::debug!(%error, "a watch was interrupted");
+impl Changes {
+    fn watch(peers: &PeerSelector, client: &Client, namespace: &str) -> Self {
+        let changed = Arc::new(Notify::new());
+        let mut watches = JoinSet::new();
+        let pods = Api::<PartialObjectMeta<Pod>>::namespaced(client.clone(), namespace);
+        let notify = Arc::clone(&changed);
+        watches.spawn(watch_forever(pods, peers.selection(), move |_| notify.notify_one()));
+        if let Some(set_name) = &peers.set_name {
+            let sets = Api::<PartialObjectMeta<StatefulSet>>::namespaced(client.clone(), namespace);
+            let by_name = ListParams::default().fields(&format!("metadata.name={set_name}"));
+            let notify = Arc::clone(&changed);
+            watches.spawn(watch_forever(sets, by_name, move |_| notify.notify_one()));
         }
-    };
-    stream.map(log_error).boxed()
+        Self { changed, _watches: watches }
+    }
 }

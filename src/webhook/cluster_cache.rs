@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kube::runtime::watcher::Config;
+use kube::api::ListParams;
 use kube::{Api, Client};
 use tokio::time::{sleep, timeout};
 
@@ -25,7 +25,7 @@ impl ClusterCache {
     ///
     /// Must be called inside a Tokio runtime.
     pub async fn start(client: Client, sync_timeout: Duration) -> Self {
-        let injected_only = Config::default().labels(&format!("{}=true", label::INJECTED));
+        let injected_only = ListParams::default().labels(&format!("{}=true", label::INJECTED));
         let clusters = Cache::spawn(Api::all(client), injected_only, KnownCluster::from_stateful_set);
         let synced = async {
             while !clusters.has_synced() {

@@ -76,8 +76,8 @@ const PURE: &[&str] = &[
 
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
+    "common::json_array",
     "controller::queue",
-    "dkron::json_array",
     "dkron::types",
     "health",
     "job_backup::kept",

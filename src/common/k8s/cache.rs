@@ -2,10 +2,10 @@
 //! tens of kilobytes each, and a cluster can have thousands.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use kube::runtime::watcher::{Config, Event};
+use kube::api::ListParams;
+use kube::runtime::watcher::Event;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
@@ -37,14 +37,15 @@ impl<V> Default for Cache<V> {
 }
 
 impl<V: Clone + Send + Sync + 'static> Cache<V> {
-    /// Spawns a task that caches the `summary` of each object that `config` selects, until the Tokio runtime shuts down.
-    pub fn spawn<K>(api: Api<K>, config: Config, summary: fn(&K) -> Option<V>) -> Self
+    /// Spawns a task that caches the `summary` of each object that `selection` selects, until the Tokio runtime shuts
+    /// down.
+    pub fn spawn<K>(api: Api<K>, selection: ListParams, summary: fn(&K) -> Option<V>) -> Self
     where
-        K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+        K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Send + Sync + 'static,
     {
         let cache = Self::default();
         let writer = cache.clone();
-        tokio::spawn(watch::watch_forever(api, config, move |event| writer.apply(event, summary)));
+        tokio::spawn(watch::watch_forever(api, selection, move |event| writer.apply(event, summary)));
         cache
     }
 

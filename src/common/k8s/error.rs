@@ -3,8 +3,6 @@
 
 use std::error::Error;
 
-use kube::runtime::watcher;
-
 pub fn describe(error: &kube::Error) -> String {
     let text = match error {
         kube::Error::Api(status) => format!("{} (HTTP {})", status.message.trim(), status.code),
@@ -12,16 +10,6 @@ pub fn describe(error: &kube::Error) -> String {
     };
     // An admission policy can put any text into the message.
     text.replace(char::is_control, " ")
-}
-
-pub fn describe_watch(error: &watcher::Error) -> String {
-    match error {
-        watcher::Error::InitialListFailed(error)
-        | watcher::Error::WatchStartFailed(error)
-        | watcher::Error::WatchFailed(error) => describe(error),
-        watcher::Error::WatchError(status) => describe(&kube::Error::Api(status.clone())),
-        watcher::Error::NoResourceVersion => error.to_string(),
-    }
 }
 
 /// Returns the message of the innermost error, because hyper's own message is only "client error (Connect)".

@@ -1,10 +1,11 @@
-//! Helpers for Kubernetes: ServiceAccount references, caches, errors, repeated Events, manifest files, resource
-//! quantities, timeouts and watches.
+//! Helpers for Kubernetes: ServiceAccount references, caches, errors, repeated Events, lists, manifest files,
+//! resource quantities, timeouts and watches.
 
 pub mod account;
 pub mod cache;
 pub mod error;
 pub mod event_limiter;
+pub mod list;
 pub mod manifest;
 pub mod quantity;
 pub mod request;

@@ -1,20 +1,34 @@
 //! Kubernetes watches that reconnect automatically, with a short backoff.
+//!
+//! kube's watcher holds a whole page of its initial list in memory, however large the objects are. This one delivers
+//! the same events, but holds one object at a time.
 
-use std::fmt::Debug;
-use std::pin::pin;
+use std::io;
 use std::time::Duration;
 
-use backon::ExponentialBuilder;
-use futures_util::StreamExt as _;
-use kube::runtime::watcher::{Config, Event, ExponentialBackoff};
-use kube::runtime::{WatchStreamExt as _, watcher};
+use backon::{BackoffBuilder as _, ExponentialBuilder};
+use futures_util::{AsyncBufReadExt as _, TryStreamExt as _};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
+use kube::api::{ListParams, WatchParams};
+use kube::core::{Request, Status};
+use kube::runtime::watcher::Event;
 use kube::{Api, Resource};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use tokio::time::{sleep, timeout};
 
-use super::error::describe_watch;
+use super::error::describe;
+use super::list::{self, Measured};
 
-/// The most objects per page of a watch's initial list. A page is held in memory both as text and parsed.
-const PAGE_SIZE: u32 = 200;
+/// The API server ends each watch request after this many seconds, and the watch continues with a new one.
+const REQUEST_SECONDS: u32 = 290;
+
+/// A watch request that is still open after this time has lost its connection.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(REQUEST_SECONDS as u64 + 5);
+
+/// The status of a watch whose `resourceVersion` is too old. The objects must then be listed again.
+const GONE: u16 = 410;
 
 const INTERRUPTED_MESSAGE: &str = "watch interrupted, reconnecting; if this keeps happening, run dkron-ha check";
 
@@ -23,7 +37,7 @@ const INTERRUPTED_MESSAGE: &str = "watch interrupted, reconnecting; if this keep
 /// The delays are short because Kubernetes clients' default of up to 30 s could leave the webhook's caches out of date,
 /// and the webhook rejecting pods, for more than a minute after an API server outage has ended. A watch can wait twice:
 /// the first successful reconnect is often followed by a "resource version too old" error and a second delay.
-pub fn reconnect_backoff() -> ExponentialBackoff {
+fn reconnect_backoff() -> impl Iterator<Item = Duration> {
     ExponentialBuilder::default()
         .with_min_delay(Duration::from_millis(500))
         .with_factor(2.0)
@@ -31,36 +45,123 @@ pub fn reconnect_backoff() -> ExponentialBackoff {
         // Jitter spreads out the reconnects of many clients. It can double a delay.
         .with_jitter()
         .without_max_times()
-        .into()
+        .build()
 }
 
-/// Watches the objects that `config` selects, and calls `on_event` for every event. Never returns.
+/// Watches the objects that `selection` selects, and calls `on_event` for every event. Never returns.
 ///
 /// An interrupted watch reconnects, and then delivers the changes that it missed. Of several errors in a row, the first
 /// is logged as a warning and the rest at debug level.
-pub async fn watch_forever<K>(api: Api<K>, config: Config, mut on_event: impl FnMut(&Event<K>))
+pub async fn watch_forever<K>(api: Api<K>, selection: ListParams, mut on_event: impl FnMut(&Event<K>))
 where
-    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + 'static,
+    K: Resource<DynamicType = ()> + Clone + DeserializeOwned,
 {
-    let page_size = config.page_size.map_or(PAGE_SIZE, |size| size.min(PAGE_SIZE));
-    let mut events = pin!(watcher(api, config.page_size(page_size)).backoff(reconnect_backoff()));
+    let mut version = None;
+    let mut backoff = reconnect_backoff();
     let mut is_interrupted = false;
-    while let Some(event) = events.next().await {
-        match event {
-            Ok(event) => {
-                // `Init` only announces that a list is about to be requested.
-                is_interrupted &= matches!(event, Event::Init);
-                on_event(&event);
+    loop {
+        let version_before = version.clone();
+        let result = match &mut version {
+            None => list_all(&api, &selection, &mut on_event).await.map(|listed| version = Some(listed)),
+            Some(version) => {
+                timeout(REQUEST_TIMEOUT, follow(&api, &selection, version, &mut on_event)).await.unwrap_or(Ok(()))
             }
-            Err(error) if is_interrupted => {
-                tracing::debug!(error = %describe_watch(&error), kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
-            }
-            Err(error) => {
-                is_interrupted = true;
-                tracing::warn!(error = %describe_watch(&error), kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
-            }
+        };
+        if version != version_before {
+            is_interrupted = false;
+            backoff = reconnect_backoff();
+        }
+        let Err(error) = result else { continue };
+        if matches!(&error, kube::Error::Api(status) if status.code == GONE) {
+            version = None;
+        }
+        if std::mem::replace(&mut is_interrupted, true) {
+            tracing::debug!(error = %describe(&error), kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
+        } else {
+            tracing::warn!(error = %describe(&error), kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
+        }
+        sleep(backoff.next().unwrap_or_default()).await;
+    }
+}
+
+/// Delivers the objects that exist, and returns the `resourceVersion` from which to follow their changes.
+async fn list_all<K: Resource + Clone + DeserializeOwned>(
+    api: &Api<K>,
+    selection: &ListParams,
+    on_event: &mut impl FnMut(&Event<K>),
+) -> kube::Result<String> {
+    on_event(&Event::Init);
+    let deliver = |Measured { object, .. }| {
+        on_event(&Event::InitApply(object));
+        kube::Result::<()>::Ok(())
+    };
+    let version = list::for_each(api, selection, deliver).await?;
+    on_event(&Event::InitDone);
+    Ok(version)
+}
+
+/// Delivers the changes after `version`, and advances it with each, until the API server ends the request.
+async fn follow<K: Resource + Clone + DeserializeOwned>(
+    api: &Api<K>,
+    selection: &ListParams,
+    version: &mut String,
+    on_event: &mut impl FnMut(&Event<K>),
+) -> kube::Result<()> {
+    let params = WatchParams {
+        label_selector: selection.label_selector.clone(),
+        field_selector: selection.field_selector.clone(),
+        ..WatchParams::default().timeout(REQUEST_SECONDS)
+    };
+    let collection = Request::new(api.resource_url());
+    let request = if K::metadata_api() {
+        collection.watch_metadata(&params, version)
+    } else {
+        collection.watch(&params, version)
+    };
+    let response = api.clone().into_client().request_stream(request.map_err(kube::Error::BuildRequest)?).await?;
+    let mut lines = response.lines().map_err(|error: io::Error| kube::Error::Service(error.into()));
+    while let Some(line) = lines.try_next().await? {
+        let Change { kind, object } = from_json(&line)?;
+        match kind {
+            ChangeKind::Added | ChangeKind::Modified => on_event(&Event::Apply(list::parse(object)?.object)),
+            ChangeKind::Deleted => on_event(&Event::Delete(list::parse(object)?.object)),
+            ChangeKind::Bookmark => {}
+            ChangeKind::Error => return Err(kube::Error::Api(from_json::<Status>(object.get())?.boxed())),
+        }
+        if let Some(reached) = from_json::<Versioned>(object.get())?.metadata.resource_version {
+            *version = reached;
         }
     }
+    Ok(())
+}
+
+/// One line of the response to a watch request.
+#[derive(Deserialize)]
+struct Change<'a> {
+    #[serde(rename = "type")]
+    kind: ChangeKind,
+    #[serde(borrow)]
+    object: &'a RawValue,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+enum ChangeKind {
+    Added,
+    Modified,
+    Deleted,
+    Bookmark,
+    Error,
+}
+
+/// Reads only the `resourceVersion` of an object.
+#[derive(Deserialize)]
+struct Versioned {
+    metadata: ListMeta,
+}
+
+fn from_json<'a, T: Deserialize<'a>>(text: &'a str) -> kube::Result<T> {
+    serde_json::from_str(text).map_err(kube::Error::SerdeError)
 }
 
 #[cfg(test)]

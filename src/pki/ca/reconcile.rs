@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::core::v1 as corev1;
+use kube::api::ListParams;
 use kube::api::PartialObjectMeta;
-use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -86,7 +86,7 @@ impl Reconciler {
     pub async fn run(mut self) {
         let config_changed = Notify::new();
         let webhook_configs = Api::<PartialObjectMeta<MutatingWebhookConfiguration>>::all(self.client.clone());
-        let selector = Config::default().fields(&format!("metadata.name={INSTALLATION}"));
+        let selector = ListParams::default().fields(&format!("metadata.name={INSTALLATION}"));
         let watching = watch::watch_forever(webhook_configs, selector, |_| config_changed.notify_one());
         let reconciling = async {
             loop {

@@ -3,7 +3,8 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
-use kube::runtime::watcher::{Config, Event};
+use kube::api::ListParams;
+use kube::runtime::watcher::Event;
 use tokio::sync::watch;
 
 use super::proof::Terminations;
@@ -12,7 +13,6 @@ use crate::common::k8s::watch::watch_forever;
 use crate::common::names::label;
 use crate::health::PodSummary;
 use crate::sidecar::leader::context::Context;
-use crate::sidecar::stateful_set::PAGE_SIZE;
 
 #[derive(Default)]
 pub struct Pods {
@@ -24,7 +24,7 @@ impl Pods {
     /// Runs forever.
     pub async fn watch(&self, context: &Context) {
         let pods = Api::<Pod>::namespaced(context.client.clone(), &context.config.namespace);
-        let filter = Config::default().labels(&format!("{}=true", label::INJECTED)).page_size(PAGE_SIZE);
+        let filter = ListParams::default().labels(&format!("{}=true", label::INJECTED));
         let record = |event: &Event<Pod>| {
             if let Event::InitApply(pod) | Event::Apply(pod) | Event::Delete(pod) = event {
                 self.terminations.send_modify(|terminations| terminations.record(pod));

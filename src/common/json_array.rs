@@ -3,7 +3,8 @@
 
 use serde_json::value::RawValue;
 
-/// The size limit of one item. dkron's gRPC API limits a job to 4 MiB before it is escaped as JSON.
+/// The size limit of one item. Before they are written as JSON, dkron limits a job to 4 MiB, and etcd a Kubernetes
+/// object to 1.5 MiB.
 pub const MAX_ITEM_BYTES: usize = 8 << 20;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,6 +48,7 @@ impl JsonArray {
     pub fn next_item(&mut self) -> Result<Option<&RawValue>, ArrayError> {
         while let Some(byte) = self.buffer.get(self.position) {
             self.expected = match (self.expected, byte) {
+                (Expected::Nothing, _) => break,
                 (expected, byte) if byte.is_ascii_whitespace() => expected,
                 (Expected::OpeningBracket, b'[') => Expected::ItemOrClosingBracket,
                 (Expected::ItemOrClosingBracket | Expected::CommaOrClosingBracket, b']') => Expected::Nothing,
@@ -74,9 +76,14 @@ impl JsonArray {
         }
     }
 
-    /// Fails unless the whole array has been read.
+    /// Returns the text that follows the array. Fails unless the whole array has been read.
+    pub fn into_remainder(mut self) -> Result<Vec<u8>, ArrayError> {
+        (self.expected == Expected::Nothing).then(|| self.buffer.split_off(self.position)).ok_or(ArrayError::Invalid)
+    }
+
+    /// Fails unless the whole array has been read, and nothing follows it.
     pub fn finish(self) -> Result<(), ArrayError> {
-        if self.expected == Expected::Nothing { Ok(()) } else { Err(ArrayError::Invalid) }
+        self.into_remainder()?.trim_ascii().is_empty().then_some(()).ok_or(ArrayError::Invalid)
     }
 }
 

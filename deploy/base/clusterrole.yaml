@@ -1,4 +1,5 @@
 # The cluster-wide permissions of the webhook and the controller. SECURITY.md explains each of them.
+# The admission policies dkron-ha-controller and dkron-ha-jobs restrict the writes. Never install this role without them.
 #
 # The first two rules are for the webhook. It watches StatefulSets to find dkron clusters, and reads its webhook
 # configuration to check that the API server trusts its certificate. With the built-in CA, it also patches caBundle
@@ -57,7 +58,6 @@ rules:
   - serviceaccounts
   - services
   verbs:
-  - get
   - list
   - watch
   - create
@@ -68,7 +68,6 @@ rules:
   resources:
   - poddisruptionbudgets
   verbs:
-  - get
   - list
   - watch
   - create
@@ -79,7 +78,6 @@ rules:
   resources:
   - rolebindings
   verbs:
-  - get
   - list
   - watch
   - create
@@ -91,10 +89,18 @@ rules:
   - clusterroles
   resourceNames:
   - dkron-ha-server
+  - dkron-ha-server-no-patch
   - dkron-ha-agent
   - dkron-ha-jobs
   verbs:
   - bind
+- apiGroups:
+  - rbac.authorization.k8s.io
+  resources:
+  - roles
+  - clusterroles
+  verbs:
+  - list
 - apiGroups:
   - events.k8s.io
   resources:

@@ -1,5 +1,6 @@
 # Outside its own namespace, the controller may only create the empty Secret dkron-ha-jobs, of type dkron-ha.io/jobs,
-# for the job backup. This needs an admission policy, because RBAC cannot restrict create by name or type.
+# for the job backup. In its own namespace, the webhook may only create the Secret of its built-in CA. This needs an
+# admission policy, because RBAC cannot restrict create by name or type.
 #
 # Restricting the type prevents token theft. If the Secret had the type kubernetes.io/service-account-token, Kubernetes
 # would fill it with the token of any ServiceAccount that it names, and the ClusterRole dkron-ha-jobs would then allow
@@ -28,11 +29,20 @@ spec:
       - CREATE
       scope: Namespaced
   matchConditions:
-  - name: dkron-ha.io/controller-away-from-home
+  # The ServiceAccount dkron-ha of the installation, in whichever namespace that is. It may read its webhook
+  # configuration, which a tenant's account of that name may not, and may not delete it, which an installer's may.
+  - name: dkron-ha.io/own-account
     expression: >-
       request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith(':dkron-ha') &&
-      request.userInfo.username != 'system:serviceaccount:' + request.namespace + ':dkron-ha'
+      authorizer.group('admissionregistration.k8s.io').resource('mutatingwebhookconfigurations').name('dkron-ha').check('get').allowed() &&
+      !authorizer.group('admissionregistration.k8s.io').resource('mutatingwebhookconfigurations').name('dkron-ha').check('delete').allowed()
+  variables:
+  - name: inOwnNamespace
+    expression: request.userInfo.username == 'system:serviceaccount:' + request.namespace + ':dkron-ha'
   validations:
-  - expression: object.metadata.name == 'dkron-ha-jobs' && object.type == 'dkron-ha.io/jobs' && !has(object.data)
+  - expression: variables.inOwnNamespace || (object.metadata.name == 'dkron-ha-jobs' && object.type == 'dkron-ha.io/jobs' && !has(object.data))
     message: dkron-ha may only create an empty Secret named dkron-ha-jobs with the type dkron-ha.io/jobs
+    reason: Forbidden
+  - expression: "!variables.inOwnNamespace || (object.metadata.name == 'dkron-ha-ca' && object.type == 'Opaque')"
+    message: in its own namespace, dkron-ha may only create the Secret dkron-ha-ca with the type Opaque
     reason: Forbidden

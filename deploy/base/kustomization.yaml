@@ -6,6 +6,7 @@ resources:
 - clusterrole.yaml
 - clusterrolebinding.yaml
 - server-clusterrole.yaml
+- server-no-patch-clusterrole.yaml
 - agent-clusterrole.yaml
 - jobs-clusterrole.yaml
 - role.yaml
@@ -16,6 +17,8 @@ resources:
 - poddisruptionbudget.yaml
 - validatingadmissionpolicy.yaml
 - validatingadmissionpolicybinding.yaml
+- controller-policy.yaml
+- controller-policybinding.yaml
 - jobs-policy.yaml
 - jobs-policybinding.yaml
 - guard.yaml

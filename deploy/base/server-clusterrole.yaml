@@ -26,7 +26,6 @@ rules:
   - list
   - watch
 - apiGroups:
-  - ""
   - events.k8s.io
   resources:
   - events

@@ -1,6 +1,5 @@
-# Restricts the sidecar to changing the label dkron-ha.io/leader and the annotation dkron-ha.io/formed on pods. This
-# needs a policy, because RBAC can only allow patching a pod as a whole. The policy applies to any ServiceAccount named
-# dkron-ha-server, in any namespace.
+# Restricts the sidecar to changing the label dkron-ha.io/leader and the annotation dkron-ha.io/formed on dkron pods.
+# This needs a policy, because RBAC can only allow patching a pod as a whole.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -26,8 +25,14 @@ spec:
       - UPDATE
       scope: Namespaced
   matchConditions:
+  # Any ServiceAccount named dkron-ha-server, and any other account of the pod's namespace that may change the pod only
+  # through the role dkron-ha-server. RBAC gives the role that allows a request as its reason.
   - name: dkron-ha.io/server-account
-    expression: request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith(':dkron-ha-server')
+    expression: >-
+      request.userInfo.username.startsWith('system:serviceaccount:') && (request.userInfo.username.endsWith(':dkron-ha-server') ||
+      (request.userInfo.username.startsWith('system:serviceaccount:' + request.namespace + ':') && request.?subResource.orValue('') == '' &&
+      authorizer.requestResource.check('patch').reason().contains('of ClusterRole "dkron-ha-server"') &&
+      !authorizer.requestResource.check('update').allowed()))
   variables:
   - name: labels
     expression: object.metadata.?labels.orValue({})
@@ -38,6 +43,9 @@ spec:
   - name: oldAnnotations
     expression: oldObject.metadata.?annotations.orValue({})
   validations:
+  - expression: "'dkron-ha.io/injected' in variables.oldLabels || 'dkron-ha.io/leader' in variables.oldLabels"
+    message: the role dkron-ha-server only allows changing injected dkron pods
+    reason: Forbidden
   - expression: >-
       variables.labels.all(k, k == 'dkron-ha.io/leader' || (k in variables.oldLabels && variables.oldLabels[k] == variables.labels[k])) &&
       variables.oldLabels.all(k, k == 'dkron-ha.io/leader' || k in variables.labels)

@@ -306,6 +306,11 @@ pub mod object {
     /// The name of the job backup Secret in a workload namespace, and of the role and role binding that grant access to
     /// it.
     pub const JOB_BACKUP_SECRET: &str = "dkron-ha-jobs";
+    /// The name of a role and its role binding, for servers whose own ServiceAccount may already patch pods. It is the
+    /// role [`SERVER_ACCOUNT`] without that permission.
+    pub const SERVER_ROLE_WITHOUT_PATCH: &str = "dkron-ha-server-no-patch";
+    /// The `ClusterRole`s that the controller binds in workload namespaces. Each binding has the name of its role.
+    pub const BOUND_ROLES: [&str; 4] = [SERVER_ACCOUNT, SERVER_ROLE_WITHOUT_PATCH, AGENT_ACCOUNT, JOB_BACKUP_SECRET];
     /// The Lease in a workload namespace that records when each dkron cluster's scheduler was last seen running.
     pub const SCHEDULER_LEASE: &str = "dkron-ha-scheduler";
     /// The ConfigMap in a workload namespace that lists each dkron cluster's missed runs.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::rbac::v1::Subject;
+use k8s_openapi::api::rbac::v1::{RoleBinding, Subject};
 use kube::ResourceExt as _;
 use serde_json::Value;
 
@@ -15,10 +15,27 @@ use crate::job_backup::eligibility::account_name;
 /// The `ServiceAccount`s and `RoleBinding`s for servers and agents, as `dkron-ha manifests --for-namespace` prints
 /// them.
 ///
-/// The `RoleBinding`s also include the `ServiceAccount`s that users have chosen for their dkron pods.
+/// The `RoleBinding`s also include the `ServiceAccount`s that users have chosen for their dkron pods. Those that may
+/// already patch pods get a binding of their own. It comes first, so that an account joins it before it leaves the
+/// other.
 pub fn desired_objects(observed: &ObservedState) -> Vec<Value> {
     let CustomAccounts { servers, agents } = CustomAccounts::find(observed);
-    install::accounts_and_bindings(&observed.namespace, servers, agents).into_iter().map(|(_, object)| object).collect()
+    let (patching, servers): (BTreeSet<_>, _) =
+        servers.into_iter().partition(|account| observed.accounts_that_patch_pods.contains(*account));
+    let without_patch = (!patching.is_empty())
+        .then(|| install::role_binding(object::SERVER_ROLE_WITHOUT_PATCH, &observed.namespace, patching));
+    let usual = install::accounts_and_bindings(&observed.namespace, servers, agents);
+    without_patch.into_iter().chain(usual.into_iter().map(|(_, object)| object)).collect()
+}
+
+/// The `ServiceAccount`s that users have chosen for their dkron servers.
+pub fn custom_server_accounts(observed: &ObservedState) -> BTreeSet<&str> {
+    CustomAccounts::find(observed).servers
+}
+
+pub fn binds_default_account(binding: &RoleBinding) -> bool {
+    let is_default = |subject: &Subject| subject.kind == "ServiceAccount" && subject.name == "default";
+    binding.subjects.iter().flatten().any(is_default)
 }
 
 /// Returns a warning for each StatefulSet whose jobs may have lost permissions through injection.
@@ -26,8 +43,7 @@ pub fn desired_objects(observed: &ObservedState) -> Vec<Value> {
 /// Injection replaces the `default` ServiceAccount with one of dkron-ha's. If a `RoleBinding` in the namespace grants
 /// permissions to `default`, the StatefulSet's jobs no longer have them.
 pub fn lost_permission_warnings(observed: &ObservedState) -> impl Iterator<Item = (&StatefulSet, String)> {
-    let is_default = |subject: &Subject| subject.kind == "ServiceAccount" && subject.name == "default";
-    let binding = observed.role_bindings.iter().find(|binding| binding.subjects.iter().flatten().any(is_default));
+    let binding = observed.role_bindings.iter().find(|binding| binds_default_account(binding));
     let binding_name = binding.and_then(|binding| binding.metadata.name.as_deref());
     observed.sets.iter().filter_map(move |set| {
         let binding_name = binding_name?;

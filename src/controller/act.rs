@@ -4,12 +4,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use kube::api::{
     ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams, Preconditions,
 };
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
-use kube::{Api, Client};
+use kube::{Api, Client, Resource};
 use serde_json::{Value, json};
 
 use super::failure::Failure;
@@ -134,8 +134,31 @@ impl Executor {
                 tracing::info!(namespace, pod, "did not delete an outdated pod, because it changed after it was read");
                 Ok(false)
             }
-            Err(error) => Err(Failure::new(format!("delete the outdated Pod {pod}"), &error)),
+            Err(error) => {
+                let failure = Failure::new(format!("delete the outdated Pod {pod}"), &error);
+                if matches!(error, kube::Error::Api(status) if status.code == 403) {
+                    let note = format!("the controller may not delete {pod}; delete it to continue the rollout");
+                    self.warn_about::<Pod>(namespace, pod, "RolloutPaused", note).await?;
+                }
+                Err(failure)
+            }
         }
+    }
+
+    /// Publishes a warning Event in `namespace` about a problem that no plan could foresee.
+    pub async fn warn_about<K: Resource<DynamicType = ()> + Default>(
+        &self,
+        namespace: &str,
+        name: &str,
+        reason: &'static str,
+        note: String,
+    ) -> Result<(), Failure> {
+        let regarding = ObjectReference {
+            name: Some(name.into()),
+            namespace: Some(namespace.into()),
+            ..K::default().object_ref(&())
+        };
+        self.publish(&PlannedEvent::warning(regarding, reason, note)).await
     }
 
     fn api_for(&self, namespace: &str, object: &Value) -> Api<DynamicObject> {

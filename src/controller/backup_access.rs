@@ -48,6 +48,25 @@ pub enum Cause<'a> {
     OtherPod(&'a str),
 }
 
+/// Everything that the controller's decisions read from an agent's pod. A namespace can have thousands of agents, so
+/// `read` keeps only one of those that are equal in this.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AgentTraits {
+    account: Option<String>,
+    mounts_token: bool,
+    needs_credentials: bool,
+}
+
+impl AgentTraits {
+    pub fn of(pod: &Pod) -> Self {
+        Self {
+            account: account_name(pod).map(str::to_owned),
+            mounts_token: find_container_with_token(pod).is_some(),
+            needs_credentials: needs_credentials(pod),
+        }
+    }
+}
+
 pub fn decide(observed: &ObservedState) -> BackupAccess<'_> {
     let mut access = BackupAccess::default();
     let exposed = exposed_accounts(&observed.pods);

@@ -17,6 +17,7 @@
 //! | --- | --- | --- |
 //! | `run` | runs the reconciles that are due | yes |
 //! | `watches` | queues a namespace when an object in it changes | yes |
+//! | `reader` | lists objects for `read`, within a memory limit | yes |
 //! | `queue` | which namespace is next, and when to retry one | no |
 //! | `failure`, `metrics` | how reconciles are reported | no |
 //! | `lease` | elects the replica that runs the controller | yes |
@@ -24,6 +25,7 @@
 //! | `observed` | the observed state of a namespace | no |
 //! | [`cluster`] | finds the dkron clusters in a namespace | no |
 //! | [`accounts`] | `ServiceAccount`s and `RoleBinding`s | no |
+//! | `own_rights` | whether a user's own ServiceAccount may patch pods without dkron-ha | no |
 //! | [`services`] | a cluster's Services, and checks of a user's own headless Service | no |
 //! | [`budget`] | a cluster's PodDisruptionBudget | no |
 //! | `backup_access` | which `ServiceAccount`s may access the job backup | no |
@@ -47,8 +49,10 @@ mod act;
 mod failure;
 mod lease;
 mod metrics;
+mod own_rights;
 mod queue;
 mod read;
+mod reader;
 mod run;
 mod watches;
 

@@ -1,6 +1,6 @@
 //! The observed state of one namespace, which is the only input of planning.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
@@ -12,7 +12,8 @@ use kube::{Resource, ResourceExt as _};
 
 use crate::common::names::{label, object};
 
-/// The objects of one namespace, as one reconcile has read them.
+/// The objects of one namespace, as one reconcile has read them. It has only those that a decision depends on, so a new
+/// decision may need `read` to keep more.
 #[derive(Clone, Debug, Default)]
 pub struct ObservedState {
     pub namespace: String,
@@ -20,7 +21,7 @@ pub struct ObservedState {
     pub opted_in: bool,
     /// The StatefulSets that the webhook has injected.
     pub sets: Vec<StatefulSet>,
-    /// All other StatefulSets, whether they run dkron or not.
+    /// The other StatefulSets that run dkron, or that use a Service or a ServiceAccount that the controller manages.
     pub other_sets: Vec<StatefulSet>,
     /// The dkron StatefulSets that are not injected. Empty unless the namespace has the label
     /// `dkron-ha.io/injection=enabled`.
@@ -28,19 +29,21 @@ pub struct ObservedState {
     /// The pods, injected or not, of each StatefulSet that uses leader-last rollouts, keyed by the StatefulSet's UID.
     /// The pods are read before `sets`, so no pod has a newer revision than its StatefulSet in `sets`.
     pub leader_last_pods: BTreeMap<String, Vec<Pod>>,
-    /// The injected pods, except those in a terminal phase.
+    /// The injected pods, except those in a terminal phase. Agents with the same `AgentTraits` appear only once.
     pub pods: Vec<Pod>,
-    /// The pods that are not injected, except those in a terminal phase. Only those are read that share a ServiceAccount
-    /// with servers whose jobs can read its token.
+    /// Examples of the unfinished pods that are not injected, and that share a ServiceAccount with servers whose jobs
+    /// can read its token.
     pub other_pods: Vec<Pod>,
-    /// All Services, including those of users.
+    /// The managed Services, and those of users that have the name of one that a cluster needs.
     pub services: Vec<Service>,
-    /// All `PodDisruptionBudget`s, including those of users.
+    /// The managed `PodDisruptionBudget`s, and those of users that have a cluster's name or select its pods.
     pub budgets: Vec<PodDisruptionBudget>,
-    /// All `RoleBinding`s, including those of users.
+    /// The managed `RoleBinding`s, those of users that have one of their names, and one for the account `default`.
     pub role_bindings: Vec<RoleBinding>,
-    /// All `ServiceAccount`s, including those of users.
+    /// The managed `ServiceAccount`s, and those of users that have one of their names.
     pub service_accounts: Vec<ServiceAccount>,
+    /// The servers' own `ServiceAccount`s that a user's `RoleBinding` allows to patch pods.
+    pub accounts_that_patch_pods: BTreeSet<String>,
     /// When the objects were read.
     pub now: Timestamp,
 }

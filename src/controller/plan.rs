@@ -64,7 +64,7 @@ impl PlannedEvent {
         Self { regarding, related: None, is_warning: false, reason, note }
     }
 
-    fn warning(regarding: ObjectReference, reason: &'static str, note: String) -> Self {
+    pub(super) fn warning(regarding: ObjectReference, reason: &'static str, note: String) -> Self {
         Self { is_warning: true, ..Self::normal(regarding, reason, note) }
     }
 }
@@ -146,6 +146,9 @@ impl Plan {
             } else {
                 self.ensure(&observed.role_bindings, desired);
             }
+        }
+        if observed.accounts_that_patch_pods.is_empty() {
+            self.delete_managed(find_by_name(&observed.role_bindings, object::SERVER_ROLE_WITHOUT_PATCH));
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Namespace;
 use kube::Client;
 use tokio::time::{sleep, timeout};
 
@@ -13,11 +14,13 @@ use super::failure::Failure;
 use super::metrics::Metrics;
 use super::plan::plan;
 use super::queue::{Backlog, HealthChange, Outcome};
+use super::reader::ReadError;
 use super::uninjected::explain_uninjected;
 use super::watches::{ActiveNamespace, Watches};
 use super::{lease, read};
-use crate::common::clock;
 use crate::common::config::settings::Settings;
+use crate::common::job_error::JobError;
+use crate::common::{clock, diagnostics};
 use crate::injection::{Engine, NoClusters};
 
 /// A reconcile is cancelled after this long, because only a few can run at once and a stuck request would hold up
@@ -129,7 +132,14 @@ impl Controller {
         let ActiveNamespace { name, opted_in, .. } = namespace;
         let explain = |set: &StatefulSet| explain_uninjected(&self.engine, name, set);
         let default_rollout = self.config.settings.options.rollout;
-        let observed = read::observe(&self.client, name, *opted_in, default_rollout, explain).await?;
-        Ok(self.executor.execute(name, &plan(&observed)).await)
+        match read::observe(&self.client, name, *opted_in, default_rollout, explain).await {
+            Ok(observed) => Ok(self.executor.execute(name, &plan(&observed)).await),
+            Err(ReadError::Failed(failure)) => Err(failure),
+            Err(ReadError::TooLarge(detail)) => {
+                let cause = JobError::new(diagnostics::NAMESPACE_TOO_LARGE, detail).to_string();
+                self.executor.warn_about::<Namespace>(name, name, "NamespaceTooLarge", cause.clone()).await?;
+                Err(Failure { attempt: "read the namespace".into(), cause })
+            }
+        }
     }
 }

@@ -160,9 +160,10 @@ impl NamespaceSnapshot<'_> {
         let mut faults = Vec::new();
         for Grant { account, role } in required {
             let exists = accounts.clone().any(|existing| object_name(existing) == account);
+            let alternative = if role == object::SERVER_ACCOUNT { object::SERVER_ROLE_WITHOUT_PATCH } else { role };
             let is_bound = bindings
                 .clone()
-                .filter(|binding| binding["roleRef"]["name"] == role)
+                .filter(|binding| [role, alternative].contains(&str_or_empty(&binding["roleRef"]["name"])))
                 .flat_map(|binding| array_items(&binding["subjects"]))
                 .any(|subject| subject["name"] == account);
             if !exists {

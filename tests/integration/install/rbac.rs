@@ -49,7 +49,7 @@ fn permissions(rows: &[(&str, &str, &[&str])]) -> Vec<Permission> {
 fn the_cluster_role_grants_exactly_what_the_webhook_and_controller_need() {
     let admission_group = "admissionregistration.k8s.io";
     let webhook_resource = "mutatingwebhookconfigurations";
-    let manage: &[&str] = &["get", "list", "watch", "create", "patch", "delete"];
+    let manage: &[&str] = &["list", "watch", "create", "patch", "delete"];
     let watch: &[&str] = &["list", "watch"];
     for (options, verbs) in [
         (default_options(), &["get", "list", "watch", "patch"] as &[_]),
@@ -68,6 +68,8 @@ fn the_cluster_role_grants_exactly_what_the_webhook_and_controller_need() {
             ("policy", "poddisruptionbudgets", manage),
             ("rbac.authorization.k8s.io", "rolebindings", manage),
             ("rbac.authorization.k8s.io", "clusterroles", &["bind"]),
+            ("rbac.authorization.k8s.io", "roles", &["list"]),
+            ("rbac.authorization.k8s.io", "clusterroles", &["list"]),
             ("events.k8s.io", "events", &["create", "patch"]),
             ("", "secrets", &["create"]),
         ];
@@ -78,10 +80,7 @@ fn the_cluster_role_grants_exactly_what_the_webhook_and_controller_need() {
             .iter()
             .find(|rule| rule["verbs"] == json!(["bind"]))
             .expect("a rule with the verb bind");
-        assert_eq!(
-            bind["resourceNames"],
-            json!([object::SERVER_ACCOUNT, object::AGENT_ACCOUNT, object::JOB_BACKUP_SECRET])
-        );
+        assert_eq!(bind["resourceNames"], json!(object::BOUND_ROLES));
     }
     let role = find_object(&options_without_controller(), "ClusterRole", object::INSTALLATION);
     let expected =
@@ -142,7 +141,6 @@ fn dkron_service_accounts_get_minimal_permissions_in_their_own_namespace() {
     let server_rules: &[_] = &[
         ("", "pods", &["get", "list", "watch", "patch"] as &[_]),
         ("apps", "statefulsets", &["get", "list", "watch"]),
-        ("", "events", event_verbs),
         ("events.k8s.io", "events", event_verbs),
         ("coordination.k8s.io", "leases", &["get", "create", "patch"]),
         ("", "configmaps", &["get", "create", "patch"]),
@@ -152,6 +150,12 @@ fn dkron_service_accounts_get_minimal_permissions_in_their_own_namespace() {
     assert_eq!(rules[4]["resourceNames"], json!([object::MISSED_RUNS_CONFIG_MAP]));
     let role = |name: &str| granted_permissions(&find_object(&default_options(), "ClusterRole", name));
     assert_eq!(role(object::SERVER_ACCOUNT), permissions(server_rules));
+    let mut without_patch = rules.clone();
+    without_patch[0]["verbs"] = json!(["get", "list", "watch"]);
+    assert_eq!(
+        find_object(&default_options(), "ClusterRole", object::SERVER_ROLE_WITHOUT_PATCH)["rules"],
+        without_patch
+    );
     assert_eq!(role(object::AGENT_ACCOUNT), permissions(&[("", "pods", &["list"])]));
     assert_eq!(role(object::JOB_BACKUP_SECRET), permissions(&[("", "secrets", &["get", "update"])]));
     assert_eq!(
@@ -172,8 +176,8 @@ fn dkron_service_accounts_get_minimal_permissions_in_their_own_namespace() {
 #[test]
 fn an_enforced_admission_policy_restricts_what_servers_may_patch() {
     let objects = objects_with_name_prefix(&default_options(), object::SERVER_ACCOUNT);
-    let [_role, policy, binding] = objects.as_slice() else {
-        panic!("expected a role, a policy and its binding: {objects:?}")
+    let [_role, _role_without_patch, policy, binding] = objects.as_slice() else {
+        panic!("expected two roles, a policy and its binding: {objects:?}")
     };
     assert_eq!(
         (&policy["kind"], &binding["kind"]),

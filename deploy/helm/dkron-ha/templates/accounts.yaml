@@ -40,6 +40,8 @@
 ---
 {{ include "dkron-ha.object" (list . "server-clusterrole") }}
 ---
+{{ include "dkron-ha.object" (list . "server-no-patch-clusterrole") }}
+---
 {{ include "dkron-ha.object" (list . "agent-clusterrole") }}
 ---
 {{ include "dkron-ha.object" (list . "jobs-clusterrole") }}

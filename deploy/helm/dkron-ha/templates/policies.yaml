@@ -2,6 +2,10 @@
 ---
 {{ include "dkron-ha.object" (list . "validatingadmissionpolicybinding") }}
 ---
+{{ include "dkron-ha.object" (list . "controller-policy") }}
+---
+{{ include "dkron-ha.object" (list . "controller-policybinding") }}
+---
 {{ include "dkron-ha.object" (list . "jobs-policy") }}
 ---
 {{ include "dkron-ha.object" (list . "jobs-policybinding") }}

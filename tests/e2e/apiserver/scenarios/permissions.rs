@@ -30,7 +30,6 @@ pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) 
     let server_rules = [
         ("pods", "get list watch patch"),
         ("statefulsets.apps", "get list watch"),
-        ("events", "create patch"),
         ("secrets", "get update"),
         ("configmaps", "get create patch"),
         ("leases.coordination.k8s.io", "get create patch"),
@@ -52,8 +51,8 @@ pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) 
 
 /// The permissions that the webhook and the controller have in every namespace. The verbs for the webhook configuration
 /// are a parameter, because `patch` is granted only in installations that use the built-in CA.
-pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 12] {
-    let manage = "get list watch create patch delete";
+pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 13] {
+    let manage = "list watch create patch delete";
     [
         ("statefulsets.apps", "list watch"),
         ("mutatingwebhookconfigurations.admissionregistration.k8s.io", webhook_config_verbs),
@@ -64,7 +63,8 @@ pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 12] {
         ("services", manage),
         ("poddisruptionbudgets.policy", manage),
         ("rolebindings.rbac.authorization.k8s.io", manage),
-        ("clusterroles.rbac.authorization.k8s.io", "bind"),
+        ("roles.rbac.authorization.k8s.io", "list"),
+        ("clusterroles.rbac.authorization.k8s.io", "bind list"),
         ("secrets", "create"),
         ("events.events.k8s.io", "create patch"),
     ]

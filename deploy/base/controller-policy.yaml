@@ -1,0 +1,192 @@
+# Restricts the webhook and the controller to the objects that they create, in the shapes in which they create them. This
+# needs a policy, because RBAC cannot look at an object. It applies to no other user.
+#
+# The policy leaves labels, annotations and other fields that grant nothing unchecked on our own objects, because the
+# mutating webhooks of many platforms add them before it is evaluated.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: dkron-ha-controller
+  labels:
+    app.kubernetes.io/name: dkron-ha
+    app.kubernetes.io/part-of: dkron-ha
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    # With Equivalent, the API server would convert every core Event of every kubelet for this policy.
+    matchPolicy: Exact
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - "*"
+      resources:
+      - serviceaccounts
+      - services
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      scope: Namespaced
+    - apiGroups:
+      - policy
+      apiVersions:
+      - "*"
+      resources:
+      - poddisruptionbudgets
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      scope: Namespaced
+    - apiGroups:
+      - rbac.authorization.k8s.io
+      apiVersions:
+      - "*"
+      resources:
+      - rolebindings
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      scope: Namespaced
+    - apiGroups:
+      - ""
+      apiVersions:
+      - "*"
+      resources:
+      - pods
+      operations:
+      - DELETE
+      scope: Namespaced
+    - apiGroups:
+      - apps
+      apiVersions:
+      - "*"
+      resources:
+      - statefulsets/status
+      operations:
+      - UPDATE
+      scope: Namespaced
+    - apiGroups:
+      - events.k8s.io
+      apiVersions:
+      - "*"
+      resources:
+      - events
+      operations:
+      - CREATE
+      - UPDATE
+      scope: Namespaced
+    - apiGroups:
+      - coordination.k8s.io
+      apiVersions:
+      - "*"
+      resources:
+      - leases
+      operations:
+      - CREATE
+      scope: Namespaced
+    - apiGroups:
+      - admissionregistration.k8s.io
+      apiVersions:
+      - "*"
+      resources:
+      - mutatingwebhookconfigurations
+      operations:
+      - UPDATE
+      scope: Cluster
+  matchConditions:
+  # The ServiceAccount dkron-ha of the installation, in whichever namespace that is. It may read its webhook
+  # configuration, which a tenant's account of that name may not, and may not delete it, which an installer's may.
+  - name: dkron-ha.io/own-account
+    expression: >-
+      request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith(':dkron-ha') &&
+      authorizer.group('admissionregistration.k8s.io').resource('mutatingwebhookconfigurations').name('dkron-ha').check('get').allowed() &&
+      !authorizer.group('admissionregistration.k8s.io').resource('mutatingwebhookconfigurations').name('dkron-ha').check('delete').allowed()
+  variables:
+  - name: resource
+    expression: request.resource.resource
+  - name: isManagedKind
+    expression: variables.resource in ['serviceaccounts', 'services', 'poddisruptionbudgets', 'rolebindings']
+  # The resource whose new state must have the controller's shape. A deletion has none.
+  - name: written
+    expression: "request.operation == 'DELETE' ? '' : variables.resource"
+  - name: oldLabels
+    expression: oldObject.metadata.?labels.orValue({})
+  - name: annotations
+    expression: object.metadata.?annotations.orValue({})
+  - name: oldAnnotations
+    expression: oldObject.metadata.?annotations.orValue({})
+  - name: keepsLabelsAndOwners
+    expression: >-
+      object.metadata.?labels.orValue({}) == variables.oldLabels && object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+      object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences
+  - name: isInjectedServer
+    expression: variables.oldLabels[?'dkron-ha.io/injected'].orValue('') == 'true' && 'dkron-ha.io/server-of' in variables.oldLabels
+  # The first leader-last rollout of a StatefulSet replaces the pods that it had before it was injected. A policy cannot
+  # read that StatefulSet, so it recognises such a pod by its dkron image or command.
+  - name: awaitsInjection
+    expression: >-
+      namespaceObject.metadata.?labels[?'dkron-ha.io/injection'].orValue('') == 'enabled' &&
+      !('dkron-ha.io/injected' in variables.oldLabels) && variables.oldLabels[?'dkron-ha.io/inject'].orValue('') != 'false' &&
+      oldObject.spec.containers.exists(c, c.?image.orValue('').matches(r'(^|/)dkron(-pro)?([:@][^/]*)?$') ||
+      (c.?command.orValue([]) + c.?args.orValue([])).join(' ').matches(r'(^|[\s/])dkron\s+agent(\s|$)'))
+  validations:
+  - expression: >-
+      !variables.isManagedKind || [object, oldObject].all(o, o == null ||
+      o.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'dkron-ha-controller')
+    message: dkron-ha may only write objects with the label app.kubernetes.io/managed-by=dkron-ha-controller
+    reason: Forbidden
+  - expression: >-
+      !variables.isManagedKind ||
+      !(request.namespace in ['kube-system', 'kube-public', 'kube-node-lease', request.userInfo.username.split(':')[2]])
+    message: dkron-ha may not write to its own namespace or to those of Kubernetes
+    reason: Forbidden
+  - expression: variables.written != 'serviceaccounts' || object.metadata.name in ['dkron-ha-server', 'dkron-ha-agent']
+    message: dkron-ha may only write the ServiceAccounts dkron-ha-server and dkron-ha-agent
+    reason: Forbidden
+  - expression: >-
+      variables.written != 'rolebindings' || (object.roleRef.kind == 'ClusterRole' && object.roleRef.name == object.metadata.name &&
+      object.roleRef.name in ['dkron-ha-server', 'dkron-ha-server-no-patch', 'dkron-ha-agent', 'dkron-ha-jobs'] &&
+      object.?subjects.orValue([]).all(s, s.kind == 'ServiceAccount' && s.?namespace.orValue(request.namespace) == request.namespace))
+    message: dkron-ha may only bind its own roles, and only to ServiceAccounts of the same namespace
+    reason: Forbidden
+  # An external address that a user has added to one of these Services may stay.
+  - expression: >-
+      variables.written != 'services' || (object.spec.type == 'ClusterIP' &&
+      object.spec.?externalIPs.orValue([]).all(ip, oldObject != null && ip in oldObject.spec.?externalIPs.orValue([])) &&
+      ['dkron-ha.io/server-of', 'dkron-ha.io/leader'].exists(label, label in object.spec.?selector.orValue({})))
+    message: the Services of dkron-ha must select dkron servers, and have no external address
+    reason: Forbidden
+  - expression: variables.written != 'poddisruptionbudgets' || object.spec.?selector.?matchLabels[?'dkron-ha.io/server-of'].hasValue()
+    message: the PodDisruptionBudgets of dkron-ha must select dkron servers
+    reason: Forbidden
+  - expression: >-
+      variables.resource != 'pods' || ((variables.isInjectedServer || variables.awaitsInjection) &&
+      oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.kind == 'StatefulSet' && o.?controller.orValue(false)))
+    message: dkron-ha may only delete the dkron servers of a StatefulSet
+    reason: Forbidden
+  - expression: >-
+      variables.resource != 'statefulsets' || (variables.oldLabels[?'dkron-ha.io/injected'].orValue('') == 'true' &&
+      variables.keepsLabelsAndOwners && object.status == oldObject.status && [variables.annotations, variables.oldAnnotations].all(m,
+      m.all(k, k == 'dkron-ha.io/rollout-status' || variables.annotations[?k] == variables.oldAnnotations[?k])))
+    message: dkron-ha may only change the annotation dkron-ha.io/rollout-status of an injected StatefulSet
+    reason: Forbidden
+  - expression: variables.resource != 'events' || object.?reportingController.orValue('') == 'dkron-ha.io/controller'
+    message: dkron-ha may only write Events that name it as their reportingController
+    reason: Forbidden
+  - expression: variables.resource != 'leases' || object.metadata.name == 'dkron-ha'
+    message: dkron-ha may only create the Lease dkron-ha
+    reason: Forbidden
+  - expression: >-
+      variables.resource != 'mutatingwebhookconfigurations' || (variables.keepsLabelsAndOwners &&
+      variables.annotations == variables.oldAnnotations &&
+      object.?webhooks.orValue([]).map(w, w.name) == oldObject.?webhooks.orValue([]).map(w, w.name) &&
+      object.?webhooks.orValue([]).all(new, oldObject.webhooks.all(old, old.name != new.name || (
+      [new, old].all(w, w.all(k, k == 'clientConfig' || (k in new && k in old && new[k] == old[k]))) &&
+      new.clientConfig.?url == old.clientConfig.?url && new.clientConfig.?service == old.clientConfig.?service))))
+    message: dkron-ha may only change the caBundle of its webhooks
+    reason: Forbidden

@@ -31,6 +31,20 @@ impl ApiRequest {
     pub fn post(path: String, body: Value) -> Self {
         Self { method: "POST", path, content_type: "application/json", body }
     }
+
+    pub fn merge_patch(path: String, body: Value) -> Self {
+        Self { method: "PATCH", path, content_type: "application/merge-patch+json", body }
+    }
+
+    /// A server-side apply.
+    pub fn apply(path: &str, body: Value) -> Self {
+        let path = format!("{path}?fieldManager=test");
+        Self { method: "PATCH", path, content_type: "application/apply-patch+yaml", body }
+    }
+
+    pub fn delete(path: String) -> Self {
+        Self { method: "DELETE", ..Self::get(path) }
+    }
 }
 
 #[derive(Debug)]

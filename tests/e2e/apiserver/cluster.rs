@@ -27,7 +27,7 @@ pub const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The control plane and the webhook that all scenarios of a run share.
 ///
-/// Each scenario works in namespaces of its own, which are never deleted. Before it returns, a scenario must wait until
+/// Each scenario works in namespaces of its own, which it need not delete. Before it returns, a scenario must wait until
 /// the Kubernetes controllers have finished acting on its objects. Otherwise the controllers' late admission requests
 /// would be counted as part of the next scenario.
 pub struct Cluster {

@@ -77,12 +77,18 @@ fn main() -> ExitCode {
     if !has_helm && !arguments.list {
         println!("SKIPPED: chart scenarios: helm is not in KUBE_ASSETS");
     }
+    let can_upgrade = has_helm && scenarios::previous_release::is_available();
+    if !can_upgrade && !arguments.list {
+        println!("SKIPPED: previous_release scenarios: they need helm, and the Git history");
+    }
     let benchmark = many_namespaces::trial(assets_dir.clone());
     let suite = Arc::new(Suite::new(assets_dir));
     let trial = |&(name, scenario): &(&'static str, Scenario)| {
         let suite = Arc::clone(&suite);
         Trial::test(name, move || suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
-            .with_ignored_flag(name.starts_with("chart::") && !has_helm)
+            .with_ignored_flag(
+                (name.starts_with("chart::") && !has_helm) || (name.starts_with("previous_release::") && !can_upgrade),
+            )
     };
     let trials = scenarios::ALL.iter().map(trial).chain([benchmark]);
     let conclusion = libtest_mimic::run(&arguments, shard.select(trials).collect());

@@ -28,6 +28,14 @@ impl Namespace {
         self.kubectl.apply(manifest, &[])?.ok()
     }
 
+    /// Deletes the namespace, and waits until it is gone.
+    pub fn delete(&self) -> Result<()> {
+        self.run(&["delete", "namespace", &self.name, "--wait=false"])?;
+        wait_until("the namespace to be deleted", 10 * CONTROLLER_TIMEOUT, || {
+            Ok(self.kubectl.find("namespace", "", &self.name)?.is_none().then_some(()))
+        })
+    }
+
     /// Fetches an object from this namespace.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
         self.kubectl.get_json(kind, &self.name, name)

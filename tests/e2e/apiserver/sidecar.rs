@@ -73,6 +73,10 @@ impl Sidecar {
         Ok(Self { process, port })
     }
 
+    pub fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
     /// Sends a GET request to the sidecar's own HTTP port.
     pub fn get(&self, path: &str) -> Result<http::Response> {
         http::get(self.port, path)

@@ -52,11 +52,11 @@ impl Kubectl {
         Ok(Self { kubeconfig, ..self.clone() })
     }
 
-    /// A user who authenticates with only this token. A second call on the same `Kubectl` overwrites the first token.
+    /// A user who authenticates with only this token.
     pub fn with_token(&self, token: &str) -> Result<Self> {
         let mut config = self.config()?;
         config["users"][0]["user"] = json!({"token": token.trim()});
-        let kubeconfig = self.kubeconfig.with_extension("token.kubeconfig");
+        let kubeconfig = tempfile::Builder::new().suffix(".kubeconfig").tempfile_in(&self.home)?.keep()?.1;
         fs::write(&kubeconfig, config.to_string()).context("writing a kubeconfig")?;
         Ok(Self { kubeconfig, ..self.clone() })
     }

@@ -19,7 +19,7 @@ mod populate;
 mod restart;
 mod resync;
 mod traffic;
-mod usage;
+pub mod usage;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;

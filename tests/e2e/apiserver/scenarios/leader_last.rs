@@ -83,6 +83,31 @@ pub fn removing_the_annotation_restores_rolling_updates(cluster: &Cluster) -> Re
     })
 }
 
+/// The first rollout of a StatefulSet that existed before its namespace was opted in replaces pods that are not injected.
+pub fn replaces_the_pods_from_before_the_opt_in(cluster: &Cluster) -> Result<()> {
+    let (set, original_uids) = LeaderLastSet::opt_in_later(cluster, SERVERS)?;
+    set.wait_until_replaced(2, &original_uids)
+}
+
+/// The admission policy does not recognise a pod from before the opt-in that names dkron nowhere. An Event says so.
+pub fn asks_for_help_with_a_pod_that_it_may_not_delete(cluster: &Cluster) -> Result<()> {
+    let (set, original_uids) = LeaderLastSet::opt_in_later(cluster, &SERVERS.replace("dkron/dkron:", "example/cron:"))?;
+    let namespace = &set.namespace;
+    wait_until("the Event", CONTROLLER_TIMEOUT, || {
+        let events = namespace.run(&["get", "events", "--field-selector=reason=RolloutPaused"])?.stdout;
+        Ok(events.contains("may not delete dkron-2; delete it to continue").then_some(()))
+    })?;
+    ensure!(set.pod_uids()? == original_uids, "a pod was replaced");
+    Ok(())
+}
+
+fn servers_with_leader_last() -> String {
+    let plain_template = "      labels: {app: dkron}\n    spec:";
+    let annotated_template = plain_template
+        .replace("    spec:", &format!("      annotations: {{{}: leader-last}}\n    spec:", annotation::ROLLOUT));
+    SERVERS.replace(plain_template, &annotated_template)
+}
+
 /// A server's role in Raft.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
@@ -96,13 +121,30 @@ struct LeaderLastSet {
 }
 
 impl LeaderLastSet {
+    /// Runs `plain` without injection, and then opts in and starts a leader-last rollout. Also returns the UIDs of the
+    /// plain pods.
+    fn opt_in_later(cluster: &Cluster, plain: &str) -> Result<(Self, Vec<Value>)> {
+        let set = Self { namespace: cluster.new_namespace("leader-last-later", &[])? };
+        set.namespace.apply(&plain.replace("  replicas: 3", "  replicas: 3\n  podManagementPolicy: Parallel"))?;
+        set.namespace.wait_for_pods("dkron", 3)?;
+        let uids = set.pod_uids()?;
+        cluster.create_service_accounts(&set.namespace.name)?;
+        set.namespace.opt_in()?;
+        let ready = json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
+        for pod in ["dkron-0", "dkron-1", "dkron-2"] {
+            set.namespace.run(&["patch", "pod", pod, "--subresource=status", "-p", &ready.to_string()])?;
+        }
+        let injected =
+            servers_with_leader_last().replace("  replicas: 3", "  replicas: 3\n  podManagementPolicy: Parallel");
+        set.namespace.apply(&injected)?;
+        set.ensure_update_strategy("OnDelete")?;
+        Ok((set, uids))
+    }
+
     /// Applies the StatefulSet, and marks all its pods as ready, with `dkron-1` as the leader.
     fn create(cluster: &Cluster, namespace_prefix: &str) -> Result<Self> {
         let namespace = cluster.new_opted_in_namespace(namespace_prefix)?;
-        let plain_template = "      labels: {app: dkron}\n    spec:";
-        let annotated_template = plain_template
-            .replace("    spec:", &format!("      annotations: {{{}: leader-last}}\n    spec:", annotation::ROLLOUT));
-        namespace.apply(&SERVERS.replace(plain_template, &annotated_template))?;
+        namespace.apply(&servers_with_leader_last())?;
         namespace.wait_for_pods("dkron", 3)?;
         let set = Self { namespace };
         set.ensure_update_strategy("OnDelete")?;

@@ -9,6 +9,7 @@ mod chart;
 mod cli;
 mod controller;
 mod corpus;
+mod crowded;
 mod deployment;
 mod failing_namespace;
 mod filtering;
@@ -23,9 +24,11 @@ mod normalize;
 mod opt_in;
 mod opt_out;
 mod permissions;
+pub mod previous_release;
 mod reapply;
 mod rejections;
 mod rendered;
+mod rights;
 mod samples;
 mod scale;
 mod sidecar;
@@ -67,12 +70,18 @@ scenarios! {
     chart::release_installs_upgrades_rolls_back_and_uninstalls,
     deployment::manifests_and_kustomize_store_the_same_objects,
     deployment::install_and_uninstall_leave_no_trace,
+    previous_release::upgrades_goes_back_and_uninstalls_with_every_method,
     installation::reapplying_the_manifests_changes_nothing,
     installation::stored_webhook_config_equals_the_rendered_one,
     installation::reapplying_namespace_objects_changes_nothing,
     permissions::service_accounts_have_only_the_documented_permissions,
     permissions::sidecar_may_change_only_its_label_and_annotation,
     permissions::dkron_container_has_no_token_and_cannot_write_the_shared_volume,
+    rights::every_write_to_a_foreign_object_is_refused_or_documented,
+    rights::controller_writes_only_the_shapes_that_it_creates,
+    rights::own_account_gains_only_the_label_and_annotation,
+    rights::own_account_keeps_the_rights_from_its_owner,
+    rights::policies_do_not_affect_other_users,
     job_backup::only_sidecars_can_read_the_backup,
     job_backup::controller_cannot_create_other_secrets,
     stateful_set::injects_a_plain_set_and_its_pods,
@@ -85,9 +94,13 @@ scenarios! {
     controller::only_one_replica_holds_the_lease,
     controller::warns_once_about_a_set_created_before_opt_in,
     failing_namespace::is_logged_once_counted_and_retried,
+    crowded::memory_does_not_depend_on_foreign_objects,
+    crowded::namespace_over_the_limit_fails_alone_with_an_event,
     leader_last::replaces_followers_one_at_a_time_and_the_leader_last,
     leader_last::recovers_from_a_broken_template,
     leader_last::removing_the_annotation_restores_rolling_updates,
+    leader_last::replaces_the_pods_from_before_the_opt_in,
+    leader_last::asks_for_help_with_a_pod_that_it_may_not_delete,
     agents::join_the_cluster_in_their_annotation,
     agents::join_the_only_cluster_in_the_namespace,
     agents::are_rejected_if_the_cluster_is_ambiguous,

@@ -22,7 +22,7 @@ jobs:
     # work with the headers and compiler defaults of Debian 12.
     container: rust:1-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
       - name: Check the tag
@@ -38,7 +38,7 @@ jobs:
           apt-get install -y gcc-aarch64-linux-gnu jq musl-tools
           rustup toolchain install --no-self-update
       - run: image/release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: dist
           path: target/dist
@@ -51,7 +51,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           name: dist
       - name: Push the image

@@ -20,22 +20,22 @@ jobs:
   run:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           # Tests build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
           go-version: stable
           cache: false
       # With micromamba, the scripts download Kubernetes and other tools instead of compiling them.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
         with:
           init-shell: none
           post-cleanup: none
       - name: Cache compiled dependencies and downloaded tools
-        uses: Swatinem/rust-cache@v2
+        uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
         with:
           key: ${{ inputs.arguments }}
           workspaces: |
@@ -70,7 +70,7 @@ jobs:
       - name: Report skipped steps
         if: ${{ !cancelled() }}
         run: sed -n 's/^skipped /::warning::Skipped /p' target/ci/results
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: failure()
         with:
           name: logs ${{ inputs.arguments }} ${{ inputs.dkron_version }}

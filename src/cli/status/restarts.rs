@@ -36,6 +36,10 @@ impl<'a> CurrentImage<'a> {
         match self {
             Self::Injected(current) => image != current,
             Self::Configured(current) => {
+                // A webhook that resolves tags may drop the tag, which has no effect beside a digest.
+                if let (Some((_, digest)), Some((_, current))) = (image.split_once('@'), current.split_once('@')) {
+                    return digest != current;
+                }
                 let (image, current) = (without_registry(image), without_registry(current));
                 image != current && image.split('@').next() != Some(current)
             }

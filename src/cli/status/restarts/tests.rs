@@ -122,6 +122,9 @@ fn without_a_dry_run_another_registry_or_an_added_digest_is_not_reported() {
         (NEW, "registry.example/dkron-ha:0.2.0@sha256:aa", false),
         (NEW, "mirror.example/dkron-ha:0.1.0", true),
         ("dkron-ha:1@sha256:aa", "dkron-ha:1@sha256:bb", true),
+        ("registry.example:5000/dkron-ha:1@sha256:aa", "mirror.example/dkron-ha:1@sha256:aa", false),
+        ("dkron-ha:1@sha256:aa", "dkron-ha@sha256:aa", false),
+        ("dkron-ha:1@sha256:aa", "dkron-ha:1", true),
     ];
     for (current, image, differs) in cases {
         assert_eq!(CurrentImage::Configured(current).differs_from(image), differs, "{image}");

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::exit::Exit;
 use super::flags::{ControllerMode, SettingsFlags};
+use crate::common::config::options::is_dns_name;
 use crate::common::k8s::manifest::{self, Document, Format};
 use crate::common::names::object;
 use crate::install::{
@@ -57,6 +58,10 @@ pub struct Manifests {
     /// Priority class of the webhook's pods, such as system-cluster-critical
     #[arg(long, value_name = "NAME")]
     priority_class: Option<String>,
+    /// Secret with which the webhook's pods pull their image; can be repeated. dkron pods need one in their own
+    /// namespace
+    #[arg(long, value_name = "NAME", conflicts_with = "for_namespace", value_parser = parse_secret_name)]
+    image_pull_secret: Vec<String>,
     /// Omit the network policy for the webhook's pods
     #[arg(long, conflicts_with = "api_server_port")]
     no_network_policy: bool,
@@ -129,6 +134,7 @@ impl Manifests {
             controller: self.controller == ControllerMode::Auto,
             replicas: self.replicas,
             priority_class: self.priority_class,
+            image_pull_secrets: self.image_pull_secret,
             network_policy: (!self.no_network_policy).then_some(ports),
         });
         match &self.directory {
@@ -136,6 +142,10 @@ impl Manifests {
             None => print_objects(objects),
         }
     }
+}
+
+fn parse_secret_name(text: &str) -> Result<String, &'static str> {
+    is_dns_name(text).then(|| text.into()).ok_or("expected the name of one Secret, such as registry")
 }
 
 /// Parses an IP address or a CIDR block, and returns it in CIDR notation.

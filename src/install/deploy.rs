@@ -179,6 +179,9 @@ fn configure_deployment(deployment: &mut Value, install: &InstallOptions) {
     if let Some(class) = &install.priority_class {
         pod["priorityClassName"] = json!(class);
     }
+    if !install.image_pull_secrets.is_empty() {
+        pod["imagePullSecrets"] = install.image_pull_secrets.iter().map(|name| json!({ "name": name })).collect();
+    }
     let container = &mut pod["containers"][0];
     container["image"] = json!(options.image);
     container["imagePullPolicy"] = json!(options.image_pull_policy);

@@ -42,6 +42,8 @@ pub struct InstallOptions {
     pub replicas: u32,
     /// The priority class of the webhook's pods, such as `system-cluster-critical`.
     pub priority_class: Option<String>,
+    /// The Secrets with which the webhook's pods pull their image. They do not apply to dkron pods.
+    pub image_pull_secrets: Vec<String>,
     /// The API server ports that the webhook's `NetworkPolicy` allows egress to. `None` omits the policy.
     pub network_policy: Option<Vec<u16>>,
 }
@@ -55,6 +57,7 @@ impl Default for InstallOptions {
             controller: true,
             replicas: DEFAULT_REPLICAS,
             priority_class: None,
+            image_pull_secrets: Vec::new(),
             network_policy: Some(API_SERVER_PORTS.to_vec()),
         }
     }

@@ -6,7 +6,7 @@
 
 use dkron_ha::common::config::options::TABLE;
 use dkron_ha::common::k8s::manifest;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -125,6 +125,21 @@ fn a_user_provided_tls_secret_is_mounted_but_not_rendered() {
     assert!(!files.contains_key("secret.yaml") && !files["role.yaml"].contains("secrets"), "{:?}", files.keys());
     let (code, stderr) = run(&["manifests", "--certificates=self", "--cert-dir", "."]);
     assert!(code == Some(1) && stderr.contains("--certificates=files"), "{stderr}");
+}
+
+#[test]
+fn the_webhook_runs_and_injects_an_image_by_digest_and_gets_its_pull_secrets() {
+    let image = format!("registry.example:5000/dkron-ha:1@sha256:{}", "0".repeat(64));
+    let files = render(&["--image", &image, "--image-pull-secret=first", "--image-pull-secret=second"]);
+    let pod = &parse_object(&files["deployment.yaml"])["spec"]["template"]["spec"];
+    assert_eq!(pod["containers"][0]["image"], image);
+    assert_eq!(pod["containers"][0]["args"], json!(["serve", format!("--image={image}")]));
+    assert_eq!(pod["imagePullSecrets"], json!([{"name": "first"}, {"name": "second"}]));
+
+    let (code, stderr) = run(&["manifests", "--image-pull-secret=first,second"]);
+    assert!(code == Some(2) && stderr.contains("the name of one Secret"), "{stderr}");
+    let (code, stderr) = run(&["manifests", "--image-pull-secret=first", "--for-namespace=billing"]);
+    assert!(code == Some(2) && stderr.contains("cannot be used with"), "{stderr}");
 }
 
 #[test]

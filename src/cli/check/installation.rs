@@ -60,6 +60,7 @@ pub fn minimal_options(namespace: &str, deployment: &Value) -> InstallOptions {
         replicas: 1,
         network_policy: None,
         priority_class: None,
+        image_pull_secrets: Vec::new(),
     }
 }
 

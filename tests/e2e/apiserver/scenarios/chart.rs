@@ -56,6 +56,11 @@ const EQUIVALENT_SETTINGS: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         DKRON_HA,
+        &["--set=imagePullSecrets[0].name=first,imagePullSecrets[1].name=second"],
+        &["--image-pull-secret=first", "--image-pull-secret=second"],
+    ),
+    (
+        DKRON_HA,
         &["--set=settings.webhook-port=10443,settings.admin-port=10090,\
              settings.grace=86400,settings.rollout=leader-last"],
         &["--webhook-port=10443", "--admin-port=10090", "--grace=86400", "--rollout=leader-last"],

@@ -10,9 +10,9 @@ use dkron_ha::common::names::object::{AGENT_ACCOUNT, CONTROLLER, INSTALLATION, S
 use serde_json::{Value, json};
 use test_support::wait::wait_until;
 
-use super::samples::{SERVERS, server_pod, servers_with_name};
+use super::samples::{SERVERS, agent_deployment, server_pod, servers_with_name};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::inspect::is_injected_pod;
+use crate::inspect::{ensure_json_eq, is_injected_pod};
 use crate::namespace::Namespace;
 use crate::webhook::Webhook;
 
@@ -92,6 +92,32 @@ pub fn restores_deleted_and_modified_objects(cluster: &Cluster) -> Result<()> {
         let service = namespace.get("service", "dkron-peers")?;
         Ok((service["spec"]["publishNotReadyAddresses"] == true).then_some(()))
     })
+}
+
+/// A pull secret that a user adds to the managed accounts survives the controller's next apply, and reaches the pods of
+/// servers and agents. `docs/install.md` relies on this for a private registry.
+pub fn keeps_the_pull_secrets_of_its_service_accounts(cluster: &Cluster) -> Result<()> {
+    let namespace = new_controller_managed_namespace(cluster, "controller-pull")?;
+    namespace.apply(SERVERS)?;
+    wait_for_all_managed(&namespace)?;
+    namespace.wait_for_pods("dkron", 3)?;
+    let secrets = json!([{"name": "registry"}]);
+    // Changing one of the controller's own fields makes it apply the server's account again.
+    let server_patch = json!({"imagePullSecrets": secrets, "automountServiceAccountToken": true});
+    for (account, patch) in [(AGENT_ACCOUNT, json!({"imagePullSecrets": secrets})), (SERVER_ACCOUNT, server_patch)] {
+        namespace.run(&["patch", "serviceaccount", account, "-p", &patch.to_string()])?;
+    }
+    wait_until("the controller to repair the ServiceAccount", CONTROLLER_TIMEOUT, || {
+        Ok((namespace.get("serviceaccount", SERVER_ACCOUNT)?["automountServiceAccountToken"] == false).then_some(()))
+    })?;
+
+    namespace.apply(&servers_with_name("nightly"))?;
+    namespace.apply(&agent_deployment("{dkron-ha.io/cluster: nightly}"))?;
+    for pod in [namespace.wait_for_pods("nightly", 3)?, namespace.wait_for_pods("agents", 2)?].concat() {
+        let what = format!("the list of pull secrets of {}", pod["metadata"]["name"]);
+        ensure_json_eq(&what, &pod["spec"]["imagePullSecrets"], secrets.clone())?;
+    }
+    Ok(())
 }
 
 /// The controller does not change a user's Service that has the name of the servers' headless Service, and creates no

@@ -89,6 +89,7 @@ scenarios! {
     controller::one_apply_creates_a_complete_cluster,
     controller::bare_pod_waits_for_its_service_account,
     controller::restores_deleted_and_modified_objects,
+    controller::keeps_the_pull_secrets_of_its_service_accounts,
     controller::does_not_modify_user_objects,
     controller::cleans_up_after_opt_out,
     controller::only_one_replica_holds_the_lease,

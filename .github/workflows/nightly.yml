@@ -25,6 +25,7 @@ jobs:
           - job_runs
           - programs apiserver
           - programs image cluster
+          - programs image signed
           - dockerfile
     uses: ./.github/workflows/run.yml
     with:

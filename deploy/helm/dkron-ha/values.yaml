@@ -1,12 +1,12 @@
 # The image of the webhook. The containers that are injected into dkron pods use the same image.
 image:
   repository: dkron-ha
-  # Defaults to the chart's appVersion.
+  # Defaults to the chart's appVersion. A released chart adds the digest of its image, so set a tag to use your own build.
   tag: ""
   # A digest (sha256:…). If set, the tag is ignored.
   digest: ""
   pullPolicy: IfNotPresent
-# Pull secrets for the webhook's pods.
+# Pull secrets for the webhook's pods. dkron pods need their own: see docs/install.md.
 imagePullSecrets: []
 
 # The source of the webhook's serving certificate:

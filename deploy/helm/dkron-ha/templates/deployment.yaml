@@ -21,7 +21,12 @@
 {{- end }}
 {{- end }}
 {{- end }}
-{{- $image := printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) }}
+{{- /*
+A release records its image's digest in Chart.yaml. As a default of image.digest it would override a user's image.tag,
+and `helm upgrade --reuse-values` would keep the previous release's image.
+*/}}
+{{- $defaultTag := list .Chart.AppVersion (index .Chart.Annotations "imageDigest") | compact | join "@" }}
+{{- $image := printf "%s:%s" .Values.image.repository (.Values.image.tag | default $defaultTag) }}
 {{- if .Values.image.digest }}
 {{- $image = printf "%s@%s" .Values.image.repository .Values.image.digest }}
 {{- end }}

@@ -4,6 +4,7 @@
 
 pub mod atomic_file;
 pub mod clock;
+pub mod connection_slots;
 pub mod diagnostics;
 pub mod dkron_args;
 pub mod dkron_proto;

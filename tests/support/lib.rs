@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`wait`], [`interrupt`] | wait for a condition, unless the suite is interrupted |
 //! | [`http`], [`ports`] | a minimal HTTP client, and free ports to listen on |
+//! | [`leaky_client`] | leaks connections to a port that answers probes |
 //! | [`kill_with_parent`], [`namespaces`] | make sure that no process or network outlives a suite |
 //! | [`kubernetes`] | runs Kubernetes components and `kubectl` |
 //! | [`pod_client`], [`workload`] | call dkron in a pod, and count what happens to job runs |
@@ -17,6 +18,7 @@ pub mod interrupt;
 pub mod job_api;
 pub mod kill_with_parent;
 pub mod kubernetes;
+pub mod leaky_client;
 pub mod markdown;
 pub mod namespaces;
 pub mod pod_client;

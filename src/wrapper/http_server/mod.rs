@@ -9,8 +9,10 @@
 //! | `shared_status` | the data that is served | none |
 //! | `routes` | turns a request into a response | reads `/proc` for `/v1/runs/JOB` |
 //! | `metrics` | renders the Prometheus metrics | none |
-//! | `listener` | accepts connections and enforces limits | sockets |
+//! | `connection` | receives one request and sends its response | a socket |
+//! | `listener` | accepts connections, and serves them on one thread | sockets |
 
+mod connection;
 pub mod listener;
 pub mod metrics;
 pub mod routes;

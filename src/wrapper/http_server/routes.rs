@@ -94,6 +94,12 @@ pub fn find_head_end(bytes: &[u8]) -> Option<usize> {
     bytes.windows(4).position(|window| window == b"\r\n\r\n").map(|start| start + 4)
 }
 
+/// Whether `request` is complete, and its route reads files. With many processes or a slow disk, that takes a while.
+pub fn is_slow(request: &[u8]) -> bool {
+    RequestLine::parse(request)
+        .is_some_and(|line| line.path.starts_with(path::RUNS) || line.path.starts_with(path::ZONES))
+}
+
 /// Builds the response to `request`, which holds the bytes received so far. If the headers are incomplete, the response
 /// is 400 Bad Request.
 pub fn handle(request: &[u8], status: &SharedStatus) -> Response {

@@ -1,4 +1,4 @@
-//! The status that the main loop and the pollers publish, and that the HTTP server's threads read.
+//! The status that the main loop and the pollers publish, and that the HTTP server reads.
 
 use std::fmt;
 use std::net::SocketAddr;

@@ -15,6 +15,7 @@ mod agents;
 mod api_proxy;
 mod child_environment;
 mod command_forms;
+mod connections;
 mod crashes;
 mod dns;
 mod empty_root;

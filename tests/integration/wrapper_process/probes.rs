@@ -2,7 +2,6 @@
 //! Events).
 
 use std::fs;
-use std::io::Read;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
@@ -165,25 +164,13 @@ fn status_for(port: u16, request: &[u8]) -> Option<u16> {
 }
 
 #[test]
-fn limits_the_size_duration_and_number_of_requests() {
+fn rejects_oversized_and_malformed_requests() {
     let (pod, _wrapper) = start_single_server();
     let port = pod.wrapper_port;
     let oversized_request = [b"GET /probe/live HTTP/1.1\r\nX: ".as_slice(), &vec![b'x'; 1 << 20]].concat();
     assert_ne!(status_for(port, &oversized_request), Some(200));
     let tls_handshake = b"\x16\x03\x01\x02\x00\x01\x00\r\n\r\n";
     assert_eq!(status_for(port, tls_handshake), Some(400));
-
-    // The wrapper accepts at most sixteen connections, so with sixteen idle ones it closes the next. The idle ones time
-    // out after two seconds.
-    let opened_at = Instant::now();
-    let mut idle_streams: Vec<_> = (0..16).map(|_| connect(port)).collect();
-    if opened_at.elapsed() < Duration::from_secs(1) {
-        assert_eq!(get_status(port, "/probe/live"), 0, "the seventeenth connection must be closed without a response");
-    }
-    for stream in &mut idle_streams {
-        assert_eq!(stream.read(&mut [0; 1]).unwrap_or(0), 0);
-    }
-    eventually("the wrapper to accept requests again", || get_status(port, "/probe/live") == 200);
 }
 
 #[test]

@@ -1,17 +1,23 @@
 //! Tests of the HTTP server over loopback connections.
 
-use std::io::Read;
+use std::net::TcpStream;
+use std::sync::Mutex;
 
 use super::*;
+use crate::common::connection_slots::MAX_CONNECTIONS;
 use crate::wrapper::http_server::routes::tests::snapshot;
 
-/// Starts a server, and returns its port and the status that it serves.
-fn start_server() -> (u16, Arc<SharedStatus>) {
+/// Binds a free port, and returns it with its number.
+fn bind() -> (Listener, u16) {
     let listener = Listener::bind(0).expect("a port");
     let port = listener.socket.local_addr().expect("its address").port();
-    let status = Arc::new(SharedStatus::new(snapshot()));
-    listener.serve(Arc::clone(&status)).expect("a thread");
-    (port, status)
+    (listener, port)
+}
+
+fn start_with(handler: Arc<Handler>) -> u16 {
+    let (listener, port) = bind();
+    listener.serve_with(handler).expect("a thread");
+    port
 }
 
 fn connect(port: u16) -> TcpStream {
@@ -20,21 +26,22 @@ fn connect(port: u16) -> TcpStream {
     stream
 }
 
-fn send(port: u16, request: &[u8]) -> String {
+/// Sends a request, and leaves the response unread.
+fn start_request(port: u16, path: &str) -> TcpStream {
     let mut stream = connect(port);
-    let _ = stream.write_all(request);
-    let mut response = Vec::new();
-    let _ = stream.read_to_end(&mut response);
-    String::from_utf8_lossy(&response).into_owned()
+    stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).expect("a request");
+    stream
 }
 
 fn get(port: u16, path: &str) -> String {
-    send(port, format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes())
+    io::read_to_string(start_request(port, path)).expect("a response")
 }
 
 #[test]
 fn serves_a_new_snapshot_immediately() {
-    let (port, status) = start_server();
+    let (listener, port) = bind();
+    let status = Arc::new(SharedStatus::new(snapshot()));
+    listener.serve(Arc::clone(&status)).expect("a thread");
     assert!(get(port, "/probe/ready").ends_with("\r\n\r\nleader: a-1\n"));
     let mut next = snapshot();
     next.health.ready = Err("no leader".into());
@@ -45,28 +52,36 @@ fn serves_a_new_snapshot_immediately() {
 }
 
 #[test]
-fn limits_the_size_duration_and_number_of_requests() {
-    let (port, _) = start_server();
-    let endless = [b"GET /probe/live HTTP/1.1\r\nX: ".as_slice(), &vec![b'x'; 1 << 20]].concat();
-    let response = send(port, &endless);
-    assert!(!response.contains("200 OK"), "{response}");
+fn answers_probes_while_the_slow_routes_hang() {
+    let gate = Arc::new(Mutex::new(()));
+    let closed_gate = gate.lock().expect("the lock");
+    let handler_gate = Arc::clone(&gate);
+    let port = start_with(Arc::new(move |request| {
+        if request.starts_with(b"GET /v1/") {
+            drop(handler_gate.lock());
+        }
+        request.to_vec()
+    }));
+    let paths = (0..MAX_CONNECTIONS).flat_map(|number| [format!("/v1/runs/{number}"), format!("/v1/zones/{number}")]);
+    let slow: Vec<_> = paths.map(|path| (start_request(port, &path), path)).collect();
+    assert!(get(port, "/probe/live").starts_with("GET /probe/live "));
 
-    // Use a new server for the test of `MAX_CONNECTIONS`, because the previous connection may still count against the
-    // old server's limit.
-    let (port, _) = start_server();
-    // Open `MAX_CONNECTIONS` idle connections, so that the server closes the next one. After two seconds the idle ones
-    // time out.
-    let opened = Instant::now();
-    let mut idle: Vec<_> = (0..MAX_CONNECTIONS).map(|_| connect(port)).collect();
-    let response = get(port, "/probe/live");
-    if opened.elapsed() < Duration::from_secs(1) {
-        assert_eq!(response, "", "a connection over the limit must be closed without a response");
+    // The worker still has the first request, whose connection was displaced. No other client may get that response.
+    drop(closed_gate);
+    for (stream, path) in slow.into_iter().skip(MAX_CONNECTIONS + 1) {
+        assert_eq!(io::read_to_string(stream).expect("a response"), format!("GET {path} HTTP/1.1\r\n\r\n"));
     }
-    for stream in &mut idle {
-        assert_eq!(stream.read(&mut [0; 1]).unwrap_or(0), 0);
-    }
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !get(port, "/probe/live").contains("200 OK") {
-        assert!(Instant::now() < deadline, "the server did not accept connections again");
+}
+
+#[test]
+fn answers_probes_while_a_client_does_not_read() {
+    // The kernel's socket buffers hold less than this.
+    const LARGE: usize = 16 << 20;
+    for path in ["/v1/state", "/v1/runs/job"] {
+        let port = start_with(Arc::new(|request| vec![b'x'; if request.starts_with(b"GET /v1/") { LARGE } else { 1 }]));
+        let mut unread = start_request(port, path);
+        unread.peek(&mut [0]).expect("the start of the response");
+        assert_eq!(get(port, "/probe/live"), "x");
+        assert_eq!(unread.read_to_end(&mut Vec::new()).expect("the response"), LARGE);
     }
 }

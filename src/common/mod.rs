@@ -1,4 +1,4 @@
-//! Names, error codes, settings and data types that several components share.
+//! Names, error codes, settings, data types and the handling of probe connections, which several components share.
 //!
 //! This module does not import any other part of the crate.
 
@@ -21,3 +21,5 @@ pub mod job_error;
 pub(crate) mod json_array;
 #[cfg(feature = "webhook")]
 pub mod k8s;
+#[cfg(feature = "webhook")]
+pub mod probe_server;

@@ -13,13 +13,14 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep};
 
 use super::SidecarConfig;
 use super::metrics::{self, Metrics};
 use super::wrapper_client::{self, WrapperResponse};
 use crate::common::names::path;
+use crate::common::probe_server;
 use crate::job_runs::status::JobsStatus;
 
 /// What the routes for metrics and status read.
@@ -28,6 +29,20 @@ struct Reports {
     metrics: Arc<Metrics>,
     status: watch::Receiver<JobsStatus>,
     is_leader: watch::Receiver<bool>,
+}
+
+/// What the readiness route reads.
+struct Readiness {
+    config: SidecarConfig,
+    /// Locked while the wrapper is being asked. Concurrent probes share one request, so that a client of this port
+    /// cannot make the sidecar take up the wrapper's connections.
+    latest: Mutex<Option<ReadinessAnswer>>,
+}
+
+struct ReadinessAnswer {
+    asked_at: Instant,
+    status: StatusCode,
+    text: String,
 }
 
 /// Serves the sidecar's readiness, metrics and status routes forever. Binding the port can fail, for example with
@@ -43,14 +58,14 @@ pub(super) async fn serve(
     let port = config.port;
     let retry_delay = config.timing.retry_delay;
     let router = Router::new()
-        .route(path::READYZ, get(get_readiness).with_state(Arc::new(config)))
+        .route(path::READYZ, get(get_readiness).with_state(Arc::new(Readiness { config, latest: Mutex::default() })))
         .route(path::METRICS, get(get_metrics).with_state(reports.clone()))
         .route(path::JOBS_STATUS, get(get_jobs_status).with_state(reports));
     // `[::]` accepts both IPv6 and IPv4. `0.0.0.0` is the fallback for nodes without IPv6.
     let addresses = [SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))];
     loop {
         match TcpListener::bind(addresses.as_slice()).await {
-            Ok(listener) => drop(axum::serve(listener, router.clone()).await),
+            Ok(listener) => match probe_server::serve(listener, router).await {},
             Err(error) => {
                 tracing::error!(
                     port,
@@ -64,13 +79,26 @@ pub(super) async fn serve(
     }
 }
 
-async fn get_readiness(State(config): State<Arc<SidecarConfig>>) -> Response {
-    match wrapper_client::get(&config, path::PROBE_READY).await {
-        Ok(WrapperResponse { status: 200, body }) => format!("{body}\n").into_response(),
-        Ok(WrapperResponse { status, body }) => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("wrapper answers {status}: {body}\n")).into_response()
+async fn get_readiness(State(readiness): State<Arc<Readiness>>) -> Response {
+    let arrived_at = Instant::now();
+    let mut latest = readiness.latest.lock().await;
+    let answer = match latest.take().filter(|answer| answer.asked_at > arrived_at) {
+        Some(answer) => answer,
+        None => ask_wrapper(&readiness.config).await,
+    };
+    let answer = latest.insert(answer);
+    (answer.status, answer.text.clone()).into_response()
+}
+
+async fn ask_wrapper(config: &SidecarConfig) -> ReadinessAnswer {
+    let asked_at = Instant::now();
+    let unready = |text| ReadinessAnswer { asked_at, status: StatusCode::SERVICE_UNAVAILABLE, text };
+    match wrapper_client::get(config, path::PROBE_READY).await {
+        Ok(WrapperResponse { status: 200, body }) => {
+            ReadinessAnswer { asked_at, status: StatusCode::OK, text: format!("{body}\n") }
         }
-        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("wrapper: {error}\n")).into_response(),
+        Ok(WrapperResponse { status, body }) => unready(format!("wrapper answers {status}: {body}\n")),
+        Err(error) => unready(format!("wrapper: {error}\n")),
     }
 }
 

@@ -53,6 +53,7 @@ const PURE: &[&str] = &[
     "cli::offline",
     "cli::text_wrap",
     "common::config",
+    "common::connection_slots",
     "common::diagnostics",
     "common::dkron_args",
     "common::k8s::account",
@@ -218,7 +219,7 @@ fn decisions_do_no_io() {
 fn the_wrapper_has_no_tls_async_or_kubernetes_client() {
     assert_no_reference(
         |module| is_in(module, &["wrapper"]),
-        |path| is_from(path, NOT_IN_PID_1) || is_in(path, &["common::config", "common::k8s"]),
+        |path| is_from(path, NOT_IN_PID_1) || is_in(path, &["common::config", "common::k8s", "common::probe_server"]),
     );
 }
 

@@ -1,6 +1,6 @@
 //! The admin port: plain HTTP for the kubelet's probes and for Prometheus.
 
-use std::io;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -16,6 +16,7 @@ use super::metrics::{self, Metrics};
 use super::phase::Phase;
 use super::readiness::{NotReady, check_readiness};
 use crate::common::names::path;
+use crate::common::probe_server;
 use crate::pki::CertResolver;
 use crate::pki::ca::TrustStatus;
 
@@ -30,16 +31,13 @@ pub struct AdminState {
 }
 
 /// Serves the admin port until the future is dropped.
-///
-/// # Errors
-/// Fails if the listener fails permanently.
-pub async fn run(listener: TcpListener, state: AdminState) -> io::Result<()> {
+pub async fn run(listener: TcpListener, state: AdminState) -> Infallible {
     let router = Router::new()
         .route(path::HEALTHZ, get(|| async { "ok\n" }))
         .route(path::READYZ, get(get_readiness))
         .route(path::METRICS, get(get_metrics))
         .with_state(Arc::new(state));
-    axum::serve(listener, router).await
+    probe_server::serve(listener, router).await
 }
 
 impl AdminState {

@@ -153,9 +153,7 @@ impl Server {
 
         let mut tasks = JoinSet::new();
         let state = AdminState { metrics: Arc::clone(&metrics), served: Arc::clone(&served), ca_status, phase };
-        tasks.spawn(
-            async move { admin::run(admin_listener, state).await.map_err(|error| format!("admin port: {error}")) },
-        );
+        tasks.spawn(async move { match admin::run(admin_listener, state).await {} });
         if let Some(files) = certificates.files {
             let renewal = renewal::run(files, served, metrics, certificate_poll);
             tasks.spawn(async move { renewal.await.map_err(|error| format!("certificate renewal: {error}")) });

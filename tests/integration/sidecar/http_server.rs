@@ -1,15 +1,19 @@
 //! The sidecar's own HTTP server, with the readiness probe and metrics.
 
-use std::net::Ipv4Addr;
+use std::io::Read as _;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use test_support::http::Response;
+use test_support::leaky_client::{assert_answered_beside_leaks, assert_slow_request_outlasts_leaks};
+use test_support::wait::DEFAULT_TIMEOUT;
 use tokio::net::TcpListener;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::mock_server::{ACCEPT_PATCH, Behaviour, FOLLOWER, LEADER, MockServer};
 use crate::net::get;
-use crate::sidecar::{TestSidecar, config_without_files, fast_timing};
+use crate::sidecar::{TestSidecar, config_without_files, fast_timing, patient_timing};
 
 #[tokio::test]
 async fn is_ready_when_the_wrapper_is_ready() {
@@ -42,6 +46,52 @@ async fn is_unready_with_a_reason_when_the_wrapper_is_not_ready() {
     let Response { head, body, .. } = get(sidecar.port, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503"), "{head}");
     assert!(body.contains("failed to connect"), "{body}");
+    sidecar.stop().await;
+}
+
+/// Runs a blocking `client` against the port of a ready sidecar.
+async fn with_ready_sidecar(client: fn(SocketAddr)) {
+    let wrapper = MockServer::start(Behaviour::Respond(200, "ready")).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, patient_timing()).await;
+    assert_eq!(get(sidecar.port, "/readyz").await.status, 200);
+    let address = (Ipv4Addr::LOCALHOST, sidecar.port).into();
+    spawn_blocking(move || client(address)).await.expect("the client's assertions hold");
+    sidecar.stop().await;
+}
+
+#[tokio::test]
+async fn is_ready_beside_leaked_connections() {
+    with_ready_sidecar(|address| assert_answered_beside_leaks(address, "/readyz")).await;
+}
+
+#[tokio::test]
+async fn a_slow_probe_outlasts_the_leaks_of_another_address() {
+    with_ready_sidecar(|address| assert_slow_request_outlasts_leaks(address, "/readyz")).await;
+}
+
+#[tokio::test]
+async fn closes_a_connection_that_stays_idle() {
+    with_ready_sidecar(|address| {
+        let mut idle = TcpStream::connect(address).expect("a connection");
+        idle.set_read_timeout(Some(DEFAULT_TIMEOUT)).expect("set the read timeout");
+        assert_eq!(idle.read(&mut [0]).expect("the end of the connection"), 0);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn concurrent_probes_share_their_requests_to_the_wrapper() {
+    const PROBES: usize = 20;
+    let wrapper = MockServer::start(Behaviour::Hang).await;
+    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, fast_timing()).await;
+    let probes: JoinSet<_> = (0..PROBES).map(|_| get(sidecar.port, "/readyz")).collect();
+    for response in probes.join_all().await {
+        assert!(response.body.contains("timed out after"), "{response:?}");
+    }
+    let forwarded = wrapper.requests().iter().filter(|request| request.uri == "/probe/ready").count();
+    assert!(forwarded < PROBES, "the wrapper received {forwarded} requests");
     sidecar.stop().await;
 }
 

@@ -4,6 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use dkron_ha::pki::{CertSource, CertificateAuthority};
 use dkron_ha::webhook::server::ServeError;
+use test_support::leaky_client::assert_slow_request_outlasts_leaks;
+use tokio::task::spawn_blocking;
 
 use crate::support::raw::{self, RawResponse};
 use crate::support::reviewer::MockReviewer;
@@ -44,6 +46,13 @@ async fn the_admin_port_serves_probes_but_not_admission_requests() {
     assert_eq!(raw::get(server.admin_address, "/healthz").await.unwrap().status, 200);
     assert_eq!(raw::get(server.admin_address, "/readyz").await.unwrap().status, 200);
     assert_eq!(raw::get(server.admin_address, "/mutate").await.unwrap().status, 404);
+}
+
+#[tokio::test]
+async fn probes_are_answered_beside_leaked_connections() {
+    let server = TestServer::start().await;
+    let address = server.admin_address;
+    spawn_blocking(move || assert_slow_request_outlasts_leaks(address, "/healthz")).await.unwrap();
 }
 
 #[tokio::test]

@@ -20,6 +20,7 @@ mod outage;
 mod plain;
 mod policies;
 mod pro;
+mod probes;
 mod production;
 mod quick_start;
 mod restart;
@@ -138,7 +139,7 @@ pub const MULTI_NODE: [(&str, Scenario); 11] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 42] = [
+pub const EXCLUSIVE: [(&str, Scenario); 43] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
@@ -146,6 +147,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 42] = [
     ("rollout::leader_last", rollout::leader_last),
     ("findings::none_during_rollouts", findings::none_during_rollouts),
     ("scale::up_and_down", scale::up_and_down),
+    ("probes::stays_ready_beside_leaked_connections", probes::stays_ready_beside_leaked_connections),
     ("job_runs::long_run_on_a_follower", job_runs::long_run_on_a_follower),
     ("job_runs::run_longer_than_the_grace_period", job_runs::run_longer_than_the_grace_period),
     ("job_runs::rolling_restarts_with_a_history", job_runs::rolling_restarts_with_a_history),

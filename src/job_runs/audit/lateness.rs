@@ -6,7 +6,7 @@ use super::due::Due;
 use super::{Audit, JobAudit, MAX_AMBIGUITY};
 use crate::common::protocol::diagnosis::DispatchRetries;
 use crate::dkron::types::{Execution, Job};
-use crate::job_runs::report::{Cause, Trigger};
+use crate::job_runs::report::{CONNECT_TIMEOUT, Cause, Trigger};
 use crate::job_runs::schedule::Schedule;
 
 /// How long after its due time a run can still start with dkron's default settings, by which it tries to reach an
@@ -23,7 +23,6 @@ const DELAY_PER_DUE_JOB: SignedDuration = SignedDuration::from_millis(30);
 
 /// How long after its due time a run can still start, if dkron has these settings.
 pub fn dispatch_limit(settings: &DispatchRetries) -> SignedDuration {
-    const CONNECT_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
     const MARGIN: SignedDuration = SignedDuration::from_secs(8);
     const LONGEST: SignedDuration = SignedDuration::from_hours(24);
     let interval = |text: &Option<String>, default| {

@@ -33,7 +33,7 @@ pub use gap_log::{GapLog, GapSummary};
 pub use known::{Change, KnownJobs};
 pub use mark::{JobMark, JobStamp, NeverRuns};
 pub use miss::{Cause, Miss, Outcome, Trigger};
-pub use nodes::NodeHistory;
+pub use nodes::{CONNECT_TIMEOUT, NodeHistory};
 pub use stored::{GAP_LOG_SUFFIX, Stored};
 
 /// The number of gaps whose misses are kept however old they are.

@@ -17,7 +17,7 @@ const MAX_ENDED_STAYS: usize = 500;
 const DETECTION_DELAY: SignedDuration = SignedDuration::from_secs(30);
 
 /// dkron tries this long to connect to a node. A node that is back by then gets the run.
-const CONNECT_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
+pub const CONNECT_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

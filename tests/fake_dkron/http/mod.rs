@@ -1,6 +1,6 @@
 //! Serves the parts of dkron's HTTP API that the wrapper and the tests use, on `--http-addr`.
 //!
-//! The web UI, restore, pause and metrics are not modelled.
+//! The web UI, pause and metrics are not modelled.
 
 mod message;
 mod restore;

@@ -134,6 +134,8 @@ pub mod env {
     pub const STORAGE: &str = "DKRON_HA_STORAGE";
     /// The termination grace period: the seconds between SIGTERM and SIGKILL.
     pub const GRACE: &str = "DKRON_HA_GRACE";
+    /// On the init container: what injection has replaced in the dkron container, as JSON. Only `uninject` reads it.
+    pub const ORIGINALS: &str = "DKRON_HA_ORIGINALS";
     /// Overrides `path::RUN_DIR`, the directory that only the dkron container writes to.
     pub const RUN_DIR: &str = "DKRON_HA_RUN";
     /// Overrides `path::DESIRED_FILE`, the location of `desired.json`.

@@ -60,6 +60,19 @@ pub fn excerpt(text: &str, max_bytes: usize) -> String {
     words.join(" ").replace(is_unprintable, "") + if end < text.len() { "..." } else { "" }
 }
 
+/// Returns the part of a command line, argument or setting that a message may quote: the name, number, path or address
+/// with which it begins. What follows can be a secret, as in `--encrypt=KEY`, or in several arguments that were
+/// written as one by mistake.
+pub fn leading_name(text: &str) -> String {
+    let ends_name = |character: char| !character.is_alphanumeric() && !"-_./:[]".contains(character);
+    match text.trim_end().char_indices().find(|(_, character)| ends_name(*character)) {
+        None => text.to_owned(),
+        // The text before `@` is a user and a password.
+        Some((_, '@')) => "…".to_owned(),
+        Some((end, separator)) => format!("{}{separator}…", &text[..end]),
+    }
+}
+
 /// Whether a character could control a terminal, or reverse the direction of the text around it.
 pub fn is_unprintable(character: char) -> bool {
     character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -80,6 +93,17 @@ mod tests {
         let long_name = "ü".repeat(500);
         let text = list_names([long_name.as_str(); 25]);
         assert!(text.ends_with("ü... and 15 more") && text.len() < 700, "{text}");
+    }
+
+    #[test]
+    fn a_leading_name_has_no_value() {
+        for whole in ["", "--server", "/opt/dkron", "[fd00::1]:8946", "3\n"] {
+            assert_eq!(leading_name(whole), whole);
+        }
+        assert_eq!(leading_name("--encrypt=hunter2"), "--encrypt=…");
+        assert_eq!(leading_name("dkron --password hunter2"), "dkron …");
+        assert_eq!(leading_name("[dkron,--password,hunter2]"), "[dkron,…");
+        assert_eq!(leading_name("admin:hunter2@dkron"), "…");
     }
 
     #[test]

@@ -18,7 +18,9 @@ use super::object::Object;
 use super::{Decision, Engine, Kind, Request, pod};
 use crate::common::config::options::Role;
 use crate::common::diagnostics::{BACKUP_NEEDS_OPT_IN, INFORMATIONAL};
+use crate::common::dkron_args::describe_join_target;
 use crate::common::names::label;
+use crate::common::text::leading_name;
 use crate::injection::json::Pointer;
 
 /// One line of the table.
@@ -128,7 +130,7 @@ fn table_rows(
     let mut add_row = |name, setting| rows.push(Row { name, setting });
     add_row("role", workload.role.clone().map(|role| role.text().to_owned()));
     if let Ok(entry_point) = entry_point::resolve(&workload.container, &workload.options) {
-        add_row("entry point", entry_point.map(|args| args.join(" ")));
+        add_row("entry point", entry_point.map(|args| leading_name(&args.join(" "))));
     }
     let is_server = is_injected_as_server(workload, request);
     if is_server && let Ok(sizes) = workload.size_sources(engine, replicas) {
@@ -140,6 +142,7 @@ fn table_rows(
 
     let join_settings = ["retry-join", "join"].map(|name| workload.container.setting(name));
     let configured_join = join_settings.into_iter().find(Sourced::is_configured);
+    let configured_join = configured_join.map(|setting| setting.map(|value| describe_join_target(&value)));
     let default_join = if is_server { "the other servers" } else { "servers in its namespace" };
     add_row("joins", configured_join.unwrap_or(Sourced::known(default_join.into(), Source::Default)));
 

@@ -7,6 +7,7 @@
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::edit::ORIGINALS_LOCATION;
 use crate::common::names::{annotation, label, object};
 
 const POD_MANAGEMENT_POLICY: &str = "podManagementPolicy";
@@ -51,6 +52,9 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
         Some(record) => record,
         None if is_set => reconstruct_record(object, &mut warnings),
         None => return vec![format!("{title} was not changed: it has no valid annotation {}", annotation::STATUS)],
+    };
+    let Some(originals) = resolve_originals(object, originals) else {
+        return vec![format!("{title} was not changed: its original values are missing from {ORIGINALS_LOCATION}")];
     };
     // Collect the changes to revert, each as its key in `dkron-ha.io/status` and the original value to restore. A value
     // of `None` means that injection added the field, so it is removed.
@@ -126,6 +130,19 @@ pub fn is_injected(object: &Value) -> bool {
 /// Parses the value of an annotation as JSON. Returns `None` if the annotation is missing or invalid.
 fn parse_annotation<T: serde::de::DeserializeOwned>(object: &Value, key: &str) -> Option<T> {
     serde_json::from_str(object["metadata"]["annotations"][key].as_str()?).ok()
+}
+
+/// Fills in the original values that the annotation only refers to. Returns `None` if the pod has lost one of them.
+fn resolve_originals(pod: &Value, mut originals: Map<String, Value>) -> Option<Map<String, Value>> {
+    let variable = path_of(ORIGINALS_LOCATION, "", false).into_iter().try_fold(pod, |parent, segment| match parent {
+        Value::Array(items) => items.iter().find(|item| item["name"] == segment),
+        _ => parent.get(segment),
+    });
+    let stored: Option<Value> = variable.and_then(|variable| serde_json::from_str(variable["value"].as_str()?).ok());
+    for (key, original) in originals.iter_mut().filter(|(_, original)| **original == ORIGINALS_LOCATION) {
+        original.clone_from(stored.as_ref()?.get(key)?);
+    }
+    Some(originals)
 }
 
 /// Reconstructs the changes that injection made to a StatefulSet that has no annotation `dkron-ha.io/status`.

@@ -79,6 +79,23 @@ fn the_status_annotation_restores_the_plain_set() {
     assert_eq!(run_on_injected_set("uninject")["spec"], stateful_set(&read(recorded("plain.yaml")))["spec"]);
 }
 
+/// The releases 43cc76b to 7b304a4 wrote the original values of the dkron container into the annotation itself.
+#[test]
+fn the_status_annotation_restores_the_plain_pod() {
+    let status = r#"{"version":"0.1.0","container":"dkron","added":["initContainers/dkron-ha-install"],
+        "was":{"container/command":["dkron","agent"],"container/lifecycle":{"preStop":{"exec":{"command":["leave"]}}}}}"#;
+    let wrapped = json!({"name": "dkron", "command": ["/dkron-ha/dkron-ha-init", "run", "--", "dkron", "agent"]});
+    let mut pod = json!({
+        "kind": "Pod",
+        "metadata": {"labels": {"dkron-ha.io/injected": "true"}, "annotations": {"dkron-ha.io/status": status}},
+        "spec": {"initContainers": [{"name": "dkron-ha-install"}], "containers": [wrapped]},
+    });
+    assert_eq!(dkron_ha::injection::uninject::uninject(&mut pod), [""; 0]);
+    let lifecycle = json!({"preStop": {"exec": {"command": ["leave"]}}});
+    let plain = json!({"name": "dkron", "command": ["dkron", "agent"], "lifecycle": lifecycle});
+    assert_eq!(pod["spec"], json!({"containers": [plain]}));
+}
+
 /// This test generates the CA keys instead of reading a recorded Secret, so that the repository holds no private key.
 #[test]
 fn the_secret_with_the_ca() {

@@ -2,6 +2,8 @@
 
 use core::net::IpAddr;
 
+use crate::common::text::leading_name;
+
 /// Which servers dkron is configured to join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Joins<'a> {
@@ -42,6 +44,11 @@ pub fn summarize_query(value: &str) -> Option<String> {
         .replace(['"', '\'', '\\'], "");
     let settings = QUERY_KEYS.iter().filter_map(|key| Some(format!("{key}={}", query_setting(&query, key)?)));
     Some(settings.collect::<Vec<_>>().join(" "))
+}
+
+/// Returns the part of a join address or a discovery query that is safe to print.
+pub fn describe_join_target(value: &str) -> String {
+    summarize_query(value).unwrap_or_else(|| leading_name(value))
 }
 
 fn query_setting<'a>(query: &'a str, key: &str) -> Option<&'a str> {

@@ -3,6 +3,7 @@
 use crate::common::config::options::{InvalidOptionValue, Options, TABLE};
 use crate::common::diagnostics;
 use crate::common::names::{DOMAIN, annotation};
+use crate::common::text::leading_name;
 use crate::injection::json::{Pointer, StringMap};
 use crate::injection::verdict::{Rejection, truncate};
 
@@ -46,7 +47,7 @@ fn invalid_value(path: Pointer, value: &str, cause: &InvalidOptionValue) -> Reje
     Rejection {
         code: diagnostics::MALFORMED_ANNOTATION,
         path,
-        problem: format!("invalid value {:?}", truncate(value, 60)),
+        problem: format!("invalid value {:?}", truncate(&leading_name(value), 60)),
         fix: cause.to_string(),
     }
 }

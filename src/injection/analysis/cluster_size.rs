@@ -3,6 +3,7 @@
 use crate::common::config::options::{is_valid_cluster_size, parse_cluster_size};
 use crate::common::diagnostics;
 use crate::common::names::env;
+use crate::common::text::leading_name;
 use crate::injection::container::Container;
 use crate::injection::container::sourced::{Source, Sourced};
 use crate::injection::json::Pointer;
@@ -81,7 +82,7 @@ fn invalid_size(path: Pointer, setting: &str, value: &str) -> Rejection {
     Rejection {
         code: diagnostics::MALFORMED_SIZE,
         path,
-        problem: format!("{setting} is {value:?}, which is not a valid cluster size"),
+        problem: format!("{setting} is {:?}, which is not a valid cluster size", leading_name(value)),
         fix: "use a whole number from 1 to 99".into(),
     }
 }

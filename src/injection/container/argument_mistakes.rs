@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::ffi::OsStr;
 
 use crate::common::dkron_args::{AGENT_SUBCOMMAND, is_dkron, is_shell, split_flag};
+use crate::common::text::leading_name;
 
 /// Describes the first mistake in the command line of a container that has a dkron image.
 pub fn find_mistake(command: &[Cow<'_, str>], args: &[Cow<'_, str>]) -> Option<String> {
@@ -34,7 +35,7 @@ fn describe_mistake(command_line: &[&str], has_command: bool) -> Option<String> 
                 agent_args.next();
             }
         } else if is_long_flag_with_one_dash(arg) {
-            return Some(format!("dkron flags need two dashes: -{arg}"));
+            return Some(format!("dkron flags need two dashes: -{}", leading_name(arg)));
         }
     }
     None

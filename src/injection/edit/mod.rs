@@ -8,10 +8,11 @@ pub mod volumes;
 use serde::{Serialize, Serializer};
 
 use super::object::Metadata;
-use crate::common::names::annotation;
+use crate::common::names::{annotation, env};
 use crate::injection::json::{Operation, Patch, Pointer, Raw, StringMap, WithRaw, to_raw};
+pub use status::ORIGINALS_LOCATION;
 use status::Record;
-use values::Named;
+use values::{EnvEntry, Named};
 
 /// If two JSON texts together have at least this many bytes, they are compared as text and not parsed, because a parsed
 /// value takes about 50 times as much memory as its text.
@@ -154,6 +155,15 @@ impl Edit {
 
     pub fn into_patch(self) -> Patch {
         self.patch
+    }
+
+    /// Stores the original values of the dkron container in the container at `installer_path`, which this patch must
+    /// have added without variables.
+    pub fn write_container_originals(&mut self, installer_path: &Pointer) {
+        if let Some(originals) = self.record.container_originals() {
+            let variables = [EnvEntry::value(env::ORIGINALS, originals.get())];
+            self.patch.push(Operation::Add, installer_path.key("env").into_string(), &variables);
+        }
     }
 
     /// Writes the record of all changes so far into the annotation `dkron-ha.io/status`. The annotations map must

@@ -3,14 +3,22 @@
 //! Each change is recorded under a *record key*, such as `labels/dkron-ha.io/cluster` or `container/env/POD_IP`. Record
 //! keys identify list items by name, because other webhooks can shift their indexes. The prefix `container/` means the
 //! dkron container. Record keys are stored in the object, so their format must not change.
+//!
+//! Log collectors export annotations, and anything in the dkron container can hold a secret: its command, the headers
+//! of a probe, or a hook. So the original values of that container stay in the pod's spec, in a variable of the init
+//! container, and the annotation only says where they are.
 
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use crate::injection::json::{Raw, to_raw};
 
-/// The maximum total size of the replaced and removed values that `dkron-ha.io/status` stores for `uninject`. It must
-/// leave room for the user's annotations, because Kubernetes limits all annotations of an object to 256 KiB in total.
+/// What the annotation has in place of each original value of the dkron container. Releases up to 0.3.0 take it for the
+/// value, and print a pod that the API server rejects, because none of those fields can be a string.
+pub const ORIGINALS_LOCATION: &str = "initContainers/dkron-ha-install/env/DKRON_HA_ORIGINALS";
+
+/// The maximum total size of the replaced and removed values that are stored for `uninject`. Kubernetes limits all
+/// annotations of an object to 256 KiB in total, and Linux limits a variable to 128 KiB.
 const MAX_RECORDED_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
@@ -28,6 +36,22 @@ struct Original {
     value: Box<RawValue>,
 }
 
+impl Original {
+    fn may_hold_secret(&self) -> bool {
+        self.record_key.starts_with("container/")
+    }
+}
+
+/// The originals that the annotation must not contain, which are written as an object with their record keys.
+struct ContainerOriginals<'a>(&'a [Original]);
+
+impl Serialize for ContainerOriginals<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let originals = self.0.iter().filter(|original| original.may_hold_secret());
+        serializer.collect_map(originals.map(|original| (&original.record_key, &original.value)))
+    }
+}
+
 /// The value of the annotation. It is stored as a string, so the order of the fields must not change.
 #[derive(Serialize)]
 struct Status<'a> {
@@ -35,12 +59,16 @@ struct Status<'a> {
     /// The name of the dkron container.
     container: &'a str,
     added: &'a [String],
-    #[serde(serialize_with = "serialize_by_key")]
+    #[serde(serialize_with = "serialize_without_secrets")]
     was: &'a [Original],
 }
 
-fn serialize_by_key<S: Serializer>(originals: &[Original], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map(originals.iter().map(|original| (&original.record_key, &original.value)))
+fn serialize_without_secrets<S: Serializer>(originals: &[Original], serializer: S) -> Result<S::Ok, S::Error> {
+    let location = to_raw(&ORIGINALS_LOCATION);
+    let entries = originals
+        .iter()
+        .map(|original| (&original.record_key, if original.may_hold_secret() { &location } else { &original.value }));
+    serializer.collect_map(entries)
 }
 
 impl Record {
@@ -57,6 +85,11 @@ impl Record {
             self.original_bytes = bytes;
             self.originals.push(Original { record_key, value: to_raw(&old) });
         }
+    }
+
+    /// Returns the value of the variable at [`ORIGINALS_LOCATION`], if the annotation refers to it.
+    pub fn container_originals(&self) -> Option<Box<RawValue>> {
+        self.originals.iter().any(Original::may_hold_secret).then(|| to_raw(&ContainerOriginals(&self.originals)))
     }
 
     /// Returns the value of the annotation.

@@ -445,6 +445,7 @@ impl PodInjection<'_, '_> {
         let warnings = if self.is_reinjection {
             Vec::new()
         } else {
+            edit.write_container_originals(&Pointer::new("/spec/initContainers/0"));
             edit.write_status(metadata, &metadata_path, &self.workload.container.spec.name);
             self.warnings
         };

@@ -53,11 +53,18 @@ fn remove_values(error: &str) -> String {
         let quoted;
         (quoted, rest) = split_at_closing_quote(after);
         let is_flag = quoted.starts_with("--") && quoted.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-        without_quotes.extend([before, if is_flag { quoted } else { REMOVED }]);
+        // A flag keeps its quotes for now, which show that no value follows it.
+        without_quotes.extend(if is_flag { [before, "\"", quoted, "\""] } else { [before, "", REMOVED, ""] });
     }
     without_quotes.push_str(rest);
     let mut words = Vec::new();
+    let mut follows_flag = false;
     for word in without_quotes.split_whitespace() {
+        // dkron quotes a whole argument that it does not know, such as `--password VALUE` in a single item of `args`.
+        if std::mem::replace(&mut follows_flag, word.len() > 1 && word.starts_with('-')) {
+            words.push(REMOVED.to_owned());
+            break;
+        }
         // A value can contain spaces, so nothing after its start is kept.
         if let Some((name, _)) = word.split_once('=').filter(|(name, _)| !could_be_secret(name)) {
             words.push(format!("{name}={REMOVED}"));
@@ -65,7 +72,7 @@ fn remove_values(error: &str) -> String {
         }
         words.push(if could_be_secret(word) { REMOVED } else { word }.to_owned());
     }
-    words.join(" ")
+    words.join(" ").replace('"', "")
 }
 
 fn could_be_secret(word: &str) -> bool {
@@ -99,6 +106,7 @@ mod tests {
                 "unknown shorthand flag: 'p' in -password=a hunter2",
                 "unknown shorthand flag: 'p' in -password=[removed]",
             ),
+            ("unknown flag: --mail-password open sesame", "unknown flag: --mail-password [removed]"),
             ("Post https://hooks.example/hunter2: refused", "Post [removed] refused"),
             ("invalid key kPpdjphiipNSsjd4QHWbkA== given", "invalid key [removed] given"),
             (r#"parsing "hunter2"#, "parsing [removed]"),

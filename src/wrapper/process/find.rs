@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::Access;
 
 use crate::common::names::DOMAIN;
+use crate::common::text::leading_name;
 
 /// The locations of dkron in images from 3.2 on, in older images, and in distribution packages.
 const DKRON_LOCATIONS: [&str; 3] = ["/usr/local/bin/dkron", "/opt/local/dkron/dkron", "/usr/bin/dkron"];
@@ -16,7 +17,7 @@ const DEFAULT_PATH: &str = "/usr/local/bin:/bin:/usr/bin";
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FindError {
-    #[error("{}: not found", .0.display())]
+    #[error("{}: not found", leading_name(&.0.to_string_lossy()))]
     NotFound(OsString),
     /// None of these locations contains dkron.
     #[error("dkron was not found in this image (tried {0:?}); set its command in the annotation {DOMAIN}/command")]

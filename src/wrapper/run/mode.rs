@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::context::RunContext;
 use super::launcher::Launcher;
-use crate::common::dkron_args::{Joins, OwnNames, summarize_query};
+use crate::common::dkron_args::{Joins, OwnNames, describe_join_target, summarize_query};
 use crate::wrapper::command::{ConfiguredRole, parse_join_hosts};
 use crate::wrapper::polling::survey;
 use crate::wrapper::unmanaged::UnmanagedServer;
@@ -61,7 +61,7 @@ fn find_other_servers(context: &RunContext<'_>) -> Option<UnmanagedServer> {
     // A cluster that dkron-ha has already formed stays managed. The address is then a leftover.
     let has_marker = context.data_dir().is_some_and(|directory| directory.inspect().marker.is_some());
     let is_formed = has_marker || context.survey_peers().iter().any(|peer| peer.is_formed);
-    (!is_formed).then(|| UnmanagedServer::JoinsOtherServers(address.to_owned()))
+    (!is_formed).then(|| UnmanagedServer::JoinsOtherServers(describe_join_target(address)))
 }
 
 /// Whether `host` is an IP address that a script may have looked up for a server of this StatefulSet, or for a Service.

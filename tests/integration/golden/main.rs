@@ -10,6 +10,7 @@ mod malformed_requests;
 mod other_tools;
 mod readme;
 mod scheduling;
+mod secrets;
 mod server;
 mod uninject;
 

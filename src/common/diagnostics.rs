@@ -19,7 +19,7 @@ pub const DOCS_URL: &str = match option_env!("DKRON_HA_RELEASE_DOCS") {
 /// | 2xx | a bug in dkron-ha; the webhook responds with HTTP 500, so the `failurePolicy` applies |
 /// | 3xx | reported by the wrapper at run time |
 /// | 4xx | a problem with job backup |
-/// | 5xx | found by `dkron-ha check` or by the controller |
+/// | 5xx | found by `dkron-ha check`, `uninject` or the controller |
 /// | 6xx | a problem that keeps jobs from running |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Code {
@@ -141,7 +141,8 @@ codes! {
     REJECTED_BY_POLICY = 511, "an admission policy rejects the pod";
     WRAPPER_PORT_BLOCKED = 512, "the servers cannot reach each other on the wrapper's port";
     MONITORING_NOT_SELECTED = 513, "no Prometheus loads the monitors or the alert rules";
-    NAMESPACE_TOO_LARGE = 520, "the namespace's dkron objects are too large for the controller";
+    NAMESPACE_TOO_LARGE = 514, "the namespace's dkron objects are too large for the controller";
+    POLICY_NEEDS_INJECTION = 520, "a NetworkPolicy selects a label that pods lose without injection";
 
     JOB_BLOCKED = 601, "a job is blocked by an execution whose result was lost";
     RUNS_MISSED = 602, "runs were due but did not start";

@@ -7,4 +7,3 @@ resources:
 - servers.yaml
 - agents.yaml
 - network-policies.yaml
-- dkron-ha-policies.yaml

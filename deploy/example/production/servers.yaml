@@ -28,6 +28,7 @@ spec:
         - name: DKRON_ENCRYPT
           valueFrom:
             secretKeyRef: {name: dkron-gossip, key: key}
+        - {name: DKRON_RETRY_JOIN, value: dkron} # Lets the servers find each other if you opt out of dkron-ha.
         ports:
         - {name: http, containerPort: 8080}
         readinessProbe:

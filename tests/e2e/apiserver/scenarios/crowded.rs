@@ -142,7 +142,7 @@ pub fn namespace_over_the_limit_fails_alone_with_an_event(cluster: &Cluster) -> 
         Ok(kubectl.list_json("events", name)?.into_iter().find(|event: &Value| event["reason"] == "NamespaceTooLarge"))
     })?;
     let message = event["message"].as_str().unwrap_or_default();
-    ensure!(["DKHA-520", "16 MiB", "statefulsets"].iter().all(|text| message.contains(text)), "{message}");
+    ensure!(["DKHA-514", "16 MiB", "statefulsets"].iter().all(|text| message.contains(text)), "{message}");
     new_controller_managed_namespace(cluster, "beside-too-large")?;
 
     namespace.run(&["delete", "rolebinding", SERVER_ACCOUNT])?;

@@ -1,25 +1,30 @@
 //! `dkron-ha uninject`: undoes the injection in manifest files or in a live StatefulSet.
 
+mod policies;
+
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use anyhow::ensure;
 use clap::{ArgGroup, Args};
 use hyper::Method;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::Client;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::exit::Exit;
 use super::input::read_documents;
 use super::kubernetes::ClusterFlags;
 use crate::cli::api_client;
+use crate::cli::api_client::list::list_by_namespace;
 use crate::common::k8s::manifest;
 use crate::injection::uninject::{has_join_configuration, is_injected, uninject, uninject_live};
 
 /// Remove dkron-ha from manifest files or from a live StatefulSet
 ///
 /// Removes what was injected and restores what was replaced. Prints a warning to stderr for each original value that is
-/// no longer known.
+/// no longer known, and for each network policy that selects a label of injected pods.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("input").required(true))]
 pub struct Uninject {
@@ -66,6 +71,8 @@ impl Uninject {
         for document in &mut documents {
             let mut object: Value = serde_json::from_str(&document.json)?;
             warnings.extend(uninject(&mut object));
+            let found = policies::find_in_document(&object);
+            warnings.extend(found.iter().filter_map(|policy| policies::warning(policy, policies::INJECTED_LABELS)));
             document.json = object.to_string();
         }
         Ok(Output { stdout: manifest::write(&documents)?, warnings })
@@ -83,7 +90,8 @@ impl Uninject {
              add one, or use --force"
         );
         let original = set.clone();
-        let warnings = uninject_live(&mut set);
+        let mut warnings = uninject_live(&mut set);
+        warnings.extend(check_live_policies(client).await);
 
         // Make the patch fail if the spec has changed since it was read, by testing `metadata.generation`. Testing
         // `resourceVersion` would be too strict, because that also changes with every status update.
@@ -97,5 +105,17 @@ impl Uninject {
         }
         json_patch::merge(&mut stored, &json!({"metadata": {"managedFields": null}, "status": null}));
         Ok(Output { stdout: manifest::to_yaml(&stored.to_string())?, warnings })
+    }
+}
+
+/// Returns warnings about the network policies of the namespace. A user who may not list them can still opt out.
+async fn check_live_policies(client: &Client) -> Vec<String> {
+    let path = format!("/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies", client.default_namespace());
+    match list_by_namespace(client, &path, "", |_| true).await {
+        Ok(objects) => {
+            let found = objects.values().flatten().filter_map(|object| NetworkPolicy::deserialize(object).ok());
+            found.filter_map(|policy| policies::warning(&policy, policies::LABELS_LOST_BY_LIVE_SET)).collect()
+        }
+        Err(error) => vec![policies::unchecked_warning(&error)],
     }
 }

@@ -153,7 +153,7 @@ struct Skip {
 }
 
 fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
-    let policies = ["policies::", "production::survives_maintenance"]
+    let policies = ["policies::", "production::survives"]
         .map(|name_prefix| policy_enforcer::skip_reason(assets).map(|reason| Skip { name_prefix, reason }));
     let certificates = cert_manager::skip_reason(assets).map(|reason| Skip { name_prefix: "certificates::", reason });
     let alerts = prometheus::program()

@@ -63,7 +63,7 @@ const MAX_STALL_ATTEMPTS: usize = 12;
 /// The time limit for replacing three servers when some of them are uninjected. It is this long for two reasons. If an
 /// uninjected server stops without leaving the cluster, its replacement cannot use the same Serf node name for up to a
 /// minute. And an uninjected leader adds servers to the Raft configuration only once a minute.
-const ROLLOUT_LIMIT: Duration = seconds(300);
+pub const ROLLOUT_LIMIT: Duration = seconds(300);
 
 pub fn opts_in_without_volumes(cluster: &Cluster) -> Result<()> {
     test_opt_in(cluster, RUNNING_MANIFEST, "without volumes, OrderedReady")

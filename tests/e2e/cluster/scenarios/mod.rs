@@ -172,6 +172,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 43] = [
     ("job_recovery::benchmark::many_jobs", job_recovery::benchmark::many_jobs),
     ("job_recovery::benchmark::many_jobs_with_a_history", job_recovery::benchmark::many_jobs_with_a_history),
     ("production::survives_maintenance", production::survives_maintenance),
+    ("production::survives_opting_out", production::survives_opting_out),
     ("policies::default_deny", policies::default_deny),
     ("outage::webhook_down", outage::webhook_down),
     ("check::reports_each_fault", check::reports_each_fault),

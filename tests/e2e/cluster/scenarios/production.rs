@@ -1,25 +1,31 @@
 //! Deploys `deploy/example/production` with the commands of `docs/production.md`.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
+use std::time::Instant;
 use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::label::INJECT;
 use dkron_ha::common::names::port::{DKRON_HTTP, DKRON_RPC};
 use serde_json::json;
 use test_support::markdown;
 use test_support::pod_client::jobs;
+use test_support::report::Row;
 use test_support::wait::wait_until;
 use test_support::workload::jobs::{Tag, full};
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
 use crate::images::DKRON;
+use crate::leader_watcher::LeaderWatcher;
 use crate::network::CONTROL_PLANE_IP;
 use crate::policy_enforcer::PolicyEnforcer;
-use crate::servers::Servers;
+use crate::report::RowExt as _;
+use crate::servers::{Servers, job_names};
 
 use super::job_recovery::run_cli;
 use super::job_runs::{LoadedCluster, restart_agents, restart_servers};
-use super::{STARTUP_TIMEOUT, nodes, policies, seconds};
+use super::{STARTUP_TIMEOUT, adoption, nodes, policies, seconds};
 
 const GUIDE: &str = include_str!("../../../../docs/production.md");
 const EXAMPLE_DIR: &str = "deploy/example/production";
@@ -47,7 +53,7 @@ pub fn survives_maintenance(cluster: &Cluster) -> Result<()> {
     nodes::ensure_three_nodes(cluster)?;
     let _enforcer = PolicyEnforcer::start(cluster)?;
     let servers = deploy(cluster)?;
-    admits_only_labelled_clients(&servers)?;
+    admits_only_labelled_clients(&servers, servers.leader_address()?)?;
     let mut loaded = LoadedCluster { cluster, workload: servers.start_workload(full(&Tag::agent()))? };
     wait_for_clean_check(&servers)?;
     let results = [
@@ -60,6 +66,47 @@ pub fn survives_maintenance(cluster: &Cluster) -> Result<()> {
         wait_for_clean_check(&servers),
     ];
     results.into_iter().collect()
+}
+
+/// Enforces the network policies, and opts the servers and then the agents out of injection. The servers must keep their
+/// quorum, the agents must still run jobs, and the policies must still keep other pods out.
+pub fn survives_opting_out(cluster: &Cluster) -> Result<()> {
+    let _enforcer = PolicyEnforcer::start(cluster)?;
+    let servers = deploy(cluster)?;
+    adoption::create_idle_jobs(servers.leader_address()?)?;
+    let watcher = LeaderWatcher::via_pods(&servers);
+    let started_at = Instant::now();
+    let output = run_cli(&servers, &["uninject", "dkron"])?.ok()?;
+    servers.wait_for_rollout(adoption::ROLLOUT_LIMIT)?;
+    adoption::wait_for_leader(&servers, adoption::ROLLOUT_LIMIT)?;
+    servers.wait_for_voters(&servers.list()?, adoption::ROLLOUT_LIMIT)?;
+    let rollout_time = started_at.elapsed();
+    let stats = watcher.finish()?;
+
+    let opt_out = json!({"spec": {"template": {"metadata": {"labels": {INJECT: "false"}}}}});
+    servers.run_kubectl(&["patch", "deployment/dkron-agent", "--patch", &opt_out.to_string()])?;
+    wait_until("all pods to be uninjected", adoption::ROLLOUT_LIMIT, || {
+        let pods: Vec<_> = servers.list()?.into_iter().chain(servers.list_agents()?).collect();
+        Ok((pods.len() == 5 && pods.iter().all(|pod| pod.is_ready && !pod.is_injected())).then_some(()))
+    })?;
+    let leader = adoption::wait_for_leader(&servers, STARTUP_TIMEOUT)?;
+    let jobs_kept = job_names(leader)?.len();
+    jobs::create(leader, "after-leaving", "@every 2s", "true", &json!({"worker": "cron:1"}))?;
+    wait_until("a job to succeed on an uninjected agent", STARTUP_TIMEOUT, || {
+        let mut executions = jobs::Executions::new();
+        jobs::executions(leader, "after-leaving", &mut executions)?;
+        Ok(executions.values().any(|run| run.success && run.node.starts_with("dkron-agent-")).then_some(()))
+    })?;
+    admits_only_labelled_clients(&servers, leader)?;
+
+    let expected = "three plain voters and all jobs; <= 15 s without a leader; plain agents run jobs";
+    Row::new(cluster, "production example: opted out, with network policies enforced", expected)
+        .measure_time("three plain voters after", rollout_time)
+        .measure_time("longest leader gap", stats.longest_gap)
+        .at_most(stats.longest_gap, seconds(15), "the longest gap without a leader")
+        .check(jobs_kept == adoption::IDLE_JOB_COUNT, "jobs were lost")
+        .check(!output.stderr.contains("NetworkPolicy"), "uninject warned about a policy of the example")
+        .finish()
 }
 
 /// Copies the example, fills in its placeholder and a new namespace, and runs the guide's commands on that copy.
@@ -101,7 +148,7 @@ fn wait_for_clean_check(servers: &Servers<'_>) -> Result<()> {
 }
 
 /// A pod must reach dkron's API through the Service `dkron-api` only once it has the clients' label.
-fn admits_only_labelled_clients(servers: &Servers<'_>) -> Result<()> {
+fn admits_only_labelled_clients(servers: &Servers<'_>, leader: Ipv4Addr) -> Result<()> {
     let pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -117,7 +164,6 @@ fn admits_only_labelled_clients(servers: &Servers<'_>) -> Result<()> {
     });
     servers.kubectl.apply(&pod.to_string(), &[])?.ok()?;
     servers.run_kubectl(&["wait", "--for=condition=Ready", "--timeout=60s", "pod/client"])?;
-    let leader = servers.leader_address()?;
     ensure!(!policies::can_connect(servers, "client", leader, DKRON_HTTP)?, "a pod without the label reaches dkron");
     servers.run_kubectl(&["label", "pod/client", "dkron-client=true"])?;
     wait_until("the labelled client to reach dkron's API", STARTUP_TIMEOUT, || {

@@ -1,6 +1,7 @@
 //! Runs `kubectl` as a user would, isolated from the developer's own kubeconfig and environment.
 
 use std::fs;
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -56,7 +57,7 @@ impl Kubectl {
     pub fn with_token(&self, token: &str) -> Result<Self> {
         let mut config = self.config()?;
         config["users"][0]["user"] = json!({"token": token.trim()});
-        let kubeconfig = tempfile::Builder::new().suffix(".kubeconfig").tempfile_in(&self.home)?.keep()?.1;
+        let kubeconfig = self.kubeconfig.with_extension(format!("{:x}.kubeconfig", RandomState::new().hash_one(token)));
         fs::write(&kubeconfig, config.to_string()).context("writing a kubeconfig")?;
         Ok(Self { kubeconfig, ..self.clone() })
     }

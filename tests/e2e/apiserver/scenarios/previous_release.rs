@@ -15,6 +15,9 @@ use crate::installed_objects::{ObjectsByName, compare, fetch_live, index_by_name
 
 const COMMIT: &str = "7b304a4";
 
+/// Installs this release if its argument is true, and otherwise the previous one.
+type Install<'a> = &'a dyn Fn(bool) -> Result<command::Output>;
+
 /// Whether the repository has the release's commit. A shallow clone does not.
 pub fn is_available() -> bool {
     git().args(["cat-file", "-e", &format!("{COMMIT}:deploy")]).output().is_ok_and(|output| output.status.success())
@@ -39,8 +42,10 @@ pub fn upgrades_goes_back_and_uninstalls_with_every_method(cluster: &Cluster) ->
     let new_manifests = manifests_yaml(&[])?;
     let old_objects = kubectl.run(&["create", "--dry-run=client", "-o=json", "-f=-"], Some(&old_manifests))?;
     let old_objects = old_objects.ok()?.json_stream()?;
-    let stored_old =
-        || anyhow::Ok(index_by_name(&Vec::from_iter(fetch_live(kubectl, &old_objects)?.into_iter().map(normalize))));
+    let stored_old = || {
+        let stored: Vec<_> = fetch_live(kubectl, &old_objects)?.into_iter().map(normalize).collect();
+        anyhow::Ok(index_by_name(&stored))
+    };
 
     kubectl.apply(&new_manifests, &[])?.ok()?;
     let new_installation = stored_installation(kubectl)?;
@@ -52,7 +57,7 @@ pub fn upgrades_goes_back_and_uninstalls_with_every_method(cluster: &Cluster) ->
         let chart = format!("{}/helm/dkron-ha", if is_new { DEPLOY_DIR } else { &old_deploy });
         helm.run(&["upgrade", "--install", INSTALLATION, &chart, "-n", INSTALLATION, "--create-namespace"])?.ok()
     };
-    let methods: [(&str, &dyn Fn(bool) -> Result<command::Output>); 3] =
+    let methods: [(&str, Install<'_>); 3] =
         [("manifests", &with_manifests), ("kustomize", &with_kustomize), ("Helm", &with_helm)];
     for (method, install) in methods {
         install(false)?;

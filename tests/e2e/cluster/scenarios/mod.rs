@@ -139,7 +139,7 @@ pub const MULTI_NODE: [(&str, Scenario); 11] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 43] = [
+pub const EXCLUSIVE: [(&str, Scenario); 44] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),

@@ -53,7 +53,7 @@ fn pod_selectors(spec: &NetworkPolicySpec) -> Vec<&LabelSelector> {
     let sources = spec.ingress.iter().flatten().flat_map(|rule| rule.from.iter().flatten());
     let destinations = spec.egress.iter().flatten().flat_map(|rule| rule.to.iter().flatten());
     let peers = sources.chain(destinations).filter_map(|peer| peer.pod_selector.as_ref());
-    peers.chain(Option::from(&spec.pod_selector)).collect()
+    peers.chain(&spec.pod_selector).collect()
 }
 
 fn uses_label(selector: &LabelSelector, key: &str) -> bool {

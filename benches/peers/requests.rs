@@ -108,6 +108,10 @@ pub fn extract_additions(response: &[u8]) -> Result<Value> {
     let mut additions = json!({});
     for operation in patch {
         let path = operation["path"].as_str().context("a patch operation has no path")?.replace("~1", "/");
+        if path == "/spec/initContainers/0/env" {
+            additions["initContainers"][0]["env"] = operation["value"].clone();
+            continue;
+        }
         // A path that ends in `/-` appends to a list.
         let list_path = path.strip_suffix("/-");
         let field = list_path.unwrap_or(&path).rsplit('/').next().unwrap_or_default();

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use dkron_ha::common::names::{annotation, path};
+use dkron_ha::common::names::{annotation, env, path};
 use serde_json::{Value, json};
 
 /// The API server names a pod's token volume with this prefix and a random suffix.
@@ -27,9 +27,19 @@ pub fn normalize_injected(mut object: Value) -> Value {
     }
     if object["kind"] == "Pod" {
         normalize_volumes(&mut object);
+        remove_container_originals(&mut object);
     }
     normalize_status_annotation(&mut object);
     object
+}
+
+/// Removes the variable to which the annotation `dkron-ha.io/status` refers for the dkron container's original values.
+fn remove_container_originals(pod: &mut Value) {
+    if let Some(installer) = pod.pointer_mut("/spec/initContainers/0").and_then(Value::as_object_mut)
+        && installer.get("env").is_some_and(|variables| variables[0]["name"] == env::ORIGINALS)
+    {
+        installer.shift_remove("env");
+    }
 }
 
 fn normalize_volumes(pod: &mut Value) {

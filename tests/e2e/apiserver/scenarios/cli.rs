@@ -14,7 +14,7 @@ use crate::namespace::Namespace;
 use crate::program::dkron_ha;
 
 /// Runs `dkron-ha` with the credentials and the default namespace of `kubectl`.
-fn run_cli(kubectl: &Kubectl, arguments: &[&str]) -> Result<Output> {
+pub fn run_cli(kubectl: &Kubectl, arguments: &[&str]) -> Result<Output> {
     dkron_ha(&[arguments, &["--kubeconfig", &kubectl.kubeconfig.to_string_lossy()]].concat(), "")
 }
 

@@ -17,6 +17,7 @@ mod guard;
 mod installation;
 mod job_backup;
 mod leader_last;
+mod leaving;
 mod lockout;
 mod manifests;
 mod metadata_updates;
@@ -31,6 +32,7 @@ mod rendered;
 mod rights;
 mod samples;
 mod scale;
+mod secrets;
 mod sidecar;
 mod smoke;
 mod stateful_set;
@@ -126,6 +128,8 @@ scenarios! {
     assigned_users::injected_pods_and_webhook_pods_are_accepted,
     opt_in::existing_set_is_injected_only_on_restart,
     opt_out::injected_set_stays_injected,
+    leaving::uninject_warns_about_policies_that_select_injected_labels,
+    secrets::reach_no_annotation_warning_event_or_log,
     rejections::unknown_annotation_suggests_the_closest_name,
     rejections::invalid_annotation_lists_the_allowed_values,
     warnings::common_manifests_cause_no_warning,

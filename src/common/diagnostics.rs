@@ -142,7 +142,7 @@ codes! {
     WRAPPER_PORT_BLOCKED = 512, "the servers cannot reach each other on the wrapper's port";
     MONITORING_NOT_SELECTED = 513, "no Prometheus loads the monitors or the alert rules";
     NAMESPACE_TOO_LARGE = 514, "the namespace's dkron objects are too large for the controller";
-    POLICY_NEEDS_INJECTION = 520, "a network policy selects a label that pods lose without injection";
+    POLICY_NEEDS_INJECTION = 515, "a network policy selects a label that pods lose without injection";
 
     JOB_BLOCKED = 601, "a job is blocked by an execution whose result was lost";
     RUNS_MISSED = 602, "runs were due but did not start";

@@ -87,7 +87,7 @@ mod tests {
                 json!({"podSelector": {}, "egress": [{"to": [{"podSelector": selector}]}]}),
             ] {
                 let text = warnings(&spec).concat();
-                assert!(text.starts_with("DKHA-520: NetworkPolicy a[2J selects dkron-ha.io/leader,"), "{spec}: {text}");
+                assert!(text.starts_with("DKHA-515: NetworkPolicy a[2J selects dkron-ha.io/leader,"), "{spec}: {text}");
             }
         }
     }

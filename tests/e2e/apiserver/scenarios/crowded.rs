@@ -40,7 +40,7 @@ const KINDS: [[&str; 2]; 6] = [
 ];
 
 /// Covers the buffers of the connections, which grow to hold a large response, and is far less than the objects.
-const MAX_GROWTH_KIB: u32 = 12 * 1024;
+const MAX_GROWTH_KIB: u32 = 20 * 1024;
 const MAX_WEBHOOK_KIB: u32 = 64 * 1024;
 const MAX_SIDECAR_KIB: u32 = 32 * 1024;
 

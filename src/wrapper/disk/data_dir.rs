@@ -138,7 +138,8 @@ impl DataDir {
             entries => entries?,
         };
         let mut names = entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<BTreeSet<_>>>()?;
-        names.retain(|name| !name.as_encoded_bytes().ends_with(b".tmp"));
+        // A snapshot is named `TERM-INDEX-TIME`. At every start, Raft also creates the file `permTest` here for a moment.
+        names.retain(|name| matches!(name.as_encoded_bytes(), [b'0'..=b'9', .., b'0'..=b'9']));
         Ok(names)
     }
 
@@ -319,7 +320,8 @@ mod tests {
 
     #[test]
     fn lists_only_complete_snapshots() {
-        let (_directory, data_dir) = data_dir_with(&["raft/snapshots/3-17-1/", "raft/snapshots/3-90-2.tmp/"]);
+        let (_directory, data_dir) =
+            data_dir_with(&["raft/snapshots/3-17-1/", "raft/snapshots/3-90-2.tmp/", "raft/snapshots/permTest"]);
         assert_eq!(data_dir.snapshots().expect("a list"), ["3-17-1".into()].into());
         assert!(data_dir_with(&[]).1.snapshots().expect("a list").is_empty());
     }

@@ -30,6 +30,18 @@ fn reports_two_leaders_in_the_headline() {
 }
 
 #[test]
+fn a_server_that_does_not_follow_the_leader_is_not_an_up_voter() {
+    let leader = json!({"name": "d-0", "rpcAddr": ""});
+    let servers = [
+        server("d-0", &json!({"leads": true, "leader": leader})),
+        server("d-1", &json!({})),
+        server("d-2", &json!({"leader": leader})),
+    ];
+    let status = cluster(servers).to_string();
+    assert!(status.starts_with("n/d: d-0 is the leader; 2 of 3 voters are up (quorum is 2)"), "{status}");
+}
+
+#[test]
 fn says_that_a_voter_is_still_applying_its_log() {
     let table = |is_applied: bool| {
         let state =

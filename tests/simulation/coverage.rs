@@ -41,6 +41,8 @@ counters! {
     SidecarOutage = "sidecar outages",
     DnsOutage = "DNS outages",
     NodeOutage = "node outages",
+    AddressLost = "followers whose address the leader lost",
+    LeaveReplayed = "followers that received an old leave of the leader",
     LongJob = "long-running jobs",
     UninjectedStart = "container starts without a wrapper",
     OtherProtocolStart = "container starts with another protocol version",

@@ -1,8 +1,9 @@
 //! Applies each `Operation` of a fault schedule, such as a crash, a partition or scaling, to the simulated cluster.
 
 use crate::coverage::Counter;
+use crate::dkron::LostAddress;
 use crate::kubernetes::RollingRestart;
-use crate::names::{MAIN_SET, Mask, Slot, slots_in};
+use crate::names::{MAIN_SET, Mask, Slot, ordinal_of, slots_in};
 use crate::schedule::Operation;
 use crate::world::World;
 
@@ -62,9 +63,28 @@ impl World {
                     process.busy_until = self.now + duration;
                 }
             }
+            Operation::LoseAddress { slot, outlasts_restart } => self.lose_address(slot, outlasts_restart),
+            Operation::ReplayLeave(slots) => slots_in(slots).for_each(|slot| self.replay_leave(slot)),
             Operation::SetPodKind(slots, kind) => {
                 slots_in(slots).for_each(|slot| self.sets[MAIN_SET].pod_kinds[slot] = kind);
             }
+        }
+    }
+
+    fn lose_address(&mut self, slot: Slot, outlasts_restart: bool) {
+        let Some(leader) = self.leader(MAIN_SET).filter(|leader| *leader != slot) else { return };
+        let Some(process_id) = self.dkron[slot].as_ref().map(|process| process.id) else { return };
+        if let Some(process) = self.dkron[leader].as_mut() {
+            self.coverage.count(Counter::AddressLost);
+            process.lost_address = Some(LostAddress { slot, process_id: (!outlasts_restart).then_some(process_id) });
+        }
+    }
+
+    fn replay_leave(&mut self, slot: Slot) {
+        let Some(leader) = self.leader(MAIN_SET).filter(|leader| *leader != slot) else { return };
+        if let Some(process) = self.dkron[slot].as_mut() {
+            self.coverage.count(Counter::LeaveReplayed);
+            process.serf.members[ordinal_of(leader)].seems_leaving = true;
         }
     }
 

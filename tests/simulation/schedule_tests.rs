@@ -63,6 +63,22 @@ pub fn run_mixed() -> Result<(), String> {
     run_schedules(Profile::Mixed, &Limits { split_brain: 0, entries_lost: 1, manual_recovery_percent: 4 })
 }
 
+/// Every cluster heals from a stray follower by itself, within 90 s.
+pub fn run_stray_followers() -> Result<(), String> {
+    let count = env_number("DKRON_HA_SCHEDULES").unwrap_or(DEFAULT_SCHEDULE_COUNT).min(SAMPLE_SIZE) / 4;
+    for schedule in (0..count).map(Schedule::with_only_a_stray_follower) {
+        let result = run(&schedule, false);
+        // The model's leader adds a removed server again only at its next periodic reconcile.
+        let limit = 86_000 + schedule.params.reconcile_interval;
+        let duration = result.coverage.slowest_recovery.duration;
+        if result.needs_manual_recovery || result.violation.is_some() || duration > limit {
+            let timeline = run(&schedule, true).timeline.join("\n");
+            return Err(format!("{}\n{timeline}\ndid not heal in time", report::describe_schedule(&schedule)));
+        }
+    }
+    Ok(())
+}
+
 fn run_schedules(profile: Profile, limits: &Limits) -> Result<(), String> {
     if let Some(seed) = env_number("DKRON_HA_SEED") {
         return replay(seed, profile);

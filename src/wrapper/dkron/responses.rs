@@ -57,7 +57,7 @@ pub struct JobCounters {
 /// Parses the response of `/v1/leader`. Returns `None` if there is no leader, which dkron reports as status 500.
 ///
 /// While there is no leader, dkron may also name any member that has no Raft address. So a member only counts as the
-/// leader if it is alive and has that address.
+/// leader if it is alive and has that address. It may be `leaving`, which the state machine verifies.
 ///
 /// # Errors
 /// `InvalidData` for any status other than 200 or 500, such as 401, or for a body that is not a member.
@@ -69,7 +69,7 @@ pub fn parse_leader(status: u16, body: &[u8]) -> io::Result<Option<Leader>> {
     }
     let raw: Option<RawMember> = serde_json::from_slice(body).map_err(|_| invalid_data(UNEXPECTED_BODY))?;
     let Some(raw) = raw else { return Ok(None) };
-    let is_alive = raw.status() == MemberStatus::Alive;
+    let is_alive = matches!(raw.status(), MemberStatus::Alive | MemberStatus::Leaving);
     let rpc_addr = raw.tags.and_then(|tags| tags.rpc_addr).filter(|addr| is_alive && !addr.is_empty());
     Ok(rpc_addr.map(|rpc_addr| Leader { name: raw.name, rpc_addr }))
 }
@@ -118,9 +118,11 @@ mod tests {
         r#"{"Name":"a-1","Addr":"10.0.0.2","Port":8946,"Tags":{"role":"dkron","rpc_addr":"10.0.0.2:6868"},"Status":1}"#;
 
     #[test]
-    fn only_an_alive_member_with_a_raft_address_is_the_leader() {
+    fn only_a_present_member_with_a_raft_address_is_the_leader() {
         let expected = Leader { name: "a-1".into(), rpc_addr: "10.0.0.2:6868".into() };
-        assert_eq!(parse_leader(200, VALID_LEADER.as_bytes()).expect("a valid response"), Some(expected));
+        for body in [VALID_LEADER, &VALID_LEADER.replace(r#""Status":1"#, r#""Status":2"#)] {
+            assert_eq!(parse_leader(200, body.as_bytes()).expect("a valid response").as_ref(), Some(&expected));
+        }
 
         let leaderless = [
             (500, "null"),
@@ -133,7 +135,7 @@ mod tests {
             (200, r#"{"Name":"a","tags":{"rpc_addr":"x"},"Status":1}"#),
             (200, r#"{"Name":"a","Tags":{"rpc_addr":"x"}}"#),
             (200, r#"{"Name":"a","Tags":{"rpc_addr":"x"},"Status":0}"#),
-            (200, r#"{"Name":"a","Tags":{"rpc_addr":"x"},"Status":2}"#),
+            (200, r#"{"Name":"a","Tags":{"rpc_addr":"x"},"Status":3}"#),
             (200, r#"{"Name":"a","Tags":{"rpc_addr":"x"},"Status":4}"#),
         ];
         for (status, body) in leaderless {

@@ -57,7 +57,7 @@ impl Encoder {
         );
         self.counter(
             "zombie_restarts_total",
-            "Restarts of dkron because the other servers did not see it.",
+            "Restarts of dkron because the other servers did not see it, or it did not follow their leader.",
             counters.zombie_restarts,
         );
         self.family("hand_overs_total", "counter", "Leadership transfer requests, by outcome.");

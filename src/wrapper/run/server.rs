@@ -222,7 +222,7 @@ impl<'a> Supervisor<'a> {
             Action::CompareJobs(leader) => {
                 self.requests.compare_jobs(SocketAddr::new(leader, self.context.http_port()));
             }
-            Action::Probe => self.requests.probe(),
+            Action::Probe => self.requests.probe(self.child),
             Action::WriteMarker(marker) => {
                 if let Some(data_dir) = &self.data_dir
                     && let Err(error) = data_dir.write_marker(&marker)
@@ -249,7 +249,7 @@ impl<'a> Supervisor<'a> {
         match reason {
             Reason::ApiUp(_) => config::link_to_original(&self.context.settings.run_dir),
             Reason::Restarting(RestartCause::EmptyRaft) => self.counters.stall_restarts += 1,
-            Reason::Restarting(RestartCause::UnseenByPeers) => self.counters.zombie_restarts += 1,
+            Reason::Restarting(cause) if cause.is_cut_off() => self.counters.zombie_restarts += 1,
             Reason::Crashed { code, .. } | Reason::CrashLooping(code) => return self.report_crash(reason, *code),
             _ => {}
         }

@@ -3,7 +3,7 @@
 //! The webhook points the user's liveness probe at the wrapper, so the wrapper has to detect a hung dkron itself.
 
 use super::action::Action;
-use super::reason::Reason;
+use super::reason::{Reason, RestartCause};
 use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
 
@@ -17,11 +17,14 @@ pub struct Liveness {
     next_probe: Moment,
     consecutive_timeouts: u8,
     killed: bool,
+    /// The latest probe has found a running job.
+    has_jobs: bool,
 }
 
 impl Liveness {
     /// Records the result of a probe.
-    pub fn record_probe(&mut self, timed_out: bool) {
+    pub fn record_probe(&mut self, timed_out: bool, has_jobs: bool) {
+        self.has_jobs = has_jobs;
         self.consecutive_timeouts = if timed_out { self.consecutive_timeouts.saturating_add(1) } else { 0 };
     }
 }
@@ -52,7 +55,14 @@ impl StateMachine {
     /// dkron waits for its own jobs before it exits, and the wrapper cannot see all of them.
     fn kill_deadline(&self) -> Option<Moment> {
         let signalled = self.signalled_at?;
-        let grace_period_start = if let Stage::Stopping(shutdown) = &self.stage { shutdown.since } else { signalled };
+        let grace_period_start = match &self.stage {
+            Stage::Stopping(shutdown) => shutdown.since,
+            // Restarting a server that is cut off may achieve nothing, so it is never worth a job.
+            _ if self.dkron.liveness.has_jobs && self.dkron.restart_cause.is_some_and(RestartCause::is_cut_off) => {
+                return None;
+            }
+            _ => signalled,
+        };
         let deadline = grace_period_start + self.view.grace_period().saturating_sub(times::EVENT_RESERVE);
         Some(deadline.max(signalled + times::MIN_EXIT_TIMEOUT))
     }

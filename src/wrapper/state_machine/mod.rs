@@ -19,6 +19,7 @@
 //! | `cluster_view` | what this server has observed, and queries on that data |
 //! | `start`, `wait` | when and how dkron is started |
 //! | `supervise` | what happens while dkron runs, including recovery restarts |
+//! | `rejoin` | the escalating restarts of a server that is cut off from a working cluster |
 //! | `replay` | when a server that has started has applied its Raft log |
 //! | `stop` | the graceful shutdown after SIGTERM |
 //! | `transfer`, `drain`, `full_stop` | how a shutdown protects job runs, with and without remaining servers |
@@ -48,6 +49,7 @@ mod quorum;
 mod raft;
 mod reason;
 mod recovery;
+mod rejoin;
 mod replay;
 mod reset;
 mod start;
@@ -137,8 +139,7 @@ pub struct StateMachine {
     current_reason: CurrentReason,
     /// When dkron was sent SIGTERM or SIGKILL. Cleared when it exits.
     signalled_at: Option<Moment>,
-    /// When the wrapper last began to restart dkron to fix a fault (see `RestartCause`).
-    last_restart: Option<Moment>,
+    restarts: rejoin::Restarts,
     /// The times of dkron's recent crashes, which are exits without a SIGTERM or SIGKILL from the wrapper.
     crashes: Vec<Moment>,
     /// No Raft configuration is requested before this moment, because a request is in flight or has just failed.
@@ -163,7 +164,7 @@ impl StateMachine {
             dkron: DkronProcess::default(),
             current_reason: CurrentReason::new(Reason::DiscoveringPeers, Moment::default()),
             signalled_at: None,
-            last_restart: None,
+            restarts: rejoin::Restarts::default(),
             crashes: Vec::new(),
             next_raft_read: None,
             surplus_removal_requested: None,
@@ -221,7 +222,7 @@ impl StateMachine {
             Input::Left(outcome) => self.on_leave_returned(outcome.is_ok()),
             Input::RunsListed(runs) => self.on_runs_listed(runs),
             Input::JobsCompared { local, leader } => self.dkron.replay.record(&local, &leader, self.view.now.at),
-            Input::Probed { timed_out } => self.dkron.liveness.record_probe(timed_out),
+            Input::Probed { timed_out, has_jobs } => self.dkron.liveness.record_probe(timed_out, has_jobs),
         }
     }
 
@@ -249,7 +250,7 @@ impl StateMachine {
 
     /// How often the peers and the local dkron should be polled in the current state.
     pub fn poll_intervals(&self) -> PollIntervals {
-        let is_steady = self.active_voter.started_at().is_some() && self.dkron.unseen_by_peers.started_at().is_none();
+        let is_steady = self.active_voter.started_at().is_some() && self.dkron.cut_off.started_at().is_none();
         match &self.stage {
             // Poll quickly when all servers stop, because the followers must exit within Raft's election timeout after
             // the leader has left.

@@ -50,6 +50,8 @@ pub enum Reason {
     NotInRaft(Name),
     /// Peers report this leader, but the local dkron knows none.
     NotFollowingLeader(Name),
+    /// DKHA-314: the same, after a restart or a minute.
+    StillNotFollowing(Name),
     /// Neither the local dkron nor any peer knows a leader.
     WaitingForElection,
     /// dkron exited unexpectedly with `code`, and is restarted after `backoff`.
@@ -66,6 +68,8 @@ pub enum Reason {
     VolumeUnusable(VolumeFault),
     /// The wrapper has begun to restart dkron to fix this fault.
     Restarting(RestartCause),
+    /// The leader has removed this server from Raft, because a restart alone has not made it follow.
+    RemovedToRejoin,
     /// This server is the leader, and is removing the named server from the Raft configuration because a scale-down has
     /// deleted its pod.
     RemovingSurplus(Name),
@@ -129,10 +133,19 @@ pub enum RestartCause {
     QuorumImpossible,
     /// The peers do not see this server as alive in Serf.
     UnseenByPeers,
+    /// The peers see this server, but have a leader that it does not follow.
+    NotFollowing,
     /// `/health` fails, which since dkron 4.1 means that a plugin has exited.
     Unhealthy,
     /// dkron has merged a snapshot, so its Raft state must be discarded.
     MergedSnapshot,
+}
+
+impl RestartCause {
+    /// Whether the fault is that this server is cut off from a working cluster (see the module `rejoin`).
+    pub fn is_cut_off(self) -> bool {
+        matches!(self, Self::UnseenByPeers | Self::NotFollowing)
+    }
 }
 
 /// Why the local Raft state must be discarded.
@@ -150,7 +163,9 @@ impl Reason {
             | Self::WaitingForMembers(_)
             | Self::WaitingForFirstServer(_)
             | Self::NameConflict(_) => Some(times::WAIT_LOG_INTERVAL),
-            Self::ForeignRaftState(_) | Self::NoLeader(_) => Some(times::PROBLEM_LOG_INTERVAL),
+            Self::ForeignRaftState(_) | Self::NoLeader(_) | Self::StillNotFollowing(_) => {
+                Some(times::PROBLEM_LOG_INTERVAL)
+            }
             _ => None,
         }
     }
@@ -193,6 +208,11 @@ impl fmt::Display for Reason {
                 "{leader} is the leader, but the local dkron does not follow it; \
                  if this lasts, check that both have the same --encrypt and --region, and the network between the pods"
             ),
+            Self::StillNotFollowing(leader) => write_with_code(
+                f,
+                diagnostics::NOT_FOLLOWING,
+                &format!("check that it has the same --encrypt and --region as {leader}, and ports 8946 and 6868 between them"),
+            ),
             Self::WaitingForElection => f.write_str("dkron knows no leader: waiting for an election"),
             Self::Crashed { code, backoff } if backoff.is_zero() => {
                 write!(f, "dkron exited unexpectedly with code {code}: restarting it")
@@ -232,6 +252,7 @@ impl fmt::Display for Reason {
                 "it is read-only; mount a writable volume at dkron's data directory, or check the node for disk errors",
             ),
             Self::Restarting(cause) => cause.fmt(f),
+            Self::RemovedToRejoin => f.write_str("a restart has not helped: the leader has removed this server from Raft, and will add it again"),
             Self::RemovingSurplus(server) => {
                 write!(f, "{server} was scaled away and its pod is gone: removing it from the Raft configuration")
             }
@@ -319,6 +340,10 @@ impl fmt::Display for RestartCause {
                 "the other servers do not see this server as alive: restarting dkron; \
                  if this repeats, check that all have the same --encrypt, and ports 8946 and 6868 between the pods"
             }
+            Self::NotFollowing => {
+                "the other servers have a leader that this server does not follow: restarting dkron; \
+                 if this repeats, check that all have the same --region, and port 6868 between the pods"
+            }
             Self::Unhealthy => {
                 "dkron's health check fails because a plugin has exited: restarting dkron; \
                  see dkron's log for the cause"
@@ -349,11 +374,6 @@ pub fn describe_peer(peer: &Peer, local: &LocalServer) -> Name {
         ),
     };
     description.into()
-}
-
-/// Describes a leader that the peers follow and the local dkron does not.
-pub fn describe_unfollowed_leader(leader: &Name) -> Name {
-    format!("{leader} (is the leader, but the local dkron does not follow it)").into()
 }
 
 /// Describes a server that this one is waiting for, but that is no longer part of the StatefulSet.

@@ -57,7 +57,11 @@ impl StateMachine {
             (Stage::Waiting(wait), StartMode::Join(_)) if was_removed => self.view.state_fault(wait),
             _ => None,
         };
+        if was_removed && matches!(&self.stage, Stage::Waiting(wait) if wait.has_restart_failed) {
+            self.log(Reason::RemovedToRejoin);
+        }
         let view = &mut self.view;
+        let must_discard = fault.is_some() || (was_removed && view.has_stale_raft_address());
         let mut launch = Launch { join: view.join_addresses(), bootstrap_expect: None, disk: DiskPreparation::Keep };
         match &mode {
             StartMode::Bootstrap => {
@@ -72,7 +76,7 @@ impl StateMachine {
                 view.forget_raft_state();
                 launch.disk = DiskPreparation::Quarantine;
             }
-            StartMode::Join(_) if view.has_raft_state() && (was_removed || view.is_raft_state_obsolete()) => {
+            StartMode::Join(_) if view.has_raft_state() && (must_discard || view.is_raft_state_obsolete()) => {
                 view.forget_raft_state();
                 launch.disk = DiskPreparation::MoveAside;
             }
@@ -178,7 +182,10 @@ impl ClusterView {
         // Faulty Raft state is discarded after a successful removal, which makes this a server with an empty log too.
         let needs_removal = match self.state_fault(wait) {
             Some(_) => wait.removal_requested.is_some() || self.has_quorum_elsewhere(),
-            None => !self.has_raft_state() || self.has_stale_raft_address(),
+            None if !self.has_raft_state() || self.has_stale_raft_address() => true,
+            // The Raft state is kept, as it is when a server leaves the cluster and returns.
+            None if wait.has_restart_failed => wait.removal_requested.is_some() || self.is_spare_voter(),
+            None => false,
         };
         if needs_removal && wait.removal_succeeded.is_none() {
             match (wait.removal_requested, self.leader_address()) {

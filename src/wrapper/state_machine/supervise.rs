@@ -7,7 +7,8 @@ use super::action::Action;
 use super::cluster_view::{ClusterView, Peer};
 use super::drain::Dispatches;
 use super::liveness::Liveness;
-use super::reason::{self, Reason, RestartCause, StartMode};
+use super::reason::{Reason, RestartCause, StartMode};
+use super::rejoin::Restarts;
 use super::replay::Replay;
 use super::reset::CatchUp;
 use super::transfer::Transfer;
@@ -29,8 +30,10 @@ pub struct DkronProcess {
     pub has_served: bool,
     /// Whether this dkron process has known a Raft leader at least once.
     pub has_known_leader: bool,
-    /// Since when the peers have not seen this server alive in Serf.
-    pub unseen_by_peers: ConditionTimer,
+    /// Since when this server has been cut off (see the module `rejoin`).
+    pub cut_off: ConditionTimer,
+    /// The fault for which this dkron process has been sent SIGTERM.
+    pub restart_cause: Option<RestartCause>,
     /// Since when the local dkron's `/health` endpoint has been failing.
     unhealthy: ConditionTimer,
     /// Since when the cluster has had no leader and also a Raft configuration in which too few members remain for a
@@ -38,6 +41,8 @@ pub struct DkronProcess {
     quorum_impossible: ConditionTimer,
     /// Since when this dkron process has known no Raft leader.
     leaderless: ConditionTimer,
+    /// Since when the peers have had a leader while this dkron process has known none.
+    not_following: ConditionTimer,
     /// Since when the cluster has had no leader while the local dkron's Raft configuration lists no servers.
     empty_raft: ConditionTimer,
     /// Since when the Raft configuration has listed a server whose pod was removed by a scale-down of the StatefulSet.
@@ -79,8 +84,11 @@ impl StateMachine {
         self.remove_surplus_server();
         self.track_log_replay();
 
-        let membership = self.dkron.track_membership(&self.view);
-        let restart_cause = self.dkron.check_for_restart(&self.view, self.last_restart);
+        if self.active_voter.elapsed(now) >= Some(times::UNSEEN_TIMEOUT) && self.view.cut_off().is_none() {
+            self.restarts.rejoin_attempts = 0;
+        }
+        let membership = self.dkron.track_membership(&self.view, &self.restarts);
+        let restart_cause = self.dkron.check_for_restart(&self.view, &self.restarts);
         // If dkron is still a working member of the cluster, first transfer leadership and wait for the results of the
         // job runs that it dispatched. With any other fault, it could not forward those results.
         if matches!(restart_cause, Some(RestartCause::Unhealthy | RestartCause::MergedSnapshot)) {
@@ -94,7 +102,8 @@ impl StateMachine {
             if cause == RestartCause::EmptyRaft {
                 self.view.forget_raft_state();
             }
-            self.last_restart = Some(now);
+            self.restarts.record(cause, now);
+            self.dkron.restart_cause = restart_cause;
             self.set_reason(Reason::Restarting(cause));
             self.terminate_dkron();
         }
@@ -118,8 +127,14 @@ impl StateMachine {
         if matches!(self.stage, Stage::Stopping(_)) {
             return self.on_dkron_exited_during_shutdown(code);
         }
-        let mut wait =
-            StartupWait { since: Some(now), is_state_corrupt: self.dkron.is_state_corrupt, ..StartupWait::default() };
+        let mut wait = StartupWait {
+            since: Some(now),
+            is_state_corrupt: self.dkron.is_state_corrupt,
+            // The leader only adds a server again that it sees in Serf.
+            has_restart_failed: self.dkron.restart_cause == Some(RestartCause::NotFollowing)
+                && self.restarts.rejoin_attempts > 1,
+            ..StartupWait::default()
+        };
         if has_crashed {
             self.crashes.retain(|crash| now.since(*crash) < times::CRASH_WINDOW);
             let earlier_crashes = self.crashes.len() as u64;
@@ -148,11 +163,14 @@ impl DkronProcess {
 
     /// Updates the timer of how long dkron has known no leader. Returns the `Reason` (status message) that says whether
     /// there is a leader, whether this server follows it, and whether this server is a voter.
-    fn track_membership(&mut self, view: &ClusterView) -> Reason {
+    fn track_membership(&mut self, view: &ClusterView, restarts: &Restarts) -> Reason {
         let leaderless_for = self.leaderless.track(!view.local_knows_leader(), view.now.at);
         let is_overdue = leaderless_for >= Some(times::LEADERLESS_TIMEOUT);
+        let not_following_for =
+            self.not_following.track(leaderless_for.is_some() && view.leader().is_some(), view.now.at);
+        let limit = if restarts.rejoin_attempts > 0 { times::ELECTION_WAIT_TIMEOUT } else { times::LEADERLESS_TIMEOUT };
         match view.leader().map(|leader| leader.name.clone()) {
-            Some(leader) if is_overdue => Reason::NoLeader(vec![reason::describe_unfollowed_leader(&leader)]),
+            Some(leader) if not_following_for >= Some(limit) => Reason::StillNotFollowing(leader),
             Some(leader) if leaderless_for.is_some() => Reason::NotFollowingLeader(leader),
             Some(_) if view.is_voter() && self.replay.is_waiting() => Reason::ApplyingLog,
             Some(leader) if view.is_voter() => Reason::ActiveVoter(leader),
@@ -168,7 +186,7 @@ impl DkronProcess {
     /// This function itself checks two faults: an empty Raft configuration, and one that cannot reach quorum. Both only
     /// occur without a leader, so restarting dkron for them needs no coordination with the peers.
     /// `check_for_coordinated_restart` checks the other faults.
-    fn check_for_restart(&mut self, view: &ClusterView, last_restart: Option<Moment>) -> Option<RestartCause> {
+    fn check_for_restart(&mut self, view: &ClusterView, restarts: &Restarts) -> Option<RestartCause> {
         let now = view.now.at;
         // An empty Raft configuration is a fault that requires a restart of dkron, with two exceptions. First, it is
         // expected on a server that was started with an empty log to vote in an election, as long as a peer with Raft
@@ -187,25 +205,21 @@ impl DkronProcess {
         if impossible_for >= Some(timeout) {
             return Some(RestartCause::QuorumImpossible);
         }
-        self.check_for_coordinated_restart(view, last_restart)
+        self.check_for_coordinated_restart(view, restarts)
     }
 
-    /// Checks the faults that can occur in a working cluster: the peers do not see this server in Serf, dkron's `/health`
-    /// fails, or dkron has merged a snapshot. Returns the fault if dkron must be restarted for it now.
+    /// Checks the faults that can occur in a working cluster: this server is cut off, dkron's `/health` fails, or dkron
+    /// has merged a snapshot. Returns the fault if dkron must be restarted for it now.
     ///
     /// A restart takes a voter away for a while, so it is only allowed if the quorum survives, and on one server at a
     /// time. A server announces its restart to the peers first, so that two servers that decide to restart at the same
     /// moment notice each other.
-    fn check_for_coordinated_restart(
-        &mut self,
-        view: &ClusterView,
-        last_restart: Option<Moment>,
-    ) -> Option<RestartCause> {
+    fn check_for_coordinated_restart(&mut self, view: &ClusterView, restarts: &Restarts) -> Option<RestartCause> {
         let now = view.now.at;
-        let unseen_for = self.unseen_by_peers.track(view.is_unseen(), now);
+        let cut_off = view.cut_off();
+        let cut_off_for = self.cut_off.track(cut_off.is_some(), now);
         let unhealthy_for = self.unhealthy.track(view.local_dkron.as_ref().is_some_and(|dkron| dkron.unhealthy), now);
-        let restarted_recently = last_restart.is_some_and(|restart| now.since(restart) < times::MIN_RESTART_INTERVAL);
-        if restarted_recently || view.name_conflict().is_some() {
+        if view.name_conflict().is_some() {
             return None;
         }
 
@@ -214,10 +228,14 @@ impl DkronProcess {
         // themselves (the leader, or else the serving server with the lowest ordinal). In both cases the fault may lie
         // with the peers, so they get time to fix it by restarting first.
         let has_raft_leader = view.raft.as_ref().is_some_and(|raft| raft.has_raft_leader);
-        let restarts_last = has_raft_leader || view.is_reference_server();
-        let unseen_timeout = if restarts_last { times::LONG_UNSEEN_TIMEOUT } else { times::UNSEEN_TIMEOUT };
-        let cause = if unseen_for >= Some(unseen_timeout) {
-            Some(RestartCause::UnseenByPeers)
+        let timeout = match cut_off {
+            Some(RestartCause::NotFollowing) if restarts.rejoin_attempts > 0 => times::STILL_NOT_FOLLOWING_TIMEOUT,
+            Some(RestartCause::NotFollowing) => times::NOT_FOLLOWING_TIMEOUT,
+            _ if has_raft_leader || view.is_reference_server() => times::LONG_UNSEEN_TIMEOUT,
+            _ => times::UNSEEN_TIMEOUT,
+        };
+        let cause = if cut_off_for >= Some(timeout) {
+            cut_off
         } else if unhealthy_for >= Some(times::UNHEALTHY_TIMEOUT) {
             Some(RestartCause::Unhealthy)
         } else if view.marker.has_merged_snapshot && view.local_knows_leader() && view.keeps_quorum_during_restart() {
@@ -225,10 +243,14 @@ impl DkronProcess {
         } else {
             None
         };
+        let cause = cause.filter(|cause| restarts.allows(*cause, now));
 
         // A server that no peer sees in Serf is assumed to contribute nothing to the quorum, so its restart cannot
-        // break the quorum.
-        let keeps_quorum = !view.is_seen_by_any_peer() || view.keeps_quorum_during_restart();
+        // break the quorum. One that does not follow the leader has checked the leader's configuration, because its own
+        // may be outdated.
+        let keeps_quorum = cause == Some(RestartCause::NotFollowing)
+            || !view.is_seen_by_any_peer()
+            || view.keeps_quorum_during_restart();
         let is_safe = keeps_quorum && !view.is_peer_restart_ahead();
         let announced_for = self.restart_announced.track(cause.is_some() && is_safe, now);
         cause.filter(|_| announced_for >= Some(times::PROPAGATION_DELAY))

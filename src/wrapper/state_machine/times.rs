@@ -112,6 +112,13 @@ pub const UNSEEN_TIMEOUT: Duration = Duration::from_secs(15);
 /// [`SETTLED_POLL_INTERVAL`] late, so the restart still comes about 30 s after it.
 pub const LONG_UNSEEN_TIMEOUT: Duration = Duration::from_secs(28);
 
+/// The wrapper restarts dkron if it has not followed the peers' leader for this long. A new leader may dial this server's
+/// previous address before Serf has told it the new one, and then tries again only after Raft's timeout of 30 s.
+pub const NOT_FOLLOWING_TIMEOUT: Duration = Duration::from_secs(35);
+
+/// Replaces [`NOT_FOLLOWING_TIMEOUT`] after a restart. A leader retries a follower that has failed at least every 11 s.
+pub const STILL_NOT_FOLLOWING_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// The wrapper restarts dkron if dkron's `/health` fails for this long. The delay tolerates the brief failure while a
 /// dkron plugin restarts. A longer failure needs the restart, because a plugin that has exited permanently does not
 /// come back by itself.
@@ -122,10 +129,12 @@ pub const UNHEALTHY_TIMEOUT: Duration = Duration::from_secs(30);
 /// the cluster.
 pub const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// After the wrapper has restarted dkron to fix any fault, it waits at least this long before it restarts dkron for
-/// being absent from the peers' Serf or for a failing `/health`. The interval exceeds the 63 s that Serf can need to
-/// release the node name of the previous dkron process.
+/// After the wrapper has restarted dkron to fix any fault, it waits this long before a restart that it coordinates with
+/// its peers. The interval exceeds the 63 s that Serf can need to release the node name of the previous dkron process.
 pub const MIN_RESTART_INTERVAL: Duration = Duration::from_secs(75);
+
+/// While a server stays cut off, the interval between its restarts doubles up to this.
+pub const MAX_RESTART_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The period over which dkron's crashes are counted. After five crashes within it the wrapper exits, because they
 /// indicate a problem that restarts do not fix.

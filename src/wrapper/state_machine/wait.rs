@@ -12,6 +12,8 @@ pub struct StartupWait {
     pub backoff_until: Option<Moment>,
     /// Whether the last dkron process exited because it could not read its Raft state.
     pub is_state_corrupt: bool,
+    /// Whether an earlier restart has not made this server follow the leader, so that it must also be removed from Raft.
+    pub has_restart_failed: bool,
     /// Since when no server has had Raft state on its disk, and this server has been the one that should bootstrap the
     /// cluster.
     pub can_bootstrap: ConditionTimer,

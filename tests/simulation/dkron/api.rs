@@ -17,6 +17,7 @@ impl World {
         let members = process.serf.members.iter().enumerate().filter_map(|(ordinal, entry)| {
             let status = match entry.status {
                 SerfStatus::Unknown => return None,
+                SerfStatus::Alive if entry.seems_leaving => MemberStatus::Leaving,
                 SerfStatus::Alive => MemberStatus::Alive,
                 SerfStatus::Leaving => MemberStatus::Leaving,
                 SerfStatus::Left => MemberStatus::Left,
@@ -33,14 +34,15 @@ impl World {
     }
 
     /// Returns the leader that the dkron in the pod `slot` reports. dkron only reports Raft's leader if its Serf has an
-    /// alive member with the leader's address.
+    /// alive or leaving member with the leader's address.
     pub fn reported_leader(&self, slot: Slot) -> Option<Leader> {
         let process = self.dkron[slot].as_ref().filter(|process| process.stage >= Stage::Serving)?;
         let leader = process.raft.leader.filter(|_| process.raft.running)?;
         let ordinal = ordinal_of(leader);
         let entry = &process.serf.members[ordinal];
         let ip = self.dkron[leader].as_ref()?.ip;
-        let is_known_to_serf = entry.status == SerfStatus::Alive && entry.has_tags && entry.ip == ip;
+        let is_known_to_serf =
+            matches!(entry.status, SerfStatus::Alive | SerfStatus::Leaving) && entry.has_tags && entry.ip == ip;
         is_known_to_serf.then(|| Leader {
             name: self.names.nodes[ordinal].clone(),
             rpc_addr: self.names.rpc_addrs[usize::from(ip)].clone(),

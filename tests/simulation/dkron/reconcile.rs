@@ -92,6 +92,9 @@ impl World {
             if self.dial(leader, removed, &previous).is_some_and(is_caught_up) && !self.random.one_in(20) {
                 self.replicate_to(leader, removed, &previous);
             }
+            if let Some(process) = self.dkron[leader].as_mut() {
+                process.lost_address.take_if(|lost| ordinal_of(lost.slot) == removed);
+            }
         }
         committed
     }

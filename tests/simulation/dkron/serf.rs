@@ -35,6 +35,8 @@ pub enum SerfStatus {
 pub struct MemberEntry {
     pub ip: Ip,
     pub status: SerfStatus,
+    /// An old leave makes the API show this alive member as leaving. Gossip neither spreads nor corrects that.
+    pub seems_leaving: bool,
     /// The member has set its tags `port` and `rpc_addr`.
     pub has_tags: bool,
     /// The member's tag `expect`, which is its `--bootstrap-expect`.
@@ -176,7 +178,8 @@ impl World {
         let known = &mut process.serf.members[ordinal];
         let is_alive = received.status == SerfStatus::Alive;
         // Do not copy the sender's failure detection timers, because each server keeps its own.
-        let updated = MemberEntry { suspect_at: 0, fail_at: 0, name_free_at: 0, ..received };
+        let seems_leaving = known.seems_leaving && known.status == SerfStatus::Alive;
+        let updated = MemberEntry { suspect_at: 0, fail_at: 0, name_free_at: 0, seems_leaving, ..received };
         let is_join;
         if known.status == SerfStatus::Unknown {
             // An unknown member is not added if the sender suspects it or has declared it failed.

@@ -11,7 +11,10 @@ use crate::wrapper::state_machine::times;
 
 impl ClusterView {
     /// Records the result of a poll of the local dkron. `None` means that its HTTP API did not answer.
-    pub fn record_local_poll(&mut self, dkron: Option<DkronView>) {
+    pub fn record_local_poll(&mut self, mut dkron: Option<DkronView>) {
+        if let Some(DkronView { leader, members, .. }) = &mut dkron {
+            leader.take_if(|leader| members.iter().any(|member| member.name == leader.name && self.is_leaving(member)));
+        }
         let now = self.now.at;
         let previous = mem::take(&mut self.serf_members);
         for member in dkron.iter().flat_map(|dkron| &dkron.members) {
@@ -21,6 +24,14 @@ impl ClusterView {
         }
         self.local_serving.track(dkron.is_some(), now);
         self.local_dkron = dkron;
+    }
+
+    /// Whether a member is leaving the cluster.
+    ///
+    /// Serf's word is not enough. Its logical clock starts again after a restart of all servers, while the agents still
+    /// know who left before. Such an old leave can then mark a running server as leaving, on some members and for good.
+    fn is_leaving(&self, member: &SerfMember) -> bool {
+        member.status == MemberStatus::Leaving && !self.peer(&member.name).is_some_and(Peer::is_participating)
     }
 
     /// The servers in the local Serf member list, each with the time since its entry last changed.
@@ -95,7 +106,7 @@ impl ClusterView {
                 .filter(|peer| self.has_lower_ordinal(peer)),
         };
         match reference_peer {
-            Some(peer) => !self.is_seen_by(peer),
+            Some(peer) => self.status_at(peer) != Some(MemberStatus::Alive),
             None => self.has_serving_peer() && !self.is_seen_by_any_peer(),
         }
     }
@@ -110,15 +121,17 @@ impl ClusterView {
         }
     }
 
+    /// Whether some peer gossips with this server. A running server that is listed as leaving has only an old leave
+    /// (see [`Self::is_leaving`]).
     pub fn is_seen_by_any_peer(&self) -> bool {
-        self.serving_peers().any(|peer| self.is_seen_by(peer))
+        self.serving_peers()
+            .any(|peer| matches!(self.status_at(peer), Some(MemberStatus::Alive | MemberStatus::Leaving)))
     }
 
-    /// Whether the peer's Serf shows this server as alive at its current IP.
-    fn is_seen_by(&self, peer: &Peer) -> bool {
-        peer.our_serf_entry.as_ref().is_some_and(|TrackedMember { member, .. }| {
-            member.status == MemberStatus::Alive && self.local.ip.is_none_or(|ip| ip == member.ip)
-        })
+    /// The status of this server in the peer's Serf, if that lists it at its current IP.
+    fn status_at(&self, peer: &Peer) -> Option<MemberStatus> {
+        let member = &peer.our_serf_entry.as_ref()?.member;
+        self.local.ip.is_none_or(|ip| ip == member.ip).then_some(member.status)
     }
 
     /// Whether both the local dkron and the leader see the peer as alive at its current IP.
@@ -131,9 +144,12 @@ impl ClusterView {
     }
 }
 
-/// Whether the Serf member list of `dkron` shows the peer as alive at the IP at which the peer last answered.
+/// Whether the Serf member list of `dkron` shows the peer as alive at the IP at which the peer last answered. The status
+/// `leaving` counts too if the peer's wrapper contradicts it (see [`ClusterView::is_leaving`]).
 fn sees_alive(dkron: &DkronView, peer: &Peer) -> bool {
     dkron.members.iter().any(|member| {
-        member.name == *peer.node() && member.status == MemberStatus::Alive && Some(member.ip) == peer.ip()
+        let is_alive =
+            member.status == MemberStatus::Alive || (member.status == MemberStatus::Leaving && peer.is_participating());
+        member.name == *peer.node() && is_alive && Some(member.ip) == peer.ip()
     })
 }

@@ -76,6 +76,11 @@ impl Peer {
         self.dkron().is_some()
     }
 
+    /// Whether the peer's wrapper reports that dkron is serving, and has not been told to leave.
+    pub fn is_participating(&self) -> bool {
+        self.is_serving() && matches!(self.phase(), Some(Phase::Serving | Phase::Holding))
+    }
+
     /// The peer's dkron node name. It is assumed to be the pod name unless the peer's wrapper reports another.
     pub fn node(&self) -> &Name {
         self.state().map_or(&self.name.pod, |state| &state.node)

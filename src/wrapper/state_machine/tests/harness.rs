@@ -132,6 +132,8 @@ pub struct Harness {
     pub local_jobs: Outcome<JobTotals>,
     pub leader_jobs: Outcome<JobTotals>,
     pub probes_time_out: bool,
+    /// Whether a job is running on this server.
+    pub has_jobs: bool,
     /// The Raft term of every server.
     pub term: u64,
     /// The index of the last entry in the leader's log.
@@ -179,6 +181,7 @@ impl Harness {
             local_jobs: Ok(JobTotals::default()),
             leader_jobs: Ok(JobTotals::default()),
             probes_time_out: false,
+            has_jobs: false,
             term: 1,
             last_index: 100,
             lag: BTreeMap::new(),
@@ -254,7 +257,7 @@ impl Harness {
                 Action::ReadLogPositions(servers) => {
                     self.send(Input::LogPositions(servers.iter().map(|server| self.log_position(*server)).collect()));
                 }
-                Action::Probe => self.send(Input::Probed { timed_out: self.probes_time_out }),
+                Action::Probe => self.send(Input::Probed { timed_out: self.probes_time_out, has_jobs: self.has_jobs }),
                 Action::Log(reason) => self.logged.push(reason.clone()),
                 _ => {}
             }

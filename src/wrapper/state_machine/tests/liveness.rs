@@ -36,7 +36,7 @@ fn any_response_resets_the_count() {
     let mut harness = frozen();
     for _ in 0..10 {
         harness.advance(20_000);
-        harness.send(Input::Probed { timed_out: false });
+        harness.send(Input::Probed { timed_out: false, has_jobs: false });
     }
     assert_eq!(harness.take_actions(), []);
 }

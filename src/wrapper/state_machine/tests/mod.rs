@@ -5,6 +5,7 @@
 mod harness;
 mod job_runs;
 mod liveness;
+mod rejoin;
 mod replay;
 mod reset;
 mod start;

@@ -13,6 +13,7 @@ use test_support::wait::{pause, wait_until_with};
 
 use super::log::Log;
 use super::manifest::PodInstance;
+use super::network::BlockedPort;
 use super::pod::Pod;
 use super::sandbox::Sandbox;
 use super::spec::{self, ContainerPaths, LaunchMode, host_name};
@@ -201,6 +202,11 @@ impl Cluster {
     pub fn lose_disk(&self, ordinal: Ordinal) -> Result<()> {
         self.log.line(format_args!("erasing the disk of server {ordinal}"));
         self.pod(ordinal)?.wipe_disk()
+    }
+
+    /// Drops the Raft and gRPC requests of the server `from` to the server `to`. Serf and the wrappers are not affected.
+    pub fn block_raft(&self, from: Ordinal, to: Ordinal) -> Result<BlockedPort> {
+        BlockedPort::new(self.address(from)?, self.address(to)?, RPC_PORT)
     }
 
     /// Changes the StatefulSet's replica count in `desired.json`, the file from which each wrapper reads it. The caller

@@ -161,6 +161,26 @@ impl Drop for Link {
     }
 }
 
+/// A routing rule that drops the TCP packets from one pod to one port of another, until this value is dropped.
+pub struct BlockedPort {
+    rule: String,
+}
+
+impl BlockedPort {
+    pub fn new(from: IpAddr, to: IpAddr, port: u16) -> Result<Self> {
+        let rule = format!("from {from} to {to} ipproto tcp dport {port} blackhole");
+        ip(&[], &format!("rule add {rule}\n"))?;
+        Ok(Self { rule })
+    }
+}
+
+impl Drop for BlockedPort {
+    fn drop(&mut self) {
+        // If this fails, so does the scenario that waits for the connection.
+        let _ = ip(&[], &format!("rule del {}\n", self.rule));
+    }
+}
+
 /// Runs `commands` with `ip -batch`. `prefix` is an optional command to run it through, such as `nsenter`.
 fn ip(prefix: &[&str], commands: &str) -> Result<()> {
     let argv: Vec<&str> = prefix.iter().copied().chain(["ip", "-batch", "-"]).collect();

@@ -17,6 +17,7 @@ mod restart;
 mod roll;
 mod scale;
 mod start_styles;
+mod stray_follower;
 mod two_servers;
 mod versions;
 
@@ -34,7 +35,9 @@ use crate::cluster::{Cluster, IpStack, Ordinal, log_dirs};
 type Scenario = fn() -> Result<()>;
 
 /// All scenarios except those in the lists below.
-const SCENARIOS: [(&str, Scenario); 55] = [
+const SCENARIOS: [(&str, Scenario); 57] = [
+    ("stray_follower_healed_by_a_removal", stray_follower::healed_by_a_removal),
+    ("stray_follower_healed_by_a_restart", stray_follower::healed_by_a_restart),
     ("first_start_of_3", first_start::three_servers),
     ("first_start_of_5", first_start::five_servers),
     ("first_start_of_2", first_start::two_servers),
@@ -92,9 +95,12 @@ const SCENARIOS: [(&str, Scenario); 55] = [
     ("snapshot_placed_after_restart", merged_snapshot::placed_by_the_test),
 ];
 
-/// Scenarios that depend on real dkron's database format or on its snapshots. They only run with `--full`, and the last
-/// one takes about ten minutes.
-const REAL_DKRON_SCENARIOS: [(&str, Scenario); 3] = [
+/// Scenarios that depend on real dkron's Serf, its database format or its snapshots. They only run with `--full`, and
+/// take up to ten minutes.
+const REAL_DKRON_SCENARIOS: [(&str, Scenario); 6] = [
+    ("stray_follower_while_the_network_stays_cut", stray_follower::network_stays_cut),
+    ("stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader),
+    ("many_full_restarts", stray_follower::many_full_restarts),
     ("storage_corrupt_truncated", damaged_storage::truncated),
     ("storage_corrupt_data_pages", damaged_storage::overwritten_data_pages),
     ("snapshot_missed_deletion", merged_snapshot::deleted_job_stays_deleted),

@@ -15,7 +15,7 @@ use crate::injection::object::Spec;
 use crate::injection::verdict::Rejection;
 
 /// The volume that holds the wrapper binary and `desired.json`, the file in which the sidecar passes the StatefulSet's
-/// desired state to the wrapper. Together they take a little over half a megabyte. The size limit keeps a bug from
+/// desired state to the wrapper. Together they take under 3 MiB. The size limit keeps a bug from
 /// filling the node's disk.
 static SHARED_VOLUME: LazyLock<Serialized> = LazyLock::new(|| empty_dir(injected::SHARED_VOLUME, "16Mi"));
 

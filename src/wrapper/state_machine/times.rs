@@ -50,7 +50,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 pub const DESIRED_STATE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The age at which `desired.json`, the sidecar's report of the StatefulSet's state, counts as stale. The sidecar
-/// rewrites the file every 10 s.
+/// rewrites the file every 13 s.
 pub const DESIRED_STATE_MAX_AGE: Duration = Duration::from_secs(30);
 
 // Startup

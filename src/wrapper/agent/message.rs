@@ -1,4 +1,4 @@
-//! The log messages of an agent's wrapper. `docs/wrapper.md` lists them all.
+//! The log messages of an agent's wrapper.
 
 use std::fmt;
 use std::mem::discriminant;

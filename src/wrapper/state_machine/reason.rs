@@ -1,8 +1,7 @@
 //! The messages that explain what a server is doing or waiting for.
 //!
 //! The same text appears in the log, the readiness probe, `/v1/state` and Events. `wrapper::notices` chooses the
-//! messages that become Events, and `docs/wrapper.md` lists them all. Only the texts leave the process, never the names
-//! of the variants.
+//! messages that become Events. Only the texts leave the process, never the names of the variants.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

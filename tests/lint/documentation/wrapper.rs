@@ -11,7 +11,7 @@ use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::diagnosis::Diagnosis;
 use dkron_ha::common::protocol::notices::{AsEvent as _, Notices};
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
-use dkron_ha::wrapper::agent::{AgentMessage, MemberReport, Obstacle};
+use dkron_ha::wrapper::agent::{AgentMessage, MemberReport};
 use dkron_ha::wrapper::notices;
 use dkron_ha::wrapper::state_machine::{Marker, Reason, RestartCause, StartMode, StateFault, VolumeFault};
 use dkron_ha::wrapper::unmanaged::UnmanagedServer;
@@ -20,7 +20,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use test_support::markdown;
 
-use crate::generated::{self, Table, code_list};
 use crate::{expositions, read};
 
 fn page() -> String {
@@ -92,36 +91,13 @@ fn server_reasons() -> impl Iterator<Item = Reason> {
     })
 }
 
-/// Returns an example of every variant of `AgentMessage`, the messages that the wrapper of a dkron agent reports. As in
-/// [`server_reasons`], an exhaustive `match` ensures that no variant is missing.
-fn agent_messages() -> impl Iterator<Item = AgentMessage> {
-    use AgentMessage::Disconnected;
-    successors(Some(AgentMessage::SeenByServers(None)), |message| {
-        Some(match message {
-            AgentMessage::SeenByServers(None) => AgentMessage::SeenByServers(Some(Duration::from_secs(12))),
-            AgentMessage::SeenByServers(Some(_)) => AgentMessage::Introduced(([10, 0, 0, 8], 8946).into()),
-            AgentMessage::Introduced(_) => Disconnected(Obstacle::NoServerAnswers("…".into())),
-            Disconnected(Obstacle::NoServerAnswers(_)) => Disconnected(Obstacle::UnknownToServers),
-            Disconnected(Obstacle::UnknownToServers) => Disconnected(Obstacle::IntroductionFailed("…".into())),
-            Disconnected(Obstacle::IntroductionFailed(_)) => Disconnected(Obstacle::JobsRunning(2)),
-            Disconnected(Obstacle::JobsRunning(_)) => AgentMessage::Restarting,
-            AgentMessage::Restarting => AgentMessage::Stopping,
-            AgentMessage::Stopping => AgentMessage::ExitNotDelayed("…".into()),
-            AgentMessage::ExitNotDelayed(_) => AgentMessage::Killing,
-            AgentMessage::Killing => return None,
-        })
-    })
-}
-
 #[test]
-fn the_message_tables_are_up_to_date() {
-    let server_row =
-        |reason: Reason| vec![code_list([&reason]), code_list(notices::event_kind(&reason).map(|kind| kind.reason))];
-    let tables = [
-        Table { marker: "server-messages", rows: server_reasons().map(server_row).collect() },
-        Table { marker: "agent-messages", rows: agent_messages().map(|message| vec![code_list([message])]).collect() },
-    ];
-    generated::assert_up_to_date("docs/wrapper.md", tables);
+fn the_wrapper_has_every_listed_message() {
+    let messages = server_reasons().map(|reason| reason.to_string());
+    let messages: Vec<_> = messages.chain([AgentMessage::SeenByServers(None).to_string()]).collect();
+    for row in markdown::table(&page(), "messages").expect("the table") {
+        assert!(messages.iter().any(|message| row[0] == format!("`{message}`")), "there is no message {}", row[0]);
+    }
 }
 
 #[test]

@@ -6,14 +6,17 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
-use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::api_client::{ApiError, POD_TIMEOUT, PodProxy, object_name};
-use crate::common::names::{label, path};
+use super::api_client::{ApiError, POD_TIMEOUT, PodProxy};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
+use crate::common::names::path;
+use crate::controller::observed::find_by_name;
 use crate::dkron::Dkron;
 use crate::health::{self, Cluster, JobsReport, PodSummary, Replicas, Wrappers};
 use crate::job_runs::status::JobsStatus;
@@ -25,31 +28,33 @@ pub const SETTLE_TIME: Duration = Duration::from_secs(2);
 const LAST_ERROR_BYTES: usize = 200;
 
 /// Returns the name of the cluster if a pod or pod template is labelled as a dkron server and has not opted out.
-pub fn cluster_of_server(pod: &Value) -> Option<&str> {
-    let labels = &pod["metadata"]["labels"];
-    labels[label::SERVER_OF].as_str().filter(|_| labels[label::INJECT] != "false")
+pub fn cluster_of_server(pod: &ObjectMeta) -> Option<&str> {
+    pod.server_of().filter(|_| !pod.has_opted_out())
 }
 
-/// Returns the names of the dkron clusters among the StatefulSets and pods of a namespace.
-pub fn find_clusters<'a>(sets: &'a [Value], pods: &'a [Value]) -> BTreeSet<&'a str> {
-    sets.iter().map(|set| &set["spec"]["template"]).chain(pods).filter_map(cluster_of_server).collect()
+/// Returns the names of the dkron clusters that the StatefulSets and pods of a namespace mention.
+///
+/// These are not the clusters that the controller [creates objects for](crate::controller::cluster::find_clusters).
+/// A user must also see servers whose StatefulSet is gone, and need not see those that have opted out.
+pub fn cluster_names<'a>(sets: &'a [StatefulSet], pods: &'a [Pod]) -> BTreeSet<&'a str> {
+    let templates = sets.iter().filter_map(StatefulSet::template_metadata);
+    templates.chain(pods.iter().map(|pod| &pod.metadata)).filter_map(cluster_of_server).collect()
 }
 
 /// Observes the cluster `name`, given the StatefulSets and pods of its namespace.
-pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[Value], pods: &[Value]) -> Cluster {
-    let set = sets.iter().find(|set| object_name(set) == name).and_then(|set| StatefulSet::deserialize(set).ok());
-    let summaries: Vec<_> = pods.iter().filter_map(|pod| PodSummary::new(&Pod::deserialize(pod).ok()?)).collect();
+pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[StatefulSet], pods: &[Pod]) -> Cluster {
+    let summaries: Vec<_> = pods.iter().filter_map(PodSummary::new).collect();
     let wrappers = ProxiedWrappers { client, namespace };
     let mut cluster = Cluster {
         namespace: namespace.into(),
         name: name.into(),
-        replicas: set.as_ref().map(Replicas::of),
+        replicas: find_by_name(sets, name).map(Replicas::of),
         servers: health::observe_servers(&wrappers, name, &summaries).await,
         ..Cluster::default()
     };
     let leaders: Vec<_> = cluster.leaders().map(|server| server.pod.name.clone()).collect();
     if let [leader] = &leaders[..]
-        && let Some(leader) = pods.iter().find(|pod| object_name(pod) == leader)
+        && let Some(leader) = find_by_name(pods, leader)
     {
         cluster.jobs = match fetch_jobs_status(client, leader).await {
             Ok(status) => {
@@ -69,8 +74,8 @@ pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[Value
 ///
 /// # Errors
 /// Fails if the sidecar cannot be reached. The status is 404 if it is from a release that does not monitor jobs.
-pub async fn fetch_jobs_status(client: &Client, leader: &Value) -> Result<JobsStatus, ApiError> {
-    let pod = object_name(leader);
+pub async fn fetch_jobs_status(client: &Client, leader: &Pod) -> Result<JobsStatus, ApiError> {
+    let pod = leader.metadata.name();
     let body = PodProxy::to_sidecar(client, leader).get(path::JOBS_STATUS).await.map_err(|error| {
         let message = match error.status {
             404 => format!("the sidecar of {pod} is too old to monitor jobs; restart the servers"),
@@ -82,7 +87,7 @@ pub async fn fetch_jobs_status(client: &Client, leader: &Value) -> Result<JobsSt
 }
 
 /// Leaves out the jobs whose executions cannot be read.
-async fn fetch_last_errors(client: &Client, leader: &Value, status: &JobsStatus) -> BTreeMap<String, String> {
+async fn fetch_last_errors(client: &Client, leader: &Pod, status: &JobsStatus) -> BTreeMap<String, String> {
     let dkron = PodProxy::to_dkron(client, leader);
     let fetch = async |job: &String| {
         let output = timeout(POD_TIMEOUT, Dkron(&dkron).last_error(job, LAST_ERROR_BYTES)).await;
@@ -100,7 +105,38 @@ struct ProxiedWrappers<'a> {
 impl Wrappers for ProxiedWrappers<'_> {
     async fn get(&self, pod: &PodSummary, path: &str) -> Result<String, String> {
         let port = pod.wrapper_port.ok_or("its wrapper does not listen")?;
-        let body = PodProxy::to_port(self.client, self.namespace, &pod.name, port).get(path).await;
+        let body = PodProxy::to_port(self.client, self.namespace, &pod.name, port).get::<Value>(path).await;
         body.map(|body| body.to_string()).map_err(|error| error.message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::api_client::parse_items;
+    use crate::common::names::label;
+    use crate::controller::cluster::find_clusters;
+    use crate::controller::observed::ObservedState;
+
+    #[test]
+    fn shows_other_clusters_than_those_that_the_controller_creates_objects_for() {
+        let labels = |cluster, inject| json!({label::SERVER_OF: cluster, label::INJECT: inject});
+        let set =
+            |name, labels| json!({"metadata": {"name": name}, "spec": {"template": {"metadata": {"labels": labels}}}});
+        let pod = |labels, owners| json!({"metadata": {"labels": labels, "ownerReferences": owners}});
+        let sets = parse_items(&[
+            set("usual", labels("usual", "true")),
+            set("opted-out", labels("opted-out", "false")),
+            set("copy", labels("original", "true")),
+        ]);
+        let pods = parse_items(&[
+            pod(labels("bare", "true"), json!([])),
+            pod(labels("deleted", "true"), json!([{"kind": "StatefulSet", "name": "deleted"}])),
+        ]);
+        assert_eq!(Vec::from_iter(cluster_names(&sets, &pods)), ["bare", "deleted", "original", "usual"]);
+        let managed = find_clusters(&ObservedState { sets, pods, ..ObservedState::default() });
+        assert_eq!(managed.iter().map(|cluster| &cluster.name).collect::<Vec<_>>(), ["bare", "opted-out", "usual"]);
     }
 }

@@ -7,7 +7,6 @@ use anyhow::Context as _;
 use clap::Args;
 use serde_json::Value;
 
-use super::api_client::array_items;
 use super::exit::Exit;
 use super::flags::PodFlags;
 use super::input::{input_name, read_documents};
@@ -76,7 +75,7 @@ impl Inject {
 /// Whether the document, or an item of a list, is a dkron pod or has one in its template.
 fn runs_dkron(engine: &Engine, document: &Document) -> bool {
     let object: Value = serde_json::from_str(&document.json).unwrap_or_default();
-    let objects = array_items(&object["items"]).chain([&object]);
+    let objects = object["items"].as_array().into_iter().flatten().chain([&object]);
     let mut candidates =
         objects.flat_map(|object| pods_for_workload(object).into_iter().take(1).chain([object.clone()]));
     candidates.any(|candidate| engine.explain("", &candidate.to_string(), None).is_some())

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::rbac::v1::{RoleBinding, Subject};
-use kube::ResourceExt as _;
 use serde_json::Value;
 
 use super::observed::{ObservedState, runs_servers, template_account};
-use crate::common::names::{label, object};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::names::object;
 use crate::install;
 use crate::job_backup::eligibility::account_name;
 
@@ -73,8 +73,7 @@ impl<'a> CustomAccounts<'a> {
             accounts.add(template_account(set), runs_servers(set));
         }
         for pod in &observed.pods {
-            let is_server = pod.labels().contains_key(label::SERVER_OF);
-            accounts.add(account_name(pod), is_server);
+            accounts.add(account_name(pod), pod.metadata.server_of().is_some());
         }
         accounts
     }

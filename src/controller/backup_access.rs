@@ -15,8 +15,11 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 
 use super::cluster::find_clusters;
-use super::observed::{ObservedState, name_of, runs_servers, template_account};
+use super::observed::{ObservedState, runs_servers, template_account};
 use crate::common::config::defaults_version;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{annotation, env, label, object};
 use crate::job_backup::eligibility::{account_name, find_container_with_token, is_backup_enabled};
 
@@ -89,19 +92,18 @@ pub fn exposed_accounts(pods: &[Pod]) -> BTreeSet<&str> {
 }
 
 fn requesting_accounts(pods: &[Pod]) -> BTreeSet<&str> {
-    let is_requesting = |pod: &&Pod| pod.labels().contains_key(label::SERVER_OF) && is_backup_enabled(pod);
+    let is_requesting = |pod: &&Pod| pod.metadata.server_of().is_some() && is_backup_enabled(pod);
     pods.iter().filter(is_requesting).filter_map(account_name).collect()
 }
 
 /// Returns why `account`, whose token jobs can read, gets no access, or `None` if it does get access.
 fn find_cause<'a>(observed: &'a ObservedState, account: &str, sets: &[&StatefulSet]) -> Option<Cause<'a>> {
     let Some(set) = sets.first().filter(|_| account != object::SERVER_ACCOUNT) else { return Some(Cause::NoOptIn) };
-    if sets.iter().any(|set| set.labels().get(label::ALLOW_BACKUP_ACCESS).is_some_and(|value| value == "true")) {
+    if sets.iter().any(|set| set.metadata.label(label::ALLOW_BACKUP_ACCESS) == Some("true")) {
         return None;
     }
-    let template = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref());
-    let defaults = template.and_then(|metadata| metadata.annotations.as_ref()?.get(annotation::DEFAULTS_VERSION));
-    if !defaults_version::allows_shared_token(defaults.map(String::as_str)) {
+    let defaults = set.template_metadata().and_then(|template| template.annotation(annotation::DEFAULTS_VERSION));
+    if !defaults_version::allows_shared_token(defaults) {
         return Some(Cause::InjectedByEarlierRelease);
     }
     if find_clusters(observed).len() > 1 {
@@ -114,15 +116,12 @@ fn find_cause<'a>(observed: &'a ObservedState, account: &str, sets: &[&StatefulS
     let belongs_to_set =
         |pod: &Pod| pod.owner_references().iter().any(|owner| Some(&owner.uid) == set.metadata.uid.as_ref());
     let other = observed.other_pods.iter().find(|pod| account_name(pod) == Some(account) && !belongs_to_set(pod));
-    other.map(|pod| Cause::OtherPod(name_of(&pod.metadata)))
+    other.map(|pod| Cause::OtherPod(pod.metadata.name()))
 }
 
 /// Whether the pod runs Dkron Pro, for which the webhook sets up the sidecar's API proxy.
 fn needs_credentials(pod: &Pod) -> bool {
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    containers
-        .flat_map(|container| container.env.iter().flatten())
-        .any(|variable| variable.name == env::API_PROXY_SOCKET)
+    pod.variable(env::API_PROXY_SOCKET).is_some()
 }
 
 impl Denial<'_> {
@@ -131,7 +130,7 @@ impl Denial<'_> {
         match self.sets.first().filter(|_| self.cause != Cause::NoOptIn) {
             Some(set) => format!(
                 "to back up anyway and let jobs read the backup: kubectl -n {namespace} label statefulset {} {}=true",
-                name_of(&set.metadata),
+                set.metadata.name(),
                 label::ALLOW_BACKUP_ACCESS
             ),
             None => "set automountServiceAccountToken: false on those pods, and do not mount the token in them".into(),

@@ -1,7 +1,6 @@
 //! Finds the dkron clusters in a namespace.
 
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
@@ -10,7 +9,10 @@ use kube::core::{Selector, SelectorExt as _};
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::observed::{ObservedState, name_of};
+use super::observed::ObservedState;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{annotation, env, label, port};
 
 pub type Labels = BTreeMap<String, String>;
@@ -46,10 +48,10 @@ pub struct ServerPorts {
 impl ServerPorts {
     /// The webhook records a port in the pods only if it is not the default.
     fn find(observed: &ObservedState, cluster: &str) -> Self {
-        let is_server = |pod: &&Pod| pod.labels().get(label::SERVER_OF).is_some_and(|name| name == cluster);
+        let is_server = |pod: &&Pod| pod.metadata.server_of() == Some(cluster);
         let servers = || observed.pods.iter().filter(is_server);
-        let from_env = |variable| servers().find_map(|pod| parse_env(pod, variable).next());
-        let serf = servers().find_map(|pod| pod.annotations().get(annotation::JOIN_PORT)?.parse().ok());
+        let from_env = |variable| servers().find_map(|pod| pod.custom_port(variable));
+        let serf = servers().find_map(|pod| pod.metadata.annotation(annotation::JOIN_PORT)?.parse().ok());
         Self {
             http: from_env(env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP),
             rpc: from_env(env::DKRON_RPC_PORT).unwrap_or(port::DKRON_RPC),
@@ -72,21 +74,19 @@ impl Cluster {
     }
 }
 
-/// Returns the clusters of a namespace, sorted by name. Bare pods only form a cluster if no StatefulSet of servers has
+/// Returns the clusters of a namespace that need Services and a budget, sorted by name. Bare pods only form a cluster if no StatefulSet of servers has
 /// their cluster's name.
 pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
     let mut by_name: BTreeMap<String, Cluster> = BTreeMap::new();
     for set in &observed.sets {
-        let name = name_of(&set.metadata);
-        let Some(spec) = &set.spec else { continue };
-        let pod_labels = spec.template.metadata.as_ref().and_then(|meta| meta.labels.clone()).unwrap_or_default();
-        if pod_labels.get(label::SERVER_OF).is_none_or(|cluster| cluster != name) {
+        let name = set.metadata.name();
+        let Some(template) = set.template_metadata().filter(|template| template.server_of() == Some(name)) else {
             continue;
-        }
+        };
         let cluster = Cluster {
             name: name.to_owned(),
             service_name: headless_service_name(set).to_owned(),
-            pod_labels,
+            pod_labels: template.labels.clone().unwrap_or_default(),
             ports: ServerPorts::find(observed, name),
             owner: set.owner_ref(&()),
             event_target: set.object_ref(&()),
@@ -95,7 +95,7 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
         by_name.insert(name.to_owned(), cluster);
     }
     for pod in observed.pods.iter().filter(|pod| pod.owner_references().is_empty()) {
-        let Some(name) = pod.labels().get(label::SERVER_OF).cloned() else { continue };
+        let Some(name) = pod.metadata.server_of().map(str::to_owned) else { continue };
         let subdomain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).filter(|name| !name.is_empty());
         let cluster = by_name.entry(name.clone()).or_insert_with(|| Cluster {
             ports: ServerPorts::find(observed, &name),
@@ -114,7 +114,7 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
 /// The name of the headless Service of a StatefulSet's pods. Without `serviceName`, it is the StatefulSet's own name.
 pub fn headless_service_name(set: &StatefulSet) -> &str {
     let service_name = set.spec.as_ref().and_then(|spec| spec.service_name.as_deref());
-    service_name.filter(|name| !name.is_empty()).unwrap_or(name_of(&set.metadata))
+    service_name.filter(|name| !name.is_empty()).unwrap_or(set.metadata.name())
 }
 
 /// Whether `selector` matches these labels. A missing selector matches everything.
@@ -125,17 +125,6 @@ pub fn selects(selector: Option<&LabelSelector>, labels: &Labels) -> bool {
 /// The minimum cluster size that a bare pod implies: its `INITIAL_CLUSTER_SIZE`, or the ordinal in its name plus one,
 /// whichever is larger.
 fn min_cluster_size(pod: &Pod) -> u32 {
-    let initial_sizes = parse_env(pod, env::INITIAL_CLUSTER_SIZE);
-    let ordinal = name_of(&pod.metadata).rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
-    initial_sizes.chain(ordinal.map(|ordinal| ordinal.saturating_add(1))).max().unwrap_or(1)
-}
-
-/// Parses an environment variable in each of a pod's containers, and skips invalid values.
-fn parse_env<T: FromStr>(pod: &Pod, name: &str) -> impl Iterator<Item = T> {
-    pod.spec
-        .iter()
-        .flat_map(|spec| &spec.containers)
-        .flat_map(|container| container.env.iter().flatten())
-        .filter(move |variable| variable.name == name)
-        .filter_map(|variable| variable.value.as_deref()?.parse().ok())
+    let initial_size = pod.variable(env::INITIAL_CLUSTER_SIZE).and_then(|size| size.parse().ok());
+    initial_size.max(pod.numbered_name().map(|name| name.ordinal.saturating_add(1))).unwrap_or(1)
 }

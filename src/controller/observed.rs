@@ -6,10 +6,11 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::RoleBinding;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
 
+use crate::common::k8s::metadata::MetadataExt;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{label, object};
 
 /// The objects of one namespace, as one reconcile has read them. It has only those that a decision depends on, so a new
@@ -79,11 +80,5 @@ pub fn template_account(set: &StatefulSet) -> Option<&str> {
 
 /// Whether a StatefulSet's pod template has the label of dkron servers.
 pub fn runs_servers(set: &StatefulSet) -> bool {
-    let labels = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref()?.labels.as_ref());
-    labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF))
-}
-
-/// The name of an object. An object that was read from the API server always has one.
-pub fn name_of(meta: &ObjectMeta) -> &str {
-    meta.name.as_deref().unwrap_or_default()
+    set.template_metadata().and_then(MetadataExt::server_of).is_some()
 }

@@ -10,11 +10,12 @@ use serde_json::Value;
 
 use super::cluster::{Cluster, find_clusters, headless_service_name};
 use super::diff::is_up_to_date;
-use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, name_of, template_account};
+use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, template_account};
 use super::rollout::Replacement;
 use super::{accounts, backup_access, budget, services};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{label, object};
 use crate::install;
 
@@ -128,14 +129,12 @@ impl Plan {
         let is_service_used = |name: &str| sets().any(|set| headless_service_name(set) == name);
         // Each managed `RoleBinding` for a ServiceAccount has the name of that account.
         let is_account_used = |name: &str| sets().any(|set| template_account(set) == Some(name));
-        self.delete_managed(observed.services.iter().filter(|service| !is_service_used(name_of(&service.metadata))));
+        self.delete_managed(observed.services.iter().filter(|service| !is_service_used(service.metadata.name())));
         self.delete_managed(&observed.budgets);
         // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
+        self.delete_managed(observed.role_bindings.iter().filter(|binding| !is_account_used(binding.metadata.name())));
         self.delete_managed(
-            observed.role_bindings.iter().filter(|binding| !is_account_used(name_of(&binding.metadata))),
-        );
-        self.delete_managed(
-            observed.service_accounts.iter().filter(|account| !is_account_used(name_of(&account.metadata))),
+            observed.service_accounts.iter().filter(|account| !is_account_used(account.metadata.name())),
         );
     }
 
@@ -173,7 +172,7 @@ impl Plan {
         let Some(user_service) = existing.filter(|service| !is_managed(*service)) else {
             return self.ensure(&observed.services, services::headless_service(&observed.namespace, cluster));
         };
-        let problems = services::find_problems(&to_json(user_service), cluster).join("; ");
+        let problems = services::find_problems(user_service, cluster).join("; ");
         if !problems.is_empty() {
             let note = format!("Service {} cannot give the servers their DNS names: {problems}", cluster.service_name);
             self.events.push(PlannedEvent::warning(cluster.event_target.clone(), "ServiceCannotWork", note));

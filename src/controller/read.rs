@@ -15,12 +15,14 @@ use kube::core::Selector;
 use kube::{Api, Client, ResourceExt as _};
 
 use super::cluster::{find_clusters, headless_service_name};
-use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, name_of, template_account};
+use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, template_account};
 use super::own_rights::{self, Grant};
 use super::reader::{ReadError, Reader, named};
 use super::rollout::is_leader_last;
 use super::{accounts, backup_access, budget, services};
 use crate::common::config::options::RolloutMode;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::{label, object};
 
 /// Reads the objects of a namespace that the controller needs in order to plan its changes.
@@ -66,8 +68,8 @@ fn injected() -> ListParams {
 async fn read_pods(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
     let mut agents = BTreeSet::new();
     let is_needed = |pod: &Pod| {
-        let is_server = pod.labels().contains_key(label::SERVER_OF);
-        !has_finished(pod) && (is_server || agents.insert(backup_access::AgentTraits::of(pod)))
+        let is_server = pod.metadata.server_of().is_some();
+        !pod.has_finished() && (is_server || agents.insert(backup_access::AgentTraits::of(pod)))
     };
     observed.pods = reader.list(&injected(), is_needed).await?;
     Ok(())
@@ -80,7 +82,7 @@ async fn read_sets(
 ) -> Result<(), ReadError> {
     let mut reasons = BTreeMap::new();
     let is_needed = |set: &StatefulSet| {
-        if is_injected(set) {
+        if set.metadata.is_injected() {
             return true;
         }
         if let Some(reason) = observed.opted_in.then(|| explain(set)).flatten() {
@@ -91,9 +93,9 @@ async fn read_sets(
             || template_account(set).is_some_and(|name| find_by_name(&observed.service_accounts, name).is_some())
     };
     let sets = reader.list(&ListParams::default(), is_needed).await?;
-    (observed.sets, observed.other_sets) = sets.into_iter().partition(is_injected);
+    (observed.sets, observed.other_sets) = sets.into_iter().partition(|set| set.metadata.is_injected());
     for set in &observed.other_sets {
-        let reason = reasons.remove(name_of(&set.metadata));
+        let reason = reasons.remove(set.metadata.name());
         observed.uninjected_sets.extend(reason.map(|reason| UninjectedSet { set: set.clone(), reason }));
     }
     Ok(())
@@ -111,7 +113,7 @@ async fn read_rollouts(
     for set in observed.sets.iter().filter(|set| is_leader_last(set, default_rollout)) {
         let selector = set.spec.as_ref().and_then(|spec| Selector::try_from(spec.selector.clone()).ok());
         if let (Some(selector), Some(uid)) = (selector, &set.metadata.uid) {
-            let is_member = |pod: &Pod| !has_finished(pod) && is_owned_by(pod, uid);
+            let is_member = |pod: &Pod| !pod.has_finished() && is_owned_by(pod, uid);
             let pods = reader.list(&ListParams::default().labels_from(&selector), is_member).await?;
             observed.leader_last_pods.insert(uid.clone(), pods);
         }
@@ -144,7 +146,7 @@ async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedSt
         let covered_before = covered.len();
         let selected = clusters.iter().filter(|cluster| budget::selects(other, &cluster.pod_labels));
         covered.extend(selected.map(|cluster| &cluster.name));
-        covered.len() > covered_before || clusters.iter().any(|cluster| cluster.name == name_of(&other.metadata))
+        covered.len() > covered_before || clusters.iter().any(|cluster| cluster.name == other.metadata.name())
     };
     observed.budgets = reader.list(&ListParams::default(), is_needed).await?;
     Ok(())
@@ -177,7 +179,7 @@ async fn read_own_rights(
         grants.extend(own_rights::grants(binding, &observed.namespace, &own_accounts));
         let is_first_for_default = !has_default && accounts::binds_default_account(binding);
         has_default |= is_first_for_default;
-        is_managed(binding) || object::BOUND_ROLES.contains(&name_of(&binding.metadata)) || is_first_for_default
+        is_managed(binding) || object::BOUND_ROLES.contains(&binding.metadata.name()) || is_first_for_default
     };
     let role_bindings = reader.list(&ListParams::default(), is_needed).await?;
 
@@ -200,15 +202,6 @@ async fn read_own_rights(
     Ok(())
 }
 
-fn is_injected(set: &StatefulSet) -> bool {
-    set.labels().get(label::INJECTED).is_some_and(|value| value == "true")
-}
-
 fn is_owned_by(pod: &Pod, uid: &str) -> bool {
     pod.owner_references().iter().any(|owner| owner.uid == uid)
-}
-
-fn has_finished(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    matches!(phase, Some("Succeeded" | "Failed"))
 }

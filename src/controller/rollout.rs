@@ -13,12 +13,14 @@ mod server;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use self::server::Server;
-use super::observed::name_of;
+use super::observed::runs_servers;
 use crate::common::config::options::RolloutMode;
-use crate::common::names::{annotation, label};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
+use crate::common::names::annotation;
 
 /// After being unready for this long, a server is not expected to recover by itself.
 pub const STUCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
@@ -72,16 +74,12 @@ pub struct Replacement {
 /// annotation `dkron-ha.io/rollout`, or else from `default_rollout`. The webhook must also have set the update strategy
 /// to `OnDelete`, or Kubernetes would replace the pods too.
 pub fn is_leader_last(set: &StatefulSet, default_rollout: Option<RolloutMode>) -> bool {
-    let Some(spec) = &set.spec else { return false };
-    let meta = spec.template.metadata.as_ref();
-    let labels = meta.and_then(|meta| meta.labels.as_ref());
-    let runs_servers = labels.is_some_and(|labels| labels.contains_key(label::SERVER_OF));
-    let wants_leader_last = match meta.and_then(|meta| meta.annotations.as_ref()?.get(annotation::ROLLOUT)) {
+    let wants_leader_last = match set.template_metadata().and_then(|template| template.annotation(annotation::ROLLOUT))
+    {
         Some(value) => value == "leader-last",
         None => default_rollout == Some(RolloutMode::LeaderLast),
     };
-    let strategy = spec.update_strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
-    runs_servers && wants_leader_last && strategy == Some("OnDelete")
+    runs_servers(set) && wants_leader_last && set.is_on_delete()
 }
 
 /// Works out the state of a StatefulSet's rollout. `pods` must include its uninjected pods.
@@ -90,14 +88,13 @@ pub fn is_leader_last(set: &StatefulSet, default_rollout: Option<RolloutMode>) -
 pub fn evaluate(set: &StatefulSet, pods: &[Pod], now: Timestamp) -> Option<RolloutState> {
     let spec = set.spec.as_ref()?;
     let status = set.status.as_ref()?;
-    if set.metadata.deletion_timestamp.is_some() {
+    if set.metadata.is_terminating() {
         return None;
     }
     let revision = status.update_revision.clone()?;
 
-    let first_ordinal = spec.ordinals.as_ref().map_or(0, |ordinals| i64::from(ordinals.start.unwrap_or(0)));
-    let ordinals = first_ordinal..first_ordinal + i64::from(spec.replicas.unwrap_or(1));
-    let replicas = usize::try_from(ordinals.end - ordinals.start).unwrap_or(0);
+    let ordinals = set.ordinals();
+    let replicas = ordinals.len();
     let (mut members, surplus): (Vec<_>, Vec<_>) = pods
         .iter()
         .filter_map(|pod| Server::from_pod(pod, set, &revision))
@@ -115,7 +112,7 @@ pub fn evaluate(set: &StatefulSet, pods: &[Pod], now: Timestamp) -> Option<Rollo
         let servers = Servers {
             members: &members,
             surplus: &surplus,
-            first_missing: missing_ordinal.map(|ordinal| format!("{}-{ordinal}", name_of(&set.metadata))),
+            first_missing: missing_ordinal.map(|ordinal| format!("{}-{ordinal}", set.metadata.name())),
             creation_needs_readiness: missing_ordinal.is_some() && is_ordered,
             replicas,
             min_ready,
@@ -284,9 +281,9 @@ impl RolloutState {
     /// A rollout is in progress while a server is outdated, and then until the annotation reports this revision as
     /// done. A pod that restarts after that does not start a new rollout.
     pub fn is_in_progress(&self, current_status: Option<&str>) -> bool {
-        let reported = current_status.map(|text| serde_json::from_str::<Value>(text).unwrap_or_default());
+        let reported = current_status.map(ReportedStatus::parse);
         let is_report_pending =
-            reported.is_some_and(|reported| reported["step"] != STEP_DONE || reported["revision"] != self.revision);
+            reported.is_some_and(|reported| !reported.is_done() || reported.revision != self.revision);
         self.outdated > 0 || is_report_pending
     }
 
@@ -298,8 +295,31 @@ impl RolloutState {
             Step::Wait(note) | Step::Settle(note) => ("waiting", note.as_str()),
             Step::Pause(note) => ("paused", note.as_str()),
         };
-        let Self { revision, updated, replicas, .. } = self;
-        json!({ "revision": revision, "step": step, "updated": updated, "servers": replicas, "note": note }).to_string()
+        let (revision, step, note) = (self.revision.clone(), step.into(), note.into());
+        let status = ReportedStatus { revision, step, updated: self.updated, servers: self.replicas, note };
+        serde_json::to_string(&status).unwrap_or_default()
+    }
+}
+
+/// The annotation `dkron-ha.io/rollout-status`.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct ReportedStatus {
+    revision: String,
+    step: String,
+    updated: usize,
+    servers: usize,
+    pub note: String,
+}
+
+impl ReportedStatus {
+    /// A damaged annotation counts as the report of an unfinished rollout.
+    pub fn parse(annotation: &str) -> Self {
+        serde_json::from_str(annotation).unwrap_or_default()
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.step == STEP_DONE
     }
 }
 

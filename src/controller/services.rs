@@ -1,6 +1,7 @@
 //! Builds the headless Service and the leader Service of a dkron cluster, and checks a user's own headless Service.
 //! Does no I/O.
 
+use k8s_openapi::api::core::v1::Service;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, ServerPorts};
@@ -63,19 +64,17 @@ fn service_port(name: &str, port: u16, target_port: u16, protocol: &str) -> Valu
 /// Lists the reasons why a user's Service cannot give the servers their DNS names, with advice on how to fix them.
 ///
 /// A missing selector is not a problem, because the user then manages the endpoints.
-pub fn find_problems(service: &Value, cluster: &Cluster) -> Vec<String> {
-    let spec = &service["spec"];
+pub fn find_problems(service: &Service, cluster: &Cluster) -> Vec<String> {
+    let spec = service.spec.clone().unwrap_or_default();
     let mut problems = Vec::new();
-    if spec["clusterIP"] != "None" {
+    if spec.cluster_ip.as_deref() != Some("None") {
         problems.push("it is not headless (recreate it with clusterIP: None)".into());
     }
-    if spec["publishNotReadyAddresses"] != true {
+    if spec.publish_not_ready_addresses != Some(true) {
         problems.push("it omits servers that are not ready (set publishNotReadyAddresses: true)".into());
     }
-    let selector = spec["selector"].as_object().into_iter().flatten();
-    let unmatched: Vec<String> = selector
-        .filter_map(|(key, value)| Some((key, value.as_str()?)))
-        .filter(|(key, value)| cluster.pod_labels.get(*key).is_none_or(|label| label != value))
+    let unmatched: Vec<String> = (spec.selector.iter().flatten())
+        .filter(|(key, value)| cluster.pod_labels.get(*key) != Some(value))
         .map(|(key, value)| format!("{key}={value}"))
         .collect();
     if !unmatched.is_empty() {

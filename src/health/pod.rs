@@ -3,10 +3,12 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use k8s_openapi::api::core::v1::{Container, ContainerStateTerminated, Pod, PodSpec, PodStatus};
+use k8s_openapi::api::core::v1::{Container, ContainerStateTerminated, Pod, PodSpec};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::common::names::{annotation, env, label, port};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::{Obstacle, PodExt as _};
+use crate::common::names::{annotation, env, port};
 use crate::common::protocol::diagnosis::{Crash, TERMINATION_MESSAGE_PREFIX};
 use crate::common::text::excerpt;
 
@@ -48,33 +50,23 @@ impl PodSummary {
     /// Returns `None` for a pod that is not injected, or whose containers will not be started again.
     pub fn new(pod: &Pod) -> Option<Self> {
         let (metadata, spec) = (&pod.metadata, pod.spec.as_ref()?);
-        let status = &pod.status.clone().unwrap_or_default();
-        let dkron = spec.containers.iter().find(|container| variable(container, env::ROLE).is_some())?;
-        if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
-            return None;
-        }
-        let server_of = metadata.labels.as_ref().and_then(|labels| labels.get(label::SERVER_OF));
-        let container = status.container_statuses.iter().flatten().find(|container| container.name == dkron.name);
-        let mut states = container.iter().flat_map(|container| [&container.state, &container.last_state]).flatten();
-        let crash = states.find_map(|state| state.terminated.as_ref()).filter(|exit| exit.exit_code != 0);
-        let running = container.and_then(|container| container.state.as_ref()?.running.as_ref()?.started_at.as_ref());
-        let created_at = metadata.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default();
-        let ready = status.conditions.iter().flatten().find(|condition| condition.type_ == "Ready");
-        let changed_at = ready.and_then(|ready| ready.last_transition_time.as_ref()).map_or(created_at, |time| time.0);
-        let port = variable(dkron, env::WRAPPER_PORT).and_then(|port| port.parse().ok()).unwrap_or(port::WRAPPER);
-        let is_storage_declared =
-            metadata.annotations.as_ref().is_some_and(|all| all.contains_key(annotation::STORAGE));
-        let ips = status.pod_ips.iter().flatten().map(|ip| &ip.ip).chain(&status.pod_ip);
+        let dkron = pod.dkron_container().filter(|_| !pod.has_finished())?;
+        let crash = pod.dkron_exits().next().filter(|exit| exit.exit_code != 0);
+        let running =
+            pod.dkron_status().and_then(|status| status.state.as_ref()?.running.as_ref()?.started_at.as_ref());
+        let port = pod.custom_port(env::WRAPPER_PORT).unwrap_or(port::WRAPPER);
+        let is_storage_declared = metadata.annotation(annotation::STORAGE).is_some();
+        let ips = pod.status.iter().flat_map(|status| status.pod_ips.iter().flatten());
         Some(Self {
             name: metadata.name.clone()?,
-            ips: ips.filter_map(|ip| ip.parse().ok()).collect(),
-            is_server: server_of.is_some(),
-            cluster: server_of.map(String::as_str).or_else(|| variable(dkron, env::CLUSTER)).map(str::to_owned),
-            wrapper_port: (variable(dkron, env::REPORT_RUNS) != Some("false")).then_some(port),
-            created_at,
-            is_terminating: metadata.deletion_timestamp.is_some(),
-            not_ready_since: ready.is_none_or(|ready| ready.status != "True").then_some(changed_at),
-            obstacle: find_obstacle(status).map(|obstacle| excerpt(&obstacle, MAX_MESSAGE_BYTES)),
+            ips: ips.filter_map(|ip| ip.ip.parse().ok()).chain(pod.ip()).collect(),
+            is_server: metadata.server_of().is_some(),
+            cluster: metadata.server_of().or_else(|| pod.variable(env::CLUSTER)).map(str::to_owned),
+            wrapper_port: (pod.variable(env::REPORT_RUNS) != Some("false")).then_some(port),
+            created_at: metadata.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
+            is_terminating: metadata.is_terminating(),
+            not_ready_since: (!pod.is_ready()).then(|| pod.readiness_changed_at().unwrap_or_default()),
+            obstacle: pod.obstacles().find_map(describe_if_unusual).map(|text| excerpt(&text, MAX_MESSAGE_BYTES)),
             running_since: running.map(|time| time.0),
             last_crash: crash.map(|exit| to_crash(exit, dkron)),
             has_crashed_early: crash.and_then(run_time).is_some_and(|time| time < EARLY_CRASH),
@@ -83,19 +75,14 @@ impl PodSummary {
     }
 }
 
-fn variable<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
-    container.env.iter().flatten().find(|variable| variable.name == name)?.value.as_deref()
-}
-
-fn find_obstacle(status: &PodStatus) -> Option<String> {
-    let scheduled = status.conditions.iter().flatten().find(|condition| condition.type_ == "PodScheduled");
-    let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
-    let mut waits = containers.filter_map(|container| {
-        let waiting = container.state.as_ref()?.waiting.as_ref()?;
-        let reason = waiting.reason.as_deref().filter(|reason| !ORDINARY_WAITS.contains(reason))?;
-        Some(format!("{reason}: {}", waiting.message.as_deref().unwrap_or(&container.name)))
-    });
-    scheduled.and_then(|condition| condition.message.clone()).or_else(|| waits.next())
+fn describe_if_unusual(obstacle: Obstacle<'_>) -> Option<String> {
+    match obstacle {
+        Obstacle::Unscheduled { message } => Some(message.into()),
+        Obstacle::Waiting { reason, .. } if ORDINARY_WAITS.contains(&reason) => None,
+        Obstacle::Waiting { container, reason, message } => {
+            Some(format!("{reason}: {}", message.unwrap_or(&container.name)))
+        }
+    }
 }
 
 fn run_time(exit: &ContainerStateTerminated) -> Option<SignedDuration> {

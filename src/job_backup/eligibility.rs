@@ -3,14 +3,13 @@
 use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 
 use crate::common::config::options::JobBackupMode;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{annotation, injected};
 
 /// Whether the pod's annotation `dkron-ha.io/jobs-copy` enables the job backup. The webhook sets the annotation, and a
 /// user may change it.
 pub fn is_backup_enabled(pod: &Pod) -> bool {
-    let annotations = pod.metadata.annotations.as_ref();
-    let value = annotations.and_then(|annotations| annotations.get(annotation::JOB_BACKUP));
-    value.is_some_and(|value| value == JobBackupMode::Secret.text())
+    pod.metadata.annotation(annotation::JOB_BACKUP) == Some(JobBackupMode::Secret.text())
 }
 
 /// Returns the name of the pod's ServiceAccount.

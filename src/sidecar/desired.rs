@@ -8,24 +8,23 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;
 
-use crate::common::names::{annotation, label};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
+use crate::common::names::label;
 use crate::common::protocol::announcement::{Announcement, ClusterRef};
 use crate::common::protocol::desired::{DesiredPod, DesiredState};
 
 /// The default `podManagementPolicy`, with which a StatefulSet creates its pods one at a time.
 const ORDERED_READY: &str = "OrderedReady";
 
-fn controller(pod: &Pod) -> Option<&OwnerReference> {
-    pod.metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
-}
-
 fn is_bare(pod: &Pod) -> bool {
-    controller(pod).is_none()
+    pod.metadata.controller().is_none()
 }
 
 /// Returns the pod's controller if that is a StatefulSet.
 pub(super) fn owning_set(pod: &Pod) -> Option<&OwnerReference> {
-    controller(pod).filter(|owner| owner.kind == "StatefulSet")
+    pod.metadata.controller().filter(|owner| owner.kind == "StatefulSet")
 }
 
 fn is_controlled_by(pod: &Pod, set: &StatefulSet) -> bool {
@@ -36,8 +35,7 @@ fn is_controlled_by(pod: &Pod, set: &StatefulSet) -> bool {
 /// `--cascade=orphan` leaves its pods without a controller until a new one with the same name adopts them. Without
 /// `set_name`, every pod without a controller counts.
 pub(super) fn is_possible_peer(set_name: Option<&str>, pod: &Pod) -> bool {
-    let name = pod.name_any();
-    let named_after = name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok()).map(|(set, _)| set);
+    let named_after = pod.numbered_name().map(|name| name.set);
     let is_adoptable = is_bare(pod) && (set_name.is_none() || set_name == named_after);
     is_adoptable || owning_set(pod).is_some_and(|owner| Some(&*owner.name) == set_name)
 }
@@ -53,12 +51,12 @@ fn controlled_pods<'a>(set: &'a StatefulSet, pods: &'a [Pod]) -> impl Iterator<I
 pub(super) fn desired_state(set: &StatefulSet, pods: &[Pod], own_name: &str) -> Option<DesiredState> {
     let spec = set.spec.as_ref()?;
     let own_pod = controlled_pods(set, pods).find(|pod| pod.name_any() == own_name)?;
+    let ordinals = set.ordinals();
     Some(DesiredState {
-        // The API server defaults `replicas` to 1.
-        replicas: non_negative(spec.replicas.unwrap_or(1)),
-        ordinals_start: non_negative(spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0)),
+        replicas: ordinals.end - ordinals.start,
+        ordinals_start: ordinals.start,
         set_uid: set.metadata.uid.as_deref()?.into(),
-        set_deleting: set.metadata.deletion_timestamp.is_some(),
+        set_deleting: set.metadata.is_terminating(),
         ordered_ready: spec.pod_management_policy.as_deref().is_none_or(|policy| policy == ORDERED_READY),
         grace_seconds: own_pod.metadata.deletion_grace_period_seconds.and_then(|seconds| u64::try_from(seconds).ok()),
         pods: controlled_pods(set, pods).filter_map(to_desired_pod).collect(),
@@ -86,44 +84,26 @@ pub(super) fn server_ips(set: Option<&StatefulSet>, pods: &[Pod], own_pod: &Pod)
 
 /// Describes a server's pod for the agents. Returns `None` until it has an address.
 pub(super) fn announcement(pod: &Pod) -> Option<Announcement> {
-    let labels = pod.metadata.labels.clone()?;
-    let cluster = ClusterRef {
-        namespace: pod.metadata.namespace.as_deref()?.into(),
-        cluster: labels.get(label::SERVER_OF)?.as_str().into(),
-    };
-    Some(Announcement { cluster, ip: pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?, labels })
-}
-
-fn non_negative(number: i32) -> u32 {
-    u32::try_from(number).unwrap_or(0)
+    let metadata = &pod.metadata;
+    let cluster =
+        ClusterRef { namespace: metadata.namespace.as_deref()?.into(), cluster: metadata.server_of()?.into() };
+    Some(Announcement { cluster, ip: pod.ip()?, labels: metadata.labels.clone()? })
 }
 
 fn to_desired_pod(pod: &Pod) -> Option<DesiredPod> {
-    let ip = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
     Some(DesiredPod {
         name: pod.metadata.name.as_deref()?.into(),
         uid: pod.metadata.uid.as_deref()?.into(),
         // A terminated pod has released its IP address, even if its status still shows it.
-        ip: ip.filter(|_| !has_terminated(pod)).and_then(|ip| ip.parse().ok()),
-        deleting: pod.metadata.deletion_timestamp.is_some(),
-        formed: has_formed_annotation(pod),
+        ip: pod.ip().filter(|_| !pod.has_finished()),
+        deleting: pod.metadata.is_terminating(),
+        formed: pod.metadata.has_seen_leader(),
     })
-}
-
-fn has_terminated(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    matches!(phase, Some("Succeeded" | "Failed"))
-}
-
-/// Whether the pod has the annotation `dkron-ha.io/formed`, which its sidecar sets once its dkron server has seen a
-/// leader.
-pub(super) fn has_formed_annotation(pod: &Pod) -> bool {
-    pod.annotations().get(annotation::FORMED).is_some_and(|value| value == "true")
 }
 
 /// Returns the pod's leader label, or `None` if it is missing or is neither `"true"` nor `"false"`.
 pub(super) fn leader_label(pod: &Pod) -> Option<bool> {
-    pod.labels().get(label::LEADER)?.parse().ok()
+    pod.metadata.label(label::LEADER)?.parse().ok()
 }
 
 /// Returns the names of the other pods in `own_pod`'s dkron cluster whose leader label is `"true"`. The cluster
@@ -137,7 +117,7 @@ pub(super) fn other_labeled_leaders(set: Option<&StatefulSet>, pods: &[Pod], own
         // its peer.
         None => Vec::new(),
     };
-    let names = peers.into_iter().filter(|pod| leader_label(pod) == Some(true)).map(ResourceExt::name_any);
+    let names = peers.into_iter().filter(|pod| pod.metadata.is_leader()).map(ResourceExt::name_any);
     names.filter(|name| *name != own_pod.name_any()).collect()
 }
 

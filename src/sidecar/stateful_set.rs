@@ -28,6 +28,7 @@ use crate::common::atomic_file::{self, WriteMode};
 use crate::common::clock;
 use crate::common::config::options::UnblockMode;
 use crate::common::k8s::list::{self, Measured};
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::watch::watch_forever;
 use crate::common::moment::Moment;
 use crate::common::names::{annotation, label, object};
@@ -211,8 +212,8 @@ async fn read_objects(
 async fn find_peer_selector(sets: &Api<StatefulSet>, own_pod: &Pod) -> kube::Result<Option<PeerSelector>> {
     let Some(owner) = desired::owning_set(own_pod) else {
         // Without a StatefulSet, only the label `dkron-ha.io/server-of` shows which pods belong to the same cluster.
-        let cluster = own_pod.metadata.labels.as_ref().and_then(|labels| labels.get(label::SERVER_OF));
-        let selector = cluster.map(|cluster| Expression::Equal(label::SERVER_OF.into(), cluster.clone()).into());
+        let cluster = own_pod.metadata.server_of();
+        let selector = cluster.map(|cluster| Expression::Equal(label::SERVER_OF.into(), cluster.into()).into());
         return Ok(selector.map(|selector| PeerSelector { set_name: None, selector }));
     };
     let spec = sets.get_opt(&owner.name).await?.and_then(|set| set.spec);
@@ -234,15 +235,15 @@ async fn list_peers(pods: &Api<Pod>, peers: Option<&PeerSelector>) -> kube::Resu
 
 fn to_snapshot(objects: &Objects) -> Snapshot {
     let own_pod = &objects.own_pod;
-    let annotation = |key| own_pod.metadata.annotations.as_ref()?.get(key);
+    let annotation = |key| own_pod.metadata.annotation(key);
     Snapshot {
         read_started: objects.started_instant,
         leader_label: desired::leader_label(own_pod),
-        has_formed_annotation: desired::has_formed_annotation(own_pod),
+        has_formed_annotation: own_pod.metadata.has_seen_leader(),
         backup_enabled: eligibility::is_backup_enabled(own_pod),
         token_shared_with: eligibility::find_container_with_token(own_pod).map(str::to_owned),
         uses_managed_account: eligibility::account_name(own_pod) == Some(object::SERVER_ACCOUNT),
-        is_terminating: own_pod.metadata.deletion_timestamp.is_some(),
+        is_terminating: own_pod.metadata.is_terminating(),
         replicas: objects.set.as_ref().map(Replicas::of),
         unblocks_jobs: annotation(annotation::UNBLOCK_JOBS).is_none_or(|mode| mode == UnblockMode::Auto.text()),
         default_catch_up: annotation(annotation::CATCH_UP).and_then(|text| catch_up::parse_window(text).ok()?),

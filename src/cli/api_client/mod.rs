@@ -1,7 +1,8 @@
 //! Requests from CLI commands to the Kubernetes API server. Requests for pods also go through the API server, so the
 //! commands need no network route to the pods.
 
-pub mod list;
+pub mod installation;
+mod list;
 mod proxy;
 mod response;
 
@@ -12,14 +13,13 @@ use anyhow::bail;
 use hyper::header::CONTENT_TYPE;
 use hyper::{Method, Request};
 use kube::Client;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 
-pub use proxy::{POD_TIMEOUT, PodProxy, find_leader_pod};
-pub use response::{
-    ApiError, ApiResult, array_items, env_value, list_items, object_name, optional_object, str_or_empty,
-    with_stateful_set_kind,
-};
+pub use list::{ByNamespace, labelled, list, list_by_namespace};
+pub use proxy::{POD_TIMEOUT, PodProxy, find_leader_pod, list_servers};
+pub use response::{ApiError, ApiResult, optional_object, parse_items};
 
 /// The timeout of a request to the API server. It is longer than the API server's own timeout for admission webhooks.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -53,16 +53,22 @@ pub fn select_cluster(
 ///
 /// # Errors
 /// As for [`send`].
-pub async fn get(client: &Client, path: &str) -> ApiResult {
+pub async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> ApiResult<T> {
     send(client, Method::GET, path, &Value::Null).await
 }
 
-/// Sends one request; a null `body` means no body. A response that is not JSON, such as a pod's metrics, is returned as
-/// a JSON string.
+/// Sends one request; a null `body` means no body. A response that is not JSON, such as a pod's metrics, is read as
+/// a string.
 ///
 /// # Errors
-/// Fails if the API server returns an error status, is unreachable or times out.
-pub async fn send(client: &Client, method: Method, path: &str, body: &Value) -> ApiResult {
+/// Fails if the API server returns an error status, is unreachable or times out, or if the response is not a `T`.
+pub async fn send<T: DeserializeOwned>(client: &Client, method: Method, path: &str, body: &Value) -> ApiResult<T> {
+    let response = send_json(client, method, path, body).await?;
+    T::deserialize(&response)
+        .map_err(|error| ApiError { status: 0, message: format!("invalid response for {path}: {error}") })
+}
+
+async fn send_json(client: &Client, method: Method, path: &str, body: &Value) -> ApiResult<Value> {
     let exchange = async {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         anyhow::Ok(client.request_text(build_request(method, path, body.into_bytes())?).await?)

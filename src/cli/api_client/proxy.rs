@@ -5,13 +5,16 @@ use std::time::Duration;
 use anyhow::Context as _;
 use axum::body::{Body, to_bytes};
 use hyper::{Method, Response, StatusCode};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::Client;
-use serde::Deserialize as _;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use crate::cli::api_client::{ApiError, ApiResult, array_items, env_value, object_name, str_or_empty};
+use crate::cli::api_client::{ApiError, ApiResult, labelled, list};
 use crate::common::diagnostics::API_ON_LOOPBACK;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::request::within;
 use crate::common::names::{env, label, path, port};
 use crate::common::protocol::diagnosis::Diagnosis;
@@ -41,19 +44,19 @@ impl<'a> PodProxy<'a> {
         Self { client, namespace: namespace.into(), pod: pod.into(), port, wrapper_port: port::WRAPPER }
     }
 
-    pub fn new(client: &'a Client, pod: &Value, port: u16) -> Self {
-        let proxy = Self::to_port(client, str_or_empty(&pod["metadata"]["namespace"]), object_name(pod), port);
-        Self { wrapper_port: port_from_env(pod, env::WRAPPER_PORT).unwrap_or(port::WRAPPER), ..proxy }
+    pub fn new(client: &'a Client, pod: &Pod, port: u16) -> Self {
+        let proxy = Self::to_port(client, pod.metadata.namespace(), pod.metadata.name(), port);
+        Self { wrapper_port: pod.custom_port(env::WRAPPER_PORT).unwrap_or(port::WRAPPER), ..proxy }
     }
 
     /// Targets the sidecar in a server pod.
-    pub fn to_sidecar(client: &'a Client, pod: &Value) -> Self {
-        Self::new(client, pod, port_from_env(pod, env::SIDECAR_PORT).unwrap_or(port::SIDECAR))
+    pub fn to_sidecar(client: &'a Client, pod: &Pod) -> Self {
+        Self::new(client, pod, pod.custom_port(env::SIDECAR_PORT).unwrap_or(port::SIDECAR))
     }
 
     /// Targets dkron's HTTP API in a server pod.
-    pub fn to_dkron(client: &'a Client, pod: &Value) -> Self {
-        Self::new(client, pod, port_from_env(pod, env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP))
+    pub fn to_dkron(client: &'a Client, pod: &Pod) -> Self {
+        Self::new(client, pod, pod.custom_port(env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP))
     }
 
     /// Targets dkron's HTTP API on the leader of `cluster`, or of the only cluster in the namespace.
@@ -68,7 +71,7 @@ impl<'a> PodProxy<'a> {
     ///
     /// # Errors
     /// Fails if the API server or the pod returns an error status, or the request times out.
-    pub async fn get(&self, path: &str) -> ApiResult {
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> ApiResult<T> {
         let result = timeout(POD_TIMEOUT, super::get(self.client, &self.url_path(path))).await;
         result.unwrap_or_else(|_| Err(ApiError { status: 0, message: format!("no response within {POD_TIMEOUT:?}") }))
     }
@@ -80,8 +83,7 @@ impl<'a> PodProxy<'a> {
     /// Explains a response with HTTP 503, which comes from the API server if it cannot connect to the pod.
     async fn explain_unavailable(&self, body: Body) -> DkronError {
         let wrapper = Self::to_port(self.client, &self.namespace, &self.pod, self.wrapper_port);
-        let diagnosis = wrapper.get(path::DIAGNOSIS).await.unwrap_or_default();
-        if Diagnosis::deserialize(diagnosis).is_ok_and(|diagnosis| diagnosis.settings.api_on_loopback) {
+        if wrapper.get::<Diagnosis>(path::DIAGNOSIS).await.is_ok_and(|diagnosis| diagnosis.settings.api_on_loopback) {
             return DkronError::Failed(format!(
                 "--http-addr is a loopback address on {} ({API_ON_LOOPBACK}), so the API server cannot reach dkron; use \
                  kubectl port-forward with dkron's own API, or `dkron-ha jobs export --copy`",
@@ -89,8 +91,8 @@ impl<'a> PodProxy<'a> {
             ));
         }
         let body = to_bytes(body, MAX_ERROR_BYTES).await.unwrap_or_default();
-        let status: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let cause = status["message"].as_str().map_or_else(|| String::from_utf8_lossy(&body), Into::into);
+        let status: Status = serde_json::from_slice(&body).unwrap_or_default();
+        let cause = status.message.map_or_else(|| String::from_utf8_lossy(&body), Into::into);
         DkronError::Failed(format!("dkron on {} is unavailable: {}", self.pod, excerpt(&cause, MAX_ERROR_BYTES)))
     }
 }
@@ -99,23 +101,21 @@ impl<'a> PodProxy<'a> {
 ///
 /// # Errors
 /// Fails if the cluster cannot be found, or none of its pods has the leader label.
-pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::Result<Value> {
-    let namespace = client.default_namespace();
-    let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={}", label::SERVER_OF);
-    let pods = super::get(client, &path).await?;
-    let clusters =
-        array_items(&pods["items"]).map(|pod| str_or_empty(&pod["metadata"]["labels"][label::SERVER_OF])).collect();
-    let description = format!("running dkron cluster in namespace {namespace}");
+pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::Result<Pod> {
+    let pods = list_servers(client).await?;
+    let clusters = pods.iter().filter_map(|pod| pod.metadata.server_of()).collect();
+    let description = format!("running dkron cluster in namespace {}", client.default_namespace());
     let cluster = super::select_cluster(cluster, &clusters, &description)?;
-    let is_leader = |labels: &Value| labels[label::SERVER_OF] == cluster && labels[label::LEADER] == "true";
-    let leader = array_items(&pods["items"])
-        .find(|pod| is_leader(&pod["metadata"]["labels"]))
-        .with_context(|| format!("cluster {cluster} has no leader; run `dkron-ha status` to see why"))?;
-    Ok(leader.clone())
+    let leader = pods.into_iter().find(|pod| pod.metadata.server_of() == Some(&cluster) && pod.metadata.is_leader());
+    leader.with_context(|| format!("cluster {cluster} has no leader; run `dkron-ha status` to see why"))
 }
 
-fn port_from_env(pod: &Value, variable: &str) -> Option<u16> {
-    env_value(pod, variable)?.parse().ok()
+/// Lists the server pods in the client's namespace.
+///
+/// # Errors
+/// As for [`list()`].
+pub async fn list_servers(client: &Client) -> ApiResult<Vec<Pod>> {
+    list(client, &format!("/api/v1/namespaces/{}/pods", client.default_namespace()), &labelled(label::SERVER_OF)).await
 }
 
 impl DkronTransport for PodProxy<'_> {

@@ -7,29 +7,37 @@ mod collections;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use hyper::Method;
+use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReviewStatus};
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::apimachinery::pkg::version::Info;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
 use kube::{Client, Resource as _};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 
-use crate::cli::api_client::{
-    ApiError, ApiResult, PodProxy, get, list_items, object_name, send, str_or_empty, with_stateful_set_kind,
+use crate::cli::api_client::{self, ApiError, ApiResult, PodProxy, get, labelled, list, parse_items, send};
+use crate::cli::check::installation::{
+    AccessReview, FIX_INSTALL_AS_ADMIN, FIX_REINSTALL, InstalledObject, Lookup, Replica,
 };
-use crate::cli::check::installation::{FIX_INSTALL_AS_ADMIN, FIX_REINSTALL};
 use crate::cli::check::monitoring::{self, Monitors};
 use crate::cli::check::namespace::{self, NamespaceSnapshot};
 use crate::cli::check::{CheckResult, Outcome, Topic, cluster, installation};
 use crate::cli::cluster_health::{self, SETTLE_TIME};
 use crate::cli::offline::pods_for_workload;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::object::INSTALLATION;
 use crate::common::names::{label, path};
-use crate::controller::{api_resource, other_pods_of};
+use crate::controller::observed::find_by_name;
+use crate::controller::{api_resource, backup_access, other_pods_of};
 use crate::health::{self, Cluster};
 use crate::injection::uninject::is_injected;
 use crate::install;
 use collections::{Collection, Collections};
-
-const WEBHOOK_CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
 
 /// The number of namespaces that are checked at once. Each has at most one request in flight.
 const MAX_CONCURRENT_NAMESPACES: usize = 8;
@@ -49,21 +57,19 @@ pub async fn run_checks(
     pre_install: bool,
     namespace: Option<&str>,
 ) -> Result<Vec<CheckResult>, ApiError> {
-    let mut results = vec![installation::check_version(&get(client, "/version").await?)];
+    let mut results = vec![installation::check_version(&get::<Info>(client, "/version").await?.git_version)];
     if pre_install {
         results.extend(check_before_install(client, namespace.unwrap_or(INSTALLATION)).await);
         return Ok(results);
     }
-    let configuration = get(client, &format!("{WEBHOOK_CONFIGURATIONS}/{INSTALLATION}")).await.unwrap_or_default();
-    let service = &configuration["webhooks"][0]["clientConfig"]["service"];
-    let install_namespace = service["namespace"].as_str().unwrap_or(INSTALLATION);
-    results.extend(check_installation(client, install_namespace, &configuration).await);
+    let configuration = api_client::installation::get_configuration(client).await.ok();
+    let install_namespace = api_client::installation::namespace(configuration.as_ref());
+    results.extend(check_installation(client, install_namespace, configuration.as_ref()).await);
     results.extend(check_monitoring(client, install_namespace).await);
     results.extend(match namespace {
         Some(name) => {
             let object = get(client, &format!("/api/v1/namespaces/{name}")).await;
-            let snapshot = read_namespace(client, &Collections::default(), name, object, install_namespace).await;
-            check_namespace(client, &snapshot).await
+            check_namespace(client, &Collections::default(), name, object, install_namespace).await
         }
         None => check_opted_in_namespaces(client, install_namespace).await,
     });
@@ -72,29 +78,32 @@ pub async fn run_checks(
 
 /// Returns `None` without the Prometheus Operator, or without the permission to read its objects.
 async fn check_monitoring(client: &Client, namespace: &str) -> Option<CheckResult> {
-    let list = async |path: String| -> Option<Vec<Value>> {
-        let response = get(client, &format!("/apis/monitoring.coreos.com/v1/{path}")).await;
-        Some(list_items(&response).ok()?.cloned().collect())
+    let list = async |path: String, selector| {
+        list(client, &format!("/apis/monitoring.coreos.com/v1/{path}"), &labelled(selector)).await.ok()
     };
-    let own =
-        |plural| list(format!("namespaces/{namespace}/{plural}?labelSelector=app.kubernetes.io/part-of%3Ddkron-ha"));
+    let own = |plural| list(format!("namespaces/{namespace}/{plural}"), "app.kubernetes.io/part-of=dkron-ha");
     let (monitors, rules) = (own("podmonitors").await?, own("prometheusrules").await?);
     let kinds = [
         Monitors { kind: "PodMonitor", field: "podMonitor", objects: &monitors },
         Monitors { kind: "PrometheusRule", field: "rule", objects: &rules },
     ];
-    let namespace = get(client, &format!("/api/v1/namespaces/{namespace}")).await.ok()?;
+    let namespace: Namespace = get(client, &format!("/api/v1/namespaces/{namespace}")).await.ok()?;
     // Without any Prometheus, another program may read the objects.
-    let prometheuses = list("prometheuses".into()).await.filter(|found| !found.is_empty())?;
-    monitoring::check_selected(&kinds, &namespace, &prometheuses)
+    let prometheuses = list("prometheuses".into(), "").await.filter(|found| !found.is_empty())?;
+    monitoring::check_selected(&kinds, &namespace.metadata, &prometheuses)
 }
 
 async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<CheckResult> {
-    let objects = required_objects(install_namespace, &Value::Null);
+    let objects = required_objects(install_namespace, None);
     let review_create = |object| {
         let kind = api_resource(object);
-        let permission =
-            json!({"verb": "create", "group": kind.group, "resource": kind.plural, "namespace": install_namespace});
+        let permission = ResourceAttributes {
+            verb: Some("create".into()),
+            group: Some(kind.group),
+            resource: Some(kind.plural),
+            namespace: Some(install_namespace.into()),
+            ..ResourceAttributes::default()
+        };
         review_access(client, None, permission)
     };
     let reviews = join_all(objects.iter().map(review_create)).await;
@@ -108,9 +117,10 @@ async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<C
     }
     // If the installation namespace does not exist yet, only dry-run the creation of dkron-ha's cluster-scoped objects,
     // because a dry run in a missing namespace always fails.
-    let namespace_exists = get(client, &format!("/api/v1/namespaces/{install_namespace}")).await.is_ok();
+    let namespace_exists = get::<IgnoredAny>(client, &format!("/api/v1/namespaces/{install_namespace}")).await.is_ok();
     let testable = objects.iter().filter(|object| namespace_exists || namespace_of(object).is_empty());
-    let responses = join_all(testable.map(|object| dry_run_create(client, namespace_of(object), object))).await;
+    let responses =
+        join_all(testable.map(|object| dry_run_create::<IgnoredAny>(client, namespace_of(object), object))).await;
     let faults: Result<Vec<_>, _> = responses.into_iter().map(namespace::check_dry_run).collect();
     let admission = CheckResult::new(
         "admission policies accept the dkron-ha objects",
@@ -121,32 +131,28 @@ async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<C
 }
 
 /// Checks the dkron-ha installation in `namespace`: its objects, `caBundle`, RBAC permissions and webhook pods.
-/// `webhook_configuration` is the `MutatingWebhookConfiguration`, or null if that could not be read.
-async fn check_installation(client: &Client, namespace: &str, webhook_configuration: &Value) -> Vec<CheckResult> {
-    let deployment_path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/{INSTALLATION}");
-    let deployment = get(client, &deployment_path).await.unwrap_or_default();
-    let objects = required_objects(namespace, &deployment);
+async fn check_installation(
+    client: &Client,
+    namespace: &str,
+    configuration: Option<&MutatingWebhookConfiguration>,
+) -> Vec<CheckResult> {
+    let deployment = api_client::installation::get_deployment(client, namespace).await.ok();
+    let manifests = required_objects(namespace, deployment.as_ref());
+    let objects: Vec<InstalledObject> = parse_items(&manifests);
     let now = Timestamp::now().as_second();
-    let get_stored = async |object| {
-        let object_path = format!("{}/{}", collection_path(object, namespace_of(object)), object_name(object));
-        (object, get(client, &object_path).await)
-    };
-    let stored = join_all(objects.iter().map(get_stored)).await;
+    let look_up = |(manifest, expected)| look_up(client, manifest, expected);
+    let stored = join_all(manifests.iter().zip(&objects).map(look_up)).await;
     let mut results = vec![CheckResult::new(
         format!("dkron-ha is fully installed in namespace {namespace}"),
         format!("the installation in namespace {namespace} is missing or incomplete"),
         installation::check_objects_exist(&stored),
     )];
-    if !webhook_configuration.is_null() {
-        results.push(installation::check_ca_bundle(webhook_configuration, now));
-    }
-    if deployment.is_null() {
-        return results;
-    }
+    results.extend(configuration.map(|configuration| installation::check_ca_bundle(configuration, now)));
+    let Some(deployment) = deployment else { return results };
 
     // Collect the permissions that the webhook needs from its Role and `ClusterRole`, which are both named `dkron-ha`.
     // Filtering by name alone is enough, because the other installation objects with that name have no `rules`.
-    let roles = objects.iter().filter(|object| object_name(object) == INSTALLATION);
+    let roles = objects.iter().filter(|object| object.metadata.name() == INSTALLATION);
     let permissions = roles.flat_map(installation::role_permissions);
     let user = format!("system:serviceaccount:{namespace}:{INSTALLATION}");
     let reviews = join_all(permissions.map(|permission| review_access(client, Some(&user), permission))).await;
@@ -159,31 +165,36 @@ async fn check_installation(client: &Client, namespace: &str, webhook_configurat
     results
 }
 
-async fn check_webhook_pods(client: &Client, namespace: &str, deployment: &Value, now: i64) -> Vec<CheckResult> {
-    let selector = format!("app.kubernetes.io/name%3D{INSTALLATION}");
-    let response = get(client, &format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}")).await;
-    let pods = list_items(&response).into_iter().flatten().filter(|pod| !is_terminating(pod));
-    let admin_port = |pod: &Value| {
-        let port = pod["spec"]["containers"][0]["ports"][1]["containerPort"].as_u64();
-        PodProxy::new(client, pod, port.and_then(|port| port.try_into().ok()).unwrap_or_default())
+async fn look_up<'a>(client: &Client, manifest: &Value, expected: &'a InstalledObject) -> Lookup<'a> {
+    let path = format!("{}/{}", collection_path(manifest, expected.metadata.namespace()), expected.metadata.name());
+    Lookup { expected, stored: get(client, &path).await }
+}
+
+async fn check_webhook_pods(client: &Client, namespace: &str, deployment: &Deployment, now: i64) -> Vec<CheckResult> {
+    let mut pods = api_client::installation::list_pods(client, namespace).await;
+    pods.retain(|pod| !pod.metadata.is_terminating());
+    let admin_port = |pod: &Pod| {
+        let port = pod.all_containers().next().and_then(|container| container.ports.as_ref()?.get(1));
+        PodProxy::new(client, pod, port.and_then(|port| port.container_port.try_into().ok()).unwrap_or_default())
     };
-    let readiness = join_all(pods.map(async |pod| (pod, admin_port(pod).get(path::READYZ).await))).await;
+    let ask = async |pod| Replica { readiness: admin_port(&pod).get(path::READYZ).await, pod };
+    let replicas = join_all(pods.into_iter().map(ask)).await;
     let mut results = vec![CheckResult::new(
         "all webhook replicas are ready",
         "the webhook Deployment is unhealthy",
-        Ok(installation::replica_faults(deployment, &readiness)),
+        Ok(installation::replica_faults(deployment, &replicas)),
     )];
-    for (pod, _) in readiness.iter().filter(|(pod, _)| pod["status"]["phase"] == "Running") {
+    for Replica { pod, .. } in replicas.iter().filter(|replica| replica.pod.is_running()) {
         results.push(installation::check_serving_certificate(pod, admin_port(pod).get(path::METRICS).await, now));
     }
     results
 }
 
 async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> Vec<CheckResult> {
-    let selector = format!("{}%3D{}", label::INJECTION, label::INJECTION_ENABLED);
-    let response = get(client, &format!("/api/v1/namespaces?labelSelector={selector}")).await;
-    let namespaces = list_items(&response).into_iter().flatten();
-    let namespaces: Vec<_> = namespaces.filter(|namespace| !is_terminating(namespace)).collect();
+    let selection = labelled(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
+    let response = list::<Namespace>(client, "/api/v1/namespaces", &selection).await;
+    let namespaces: Vec<_> =
+        response.iter().flatten().filter(|namespace| !namespace.metadata.is_terminating()).collect();
     let description = format!("opted-in namespaces: {}", namespaces.len());
     let mut results = vec![match &response {
         Ok(_) => CheckResult::passed(description),
@@ -199,76 +210,92 @@ async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> 
             namespace::check_webhook_responds(dry_run),
         ));
     }
-    let collections = Collections::prefetch(client, &namespaces.iter().copied().map(object_name).collect()).await;
-    let check = async |object: &Value| {
-        let name = object_name(object);
-        let snapshot = read_namespace(client, &collections, name, Ok(object.clone()), install_namespace).await;
-        check_namespace(client, &snapshot).await
+    let collections = Collections::prefetch(client, &namespaces.iter().map(|it| it.metadata.name()).collect()).await;
+    let check = async |object: &Namespace| {
+        check_namespace(client, &collections, object.metadata.name(), Ok(object.clone()), install_namespace).await
     };
     results.extend(stream::iter(namespaces).map(check).buffered(MAX_CONCURRENT_NAMESPACES).concat().await);
     results
 }
 
-async fn read_namespace<'a>(
+async fn check_namespace(
     client: &Client,
     collections: &Collections,
-    name: &'a str,
-    namespace_object: ApiResult,
-    install_namespace: &'a str,
-) -> NamespaceSnapshot<'a> {
-    let read = |collection| collections.read(client, collection, name);
-    let mut snapshot = NamespaceSnapshot {
+    name: &str,
+    namespace_object: ApiResult<Namespace>,
+    install_namespace: &str,
+) -> Vec<CheckResult> {
+    let read_json = |collection| collections.read::<Value>(client, collection, name);
+    // A test pod must have every field of its template, including those of a newer Kubernetes.
+    let untyped_sets = read_json(Collection::STATEFUL_SETS).await;
+    let injected_pods = collections.read(client, Collection::INJECTED_PODS, name).await;
+    let other_workloads = [read_json(Collection::DEPLOYMENTS).await, read_json(Collection::DAEMON_SETS).await];
+    let snapshot = NamespaceSnapshot {
         name,
         install_namespace,
-        stateful_sets: read(Collection::STATEFUL_SETS).await,
-        injected_pods: read(Collection::INJECTED_PODS).await,
-        other_workloads: [read(Collection::DEPLOYMENTS).await, read(Collection::DAEMON_SETS).await],
-        other_pods: Vec::new(),
-        service_accounts: read(Collection::SERVICE_ACCOUNTS).await,
-        role_bindings: read(Collection::ROLE_BINDINGS).await,
-        services: read(Collection::SERVICES).await,
-        network_policies: read(Collection::NETWORK_POLICIES).await,
+        stateful_sets: untyped_sets.as_deref().map(parse_items).map_err(ApiError::clone),
+        other_workloads: other_workloads.into_iter().flatten().flatten().collect(),
+        other_pods: list_other_pods(client, name, injected_pods.as_deref().unwrap_or_default()).await,
+        injected_pods,
+        service_accounts: collections.read(client, Collection::SERVICE_ACCOUNTS, name).await,
+        role_bindings: collections.read(client, Collection::ROLE_BINDINGS, name).await,
+        services: collections.read(client, Collection::SERVICES, name).await,
+        network_policies: collections.read(client, Collection::NETWORK_POLICIES, name).await,
         namespace_object,
     };
-    for account in snapshot.exposed_accounts() {
-        let pods = kube::core::Request::new(format!("/api/v1/namespaces/{name}/pods"));
-        let path = pods.list(&other_pods_of(&account)).map(|request| request.uri().to_string()).unwrap_or_default();
-        snapshot.other_pods.push(get(client, &path).await);
-    }
-    snapshot
+    let mut results = snapshot.run_checks();
+    results.extend(check_clusters(client, &snapshot).await);
+    results.extend(check_admission(client, &snapshot, untyped_sets.unwrap_or_default()).await);
+    results
 }
 
-async fn check_namespace(client: &Client, snapshot: &NamespaceSnapshot<'_>) -> Vec<CheckResult> {
+async fn list_other_pods(client: &Client, namespace: &str, injected_pods: &[Pod]) -> ApiResult<Vec<Pod>> {
+    let mut pods = Vec::new();
+    for account in backup_access::exposed_accounts(injected_pods) {
+        pods.extend(
+            list::<Pod>(client, &format!("/api/v1/namespaces/{namespace}/pods"), &other_pods_of(account)).await?,
+        );
+    }
+    Ok(pods)
+}
+
+async fn check_clusters(client: &Client, snapshot: &NamespaceSnapshot<'_>) -> Vec<CheckResult> {
     let name = snapshot.name;
-    let mut results = snapshot.run_checks();
     let mut clusters = observe_clusters(client, name, &snapshot.stateful_sets, &snapshot.injected_pods).await;
     if clusters.iter().any(Cluster::may_be_changing) {
         tokio::time::sleep(SETTLE_TIME).await;
-        let read = async |collection| Collections::default().read(client, collection, name).await;
-        let (sets, pods) = (read(Collection::STATEFUL_SETS).await, read(Collection::INJECTED_PODS).await);
+        let fresh = Collections::default();
+        let sets = fresh.read(client, Collection::STATEFUL_SETS, name).await;
+        let pods = fresh.read(client, Collection::INJECTED_PODS, name).await;
         clusters = observe_clusters(client, name, &sets, &pods).await;
     }
+    let mut results = Vec::new();
     for observed in clusters {
         let result = cluster::check_cluster(name, &observed.name, &health::findings(&observed));
         results.push(result.in_namespace(name, CLUSTER_TOPIC));
     }
+    results
+}
 
-    let pod_exists = |pod: &Value| {
-        let mut existing_pods = list_items(&snapshot.injected_pods).into_iter().flatten();
-        existing_pods.any(|existing| object_name(existing) == object_name(pod))
-    };
+async fn check_admission(client: &Client, snapshot: &NamespaceSnapshot<'_>, sets: Vec<Value>) -> Vec<CheckResult> {
+    let name = snapshot.name;
+    let existing_pods = snapshot.injected_pods.as_deref().unwrap_or_default();
+    let pod_exists =
+        |pod: &Value| pod["metadata"]["name"].as_str().is_some_and(|name| find_by_name(existing_pods, name).is_some());
     // For each StatefulSet, test admission by creating one of its pods as a dry run. Prefer a pod that does not exist
     // yet, because Kubernetes will create that one next.
-    let pod_to_test = |set: &Value| {
-        let mut pod = pods_for_workload(&with_stateful_set_kind(set)).into_iter().min_by_key(pod_exists)?;
+    let pod_to_test = |mut set: Value| {
+        // The API server omits these fields from the items of a list.
+        json_patch::merge(&mut set, &json!({"apiVersion": "apps/v1", "kind": "StatefulSet"}));
+        let mut pod = pods_for_workload(&set).into_iter().min_by_key(pod_exists)?;
         pod["metadata"]["ownerReferences"][0]["uid"] = set["metadata"]["uid"].clone();
         Some(pod).filter(|pod| pod["metadata"]["labels"][label::INJECT] != "false")
     };
-    let injected_sets = list_items(&snapshot.stateful_sets).into_iter().flatten().filter(|set| is_injected(set));
-    let mut test_pods: Vec<_> = injected_sets.filter_map(pod_to_test).collect();
+    let mut test_pods: Vec<_> = sets.into_iter().filter(is_injected).filter_map(pod_to_test).collect();
     if test_pods.is_empty() && snapshot.may_run_dkron() {
         test_pods.push(namespace::sample_pod());
     }
+    let mut results = Vec::new();
     for pod in test_pods {
         let pod_name = pod["metadata"]["name"].as_str().unwrap_or("a sample pod");
         let result = CheckResult::new(
@@ -282,41 +309,49 @@ async fn check_namespace(client: &Client, snapshot: &NamespaceSnapshot<'_>) -> V
 }
 
 /// Observes the dkron clusters of a namespace. If its pods cannot be listed, other checks report that.
-async fn observe_clusters(client: &Client, namespace: &str, sets: &ApiResult, pods: &ApiResult) -> Vec<Cluster> {
-    let Some(pods) = pods.as_ref().ok().and_then(|list| list["items"].as_array()) else { return Vec::new() };
-    let sets = sets.as_ref().ok().and_then(|list| list["items"].as_array()).map_or(&[][..], Vec::as_slice);
+async fn observe_clusters(
+    client: &Client,
+    namespace: &str,
+    sets: &ApiResult<Vec<StatefulSet>>,
+    pods: &ApiResult<Vec<Pod>>,
+) -> Vec<Cluster> {
+    let Ok(pods) = pods else { return Vec::new() };
+    let sets = sets.as_deref().unwrap_or_default();
     let mut clusters = Vec::new();
-    for name in cluster_health::find_clusters(sets, pods) {
+    for name in cluster_health::cluster_names(sets, pods) {
         clusters.push(cluster_health::observe(client, namespace, name, sets, pods).await);
     }
     clusters
 }
 
-/// Returns the objects that an installation with this webhook Deployment must have. If `deployment` is null, the
+/// Returns the objects that an installation with this webhook Deployment must have. Without a Deployment, the
 /// webhook is assumed to run with its default flags.
-fn required_objects(install_namespace: &str, deployment: &Value) -> Vec<Value> {
+fn required_objects(install_namespace: &str, deployment: Option<&Deployment>) -> Vec<Value> {
     let options = installation::minimal_options(install_namespace, deployment);
     install::installation_objects(&options).into_iter().map(|(_, object)| object).collect()
 }
 
 /// Asks the API server whether `user` has a permission. `None` stands for the user who runs this command.
-async fn review_access(client: &Client, user: Option<&str>, permission: Value) -> ApiResult {
+async fn review_access(client: &Client, user: Option<&str>, permission: ResourceAttributes) -> ApiResult<AccessReview> {
+    #[derive(Deserialize)]
+    struct Response {
+        status: SubjectAccessReviewStatus,
+    }
+
     let collection = if user.is_none() { "selfsubjectaccessreviews" } else { "subjectaccessreviews" };
     let review = json!({"spec": {"user": user, "resourceAttributes": permission}});
-    send(client, Method::POST, &format!("/apis/authorization.k8s.io/v1/{collection}"), &review).await
+    let response: Response =
+        send(client, Method::POST, &format!("/apis/authorization.k8s.io/v1/{collection}"), &review).await?;
+    Ok(AccessReview { permission, is_allowed: response.status.allowed })
 }
 
-async fn dry_run_create(client: &Client, namespace: &str, object: &Value) -> ApiResult {
+async fn dry_run_create<T: DeserializeOwned>(client: &Client, namespace: &str, object: &Value) -> ApiResult<T> {
     send(client, Method::POST, &format!("{}?dryRun=All", collection_path(object, namespace)), object).await
-}
-
-fn is_terminating(object: &Value) -> bool {
-    !object["metadata"]["deletionTimestamp"].is_null()
 }
 
 /// Returns the object's `metadata.namespace`, or `""` for a cluster-scoped object.
 fn namespace_of(object: &Value) -> &str {
-    str_or_empty(&object["metadata"]["namespace"])
+    object["metadata"]["namespace"].as_str().unwrap_or_default()
 }
 
 /// Returns the API path for objects of the same kind as `object`. An empty `namespace` means cluster scope.

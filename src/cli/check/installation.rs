@@ -2,16 +2,23 @@
 //! Does no I/O.
 #![allow(clippy::missing_errors_doc, reason = "every error is the failed API request that prevented the check")]
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use k8s_openapi::api::admissionregistration::v1::{MutatingWebhook, MutatingWebhookConfiguration};
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::authorization::v1::ResourceAttributes;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::rbac::v1::PolicyRule;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use x509_parser::pem::Pem;
 
 use super::namespace::image_pull_faults;
 use super::{CheckResult, Fault, Findings};
-use crate::cli::api_client::{ApiResult, array_items, object_name, optional_object, str_or_empty};
+use crate::cli::api_client::{ApiResult, optional_object};
+use crate::cli::status::webhook::webhook_container;
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::install::{Certificates, GuardAction, InstallOptions};
 
 pub const FIX_REINSTALL: &str = "dkron-ha manifests | kubectl apply -f -  # add your usual flags, or use helm upgrade";
@@ -31,9 +38,35 @@ const MIN_SERVING_CERTIFICATE_DAYS: i64 = 2;
 /// replaced while it has at least a week left, so a healthy installation passes.
 const MIN_CA_DAYS: i64 = 6;
 
-/// Checks the response of the API server's `/version`.
-pub fn check_version(version_info: &Value) -> CheckResult {
-    let version = str_or_empty(&version_info["gitVersion"]);
+/// What the checks read of an installed object of any kind.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct InstalledObject {
+    kind: String,
+    pub metadata: ObjectMeta,
+    webhooks: Vec<MutatingWebhook>,
+    rules: Option<Vec<PolicyRule>>,
+}
+
+/// An object of the installation, and the API server's response to a get request for it.
+pub struct Lookup<'a> {
+    pub expected: &'a InstalledObject,
+    pub stored: ApiResult<InstalledObject>,
+}
+
+/// A pod of the webhook, and its response to `/readyz`.
+pub struct Replica {
+    pub pod: Pod,
+    pub readiness: ApiResult<IgnoredAny>,
+}
+
+pub struct AccessReview {
+    pub permission: ResourceAttributes,
+    pub is_allowed: bool,
+}
+
+/// Checks the API server's `gitVersion`.
+pub fn check_version(version: &str) -> CheckResult {
     let mut numbers = version.trim_start_matches('v').split('.').map(|number| number.parse().unwrap_or(0));
     let major_and_minor = numbers.next().zip(numbers.next());
     let minimum = format!("{}.{}", MIN_KUBERNETES_VERSION.0, MIN_KUBERNETES_VERSION.1);
@@ -49,9 +82,10 @@ pub fn check_version(version_info: &Value) -> CheckResult {
 /// Infers the options that dkron-ha was installed with from the command-line flags in the webhook's Deployment.
 /// Optional features, such as the `NetworkPolicy`, are turned off in the result, so that rendering the installation
 /// with these options yields only the objects that must exist.
-pub fn minimal_options(namespace: &str, deployment: &Value) -> InstallOptions {
-    let args = array_items(&deployment["spec"]["template"]["spec"]["containers"][0]["args"]);
-    let has_flag = |flag| args.clone().any(|arg| str_or_empty(arg).starts_with(flag));
+pub fn minimal_options(namespace: &str, deployment: Option<&Deployment>) -> InstallOptions {
+    let args =
+        deployment.and_then(webhook_container).and_then(|container| container.args.as_deref()).unwrap_or_default();
+    let has_flag = |flag| args.iter().any(|arg| arg.starts_with(flag));
     InstallOptions {
         settings: Settings { namespace: namespace.into(), ..Settings::default() },
         certificates: if has_flag("--cert-dir") { Certificates::Files(None) } else { Certificates::BuiltInCa },
@@ -64,21 +98,17 @@ pub fn minimal_options(namespace: &str, deployment: &Value) -> InstallOptions {
     }
 }
 
-/// Checks that every object of the installation exists. `objects` pairs each expected object with the API server's
-/// response to a get request for it. The stored `MutatingWebhookConfiguration` must also contain every expected
-/// webhook.
-pub fn check_objects_exist(objects: &[(&Value, ApiResult)]) -> Findings {
+/// Checks that every object of the installation exists. The stored `MutatingWebhookConfiguration` must also contain
+/// every expected webhook.
+pub fn check_objects_exist(objects: &[Lookup<'_>]) -> Findings {
     let mut missing = Vec::new();
-    for (desired, response) in objects {
-        let Some(stored) = optional_object(response)? else {
-            missing.push(format!("{} {}", str_or_empty(&desired["kind"]), object_name(desired)));
+    for Lookup { expected, stored } in objects {
+        let Some(stored) = optional_object(stored)? else {
+            missing.push(format!("{} {}", expected.kind, expected.metadata.name()));
             continue;
         };
-        for webhook in array_items(&desired["webhooks"]) {
-            if !array_items(&stored["webhooks"]).any(|existing| existing["name"] == webhook["name"]) {
-                missing.push(format!("webhook {}", str_or_empty(&webhook["name"])));
-            }
-        }
+        let is_missing = |webhook: &&MutatingWebhook| stored.webhooks.iter().all(|other| other.name != webhook.name);
+        missing.extend(expected.webhooks.iter().filter(is_missing).map(|webhook| format!("webhook {}", webhook.name)));
     }
     if missing.is_empty() {
         return Ok(Vec::new());
@@ -91,25 +121,24 @@ pub fn check_objects_exist(objects: &[(&Value, ApiResult)]) -> Findings {
 }
 
 /// Checks that every webhook's `caBundle` has a certificate that is not about to expire. `now` is a Unix timestamp.
-pub fn check_ca_bundle(webhook_configuration: &Value, now: i64) -> CheckResult {
-    let latest_expiry = |webhook: &Value| {
-        let pem = STANDARD.decode(str_or_empty(&webhook["clientConfig"]["caBundle"])).ok()?;
-        let certificates = Pem::iter_from_buffer(&pem).map_while(Result::ok);
+pub fn check_ca_bundle(configuration: &MutatingWebhookConfiguration, now: i64) -> CheckResult {
+    let latest_expiry = |webhook: &MutatingWebhook| {
+        let certificates = Pem::iter_from_buffer(&webhook.client_config.ca_bundle.as_ref()?.0).map_while(Result::ok);
         certificates.filter_map(|pem| Some(pem.parse_x509().ok()?.validity().not_after.timestamp())).max()
     };
     // Check the `caBundle` that expires first among the webhooks. A webhook whose `caBundle` has no certificate yields
     // `None`, which sorts before any date, so a single such webhook fails the check.
-    let expiry = array_items(&webhook_configuration["webhooks"]).map(latest_expiry).min().flatten();
+    let expiry = configuration.webhooks.iter().flatten().map(latest_expiry).min().flatten();
     check_expiry("the webhook's caBundle", expiry, now, MIN_CA_DAYS)
 }
 
 /// Checks the expiry of a webhook pod's serving certificate, as its `/metrics` report it. `now` is a Unix timestamp.
-pub fn check_serving_certificate(pod: &Value, metrics: ApiResult, now: i64) -> CheckResult {
-    let subject = format!("the certificate of {}", object_name(pod));
+pub fn check_serving_certificate(pod: &Pod, metrics: ApiResult<String>, now: i64) -> CheckResult {
+    let subject = format!("the certificate of {}", pod.metadata.name());
     let parse_expiry = |line: &str| line.strip_prefix("dkron_ha_certificate_expiry_seconds ")?.parse().ok();
     match metrics {
         Ok(metrics) => {
-            let expiry = str_or_empty(&metrics).lines().find_map(parse_expiry);
+            let expiry = metrics.lines().find_map(parse_expiry);
             check_expiry(&subject, expiry, now, MIN_SERVING_CERTIFICATE_DAYS)
         }
         Err(error) => CheckResult::unknown(format!("{subject} is valid"), error),
@@ -135,20 +164,22 @@ fn check_expiry(subject: &str, expiry: Option<i64>, now: i64, min_days: i64) -> 
     )
 }
 
-/// Finds faults in the webhook's Deployment, given each of its pods and that pod's response to `/readyz`.
-pub fn replica_faults(deployment: &Value, pods: &[(&Value, ApiResult)]) -> Vec<Fault> {
-    let kubectl = format!("kubectl -n {}", str_or_empty(&deployment["metadata"]["namespace"]));
-    let desired = deployment["spec"]["replicas"].as_u64().unwrap_or(0);
-    let ready = deployment["status"]["readyReplicas"].as_u64().unwrap_or(0);
+/// Finds faults in the webhook's Deployment.
+pub fn replica_faults(deployment: &Deployment, replicas: &[Replica]) -> Vec<Fault> {
+    let kubectl = format!("kubectl -n {}", deployment.metadata.namespace());
+    let desired = deployment.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(0);
+    let ready = deployment.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0);
     if desired == 0 {
-        let fix = format!("{kubectl} scale deployment/{} --replicas=2", object_name(deployment));
+        let fix = format!("{kubectl} scale deployment/{} --replicas=2", deployment.metadata.name());
         return vec![Fault::new(diagnostics::WEBHOOK_UNAVAILABLE, "the Deployment is scaled to 0", fix)];
     }
-    let mut faults = image_pull_faults(pods.iter().map(|(pod, _)| *pod));
+    let mut faults = replicas.iter().flat_map(|replica| image_pull_faults(&replica.pod)).collect::<Vec<_>>();
     if ready < desired {
-        let reasons: String = pods
+        let reasons: String = replicas
             .iter()
-            .filter_map(|(pod, readiness)| Some(format!("; {}: {}", object_name(pod), readiness.as_ref().err()?)))
+            .filter_map(|Replica { pod, readiness }| {
+                Some(format!("; {}: {}", pod.metadata.name(), readiness.as_ref().err()?))
+            })
             .collect();
         let problem = format!("{ready} of {desired} replicas are ready{reasons}");
         faults.push(Fault::new(
@@ -161,23 +192,22 @@ pub fn replica_faults(deployment: &Value, pods: &[(&Value, ApiResult)]) -> Vec<F
 }
 
 /// Expands a role's rules into the `resourceAttributes` of access reviews: one per resource, name and verb.
-pub fn role_permissions(role: &Value) -> Vec<Value> {
+pub fn role_permissions(role: &InstalledObject) -> Vec<ResourceAttributes> {
     let mut permissions = Vec::new();
-    for rule in array_items(&role["rules"]) {
+    for rule in role.rules.iter().flatten() {
         // A rule without `resourceNames` applies to all objects, which an access review expresses by omitting the name.
-        let names = rule["resourceNames"].as_array().map_or(&[Value::Null][..], Vec::as_slice);
-        for resource in array_items(&rule["resources"]).map(str_or_empty) {
+        let names = rule.resource_names.as_ref().map_or(vec![None], |names| names.iter().map(Some).collect());
+        for resource in rule.resources.iter().flatten() {
             let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
-            for name in names {
-                permissions.extend(array_items(&rule["verbs"]).map(|verb| {
-                    json!({
-                        "verb": verb,
-                        "group": rule["apiGroups"][0],
-                        "resource": resource,
-                        "subresource": subresource,
-                        "name": name,
-                        "namespace": role["metadata"]["namespace"],
-                    })
+            for name in &names {
+                permissions.extend(rule.verbs.iter().map(|verb| ResourceAttributes {
+                    verb: Some(verb.clone()),
+                    group: rule.api_groups.iter().flatten().next().cloned(),
+                    resource: Some(resource.into()),
+                    subresource: Some(subresource.into()),
+                    name: name.cloned(),
+                    namespace: role.metadata.namespace.clone(),
+                    ..ResourceAttributes::default()
                 }));
             }
         }
@@ -186,13 +216,12 @@ pub fn role_permissions(role: &Value) -> Vec<Value> {
 }
 
 /// Checks that all access reviews were allowed, and suggests `fix` if not.
-pub fn check_permissions(access_reviews: Vec<ApiResult>, fix: &str) -> Findings {
+pub fn check_permissions(access_reviews: Vec<ApiResult<AccessReview>>, fix: &str) -> Findings {
     let mut denied = Vec::new();
     for review in access_reviews {
-        let review = review?;
-        if review["status"]["allowed"] != true {
-            let permission = &review["spec"]["resourceAttributes"];
-            denied.push(format!("{} {}", str_or_empty(&permission["verb"]), str_or_empty(&permission["resource"])));
+        let AccessReview { permission, is_allowed } = review?;
+        if !is_allowed {
+            denied.push([permission.verb, permission.resource].map(Option::unwrap_or_default).join(" "));
         }
     }
     denied.dedup();
@@ -204,6 +233,8 @@ pub fn check_permissions(access_reviews: Vec<ApiResult>, fix: &str) -> Findings 
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::cli::api_client::ApiError;
     use crate::cli::check::Outcome;
@@ -211,21 +242,22 @@ mod tests {
     #[test]
     fn compares_versions_with_provider_suffixes() {
         for (version, is_ok) in [("v1.29.9-eks-1", false), ("v1.30.0+k3s1", true), ("v1.100.1", true), ("", false)] {
-            assert_eq!(check_version(&json!({"gitVersion": version})).outcome == Outcome::Ok, is_ok, "{version}");
+            assert_eq!(check_version(version).outcome == Outcome::Ok, is_ok, "{version}");
         }
     }
 
     #[test]
     fn an_unreadable_object_is_unknown_rather_than_missing() {
         for (status, outcome) in [(404, Outcome::Failed), (403, Outcome::Unknown), (0, Outcome::Unknown)] {
-            let findings = check_objects_exist(&[(&json!({}), Err(ApiError { status, message: String::new() }))]);
+            let stored = Err(ApiError { status, message: String::new() });
+            let findings = check_objects_exist(&[Lookup { expected: &InstalledObject::default(), stored }]);
             assert_eq!(CheckResult::new("", "", findings).outcome, outcome);
         }
     }
 
     #[test]
     fn a_failed_check_prints_the_problem_but_keeps_its_description_in_json() {
-        let result = check_version(&json!({"gitVersion": "v1.29.0"}));
+        let result = check_version("v1.29.0");
         assert!(result.to_string().starts_with("FAILED   Kubernetes is too old\n"), "{result}");
         assert_eq!(json!(result)["asked"], "Kubernetes v1.29.0 is 1.30 or newer");
     }

@@ -17,7 +17,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::cli::api_client::ApiError;
+use crate::cli::api_client::{ApiError, ApiResult};
 use crate::cli::text_wrap::wrap;
 use crate::common::diagnostics::Code;
 
@@ -25,7 +25,7 @@ use crate::common::diagnostics::Code;
 const INDENT: &str = "         ";
 
 /// The faults that a check found (an empty list if it passed), or the API error that prevented the check from running.
-pub type Findings = Result<Vec<Fault>, ApiError>;
+pub type Findings = ApiResult<Vec<Fault>>;
 
 /// A problem that a check found, and how to fix it.
 #[derive(Debug, PartialEq, Eq, Serialize)]

@@ -3,50 +3,56 @@
 //! The Prometheus Operator accepts any `PodMonitor` or `PrometheusRule`, and silently ignores those that no Prometheus
 //! selects.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{CheckResult, Fault};
-use crate::cli::api_client::{object_name, str_or_empty};
 use crate::common::diagnostics::MONITORING_NOT_SELECTED;
-use crate::controller::cluster::{Labels, selects};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::controller::cluster::selects;
+
+/// An object of the Prometheus Operator.
+#[derive(Deserialize)]
+pub struct CustomObject {
+    metadata: ObjectMeta,
+    #[serde(default)]
+    spec: Value,
+}
 
 /// The objects of one kind in dkron-ha's namespace.
 pub struct Monitors<'a> {
     pub kind: &'static str,
     /// The start of the names of the two selectors for this kind in a Prometheus.
     pub field: &'static str,
-    pub objects: &'a [Value],
+    pub objects: &'a [CustomObject],
 }
 
 /// Returns `None` if there is nothing to load. `namespace` is dkron-ha's own.
-pub fn check_selected(kinds: &[Monitors<'_>], namespace: &Value, prometheuses: &[Value]) -> Option<CheckResult> {
+pub fn check_selected(
+    kinds: &[Monitors<'_>],
+    namespace: &ObjectMeta,
+    prometheuses: &[CustomObject],
+) -> Option<CheckResult> {
     let mut warnings = Vec::new();
     for Monitors { kind, field, objects } in kinds {
-        let selector = |prometheus: &Value, suffix| {
-            LabelSelector::deserialize(&prometheus["spec"][format!("{field}{suffix}")]).ok()
+        let selector = |prometheus: &CustomObject, suffix| {
+            LabelSelector::deserialize(&prometheus.spec[format!("{field}{suffix}")]).ok()
         };
-        let watches_namespace = |prometheus: &&Value| match selector(prometheus, "NamespaceSelector") {
-            Some(selector) => selects(Some(&selector), &labels_of(namespace)),
-            None => str_or_empty(&prometheus["metadata"]["namespace"]) == object_name(namespace),
+        let watches_namespace = |prometheus: &&CustomObject| match selector(prometheus, "NamespaceSelector") {
+            Some(selector) => matches(&selector, namespace),
+            None => prometheus.metadata.namespace() == namespace.name(),
         };
         let selectors: Vec<_> =
             prometheuses.iter().filter(watches_namespace).filter_map(|it| selector(it, "Selector")).collect();
-        let is_ignored =
-            |object: &&Value| !selectors.iter().any(|selector| selects(Some(selector), &labels_of(object)));
+        let is_ignored = |object: &&CustomObject| !selectors.iter().any(|selector| matches(selector, &object.metadata));
         let wanted =
             selectors.iter().filter_map(|selector| selector.match_labels.as_ref()).find(|labels| !labels.is_empty());
-        for name in objects.iter().filter(is_ignored).map(object_name) {
+        for name in objects.iter().filter(is_ignored).map(|object| object.metadata.name()) {
             let fix = match wanted {
                 Some(labels) => {
                     let labels: Vec<_> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-                    format!(
-                        "kubectl -n {} label {} {name} {}",
-                        object_name(namespace),
-                        kind.to_lowercase(),
-                        labels.join(" ")
-                    )
+                    format!("kubectl -n {} label {} {name} {}", namespace.name(), kind.to_lowercase(), labels.join(" "))
                 }
                 None => format!("let {field}Selector and {field}NamespaceSelector of your Prometheus match it"),
             };
@@ -57,21 +63,21 @@ pub fn check_selected(kinds: &[Monitors<'_>], namespace: &Value, prometheuses: &
     kinds.iter().any(|kind| !kind.objects.is_empty()).then_some(result)
 }
 
-fn labels_of(object: &Value) -> Labels {
-    Labels::deserialize(&object["metadata"]["labels"]).unwrap_or_default()
+fn matches(selector: &LabelSelector, object: &ObjectMeta) -> bool {
+    selects(Some(selector), &object.labels.clone().unwrap_or_default())
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     use super::*;
 
     fn check(labels: &Value, spec: &Value) -> String {
-        let objects = [json!({"metadata": {"name": "dkron-ha", "labels": labels}})];
+        let objects = [from_value(json!({"metadata": {"name": "dkron-ha", "labels": labels}})).unwrap()];
         let kinds = [Monitors { kind: "PrometheusRule", field: "rule", objects: &objects }];
-        let prometheus = json!({"metadata": {"namespace": "monitoring"}, "spec": spec});
-        check_selected(&kinds, &json!({"metadata": {"name": "dkron-ha"}}), &[prometheus]).unwrap().to_string()
+        let prometheus = from_value(json!({"metadata": {"namespace": "monitoring"}, "spec": spec})).unwrap();
+        check_selected(&kinds, &from_value(json!({"name": "dkron-ha"})).unwrap(), &[prometheus]).unwrap().to_string()
     }
 
     #[test]
@@ -91,6 +97,6 @@ mod tests {
 
     #[test]
     fn says_nothing_without_monitors() {
-        assert!(check_selected(&[], &Value::Null, &[]).is_none());
+        assert!(check_selected(&[], &ObjectMeta::default(), &[]).is_none());
     }
 }

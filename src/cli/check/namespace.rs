@@ -4,25 +4,27 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::Pod;
-use serde::de::DeserializeOwned;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServiceAccount};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::rbac::v1::RoleBinding;
 use serde_json::{Value, json};
 
 use super::wrapper_port::Network;
 use super::{CheckResult, Fault, Findings, Topic};
-use crate::cli::api_client::{
-    ApiError, ApiResult, array_items, list_items, object_name, optional_object, str_or_empty,
-};
+use crate::cli::api_client::{ApiError, ApiResult, optional_object};
 use crate::common::config::options::Options;
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::{Obstacle, PodExt as _};
 use crate::common::names::{EXCLUDED_NAMESPACES, annotation, label, object};
 use crate::controller::cluster::find_clusters;
-use crate::controller::observed::ObservedState;
+use crate::controller::observed::{ObservedState, find_by_name};
 use crate::controller::uninjected::explain_uninjected;
 use crate::controller::{backup_access, services};
-use crate::injection::uninject::is_injected;
 use crate::injection::{Engine, Kind, NoClusters, Warning};
+use crate::job_backup::eligibility::account_name;
 
 /// The API server's responses for one namespace and the objects in it.
 #[derive(Debug)]
@@ -30,17 +32,18 @@ pub struct NamespaceSnapshot<'a> {
     pub name: &'a str,
     /// The namespace that dkron-ha is installed in.
     pub install_namespace: &'a str,
-    pub stateful_sets: ApiResult,
-    /// Each Deployment and DaemonSet.
-    pub other_workloads: [ApiResult; 2],
-    pub injected_pods: ApiResult,
-    /// The pods that are not injected, for each of [`Self::exposed_accounts`].
-    pub other_pods: Vec<ApiResult>,
-    pub service_accounts: ApiResult,
-    pub role_bindings: ApiResult,
-    pub services: ApiResult,
-    pub network_policies: ApiResult,
-    pub namespace_object: ApiResult,
+    pub stateful_sets: ApiResult<Vec<StatefulSet>>,
+    /// Each Deployment and DaemonSet, as the webhook would receive it. A user who may not list these kinds keeps the
+    /// result that the other objects give.
+    pub other_workloads: Vec<Value>,
+    pub injected_pods: ApiResult<Vec<Pod>>,
+    /// The pods that are not injected, and that use one of the [exposed accounts](backup_access::exposed_accounts).
+    pub other_pods: ApiResult<Vec<Pod>>,
+    pub service_accounts: ApiResult<Vec<ServiceAccount>>,
+    pub role_bindings: ApiResult<Vec<RoleBinding>>,
+    pub services: ApiResult<Vec<Service>>,
+    pub network_policies: ApiResult<Vec<NetworkPolicy>>,
+    pub namespace_object: ApiResult<Namespace>,
 }
 
 impl NamespaceSnapshot<'_> {
@@ -55,21 +58,24 @@ impl NamespaceSnapshot<'_> {
         let mut results =
             vec![result("namespace is opted in to injection", "namespace is not opted in", self.check_opt_in())];
         if self.may_run_dkron() {
+            let observed = self.observed_state();
+            let with_observed = |check: fn(&Self, &ObservedState) -> Findings| check(self, observed.as_ref()?);
+            let pods = self.injected_pods.as_ref().map_err(ApiError::clone);
             results.extend([
                 result(
                     "ServiceAccounts and RoleBindings exist",
                     "a ServiceAccount or RoleBinding is missing",
-                    self.check_service_accounts(),
+                    with_observed(Self::check_service_accounts),
                 ),
                 result(
                     "Services exist and give the servers DNS names",
                     "a Service is missing or misconfigured",
-                    self.check_services(),
+                    with_observed(Self::check_services),
                 ),
                 result(
                     "NetworkPolicies and meshes allow the wrapper's port",
                     "the wrapper's port is blocked between the servers",
-                    self.check_wrapper_port(),
+                    with_observed(Self::check_wrapper_port),
                 ),
                 result(
                     "all dkron StatefulSets and servers are injected",
@@ -79,12 +85,12 @@ impl NamespaceSnapshot<'_> {
                 result(
                     "ServiceAccounts are safe to use for job backup",
                     "job backup is off because jobs could read the backup Secret",
-                    self.check_job_backup(),
+                    with_observed(Self::check_job_backup),
                 ),
                 result(
                     "images can be pulled",
                     "an image cannot be pulled",
-                    list_items(&self.injected_pods).map(image_pull_faults),
+                    pods.map(|pods| pods.iter().flat_map(image_pull_faults).collect()),
                 ),
             ]);
         }
@@ -108,7 +114,7 @@ impl NamespaceSnapshot<'_> {
             return Ok(fault("this namespace is always excluded from injection", "run dkron in another namespace"));
         }
         let opt_in_label = format!("{}={}", label::INJECTION, label::INJECTION_ENABLED);
-        let problem = match namespace["metadata"]["labels"][label::INJECTION].as_str() {
+        let problem = match namespace.metadata.label(label::INJECTION) {
             Some(label::INJECTION_ENABLED) => return Ok(Vec::new()),
             Some(value) => format!("the label {} is {value:?}, not {:?}", label::INJECTION, label::INJECTION_ENABLED),
             None => format!("the namespace lacks the label {opt_in_label}"),
@@ -118,39 +124,28 @@ impl NamespaceSnapshot<'_> {
 
     /// Returns the injected StatefulSets and pods in the form that the controller uses, so that the checks can reuse
     /// the controller's logic.
-    fn observed_state(&self) -> Result<ObservedState, ApiError> {
-        let sets = deserialize_all(list_items(&self.stateful_sets)?.filter(|set| is_injected(set)));
-        let pods = deserialize_all(list_items(&self.injected_pods)?);
-        let mut other_pods = Vec::new();
-        for response in &self.other_pods {
-            other_pods.extend(deserialize_all::<Pod>(list_items(response)?));
-        }
-        Ok(ObservedState { sets, pods, other_pods, ..ObservedState::default() })
+    fn observed_state(&self) -> ApiResult<ObservedState> {
+        Ok(ObservedState {
+            sets: self.stateful_sets.as_ref()?.iter().filter(|set| set.metadata.is_injected()).cloned().collect(),
+            pods: self.injected_pods.clone()?,
+            other_pods: self.other_pods.clone()?,
+            ..ObservedState::default()
+        })
     }
 
-    /// The `ServiceAccount`s that need access to the job backup, and whose token jobs can read.
-    pub fn exposed_accounts(&self) -> Vec<String> {
-        let pods = deserialize_all(list_items(&self.injected_pods).into_iter().flatten());
-        backup_access::exposed_accounts(&pods).into_iter().map(str::to_owned).collect()
-    }
-
-    fn check_service_accounts(&self) -> Findings {
-        let observed = self.observed_state()?;
-        let accounts = list_items(&self.service_accounts)?;
-        let bindings = list_items(&self.role_bindings)?;
+    fn check_service_accounts(&self, observed: &ObservedState) -> Findings {
+        let accounts = self.service_accounts.as_ref()?;
+        let bindings = self.role_bindings.as_ref()?;
 
         // The ServiceAccounts `dkron-ha-server` and `dkron-ha-agent` must each be bound to the ClusterRole of the same
         // name.
         let own_accounts = [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT];
         let mut required = BTreeSet::from(own_accounts.map(|name| Grant { account: name, role: name }));
-        for pod in list_items(&self.injected_pods)? {
-            if pod["metadata"]["labels"][label::SERVER_OF].is_string() {
-                let account = str_or_empty(&pod["spec"]["serviceAccountName"]);
-                required.insert(Grant { account, role: object::SERVER_ACCOUNT });
-            }
+        for server in observed.pods.iter().filter(|pod| pod.metadata.server_of().is_some()) {
+            required.insert(Grant { account: account_name(server).unwrap_or_default(), role: object::SERVER_ACCOUNT });
         }
         required.extend(
-            backup_access::decide(&observed)
+            backup_access::decide(observed)
                 .allowed
                 .into_iter()
                 .map(|account| Grant { account, role: object::JOB_BACKUP_SECRET }),
@@ -159,13 +154,13 @@ impl NamespaceSnapshot<'_> {
         let namespace = self.name;
         let mut faults = Vec::new();
         for Grant { account, role } in required {
-            let exists = accounts.clone().any(|existing| object_name(existing) == account);
+            let exists = find_by_name(accounts, account).is_some();
             let alternative = if role == object::SERVER_ACCOUNT { object::SERVER_ROLE_WITHOUT_PATCH } else { role };
             let is_bound = bindings
-                .clone()
-                .filter(|binding| [role, alternative].contains(&str_or_empty(&binding["roleRef"]["name"])))
-                .flat_map(|binding| array_items(&binding["subjects"]))
-                .any(|subject| subject["name"] == account);
+                .iter()
+                .filter(|binding| [role, alternative].contains(&&*binding.role_ref.name))
+                .flat_map(|binding| binding.subjects.iter().flatten())
+                .any(|subject| subject.name == account);
             if !exists {
                 let problem = format!("ServiceAccount {account} does not exist");
                 let fix = format!("dkron-ha manifests --for-namespace {namespace} | kubectl apply -f -");
@@ -184,21 +179,21 @@ impl NamespaceSnapshot<'_> {
 
     /// Returns a fault for each ServiceAccount that needs the job backup Secret but is denied access to it, because
     /// dkron jobs can read that ServiceAccount's token.
-    fn check_job_backup(&self) -> Findings {
-        let observed = self.observed_state()?;
+    #[allow(clippy::unnecessary_wraps, reason = "it has the signature of the other checks")]
+    fn check_job_backup(&self, observed: &ObservedState) -> Findings {
         let fault = |denial: &backup_access::Denial<'_>| {
             Fault::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, denial.to_string(), denial.fix(self.name))
         };
-        Ok(backup_access::decide(&observed).denied.iter().map(fault).collect())
+        Ok(backup_access::decide(observed).denied.iter().map(fault).collect())
     }
 
     /// Checks that each dkron cluster has its two Services: the headless one that gives the servers their DNS names,
     /// and the one that routes to the Raft leader. Also checks that the headless Service is configured correctly.
-    fn check_services(&self) -> Findings {
+    fn check_services(&self, observed: &ObservedState) -> Findings {
         let mut faults = Vec::new();
-        for cluster in find_clusters(&self.observed_state()?) {
+        for cluster in find_clusters(observed) {
             for name in [&cluster.service_name, &services::leader_service_name(&cluster.name)] {
-                match list_items(&self.services)?.find(|service| object_name(service) == name) {
+                match find_by_name(self.services.as_ref()?, name) {
                     None => {
                         let fix = "make sure that the dkron-ha controller is running, or create the Service yourself";
                         faults.push(Fault::new(
@@ -224,37 +219,34 @@ impl NamespaceSnapshot<'_> {
         Ok(faults)
     }
 
-    fn check_wrapper_port(&self) -> Findings {
-        let observed = self.observed_state()?;
-        let labels = optional_object(&self.namespace_object)?.map(|namespace| &namespace["metadata"]["labels"]);
+    fn check_wrapper_port(&self, observed: &ObservedState) -> Findings {
+        let labels = optional_object(&self.namespace_object)?.and_then(|namespace| namespace.metadata.labels.clone());
         let network = Network {
             namespace: self.name,
-            namespace_labels: &deserialize_all(labels.into_iter()).pop().unwrap_or_default(),
-            policies: &deserialize_all(list_items(&self.network_policies)?),
-            services: &deserialize_all(list_items(&self.services)?),
+            namespace_labels: &labels.unwrap_or_default(),
+            policies: self.network_policies.as_ref()?,
+            services: self.services.as_ref()?,
             pods: &observed.pods,
         };
-        Ok(find_clusters(&observed).iter().flat_map(|cluster| network.faults(cluster)).collect())
+        Ok(find_clusters(observed).iter().flat_map(|cluster| network.faults(cluster)).collect())
     }
 
     fn check_sets_are_injected(&self) -> Findings {
         let engine = Engine::new(Settings::default(), Box::new(NoClusters));
-        let fault = |set: &Value| {
-            let reason = explain_uninjected(&engine, self.name, &serde_json::from_value(set.clone()).ok()?)?;
-            let problem = format!("StatefulSet {}: {reason}", object_name(set));
+        let fault = |set: &StatefulSet| {
+            let reason = explain_uninjected(&engine, self.name, set)?;
+            let problem = format!("StatefulSet {}: {reason}", set.metadata.name());
             let fix = format!("follow the message, or label the StatefulSet {}=false to opt it out", label::INJECT);
             Some(Fault::new(diagnostics::STATEFUL_SET_NOT_INJECTED, problem, fix))
         };
-        let sets = list_items(&self.stateful_sets)?.filter(|set| !is_injected(set)).filter_map(fault);
+        let sets = self.stateful_sets.as_ref()?.iter().filter(|set| !set.metadata.is_injected()).filter_map(fault);
         let misplaced_servers = |workload: &Value| {
             let verdict = engine.decide_creation(Kind::OtherWorkload, self.name, &workload.to_string())?;
             let Warning { code, text } = verdict.warnings.first()?;
             let fix = format!("use a StatefulSet, or label the pod template {}=false to opt it out", label::INJECT);
-            Some(Fault::new(*code, format!("{}: {text}", object_name(workload)), fix))
+            Some(Fault::new(*code, format!("{}: {text}", workload["metadata"]["name"].as_str()?), fix))
         };
-        // A user who may not list these kinds keeps the result that the other objects give.
-        let workloads = self.other_workloads.iter().flat_map(list_items).flatten();
-        Ok(sets.chain(workloads.filter_map(misplaced_servers)).collect())
+        Ok(sets.chain(self.other_workloads.iter().filter_map(misplaced_servers)).collect())
     }
 }
 
@@ -265,27 +257,19 @@ struct Grant<'a> {
     role: &'a str,
 }
 
-/// Deserializes each JSON object into a `T`, and skips those that fail to deserialize.
-fn deserialize_all<'a, T: DeserializeOwned>(objects: impl Iterator<Item = &'a Value>) -> Vec<T> {
-    objects.flat_map(T::deserialize).collect()
-}
-
 /// Returns a fault for each container that is waiting for its image, such as with `ImagePullBackOff`.
-pub fn image_pull_faults<'a>(pods: impl Iterator<Item = &'a Value>) -> Vec<Fault> {
-    let fix = "correct the image name, or add a pull secret to imagePullSecrets in the pod template";
-    let mut faults = Vec::new();
-    for pod in pods {
-        let secrets: Vec<_> =
-            array_items(&pod["spec"]["imagePullSecrets"]).map(|secret| str_or_empty(&secret["name"])).collect();
-        let secrets = if secrets.is_empty() { "none".into() } else { secrets.join(", ") };
-        let statuses = array_items(&pod["status"]["initContainerStatuses"])
-            .chain(array_items(&pod["status"]["containerStatuses"]));
-        for status in statuses.filter(|status| str_or_empty(&status["state"]["waiting"]["reason"]).contains("Image")) {
-            let problem = format!("cannot pull image {} (pull secrets: {secrets})", str_or_empty(&status["image"]));
-            faults.push(Fault::new(diagnostics::IMAGE_PULL_FAILED, problem, fix));
-        }
-    }
-    faults
+pub fn image_pull_faults(pod: &Pod) -> impl Iterator<Item = Fault> {
+    let secrets = pod.spec.iter().flat_map(|spec| spec.image_pull_secrets.iter().flatten());
+    let secrets: Vec<_> = secrets.map(|secret| &*secret.name).collect();
+    let secrets = if secrets.is_empty() { "none".into() } else { secrets.join(", ") };
+    pod.obstacles().filter_map(move |obstacle| match obstacle {
+        Obstacle::Waiting { container, reason, .. } if reason.contains("Image") => Some(Fault::new(
+            diagnostics::IMAGE_PULL_FAILED,
+            format!("cannot pull image {} (pull secrets: {secrets})", container.image),
+            "correct the image name, or add a pull secret to imagePullSecrets in the pod template",
+        )),
+        _ => None,
+    })
 }
 
 /// Builds a dkron agent pod for dry runs. It passes common admission policies and needs no special ServiceAccount. Its
@@ -315,9 +299,9 @@ pub fn sample_pod() -> Value {
 /// was admitted without being injected.
 ///
 /// If the pod already exists, an exceeded quota is not a fault, because the quota already counts that pod.
-pub fn check_pod_dry_run(response: ApiResult, pod_exists: bool) -> Findings {
+pub fn check_pod_dry_run(response: ApiResult<Pod>, pod_exists: bool) -> Findings {
     match response {
-        Ok(pod) if pod["metadata"]["annotations"][annotation::STATUS].is_null() => Ok(vec![Fault::new(
+        Ok(pod) if pod.metadata.annotation(annotation::STATUS).is_none() => Ok(vec![Fault::new(
             diagnostics::WEBHOOK_UNAVAILABLE,
             "the pod was admitted without being injected",
             "apply the MutatingWebhookConfiguration again",
@@ -329,7 +313,7 @@ pub fn check_pod_dry_run(response: ApiResult, pod_exists: bool) -> Findings {
 
 /// Checks whether the API server can call the webhook, given its response to creating a dkron pod as a dry run. If the
 /// pod was rejected for another reason, returns an error, which makes the check's outcome unknown.
-pub fn check_webhook_responds(response: ApiResult) -> Findings {
+pub fn check_webhook_responds(response: ApiResult<Pod>) -> Findings {
     let mut faults = check_pod_dry_run(response, false)?;
     match faults.pop_if(|fault| fault.code != diagnostics::WEBHOOK_UNAVAILABLE.to_string()) {
         Some(unrelated) => Err(ApiError { status: 403, message: unrelated.problem }),
@@ -339,7 +323,7 @@ pub fn check_webhook_responds(response: ApiResult) -> Findings {
 
 /// Evaluates the dry run of a create request. If the object was rejected, the cause is inferred from the text of the
 /// API server's error message, because nothing else shows which admission step rejected it.
-pub fn check_dry_run(response: ApiResult) -> Findings {
+pub fn check_dry_run<T>(response: ApiResult<T>) -> Findings {
     // HTTP 409 counts as success. It means that the name is taken, which the API server only checks after admission has
     // passed.
     let Some(error) = response.err().filter(|error| error.status != 409) else { return Ok(Vec::new()) };

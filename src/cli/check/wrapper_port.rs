@@ -7,9 +7,10 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::Fault;
 use crate::common::diagnostics::WRAPPER_PORT_BLOCKED;
-use crate::common::names::label;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
 use crate::controller::cluster::{Cluster, Labels, selects};
-use crate::controller::observed::name_of;
+use crate::controller::observed::find_by_name;
 
 /// The container that Istio adds to a pod.
 const ISTIO_PROXY: &str = "istio-proxy";
@@ -50,7 +51,7 @@ impl Network<'_> {
             if rules.iter().any(|rule| self.allows(rule, cluster)) {
                 return None;
             }
-            first_policy.get_or_insert(name_of(&policy.metadata));
+            first_policy.get_or_insert(policy.metadata.name());
         }
         let name = first_policy?;
         let port = cluster.ports.wrapper;
@@ -90,11 +91,9 @@ impl Network<'_> {
 
     /// Istio only uses mutual TLS between pods on the ports that their headless Service lists.
     fn mesh_fault(&self, cluster: &Cluster) -> Option<Fault> {
-        let specs = self.servers(cluster).flat_map(|pod| &pod.spec);
-        let mut containers = specs.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
-        containers.find(|container| container.name == ISTIO_PROXY)?;
+        self.servers(cluster).flat_map(Pod::all_containers).find(|container| container.name == ISTIO_PROXY)?;
         let name = &cluster.service_name;
-        let service = self.services.iter().find(|service| name_of(&service.metadata) == name)?;
+        let service = find_by_name(self.services, name)?;
         let port = cluster.ports.wrapper;
         let mut listed = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
         listed.all(|listed| listed.port != i32::from(port)).then(|| {
@@ -105,9 +104,7 @@ impl Network<'_> {
     }
 
     fn servers(&self, cluster: &Cluster) -> impl Iterator<Item = &Pod> {
-        self.pods.iter().filter(|pod| {
-            pod.metadata.labels.as_ref().and_then(|labels| labels.get(label::SERVER_OF)) == Some(&cluster.name)
-        })
+        self.pods.iter().filter(|pod| pod.metadata.server_of() == Some(&cluster.name))
     }
 }
 
@@ -136,6 +133,7 @@ mod tests {
     use serde_json::{Value, from_value, json};
 
     use super::*;
+    use crate::common::names::label;
     use crate::controller::cluster::find_clusters;
     use crate::controller::observed::ObservedState;
 

@@ -107,10 +107,10 @@ async fn read_from_leader<'a>(client: &'a Client, set: Option<&str>) -> anyhow::
 /// sidecar refuses to restore.
 async fn read_backup(client: Client, set: Option<&str>, version: Version) -> anyhow::Result<Vec<u8>> {
     let namespace = client.default_namespace();
-    let secret =
+    let secret: Secret =
         api_client::get(&client, &format!("/api/v1/namespaces/{namespace}/secrets/{}", object::JOB_BACKUP_SECRET))
             .await?;
-    let mut data = serde_json::from_value::<Secret>(secret)?.data.unwrap_or_default();
+    let mut data = secret.data.unwrap_or_default();
     let key_suffix = store::list_key("", version);
     let clusters = data.keys().filter_map(|key| key.strip_suffix(&key_suffix)).collect();
     let description = format!("cluster with that backup version in Secret {namespace}/{}", object::JOB_BACKUP_SECRET);

@@ -8,14 +8,15 @@ use hyper::StatusCode;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::cli::api_client::{self, PodProxy, object_name};
+use crate::cli::api_client::{self, PodProxy};
 use crate::cli::cluster_health::fetch_jobs_status;
 use crate::cli::text_wrap::printable;
 use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
 use crate::common::job_error::JobError;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{annotation, injected};
 use crate::common::text::count_of;
 use crate::dkron::types::{Execution, Job};
@@ -119,7 +120,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
     let logs = format!(
         "kubectl logs -n {} {} -c {}",
         client.default_namespace(),
-        object_name(&pod),
+        pod.metadata.name(),
         injected::SIDECAR_CONTAINER
     );
     result
@@ -128,7 +129,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
 }
 
 /// Fails if the leader's sidecar sees the job running, or has not reported it as blocked.
-async fn ensure_not_running(client: &Client, pod: &Value, name: &str) -> anyhow::Result<()> {
+async fn ensure_not_running(client: &Client, pod: &Pod, name: &str) -> anyhow::Result<()> {
     let status = fetch_jobs_status(client, pod).await;
     let status = status.map_err(|error| JobError::new(RUNS_NOT_CHECKED, format!("{error}; or pass --force")))?;
     let problem = if status.running.iter().any(|job| job == name) {
@@ -154,10 +155,10 @@ async fn read_unfinished(dkron: &Dkron<'_, PodProxy<'_>>, job: &str) -> anyhow::
 }
 
 /// Sets or removes the unblock request on the leader's pod.
-async fn annotate(client: &Client, pod: &Value, request: Option<String>) -> kube::Result<()> {
+async fn annotate(client: &Client, pod: &Pod, request: Option<String>) -> kube::Result<()> {
     let patch = Patch::Merge(json!({"metadata": {"annotations": {annotation::UNBLOCK_REQUEST: request}}}));
     let pods = Api::<Pod>::default_namespaced(client.clone());
-    pods.patch_metadata(object_name(pod), &PatchParams::default(), &patch).await.map(drop)
+    pods.patch_metadata(pod.metadata.name(), &PatchParams::default(), &patch).await.map(drop)
 }
 
 fn describe(execution: &Execution) -> String {

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::cli::api_client::{PodProxy, find_leader_pod};
 use crate::cli::cluster_health::fetch_jobs_status;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::annotation;
 use crate::common::text::excerpt;
 use crate::dkron::Dkron;
@@ -71,7 +72,7 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
         nodes: &dkron.nodes().await?,
         dispatched: &dkron.dispatched_executions().await.unwrap_or_default(),
         status: &fetch_jobs_status(client, &pod).await.unwrap_or_default(),
-        default_catch_up: pod["metadata"]["annotations"][annotation::CATCH_UP].as_str(),
+        default_catch_up: pod.metadata.annotation(annotation::CATCH_UP),
     };
     Ok(List::new(&jobs, &observed))
 }

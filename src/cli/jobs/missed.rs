@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use anyhow::Context as _;
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use serde::Serialize;
 
 use crate::cli::api_client;
-use crate::cli::api_client::{array_items, str_or_empty};
 use crate::cli::text_wrap::{printable, wrap};
-use crate::common::names::{label, object};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
 use crate::job_runs::report::{GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, Outcome, Report, Stored, Trigger};
 
@@ -40,13 +41,12 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<Missed> 
     let name = object::MISSED_RUNS_CONFIG_MAP;
     let stored = match api_client::get(client, &format!("/api/v1/namespaces/{namespace}/configmaps/{name}")).await {
         Err(error) if error.status == 404 => ConfigMap::default(),
-        response => serde_json::from_value(response?)?,
+        response => response?,
     };
     let keys = stored.binary_data.unwrap_or_default();
     // A cluster that has only just started has no key in the ConfigMap.
-    let pods_path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={}", label::SERVER_OF);
-    let pods = api_client::get(client, &pods_path).await?;
-    let running = array_items(&pods["items"]).map(|pod| str_or_empty(&pod["metadata"]["labels"][label::SERVER_OF]));
+    let pods = api_client::list_servers(client).await?;
+    let running = pods.iter().filter_map(|pod| pod.metadata.server_of());
     let clusters = keys.keys().filter_map(|key| key.strip_suffix(GAP_LOG_SUFFIX)).chain(running).collect();
     let cluster = api_client::select_cluster(set, &clusters, &format!("dkron cluster in namespace {namespace}"))?;
     let report = Stored::from_keys(keys, &cluster).decode();
@@ -55,8 +55,8 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<Missed> 
 
     // The report is still of use to a user who may not read Leases.
     let lease_path = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{}", object::SCHEDULER_LEASE);
-    let lease = api_client::get(client, &lease_path).await.unwrap_or_default();
-    let heartbeat = Heartbeat::parse(str_or_empty(&lease["metadata"]["annotations"][Heartbeat::key(&cluster)]));
+    let lease: Lease = api_client::get(client, &lease_path).await.unwrap_or_default();
+    let heartbeat = lease.metadata.annotation(&Heartbeat::key(&cluster)).and_then(Heartbeat::parse);
     Ok(Missed::new(report, heartbeat.as_ref(), Timestamp::now()))
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-const MAX_PODS: u64 = 99;
+pub const MAX_PODS: u8 = 99;
 
 /// Returns all pods of a StatefulSet (up to `MAX_PODS`), one pod for any other workload, and none for other kinds.
 pub fn pods_for_workload(workload: &Value) -> Vec<Value> {
@@ -10,7 +10,7 @@ pub fn pods_for_workload(workload: &Value) -> Vec<Value> {
     match (workload["apiVersion"].as_str(), workload["kind"].as_str()) {
         (Some("apps/v1"), Some("StatefulSet")) => {
             let first = spec["ordinals"]["start"].as_u64().unwrap_or(0);
-            let replicas = spec["replicas"].as_u64().unwrap_or(1).min(MAX_PODS);
+            let replicas = spec["replicas"].as_u64().unwrap_or(1).min(MAX_PODS.into());
             (first..first.saturating_add(replicas)).map(|ordinal| stateful_set_pod(workload, ordinal)).collect()
         }
         // A ReplicaSet owns a Deployment's pods. Its name ends in a hash that is unknown here, so the hash is omitted.

@@ -8,18 +8,22 @@ use std::collections::BTreeSet;
 use anyhow::{anyhow, ensure};
 use futures_util::future::{join, try_join3};
 use futures_util::{StreamExt as _, stream};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use tokio::time::timeout;
 
-use crate::cli::api_client::list::list_by_namespace;
 use crate::cli::api_client::{
-    POD_TIMEOUT, PodProxy, get, object_name, select_cluster, strip_kind_prefix, with_stateful_set_kind,
+    POD_TIMEOUT, PodProxy, labelled, list, list_by_namespace, select_cluster, strip_kind_prefix,
 };
 use crate::cli::cluster_health::{self, cluster_of_server};
-use crate::cli::offline::pods_for_workload;
+use crate::cli::offline::MAX_PODS;
 use crate::cli::status::restarts::{NamespaceDetails, Workloads};
 use crate::cli::status::{ClusterStatus, Report, ServerStatus};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::label;
+use crate::controller::observed::find_by_name;
 use crate::dkron::{Dkron, DkronError};
 use crate::health;
 use webhook::{fetch_restarts, fetch_webhook};
@@ -32,12 +36,12 @@ const MAX_CONCURRENT_QUERIES: usize = 8;
 /// # Errors
 /// Fails if there is no cluster, or if the StatefulSets or pods cannot be listed.
 pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<Report> {
-    let list = |path, selector| list_by_namespace(client, path, selector, |_| true);
-    let agent_selector = format!("{},!{}", label::INJECTED, label::SERVER_OF);
+    let list_pods =
+        async |selector: &str| list_by_namespace(client, "/api/v1/pods", &labelled(selector), |_| true).await;
     let (sets, mut pods, agents) = try_join3(
-        list("/apis/apps/v1/statefulsets", label::INJECTED),
-        list("/api/v1/pods", label::SERVER_OF),
-        list("/api/v1/pods", &agent_selector),
+        list_by_namespace(client, "/apis/apps/v1/statefulsets", &labelled(label::INJECTED), |_| true),
+        list_pods(label::SERVER_OF),
+        list_pods(&format!("{},!{}", label::INJECTED, label::SERVER_OF)),
     )
     .await?;
     for (namespace, agents) in agents {
@@ -63,16 +67,16 @@ pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<Report> {
 /// Fails if there is no such cluster, or if the StatefulSets or pods cannot be listed.
 pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow::Result<Report> {
     let namespace = client.default_namespace();
-    let set_list = get(client, &format!("/apis/apps/v1/namespaces/{namespace}/statefulsets")).await?;
-    let pod_list = get(client, &format!("/api/v1/namespaces/{namespace}/pods")).await?;
-    let [sets, pods] = [&set_list, &pod_list].map(|list| list["items"].as_array().map_or(&[][..], Vec::as_slice));
+    let sets: &[StatefulSet] =
+        &list(client, &format!("/apis/apps/v1/namespaces/{namespace}/statefulsets"), &labelled("")).await?;
+    let pods: &[Pod] = &list(client, &format!("/api/v1/namespaces/{namespace}/pods"), &labelled("")).await?;
     let workloads = Workloads { namespace, only_cluster: None, sets, pods, details: NamespaceDetails::default() };
     let mut clusters = cluster_names(workloads);
     let mut selected = None;
     if requested.is_some() || clusters.is_empty() {
         // A StatefulSet that was created before its namespace opted in has no dkron-ha labels, so it is not detected as
         // a dkron cluster. The user can still request it by name.
-        clusters.extend(sets.iter().map(object_name).filter(|name| requested.map(strip_kind_prefix) == Some(name)));
+        clusters.extend(requested.map(strip_kind_prefix).filter(|name| find_by_name(sets, name).is_some()));
         let description = format!("injected dkron cluster in namespace {namespace}");
         let hint =
             |error| anyhow!("{error}; to find out why a workload is not injected, run `dkron-ha check -n {namespace}`");
@@ -86,7 +90,7 @@ fn cluster_names(workloads: Workloads<'_>) -> BTreeSet<&str> {
     if let Some(name) = workloads.only_cluster {
         return BTreeSet::from([name]);
     }
-    cluster_health::find_clusters(workloads.sets, workloads.pods)
+    cluster_health::cluster_names(workloads.sets, workloads.pods)
 }
 
 async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> Report {
@@ -106,32 +110,34 @@ async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> Report {
 async fn fetch_cluster(client: &Client, workloads: Workloads<'_>, name: &str) -> ClusterStatus {
     let Workloads { namespace, sets, pods, .. } = workloads;
     let observed = cluster_health::observe(client, namespace, name, sets, pods).await;
-    let set = sets.iter().find(|set| object_name(set) == name).map(with_stateful_set_kind).unwrap_or_default();
-    let desired_pods = pods_for_workload(&set);
-    let existing_pods = pods.iter().filter(|pod| cluster_of_server(pod) == Some(name));
+    let set = find_by_name(sets, name);
+    let ordinals = set.map(StatefulSet::ordinals).unwrap_or_default();
+    let desired = ordinals.take(MAX_PODS.into()).map(|ordinal| format!("{name}-{ordinal}"));
+    let existing = pods.iter().filter(|pod| cluster_of_server(&pod.metadata) == Some(name));
+    let mut names: Vec<_> = existing.map(|pod| pod.metadata.name().to_owned()).chain(desired).collect();
     // Sort by length first, so that `dkron-10` comes after `dkron-9`.
-    let names: BTreeSet<_> =
-        existing_pods.chain(&desired_pods).map(object_name).map(|name| (name.len(), name)).collect();
-    let to_server = |(_, name): (usize, &str)| {
-        let pod = pods.iter().find(|pod| object_name(pod) == name).cloned().unwrap_or_default();
+    names.sort_by_cached_key(|name| (name.len(), name.clone()));
+    names.dedup();
+    let to_server = |name: String| {
         let server = observed.servers.iter().find(|server| server.pod.name == name);
         let state =
             server.map_or_else(|| Err("the pod is not a running, injected server".into()), |it| it.state.clone());
-        ServerStatus { name: name.into(), pod, state }
+        ServerStatus { pod: find_by_name(pods, &name).cloned(), name, state }
     };
     let servers: Vec<_> = names.into_iter().map(to_server).collect();
-    let running =
-        servers.iter().filter_map(|server| Some((server, server.state.as_ref().ok().filter(|state| state.up)?)));
+    let running = servers
+        .iter()
+        .filter_map(|server| Some((server.pod.as_ref()?, server.state.as_ref().ok().filter(|state| state.up)?)));
     // Ask one running dkron, preferably the leader.
     let (members, dispatched) = match running.max_by_key(|(_, state)| state.leads) {
-        Some((server, _)) => {
-            let proxy = PodProxy::to_dkron(client, &server.pod);
+        Some((pod, _)) => {
+            let proxy = PodProxy::to_dkron(client, pod);
             let dkron = Dkron(&proxy);
             Box::pin(join(if_answered(dkron.members()), if_answered(dkron.dispatched_executions()))).await
         }
         None => (None, None),
     };
-    ClusterStatus { set, servers, members, dispatched, findings: health::findings(&observed), observed }
+    ClusterStatus { set: set.cloned(), servers, members, dispatched, findings: health::findings(&observed), observed }
 }
 
 async fn if_answered<V>(request: impl Future<Output = Result<V, DkronError>>) -> Option<V> {

@@ -8,17 +8,21 @@ pub mod fetch;
 mod jobs;
 mod json;
 mod restarts;
-mod webhook;
+pub(super) mod webhook;
 
 use std::fmt;
 
-use serde_json::Value;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
 
-use crate::cli::api_client::env_value;
 use crate::cli::text_wrap::{COLUMNS, printable, wrap};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::{Obstacle, PodExt as _};
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{annotation, env};
 use crate::common::protocol::state::{Phase, WrapperState};
 use crate::common::text::count_of;
+use crate::controller::rollout::ReportedStatus;
 use crate::dkron::types::{Execution, Member};
 use crate::health::{Cluster, Finding, JobsReport, Severity};
 use crate::job_runs::status::JobsStatus;
@@ -49,8 +53,8 @@ impl fmt::Display for Report {
 pub struct ClusterStatus {
     pub observed: Cluster,
     pub findings: Vec<Finding>,
-    /// The StatefulSet, or null for a cluster of bare pods.
-    pub set: Value,
+    /// `None` for a cluster of bare pods.
+    pub set: Option<StatefulSet>,
     /// The server pods that exist or should exist.
     pub servers: Vec<ServerStatus>,
     /// The response of dkron's `/v1/members`, or `None` if it could not be fetched.
@@ -63,8 +67,8 @@ pub struct ClusterStatus {
 pub struct ServerStatus {
     /// The name of the pod.
     pub name: String,
-    /// The Pod object, or null if it does not exist.
-    pub pod: Value,
+    /// `None` if the pod does not exist.
+    pub pod: Option<Pod>,
     /// The state that the pod's wrapper reports, or why it could not be fetched.
     pub state: Result<WrapperState, String>,
 }
@@ -77,7 +81,7 @@ impl ClusterStatus {
     /// fallback finds a leader whose pod is not injected yet, and so has no wrapper.
     pub fn leader(&self) -> Option<&str> {
         let exists_without_state = |name: &&str| {
-            self.servers.iter().any(|server| server.name == *name && !server.pod.is_null() && server.state.is_err())
+            self.servers.iter().any(|server| server.name == *name && server.pod.is_some() && server.state.is_err())
         };
         match self.claimed_leaders()[..] {
             [leader] => Some(&leader.pod),
@@ -171,28 +175,26 @@ impl ClusterStatus {
             role: server.role(),
             voter: if self.voters().contains(&server.node()) { "yes" } else { "no" },
             since: cell(state.and_then(|state| state.voter_for).map(format_age).as_deref()),
-            storage: cell(env_value(&server.pod, env::STORAGE)),
+            storage: cell(server.pod.as_ref().and_then(|pod| pod.variable(env::STORAGE))),
             dkron: cell(self.dkron_version(server)),
             wrapper: cell(state.map(|state| &*state.version)),
         }
     }
 
     fn rollout_summary(&self) -> Option<String> {
-        let revision = self.set["status"]["updateRevision"].as_str()?;
-        let pod_metadata = self.servers.iter().map(|server| &server.pod["metadata"]);
-        let updated: Vec<_> =
-            pod_metadata.filter(|metadata| metadata["labels"]["controller-revision-hash"] == revision).collect();
+        let set = self.set.as_ref()?;
+        let revision = set.update_revision()?;
+        let existing = self.servers.iter().flat_map(|server| &server.pod).map(|pod| &pod.metadata);
+        let updated: Vec<_> = existing.clone().filter(|pod| pod.revision() == Some(revision)).collect();
         // The rollout is complete if every existing pod has the new revision. Missing pods are not counted, because a
         // missing pod does not mean that a rollout is in progress.
-        let existing = self.servers.iter().filter(|server| !server.pod.is_null()).count();
-        if updated.len() == existing {
-            let oldest = updated.iter().filter_map(|metadata| metadata["creationTimestamp"].as_str()).min()?;
+        if updated.len() == existing.count() {
+            let oldest = updated.iter().filter_map(|pod| pod.creation_timestamp.as_ref()).min()?.0;
             return Some(format!("Rollout: all pods are at revision {revision} (oldest created {oldest})"));
         }
-        let status_json = self.set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].as_str();
-        let status: Value = status_json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
-        let note = status["note"].as_str().filter(|_| status["step"] != "done");
-        let note = note.map(|note| format!("; {note}")).unwrap_or_default();
+        let status = set.metadata.annotation(annotation::ROLLOUT_STATUS).map(ReportedStatus::parse);
+        let status = status.filter(|status| !status.is_done() && !status.note.is_empty());
+        let note = status.map(|status| format!("; {}", status.note)).unwrap_or_default();
         Some(format!("Rollout: {} of {} pods are at revision {revision}{note}", updated.len(), self.servers.len()))
     }
 }
@@ -204,7 +206,7 @@ impl ServerStatus {
     }
 
     fn is_uninjected(&self) -> bool {
-        !self.pod.is_null() && env_value(&self.pod, env::ROLE).is_none()
+        self.pod.as_ref().is_some_and(|pod| pod.dkron_container().is_none())
     }
 
     /// Returns the value of the `ROLE` column, which is 8 characters wide.
@@ -216,9 +218,9 @@ impl ServerStatus {
             Ok(state) if state.leader.is_some() => "follower",
             Ok(state) if state.up => "electing",
             Ok(_) => "starting",
-            Err(_) if self.pod.is_null() => "missing",
+            Err(_) if self.pod.is_none() => "missing",
             Err(_) if self.is_uninjected() => "plain",
-            Err(_) if self.pod["status"]["phase"] == "Pending" => "pending",
+            Err(_) if self.pod.as_ref().and_then(Pod::phase) == Some("Pending") => "pending",
             Err(_) => "unknown",
         }
     }
@@ -232,23 +234,15 @@ impl ServerStatus {
                 None
             }
             Ok(state) => state.reason.as_deref().map(str::to_owned),
-            Err(_) if self.pod.is_null() => {
+            Err(_) if self.pod.is_none() => {
                 Some("the pod does not exist; if this persists, run `dkron-ha check` for this namespace".into())
             }
             Err(_) if self.is_uninjected() => Some("not injected, so it has no wrapper to query".into()),
-            Err(error) => {
-                Some(self.waiting_reason().map_or_else(|| format!("cannot query the wrapper: {error}"), str::to_owned))
-            }
+            Err(error) => Some(match self.pod.as_ref()?.obstacles().next() {
+                Some(Obstacle::Unscheduled { message: text } | Obstacle::Waiting { reason: text, .. }) => text.into(),
+                None => format!("cannot query the wrapper: {error}"),
+            }),
         }
-    }
-
-    /// Returns Kubernetes' reason why the pod is not scheduled or a container is not running.
-    fn waiting_reason(&self) -> Option<&str> {
-        let status_list = |field: &str| self.pod["status"][field].as_array().into_iter().flatten();
-        let scheduled = status_list("conditions").find(|condition| condition["type"] == "PodScheduled");
-        let scheduler_message = scheduled.and_then(|condition| condition["message"].as_str());
-        let mut containers = status_list("initContainerStatuses").chain(status_list("containerStatuses"));
-        scheduler_message.or_else(|| containers.find_map(|container| container["state"]["waiting"]["reason"].as_str()))
     }
 }
 

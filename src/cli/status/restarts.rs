@@ -7,15 +7,18 @@ mod method;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
+use k8s_openapi::api::core::v1::Pod;
 use serde::Serialize;
-use serde_json::Value;
 
 use super::webhook::{Webhook, WebhookState};
-use crate::cli::api_client::{array_items, env_value, object_name, str_or_empty};
 use crate::cli::text_wrap::{printable, wrap};
-use crate::common::names::{DOMAIN, env, injected, label};
+use crate::common::k8s::metadata::MetadataExt;
+use crate::common::k8s::pod::PodExt as _;
+use crate::common::names::{DOMAIN, env};
 use crate::common::text::{count_of, list_names};
-use method::{Owner, Restart};
+use crate::controller::observed::find_by_name;
+use method::{Owner, PodSet, Restart};
 
 /// The image that a new pod would get its wrapper from.
 #[derive(Clone, Copy, Debug)]
@@ -57,8 +60,8 @@ pub struct Workloads<'a> {
     pub namespace: &'a str,
     /// Leaves out the servers and agents of other dkron clusters than this one.
     pub only_cluster: Option<&'a str>,
-    pub sets: &'a [Value],
-    pub pods: &'a [Value],
+    pub sets: &'a [StatefulSet],
+    pub pods: &'a [Pod],
     pub details: NamespaceDetails<'a>,
 }
 
@@ -67,7 +70,7 @@ pub struct Workloads<'a> {
 #[derive(Clone, Copy, Default)]
 pub struct NamespaceDetails<'a> {
     pub is_opted_out: bool,
-    pub daemon_sets: &'a [Value],
+    pub daemon_sets: &'a [DaemonSet],
 }
 
 /// The restarts that one namespace needs. Its keys are part of the output of `status -o json`.
@@ -100,7 +103,7 @@ impl NamespaceRestarts {
 
 /// An injected pod that would be injected again after a restart.
 struct InjectedPod<'a> {
-    pod: &'a Value,
+    pod: &'a Pod,
     owner: Owner<'a>,
     image: &'a str,
     /// The annotation `dkron-ha.io/image` that the pod's replacement would have.
@@ -120,13 +123,13 @@ impl<'a> Workloads<'a> {
     }
 
     pub fn find_restarts(self, current: Option<CurrentImage<'_>>, webhook: Option<&Webhook>) -> NamespaceRestarts {
-        let mut outdated: BTreeMap<Owner<'_>, Vec<&Value>> = BTreeMap::new();
+        let mut outdated: BTreeMap<Owner<'_>, Vec<&Pod>> = BTreeMap::new();
         let mut pinned_pods = Vec::new();
         for pod in self.injected_pods() {
             if current.is_some_and(|current| pod.needs_restart(current)) {
                 outdated.entry(pod.owner).or_default().push(pod.pod);
             } else if pod.pinned_image.is_some() {
-                pinned_pods.push(object_name(pod.pod).to_owned());
+                pinned_pods.push(pod.pod.metadata.name().to_owned());
             }
         }
         let restart = |(owner, pods)| Restart::new(self.namespace, owner, self.set_of(owner), pods, webhook);
@@ -140,43 +143,30 @@ impl<'a> Workloads<'a> {
     }
 
     fn injected_pods(self) -> impl Iterator<Item = InjectedPod<'a>> {
-        let is_shown = move |pod: &&Value| {
-            self.only_cluster.zip(env_value(pod, env::CLUSTER)).is_none_or(|(shown, cluster)| shown == cluster)
+        let is_shown = move |pod: &&Pod| {
+            self.only_cluster.zip(pod.variable(env::CLUSTER)).is_none_or(|(shown, cluster)| shown == cluster)
         };
-        self.pods.iter().filter(is_shown).filter(|pod| is_active(pod)).filter_map(move |pod| {
+        let is_active = |pod: &&Pod| !pod.metadata.is_terminating() && !pod.has_finished();
+        self.pods.iter().filter(is_shown).filter(is_active).filter_map(move |pod| {
             let owner = Owner::of(pod)?;
             // A template can differ from the existing pods for a long time, and decides what replaces them.
-            let template = self.set_of(owner).map(|set| &set["spec"]["template"]);
-            let next = &template.unwrap_or(pod)["metadata"];
+            let template = self.set_of(owner).and_then(PodSet::template_metadata);
+            let next = template.unwrap_or(&pod.metadata);
             // Outside opted-in namespaces, the webhook only sees pods whose template is labelled as injected.
-            let reaches_webhook = !self.details.is_opted_out
-                || template.is_some_and(|template| template["metadata"]["labels"][label::INJECTED] == "true");
-            let pinned_image = next["annotations"][format!("{DOMAIN}/image")].as_str();
-            let image = wrapper_image(pod).filter(|_| reaches_webhook && next["labels"][label::INJECT] != "false")?;
+            let reaches_webhook = !self.details.is_opted_out || template.is_some_and(MetadataExt::is_injected);
+            let pinned_image = next.annotation(&format!("{DOMAIN}/image"));
+            let image = pod.wrapper_image().filter(|_| reaches_webhook && !next.has_opted_out())?;
             Some(InjectedPod { pod, owner, image, pinned_image })
         })
     }
 
-    /// The StatefulSet or DaemonSet that `owner` names.
-    fn set_of(self, owner: Owner<'_>) -> Option<&'a Value> {
-        let (sets, name) = match owner {
-            Owner::StatefulSet(name) => (self.sets, name),
-            Owner::DaemonSet(name) => (self.details.daemon_sets, name),
-            _ => return None,
-        };
-        sets.iter().find(|set| object_name(set) == name)
+    fn set_of(self, owner: Owner<'_>) -> Option<PodSet<'a>> {
+        match owner {
+            Owner::StatefulSet(name) => find_by_name(self.sets, name).map(PodSet::Stateful),
+            Owner::DaemonSet(name) => find_by_name(self.details.daemon_sets, name).map(PodSet::Daemon),
+            _ => None,
+        }
     }
-}
-
-fn is_active(pod: &Value) -> bool {
-    pod["metadata"]["deletionTimestamp"].is_null()
-        && !["Succeeded", "Failed"].contains(&str_or_empty(&pod["status"]["phase"]))
-}
-
-/// Returns the image that a pod copies its wrapper from, or `None` if the pod is not injected.
-pub fn wrapper_image(pod: &Value) -> Option<&str> {
-    let mut containers = array_items(&pod["spec"]["initContainers"]);
-    containers.find(|container| container["name"] == injected::INSTALL_CONTAINER)?["image"].as_str()
 }
 
 /// Prints nothing if no pod needs a restart.

@@ -1,6 +1,6 @@
 //! Tests of the `status` output for unhealthy clusters and unusual input.
 
-use serde_json::json;
+use serde_json::{Value, from_value, json};
 
 use super::*;
 
@@ -13,7 +13,7 @@ fn server(name: &str, overrides: &Value) -> ServerStatus {
     });
     json_patch::merge(&mut state, overrides);
     let pod = json!({"spec": {"containers": [{"env": [{"name": env::ROLE, "value": "server"}]}]}});
-    ServerStatus { name: name.into(), pod, state: Ok(serde_json::from_value(state).unwrap()) }
+    ServerStatus { name: name.into(), pod: from_value(pod).unwrap(), state: Ok(from_value(state).unwrap()) }
 }
 
 fn cluster<const N: usize>(servers: [ServerStatus; N]) -> ClusterStatus {
@@ -54,7 +54,7 @@ fn says_that_a_voter_is_still_applying_its_log() {
 
 #[test]
 fn accepts_an_uninjected_leader_but_not_one_without_a_pod() {
-    for (pod, expected) in [(json!({}), Some("d-0")), (Value::Null, None)] {
+    for (pod, expected) in [(Some(Pod::default()), Some("d-0")), (None, None)] {
         let leader = ServerStatus { name: "d-0".into(), pod, state: Err(String::new()) };
         let follower = server("d-1", &json!({"leader": {"name": "d-0", "rpcAddr": ""}}));
         assert_eq!(cluster([leader, follower]).leader(), expected);
@@ -71,14 +71,17 @@ fn fits_long_values_into_the_terminal_and_strips_escape_characters() {
 
 #[test]
 fn reports_a_rollout_for_an_outdated_pod_but_not_for_a_missing_pod() {
-    let pod = |hash| json!({"metadata": {"creationTimestamp": "noon", "labels": {"controller-revision-hash": hash}}});
+    let noon = "2026-06-01T12:00:00Z";
+    let pod = |hash| json!({"metadata": {"creationTimestamp": noon, "labels": {"controller-revision-hash": hash}}});
     let cases = [
         (pod("old"), "Rollout: 1 of 2 pods are at revision new"),
-        (Value::Null, "Rollout: all pods are at revision new"),
+        (Value::Null, "Rollout: all pods are at revision new (oldest created 2026-06-01T12:00:00Z)"),
     ];
     for (second_pod, expected) in cases {
-        let servers = [pod("new"), second_pod].map(|pod| ServerStatus { pod, ..server("d-0", &json!({})) });
-        let table = ClusterStatus { set: json!({"status": {"updateRevision": "new"}}), ..cluster(servers) }.to_string();
+        let servers = [pod("new"), second_pod]
+            .map(|pod| ServerStatus { pod: from_value(pod).unwrap(), ..server("d-0", &json!({})) });
+        let set = from_value(json!({"status": {"updateRevision": "new"}})).unwrap();
+        let table = ClusterStatus { set, ..cluster(servers) }.to_string();
         assert!(table.contains(expected), "{table}");
     }
 }

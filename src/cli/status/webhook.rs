@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{Container, EnvVar, Pod};
 use serde::Serialize;
-use serde_json::Value;
 
-use crate::cli::api_client::{array_items, str_or_empty};
 use crate::common::config::options::{RolloutMode, TABLE};
+use crate::common::k8s::pod::PodExt as _;
 
 #[derive(Debug)]
 pub struct Webhook {
@@ -29,15 +30,15 @@ pub enum WebhookState {
 }
 
 impl Webhook {
-    pub fn new<'a>(deployment: &Value, pods: impl Iterator<Item = &'a Value>) -> Self {
-        let container = &deployment["spec"]["template"]["spec"]["containers"][0];
-        let count = |field: &str| deployment["status"][field].as_u64().unwrap_or(0);
-        let is_updating = count("observedGeneration") < deployment["metadata"]["generation"].as_u64().unwrap_or(0)
-            || count("updatedReplicas") < count("replicas");
+    pub fn new(deployment: &Deployment, pods: &[Pod]) -> Self {
+        let container = &webhook_container(deployment).cloned().unwrap_or_default();
+        let status = deployment.status.clone().unwrap_or_default();
+        let is_updating = status.observed_generation.unwrap_or(0) < deployment.metadata.generation.unwrap_or(0)
+            || status.updated_replicas.unwrap_or(0) < status.replicas.unwrap_or(0);
         // The Deployment does not count terminating replicas, but they keep serving for about a minute and a half.
-        let running = pods.filter(|pod| pod["status"]["phase"] == "Running");
-        let images: BTreeSet<_> = running.map(|pod| injected_image(&pod["spec"]["containers"][0])).collect();
-        let state = match count("readyReplicas") {
+        let running = pods.iter().filter(|pod| pod.is_running());
+        let images: BTreeSet<_> = running.map(|pod| injected_image(pod.all_containers().next()?)).collect();
+        let state = match status.ready_replicas.unwrap_or(0) {
             0 => WebhookState::Unavailable,
             _ if is_updating || images.len() > 1 => WebhookState::RollingOut,
             _ => WebhookState::Ready,
@@ -52,36 +53,44 @@ impl Webhook {
     }
 }
 
+pub fn webhook_container(deployment: &Deployment) -> Option<&Container> {
+    deployment.spec.as_ref()?.template.spec.as_ref()?.containers.first()
+}
+
 /// Returns the image that the webhook in `container` injects. Without `--image`, that is the default that was compiled
 /// into the webhook. The installation methods only omit the flag if the webhook runs that same image.
-fn injected_image(container: &Value) -> Option<&str> {
-    let has_hidden_variables = array_items(&container["envFrom"]).next().is_some()
-        || option_variable(container, "image").is_some_and(|variable| !variable["valueFrom"].is_null());
-    option_value(container, "image").or(container["image"].as_str().filter(|_| !has_hidden_variables))
+fn injected_image(container: &Container) -> Option<&str> {
+    let has_hidden_variables = container.env_from.iter().flatten().next().is_some()
+        || option_variable(container, "image").is_some_and(|variable| variable.value_from.is_some());
+    option_value(container, "image").or(container.image.as_deref().filter(|_| !has_hidden_variables))
 }
 
-fn option_value<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
-    flag_value(container, name).or_else(|| option_variable(container, name)?["value"].as_str())
+fn option_value<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
+    flag_value(container, name).or_else(|| option_variable(container, name)?.value.as_deref())
 }
 
-fn option_variable<'a>(container: &'a Value, name: &str) -> Option<&'a Value> {
+fn option_variable<'a>(container: &'a Container, name: &str) -> Option<&'a EnvVar> {
     let variable_name = TABLE.iter().find(|option| option.name == name)?.env_var_name();
-    array_items(&container["env"]).find(|variable| variable["name"] == variable_name)
+    container.env.iter().flatten().find(|variable| variable.name == variable_name)
 }
 
 /// Returns the value of `--name=value` or `--name value`.
-fn flag_value<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
+fn flag_value<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
     let flag = format!("--{name}");
-    let mut arguments = array_items(&container["command"]).chain(array_items(&container["args"])).map(str_or_empty);
+    let mut arguments = container.command.iter().chain(&container.args).flatten().map(String::as_str);
     let found = arguments.find(|argument| argument.split('=').next() == Some(&flag))?;
     found.split_once('=').map(|(_, value)| value).or_else(|| arguments.next())
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, from_value, json};
 
     use super::*;
+
+    fn webhook(deployment: Value, pods: &[Value]) -> Webhook {
+        Webhook::new(&from_value(deployment).unwrap(), &from_value::<Vec<_>>(json!(pods)).unwrap())
+    }
 
     fn deployment(container: &Value) -> Value {
         json!({
@@ -104,14 +113,14 @@ mod tests {
         ];
         for (mut container, expected) in cases {
             container["image"] = json!("own");
-            assert_eq!(Webhook::new(&deployment(&container), [].iter()).image.as_deref(), expected, "{container}");
+            assert_eq!(webhook(deployment(&container), &[]).image.as_deref(), expected, "{container}");
         }
     }
 
     #[test]
     fn reads_the_flags_that_decide_who_replaces_pods() {
         let container = json!({"args": ["--rollout=leader-last", "--controller=never"]});
-        let webhook = Webhook::new(&deployment(&container), [].iter());
+        let webhook = webhook(deployment(&container), &[]);
         assert_eq!((webhook.default_rollout, webhook.runs_controller), (Some(RolloutMode::LeaderLast), false));
     }
 
@@ -130,7 +139,7 @@ mod tests {
             let mut deployment = deployment(&json!({"image": "new"}));
             json_patch::merge(&mut deployment["status"], &status);
             let pods = [pod("new", "Running"), second_pod];
-            assert_eq!(Webhook::new(&deployment, pods.iter()).state, expected, "{status} {pods:?}");
+            assert_eq!(webhook(deployment, &pods).state, expected, "{status} {pods:?}");
         }
     }
 }

@@ -8,16 +8,13 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use clap::{ArgGroup, Args};
 use hyper::Method;
-use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::Client;
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::exit::Exit;
 use super::input::read_documents;
 use super::kubernetes::ClusterFlags;
-use crate::cli::api_client;
-use crate::cli::api_client::list::list_by_namespace;
+use crate::cli::api_client::{self, labelled, list};
 use crate::common::k8s::manifest;
 use crate::injection::uninject::{has_join_configuration, is_injected, uninject, uninject_live};
 
@@ -82,7 +79,7 @@ impl Uninject {
     /// from a newer Kubernetes version are preserved.
     async fn uninject_stateful_set(&self, client: &Client, name: &str) -> anyhow::Result<Output> {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", client.default_namespace());
-        let mut set = api_client::get(client, &path).await?;
+        let mut set: Value = api_client::get(client, &path).await?;
         ensure!(is_injected(&set), "statefulset.apps/{name} is not injected");
         ensure!(
             self.force || self.dry_run || has_join_configuration(&set),
@@ -99,7 +96,7 @@ impl Uninject {
         let mut patch = vec![json!({"op": "test", "path": "/metadata/generation", "value": generation})];
         patch.extend(json_patch::diff(&original, &set).iter().map(|operation| json!(operation)));
         let path = format!("{path}?fieldManager=dkron-ha{}", if self.dry_run { "&dryRun=All" } else { "" });
-        let mut stored = api_client::send(client, Method::PATCH, &path, &Value::Array(patch)).await?;
+        let mut stored: Value = api_client::send(client, Method::PATCH, &path, &Value::Array(patch)).await?;
         if !self.dry_run {
             return Ok(Output { stdout: format!("statefulset.apps/{name} uninjected\n"), warnings });
         }
@@ -111,10 +108,9 @@ impl Uninject {
 /// Returns warnings about the network policies of the namespace. A user who may not list them can still opt out.
 async fn check_live_policies(client: &Client) -> Vec<String> {
     let path = format!("/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies", client.default_namespace());
-    match list_by_namespace(client, &path, "", |_| true).await {
-        Ok(objects) => {
-            let found = objects.values().flatten().filter_map(|object| NetworkPolicy::deserialize(object).ok());
-            found.filter_map(|policy| policies::warning(&policy, policies::LABELS_LOST_BY_LIVE_SET)).collect()
+    match list(client, &path, &labelled("")).await {
+        Ok(found) => {
+            found.iter().filter_map(|policy| policies::warning(policy, policies::LABELS_LOST_BY_LIVE_SET)).collect()
         }
         Err(error) => vec![policies::unchecked_warning(&error)],
     }

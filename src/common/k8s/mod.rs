@@ -1,5 +1,6 @@
 //! Helpers for Kubernetes: ServiceAccount references, caches, errors, repeated Events, lists, manifest files,
-//! resource quantities, timeouts and watches.
+//! resource quantities, timeouts and watches. `metadata`, `pod` and `stateful_set` read the facts that several
+//! components need from those objects.
 
 pub mod account;
 pub mod cache;
@@ -7,6 +8,9 @@ pub mod error;
 pub mod event_limiter;
 pub mod list;
 pub mod manifest;
+pub mod metadata;
+pub mod pod;
 pub mod quantity;
 pub mod request;
+pub mod stateful_set;
 pub mod watch;

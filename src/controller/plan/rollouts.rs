@@ -2,11 +2,12 @@
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
-use kube::{Resource as _, ResourceExt as _};
+use kube::Resource as _;
 
 use super::{Plan, PlannedEvent, RolloutStatusUpdate};
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::annotation;
-use crate::controller::observed::{ObservedState, name_of};
+use crate::controller::observed::ObservedState;
 use crate::controller::rollout::{self, RolloutState, Step};
 
 impl Plan {
@@ -33,7 +34,7 @@ impl Plan {
     fn set_rollout_status(&mut self, set: &StatefulSet, status: Option<String>) {
         if current_status(set) != status.as_deref() {
             self.status_updates.push(RolloutStatusUpdate {
-                set_name: name_of(&set.metadata).to_owned(),
+                set_name: set.metadata.name().to_owned(),
                 set_uid: set.metadata.uid.clone().unwrap_or_default(),
                 status,
             });
@@ -42,7 +43,7 @@ impl Plan {
 }
 
 fn current_status(set: &StatefulSet) -> Option<&str> {
-    set.annotations().get(annotation::ROLLOUT_STATUS).map(String::as_str)
+    set.metadata.annotation(annotation::ROLLOUT_STATUS)
 }
 
 /// Returns the Event that reports a rollout step. `Step::Wait` and `Step::Settle` get no Event, and only show in the

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::common::names::label;
 
 const TICK_SECONDS: i64 = 2;
 

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::common::names::label;
 
 /// The current time in these tests, in seconds since the Unix epoch.
 const NOW: i64 = 1_800_000_000;

@@ -15,6 +15,7 @@ mod cluster;
 mod control_plane;
 mod diagnostics;
 mod images;
+mod json;
 mod leader_watcher;
 mod ledger;
 mod network;

@@ -11,7 +11,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::api_client::{array_items, str_or_empty};
 use dkron_ha::common::k8s::manifest;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -20,6 +19,7 @@ use test_support::kubernetes::process::Process;
 
 use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
+use crate::json::{array_items, str_or_empty};
 
 const PORT: u16 = 19_090;
 

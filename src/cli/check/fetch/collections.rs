@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use kube::Client;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
-use crate::cli::api_client::list::{ObjectsByNamespace, list_by_namespace};
-use crate::cli::api_client::{ApiResult, get};
+use crate::cli::api_client::{ApiResult, ByNamespace, labelled, list, list_by_namespace, parse_items};
 use crate::common::names::label;
 
 /// Up to this many namespaces are read one by one, which is cheaper than listing everything in a large Kubernetes
@@ -49,7 +49,7 @@ impl Collection {
 
 /// The collections that were listed across all namespaces in advance.
 #[derive(Default)]
-pub struct Collections(BTreeMap<Collection, ObjectsByNamespace>);
+pub struct Collections(BTreeMap<Collection, ByNamespace<Value>>);
 
 impl Collections {
     /// Lists every collection if there are many `namespaces`. One that cannot be listed across namespaces, for example
@@ -60,20 +60,24 @@ impl Collections {
         }
         let list = async |collection: Collection| {
             let path = format!("{}/{}", collection.api, collection.plural);
-            let objects = list_by_namespace(client, &path, collection.selector, |name| namespaces.contains(name));
+            let selection = labelled(collection.selector);
+            let objects = list_by_namespace(client, &path, &selection, |name| namespaces.contains(name));
             Some((collection, objects.await.ok()?))
         };
         Self(join_all(Collection::ALL.map(list)).await.into_iter().flatten().collect())
     }
 
-    /// Returns the response to a request that lists `collection` in `namespace`.
-    pub async fn read(&self, client: &Client, collection: Collection, namespace: &str) -> ApiResult {
+    /// Lists `collection` in `namespace`.
+    pub async fn read<T: DeserializeOwned>(
+        &self,
+        client: &Client,
+        collection: Collection,
+        namespace: &str,
+    ) -> ApiResult<Vec<T>> {
         if let Some(objects) = self.0.get(&collection) {
-            let mut response = json!({});
-            response["items"] = Value::Array(objects.get(namespace).cloned().unwrap_or_default());
-            return Ok(response);
+            return Ok(parse_items(objects.get(namespace).map_or(&[], Vec::as_slice)));
         }
         let Collection { api, plural, selector } = collection;
-        get(client, &format!("{api}/namespaces/{namespace}/{plural}?labelSelector={selector}")).await
+        list(client, &format!("{api}/namespaces/{namespace}/{plural}"), &labelled(selector)).await
     }
 }

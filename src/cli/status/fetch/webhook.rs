@@ -2,30 +2,27 @@
 
 use futures_util::future::join;
 use hyper::Method;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::Client;
-use serde_json::Value;
 
-use crate::cli::api_client::{array_items, get, send};
+use crate::cli::api_client::{get, installation, labelled, list, send};
 use crate::cli::check::namespace::sample_pod;
-use crate::cli::status::restarts::{CurrentImage, NamespaceDetails, NamespaceRestarts, Workloads, wrapper_image};
+use crate::cli::status::restarts::{CurrentImage, NamespaceDetails, NamespaceRestarts, Workloads};
 use crate::cli::status::webhook::{Webhook, WebhookState};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::label;
-use crate::common::names::object::INSTALLATION;
 
 /// Reads the webhook's Deployment and pods. Returns `None` if dkron-ha is not installed or the user may not read them.
 pub async fn fetch_webhook(client: &Client) -> Option<Webhook> {
-    let path = format!("/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/{INSTALLATION}");
-    let configuration = match get(client, &path).await {
+    let configuration = match installation::get_configuration(client).await {
         Err(error) if error.status != 403 => return None,
-        response => response.unwrap_or_default(),
+        response => response.ok(),
     };
-    let namespace = configuration["webhooks"][0]["clientConfig"]["service"]["namespace"].as_str();
-    let namespace = namespace.unwrap_or(INSTALLATION);
-    let deployment_path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/{INSTALLATION}");
-    let pods_path =
-        format!("/api/v1/namespaces/{namespace}/pods?labelSelector=app.kubernetes.io/name%3D{INSTALLATION}");
-    let (deployment, pods) = join(get(client, &deployment_path), get(client, &pods_path)).await;
-    Some(Webhook::new(&deployment.ok()?, array_items(&pods.unwrap_or_default()["items"])))
+    let namespace = installation::namespace(configuration.as_ref());
+    let (deployment, pods) =
+        join(installation::get_deployment(client, namespace), installation::list_pods(client, namespace)).await;
+    Some(Webhook::new(&deployment.ok()?, &pods))
 }
 
 /// Finds the pods of one namespace that need a restart.
@@ -41,7 +38,7 @@ pub async fn fetch_restarts(client: &Client, webhook: Option<&Webhook>, workload
         dry_run = create_sample_pod(client, workloads.namespace).await;
     }
     let current = match &dry_run {
-        Some(pod) => wrapper_image(pod).map(CurrentImage::Injected),
+        Some(pod) => pod.wrapper_image().map(CurrentImage::Injected),
         None => configured.map(CurrentImage::Configured),
     };
     let found = workloads.find_restarts(current, webhook);
@@ -50,16 +47,17 @@ pub async fn fetch_restarts(client: &Client, webhook: Option<&Webhook>, workload
     }
     let namespace_path = format!("/api/v1/namespaces/{}", workloads.namespace);
     let daemon_sets_path = format!("/apis/apps/v1/namespaces/{}/daemonsets", workloads.namespace);
-    let (namespace, daemon_sets) = join(get(client, &namespace_path), get(client, &daemon_sets_path)).await;
+    let (namespace, daemon_sets) =
+        join(get::<Namespace>(client, &namespace_path), list(client, &daemon_sets_path, &labelled(""))).await;
     let daemon_sets = daemon_sets.unwrap_or_default();
     let details = NamespaceDetails {
         is_opted_out: namespace
-            .is_ok_and(|namespace| namespace["metadata"]["labels"][label::INJECTION] != label::INJECTION_ENABLED),
-        daemon_sets: daemon_sets["items"].as_array().map_or(&[], Vec::as_slice),
+            .is_ok_and(|namespace| namespace.metadata.label(label::INJECTION) != Some(label::INJECTION_ENABLED)),
+        daemon_sets: &daemon_sets,
     };
     Workloads { details, ..workloads }.find_restarts(current, webhook)
 }
 
-async fn create_sample_pod(client: &Client, namespace: &str) -> Option<Value> {
+async fn create_sample_pod(client: &Client, namespace: &str) -> Option<Pod> {
     send(client, Method::POST, &format!("/api/v1/namespaces/{namespace}/pods?dryRun=All"), &sample_pod()).await.ok()
 }

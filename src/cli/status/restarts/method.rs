@@ -1,12 +1,13 @@
 //! Decides how the pods of one workload are restarted. Does no I/O.
 
-use k8s_openapi::api::apps::v1::StatefulSet;
-use serde::{Deserialize as _, Serialize};
-use serde_json::Value;
+use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Serialize;
 
-use crate::cli::api_client::{array_items, object_name, str_or_empty};
 use crate::cli::status::webhook::Webhook;
-use crate::common::names::label;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::controller::rollout::is_leader_last;
 
 /// What creates a pod again after it is deleted. The order is that of the output.
@@ -26,16 +27,13 @@ pub enum Owner<'a> {
 
 impl<'a> Owner<'a> {
     /// Returns `None` for the pod of a Job, which ends by itself.
-    pub fn of(pod: &'a Value) -> Option<Self> {
-        let metadata = &pod["metadata"];
-        let Some(owner) = array_items(&metadata["ownerReferences"]).find(|owner| owner["controller"] == true) else {
-            return Some(Self::None);
-        };
-        let (kind, name) = (str_or_empty(&owner["kind"]), str_or_empty(&owner["name"]));
+    pub fn of(pod: &'a Pod) -> Option<Self> {
+        let Some(owner) = pod.metadata.controller() else { return Some(Self::None) };
+        let (kind, name) = (&*owner.kind, &*owner.name);
         // A Deployment names its ReplicaSets after itself and the hash of their template.
-        let hash = metadata["labels"]["pod-template-hash"].as_str();
+        let hash = pod.metadata.label("pod-template-hash");
         let deployment = hash.and_then(|hash| name.strip_suffix(hash)?.strip_suffix('-'));
-        match (str_or_empty(&owner["apiVersion"]), kind, deployment) {
+        match (&*owner.api_version, kind, deployment) {
             ("batch/v1", "Job", _) => None,
             ("apps/v1", "StatefulSet", _) => Some(Self::StatefulSet(name)),
             ("apps/v1", "DaemonSet", _) => Some(Self::DaemonSet(name)),
@@ -56,10 +54,26 @@ impl<'a> Owner<'a> {
     }
 }
 
+/// The object of an owner whose update strategy decides how its pods are restarted.
+#[derive(Clone, Copy)]
+pub enum PodSet<'a> {
+    Stateful(&'a StatefulSet),
+    Daemon(&'a DaemonSet),
+}
+
+impl<'a> PodSet<'a> {
+    pub fn template_metadata(self) -> Option<&'a ObjectMeta> {
+        match self {
+            Self::Stateful(set) => set.template_metadata(),
+            Self::Daemon(set) => set.spec.as_ref()?.template.metadata.as_ref(),
+        }
+    }
+}
+
 enum Method {
     RolloutRestart,
     /// A rollout skips the pods below the StatefulSet's partition.
-    RolloutRestartWithPartition(u64),
+    RolloutRestartWithPartition(i32),
     /// A rollout that has already started will replace the pods.
     AwaitRollout,
     DeletePods,
@@ -67,40 +81,38 @@ enum Method {
 }
 
 impl Method {
-    fn choose(owner: Owner<'_>, set: Option<&Value>, pods: &[&Value], webhook: Option<&Webhook>) -> Self {
+    fn choose(owner: Owner<'_>, set: Option<PodSet<'_>>, pods: &[&Pod], webhook: Option<&Webhook>) -> Self {
         match (owner, set) {
-            (Owner::StatefulSet(_), Some(set)) => Self::for_stateful_set(set, pods, webhook),
-            (Owner::DaemonSet(_), Some(set)) if is_on_delete(set) => Self::DeletePods,
+            (_, Some(PodSet::Stateful(set))) => Self::for_stateful_set(set, pods, webhook),
+            (_, Some(PodSet::Daemon(set))) if is_on_delete(set) => Self::DeletePods,
             (Owner::Deployment(_) | Owner::DaemonSet(_), _) => Self::RolloutRestart,
             (Owner::StatefulSet(_) | Owner::Other { .. }, _) => Self::DeletePods,
             (Owner::None, _) => Self::RecreatePods,
         }
     }
 
-    fn for_stateful_set(set: &Value, pods: &[&Value], webhook: Option<&Webhook>) -> Self {
-        if is_on_delete(set) && !is_replaced_by_controller(set, webhook) {
+    fn for_stateful_set(set: &StatefulSet, pods: &[&Pod], webhook: Option<&Webhook>) -> Self {
+        if set.is_on_delete() && !is_replaced_by_controller(set, webhook) {
             return Self::DeletePods;
         }
-        if let Some(partition @ 1..) = set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_u64() {
+        let rolling_update = set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.rolling_update.as_ref());
+        if let Some(partition @ 1..) = rolling_update.and_then(|update| update.partition) {
             return Self::RolloutRestartWithPartition(partition);
         }
-        let has_old_revision = |pod: &&Value| {
-            let revision = pod["metadata"]["labels"]["controller-revision-hash"].as_str();
-            revision.zip(set["status"]["updateRevision"].as_str()).is_some_and(|(own, newest)| own != newest)
-        };
+        let has_old_revision =
+            |pod: &&Pod| pod.metadata.revision().zip(set.update_revision()).is_some_and(|(own, newest)| own != newest);
         if pods.iter().all(has_old_revision) { Self::AwaitRollout } else { Self::RolloutRestart }
     }
 }
 
 /// Whether Kubernetes leaves the pods as they are after `kubectl rollout restart`.
-fn is_on_delete(set: &Value) -> bool {
-    set["spec"]["updateStrategy"]["type"] == "OnDelete"
+fn is_on_delete(set: &DaemonSet) -> bool {
+    set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.type_.as_deref()) == Some("OnDelete")
 }
 
-fn is_replaced_by_controller(set: &Value, webhook: Option<&Webhook>) -> bool {
+fn is_replaced_by_controller(set: &StatefulSet, webhook: Option<&Webhook>) -> bool {
     let default_rollout = webhook.and_then(|webhook| webhook.default_rollout);
-    webhook.is_none_or(|webhook| webhook.runs_controller)
-        && StatefulSet::deserialize(set).is_ok_and(|set| is_leader_last(&set, default_rollout))
+    webhook.is_none_or(|webhook| webhook.runs_controller) && is_leader_last(set, default_rollout)
 }
 
 /// The outdated pods of one workload, and how to restart them. Its keys are part of the output of `status -o json`.
@@ -115,20 +127,19 @@ pub struct Restart {
 }
 
 impl Restart {
-    /// `set` is the owner's object if that is a StatefulSet or a DaemonSet.
     pub fn new(
         namespace: &str,
         owner: Owner<'_>,
-        set: Option<&Value>,
-        mut pods: Vec<&Value>,
+        set: Option<PodSet<'_>>,
+        mut pods: Vec<&Pod>,
         webhook: Option<&Webhook>,
     ) -> Self {
         // Sort by length first, so that `dkron-10` comes after `dkron-9`.
-        pods.sort_by_key(|pod| (object_name(pod).len(), object_name(pod)));
+        pods.sort_by_key(|pod| (pod.metadata.name().len(), pod.metadata.name()));
         let workload = owner.reference();
         let name = workload.as_deref().unwrap_or_default();
-        let next_pod = pods.iter().min_by_key(|pod| pod["metadata"]["labels"][label::LEADER] == "true");
-        let delete = next_pod.map(|pod| format!("kubectl -n {namespace} delete pod {}", object_name(pod)));
+        let next_pod = pods.iter().min_by_key(|pod| pod.metadata.is_leader());
+        let delete = next_pod.map(|pod| format!("kubectl -n {namespace} delete pod {}", pod.metadata.name()));
         let restart = Some(format!("kubectl -n {namespace} rollout restart {name}"));
         let one_at_a_time = "one at a time, any leader last, and wait until each is ready again. Start with:";
         let (command, note) = match Method::choose(owner, set, &pods, webhook) {
@@ -143,6 +154,6 @@ impl Restart {
                 (delete, Some(format!("{note}, {one_at_a_time}")))
             }
         };
-        Self { workload, pods: pods.iter().map(|pod| object_name(pod).to_owned()).collect(), command, note }
+        Self { workload, pods: pods.iter().map(|pod| pod.metadata.name().to_owned()).collect(), command, note }
     }
 }

@@ -1,9 +1,11 @@
 //! Tests of which pods are reported as needing a restart, and with which command.
 
-use serde_json::json;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::*;
 use crate::common::config::options::RolloutMode;
+use crate::common::names::{injected, label};
 
 const OLD: &str = "registry.example/dkron-ha:0.1.0";
 const NEW: &str = "registry.example/dkron-ha:0.2.0";
@@ -12,6 +14,10 @@ const PIN: &str = "dkron-ha.io/image";
 fn merged(mut object: Value, changes: &Value) -> Value {
     json_patch::merge(&mut object, changes);
     object
+}
+
+fn typed<T: DeserializeOwned>(json: &impl Serialize) -> T {
+    serde_json::from_value(json!(json)).unwrap()
 }
 
 fn bare_pod(name: &str, image: &str) -> Value {
@@ -43,12 +49,14 @@ fn ready_webhook() -> Webhook {
     Webhook { image: None, state: WebhookState::Ready, default_rollout: None, runs_controller: true }
 }
 
-fn workloads<'a>(sets: &'a [Value], pods: &'a [Value]) -> Workloads<'a> {
+fn workloads<'a>(sets: &'a [StatefulSet], pods: &'a [Pod]) -> Workloads<'a> {
     Workloads { namespace: "n", only_cluster: None, sets, pods, details: NamespaceDetails::default() }
 }
 
+#[allow(clippy::needless_pass_by_value, reason = "every caller builds the set for this call")]
 fn find(set: Value, pods: &[Value]) -> NamespaceRestarts {
-    workloads(&[set], pods).find_restarts(Some(CurrentImage::Injected(NEW)), Some(&ready_webhook()))
+    workloads(typed::<Option<_>>(&set).as_slice(), &typed::<Vec<_>>(&pods))
+        .find_restarts(Some(CurrentImage::Injected(NEW)), Some(&ready_webhook()))
 }
 
 fn outdated(found: &NamespaceRestarts) -> Vec<&str> {
@@ -77,13 +85,14 @@ n: 4 pods need a restart: d-9, d-10, agents-5f7-x, node-x
 #[test]
 fn after_a_downgrade_the_newer_pod_is_outdated() {
     let pods = [server("d-0", OLD), server("d-1", NEW)];
-    let text = workloads(&[], &pods).find_restarts(Some(CurrentImage::Injected(OLD)), None).to_string();
+    let text =
+        workloads(&[], &typed::<Vec<_>>(&pods)).find_restarts(Some(CurrentImage::Injected(OLD)), None).to_string();
     assert!(text.contains("1 pod needs a restart: d-1\n"), "{text}");
 }
 
 #[test]
 fn prints_nothing_if_the_current_image_is_unknown() {
-    let found = workloads(&[], &[server("d-0", OLD), server("d-1", NEW)]).find_restarts(None, None);
+    let found = workloads(&[], &typed::<Vec<_>>(&[server("d-0", OLD), server("d-1", NEW)])).find_restarts(None, None);
     assert_eq!(found.to_string(), "");
     let expected = json!({"namespace": "n", "currentImage": null, "webhook": null, "restarts": [], "pinnedPods": []});
     assert_eq!(json!(found), expected);
@@ -94,7 +103,7 @@ fn leaves_out_pods_that_a_restart_would_not_update() {
     let agent = |changes| merged(owned_pod("a", OLD, "ReplicaSet", "agents-5f7"), &changes);
     let pods = [
         server("d-0", NEW),
-        agent(json!({"metadata": {"deletionTimestamp": "noon"}})),
+        agent(json!({"metadata": {"deletionTimestamp": "2026-06-01T12:00:00Z"}})),
         agent(json!({"metadata": {"annotations": {PIN: OLD}}})),
         agent(json!({"status": {"phase": "Failed"}})),
         agent(json!({"spec": {"initContainers": null}})),
@@ -128,7 +137,7 @@ fn without_a_dry_run_another_registry_or_an_added_digest_is_not_reported() {
     ];
     for (current, image, differs) in cases {
         assert_eq!(CurrentImage::Configured(current).differs_from(image), differs, "{image}");
-        assert!(workloads(&[], &[server("d-0", image)]).has_other_image_than(current), "{image}");
+        assert!(workloads(&[], &typed::<Vec<_>>(&[server("d-0", image)])).has_other_image_than(current), "{image}");
     }
 }
 
@@ -148,7 +157,8 @@ fn the_command_depends_on_who_replaces_the_pods_of_a_stateful_set() {
     let leader = merged(server("d-0", OLD), &json!({"metadata": {"labels": {label::LEADER: "true"}}}));
     let pods = [leader, server("d-1", OLD)];
     for (spec, webhook, expected) in cases {
-        let found = workloads(&[set(spec)], &pods).find_restarts(Some(CurrentImage::Injected(NEW)), Some(&webhook));
+        let found = workloads(&[typed(&set(spec))], &typed::<Vec<_>>(&pods))
+            .find_restarts(Some(CurrentImage::Injected(NEW)), Some(&webhook));
         assert_eq!(found.restarts[0].command.as_deref(), Some(expected), "{spec} {webhook:?}");
     }
 }
@@ -161,10 +171,11 @@ fn the_pods_of_a_daemon_set_with_on_delete_must_be_deleted() {
         ("RollingUpdate", "kubectl -n n rollout restart daemonset/node"),
     ];
     for (strategy, expected) in cases {
-        let daemon_sets = [json!({"metadata": {"name": "node"}, "spec": {"updateStrategy": {"type": strategy}}})];
+        let daemon_sets =
+            [typed(&json!({"metadata": {"name": "node"}, "spec": {"updateStrategy": {"type": strategy}}}))];
         let details = NamespaceDetails { daemon_sets: &daemon_sets, is_opted_out: false };
-        let found =
-            Workloads { details, ..workloads(&[], &pods) }.find_restarts(Some(CurrentImage::Injected(NEW)), None);
+        let found = Workloads { details, ..workloads(&[], &typed::<Vec<_>>(&pods)) }
+            .find_restarts(Some(CurrentImage::Injected(NEW)), None);
         assert_eq!(found.restarts[0].command.as_deref(), Some(expected));
     }
 }
@@ -174,8 +185,10 @@ fn in_an_opted_out_namespace_only_the_pods_of_an_injected_stateful_set_are_injec
     let labelled = |pod| merged(pod, &json!({"metadata": {"labels": {label::INJECTED: "true"}}}));
     let pods = [server("d-0", OLD), owned_pod("a", OLD, "ReplicaSet", "agents-5f7"), bare_pod("b", OLD)].map(labelled);
     let details = NamespaceDetails { is_opted_out: true, daemon_sets: &[] };
-    let find =
-        |set| Workloads { details, ..workloads(&[set], &pods) }.find_restarts(Some(CurrentImage::Injected(NEW)), None);
+    let find = |set: Value| {
+        Workloads { details, ..workloads(&[typed(&set)], &typed::<Vec<_>>(&pods)) }
+            .find_restarts(Some(CurrentImage::Injected(NEW)), None)
+    };
     assert_eq!(outdated(&find(set(&json!({"template": labelled(json!({}))})))), ["d-0"]);
     assert!(find(set(&json!({}))).is_empty());
 }
@@ -225,6 +238,7 @@ fn a_named_cluster_includes_agents_whose_cluster_is_unknown() {
         merged(bare_pod(name, OLD), &json!({"spec": {"containers": containers}}))
     };
     let pods = [in_cluster("a", "d"), in_cluster("b", "other"), bare_pod("c", OLD)];
+    let pods: Vec<_> = typed(&pods);
     let shown = Workloads { only_cluster: Some("d"), ..workloads(&[], &pods) };
     assert_eq!(outdated(&shown.find_restarts(Some(CurrentImage::Injected(NEW)), None)), ["a", "c"]);
 }

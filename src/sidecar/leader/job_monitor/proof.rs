@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::common::names::env;
+use crate::common::k8s::pod::PodExt as _;
 use crate::common::protocol::runs::{JobProcess, RunActivity};
 use crate::dkron::types::{Execution, Member};
 use crate::job_runs::status::BlockCause;
@@ -204,17 +204,12 @@ impl Terminations {
 }
 
 fn last_termination(pod: &Pod) -> Option<Termination> {
-    let status = pod.status.as_ref()?;
-    let mut containers = pod.spec.as_ref()?.containers.iter();
-    let dkron = containers.find(|container| container.env.iter().flatten().any(|entry| entry.name == env::ROLE))?;
-    let container = status.container_statuses.iter().flatten().find(|container| container.name == dkron.name)?;
-    let states = [&container.state, &container.last_state].into_iter().flatten();
+    let pod_started_at = pod.status.as_ref()?.start_time.as_ref()?.0;
     // With this reason, the kubelet has lost track of the container and only assumes that it has terminated.
-    let observed = states
-        .filter_map(|state| state.terminated.as_ref())
-        .filter(|terminated| terminated.reason.as_deref() != Some("ContainerStatusUnknown"));
+    let observed =
+        pod.dkron_exits().filter(|terminated| terminated.reason.as_deref() != Some("ContainerStatusUnknown"));
     let finished_at = observed.filter_map(|terminated| Some(terminated.finished_at.as_ref()?.0)).max()?;
-    Some(Termination { pod: pod.metadata.name.clone()?, pod_started_at: status.start_time.as_ref()?.0, finished_at })
+    Some(Termination { pod: pod.metadata.name.clone()?, pod_started_at, finished_at })
 }
 
 #[cfg(test)]
@@ -222,6 +217,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::common::names::env;
     use crate::common::protocol::runs::PluginSocket;
     use crate::dkron::types::Tags;
 
@@ -289,7 +285,7 @@ mod tests {
             });
             let pod = json!({
                 "metadata": {"name": "dkron-0", "uid": format!("uid{started}")},
-                "spec": {"containers": [{"name": "app"}, {"name": "cron", "env": [{"name": env::ROLE}]}]},
+                "spec": {"containers": [{"name": "app"}, {"name": "cron", "env": [{"name": env::ROLE, "value": "agent"}]}]},
                 "status": {"startTime": time(started), "containerStatuses": [status]},
             });
             self.terminations.record(&serde_json::from_value(pod).unwrap());

@@ -1,13 +1,13 @@
 //! Breaks a healthy cluster in many ways, and verifies that `dkron-ha check` reports each fault.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::api_client::{array_items, str_or_empty};
 use serde_json::Value;
 use test_support::report::Row;
 use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
 use crate::images::{self, DKRON};
+use crate::json::{array_items, str_or_empty};
 use crate::report::RowExt as _;
 use crate::servers::Servers;
 

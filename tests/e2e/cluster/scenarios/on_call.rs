@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::cli::api_client::{array_items, str_or_empty};
 use serde_json::json;
 use test_support::pod_client;
 use test_support::report::Row;
@@ -11,6 +10,7 @@ use test_support::wait::wait_until;
 
 use crate::cluster::{Cluster, collapse_whitespace};
 use crate::images::{self, DKRON};
+use crate::json::{array_items, str_or_empty};
 use crate::prometheus::{Prometheus, read_monitoring_file, run_rule_tests};
 use crate::report::RowExt as _;
 use crate::servers::Servers;

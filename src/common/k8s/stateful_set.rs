@@ -1,0 +1,40 @@
+//! Reads a StatefulSet, with Kubernetes' defaults for the fields that are not set.
+
+use std::ops::Range;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+pub trait StatefulSetExt {
+    fn template_metadata(&self) -> Option<&ObjectMeta>;
+
+    /// The ordinals of the pods that should exist.
+    fn ordinals(&self) -> Range<u32>;
+
+    /// The revision of the current pod template.
+    fn update_revision(&self) -> Option<&str>;
+
+    /// Whether Kubernetes leaves the pods as they are when the template changes.
+    fn is_on_delete(&self) -> bool;
+}
+
+impl StatefulSetExt for StatefulSet {
+    fn template_metadata(&self) -> Option<&ObjectMeta> {
+        self.spec.as_ref()?.template.metadata.as_ref()
+    }
+
+    fn ordinals(&self) -> Range<u32> {
+        let non_negative = |number: i32| u32::try_from(number).unwrap_or(0);
+        let spec = self.spec.as_ref();
+        let start = non_negative(spec.and_then(|spec| spec.ordinals.as_ref()?.start).unwrap_or(0));
+        start..start + non_negative(spec.and_then(|spec| spec.replicas).unwrap_or(1))
+    }
+
+    fn update_revision(&self) -> Option<&str> {
+        self.status.as_ref()?.update_revision.as_deref()
+    }
+
+    fn is_on_delete(&self) -> bool {
+        self.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.type_.as_deref()) == Some("OnDelete")
+    }
+}

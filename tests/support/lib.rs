@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`wait`], [`interrupt`] | wait for a condition, unless the suite is interrupted |
 //! | [`http`], [`ports`] | a minimal HTTP client, and free ports to listen on |
+//! | [`mock_server`] | an HTTP server that responds as a test tells it to |
 //! | [`leaky_client`] | leaks connections to a port that answers probes |
 //! | [`kill_with_parent`], [`namespaces`] | make sure that no process or network outlives a suite |
 //! | [`kubernetes`] | runs Kubernetes components and `kubectl` |
@@ -20,6 +21,7 @@ pub mod kill_with_parent;
 pub mod kubernetes;
 pub mod leaky_client;
 pub mod markdown;
+pub mod mock_server;
 pub mod namespaces;
 pub mod pod_client;
 pub mod ports;

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+pub const UNIT_TESTS: Range<u16> = 12_000..20_000;
 pub const WRAPPER_SUITE: Range<u16> = 20_000..30_000;
 pub const SIDECAR_SUITE: Range<u16> = 30_000..32_000;
 
@@ -27,6 +28,6 @@ pub fn free(range: Range<u16>) -> u16 {
 ///
 /// Dropping a listener is not enough: if another test is starting a process, that process holds a copy of the socket
 /// until it calls `exec`.
-pub fn close(listener: TcpListener) {
-    let _ = TcpStream::from(OwnedFd::from(listener)).shutdown(Shutdown::Both);
+pub fn close(listener: impl Into<OwnedFd>) {
+    let _ = TcpStream::from(listener.into()).shutdown(Shutdown::Both);
 }

@@ -26,7 +26,7 @@ pub mod leadership_transfer;
 pub mod local;
 pub mod log_position;
 #[cfg(test)]
-pub(super) mod mock_server;
+pub(super) mod mocks;
 pub mod raft_output;
 pub mod raft_reader;
 mod raft_rpc;

@@ -170,9 +170,11 @@ fn describe(
 
 #[cfg(test)]
 mod tests {
+    use test_support::mock_server::respond;
+
     use super::*;
     use crate::common::dkron_proto::Timestamp;
-    use crate::wrapper::dkron::mock_server::{MockServer, free_port, ip};
+    use crate::wrapper::dkron::mocks::{free_port, ip, start_mock};
 
     /// Go's zero time, which dkron sends for a run that has not ended.
     const NEVER: i64 = -62_135_596_800;
@@ -212,10 +214,10 @@ mod tests {
     #[test]
     fn finds_the_children_that_come_after_a_job() {
         let port = free_port();
-        let _dkron = MockServer::start(1, port, |line| match line {
-            "GET /v1/jobs/parent" => Some((200, r#"{"parent_job":"","dependent_jobs":["a","b","c"]}"#.into())),
-            "GET /v1/jobs/gone" => Some((404, String::new())),
-            _ => Some((200, r#"{"parent_job":"parent","dependent_jobs":null}"#.into())),
+        let _dkron = start_mock(1, port, |line| match line {
+            "GET /v1/jobs/parent" => respond(200, r#"{"parent_job":"","dependent_jobs":["a","b","c"]}"#),
+            "GET /v1/jobs/gone" => respond(404, ""),
+            _ => respond(200, r#"{"parent_job":"parent","dependent_jobs":null}"#),
         });
         let api = SocketAddr::new(ip(1), port).into();
         let later = |job| {

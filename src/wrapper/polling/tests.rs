@@ -3,9 +3,11 @@
 use std::net::TcpListener;
 use std::sync::mpsc::{self, Receiver};
 
+use test_support::mock_server::{Behaviour, respond};
+
 use super::*;
 use crate::common::protocol::state::PROTOCOL_VERSION;
-use crate::wrapper::dkron::mock_server::{Handler, MockServer, follower, free_port, ip};
+use crate::wrapper::dkron::mocks::{Handler, follower, free_port, ip, start_mock};
 use crate::wrapper::state_machine::{AddressPoll, Outcome, Reply};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -22,8 +24,12 @@ fn peer(pod: &str, host: &str) -> PeerName {
     PeerName { pod: pod.into(), host: host.into() }
 }
 
-fn wrapper(line: &str) -> Option<(u16, String)> {
-    (line == "GET /v1/state?by=n/a-0").then(|| (200, FUTURE_STATE.into()))
+fn wrapper_with_state(line: &str, state: &str) -> Behaviour {
+    if line == "GET /v1/state?by=n/a-0" { respond(200, state) } else { Behaviour::Close }
+}
+
+fn wrapper(line: &str) -> Behaviour {
+    wrapper_with_state(line, FUTURE_STATE)
 }
 
 /// Polls `a-0`, whose name resolves to 127.0.0.`dns_host`, and whose pod IP is 127.0.0.`pod_host`.
@@ -47,16 +53,15 @@ fn summarize(result: &Outcome<Vec<AddressPoll>>) -> Vec<(IpAddr, bool, bool)> {
 fn skips_dkron_if_the_wrapper_has_the_same_protocol() {
     let poll_with = |handler: Handler| {
         let ports = ports();
-        let _wrapper = MockServer::start(1, ports.wrapper, handler);
-        let dkron = MockServer::start(1, ports.dkron, follower);
+        let _wrapper = start_mock(1, ports.wrapper, handler);
+        let dkron = start_mock(1, ports.dkron, follower);
         let observation = poll_peer(1, None, ports).expect("an address").remove(0);
         let Reply::Answer(state) = observation.wrapper else { panic!("{observation:?}") };
         assert_eq!(matches!(observation.dkron, Reply::Answer(_)), !dkron.requests().is_empty());
         (state.protocol, !dkron.requests().is_empty())
     };
     let current_protocol = |line: &str| {
-        wrapper(line)
-            .map(|(status, body)| (status, body.replace("\"protocol\":7", &format!("\"protocol\":{PROTOCOL_VERSION}"))))
+        wrapper_with_state(line, &FUTURE_STATE.replace("\"protocol\":7", &format!("\"protocol\":{PROTOCOL_VERSION}")))
     };
     assert_eq!(poll_with(current_protocol), (PROTOCOL_VERSION, false));
     assert_eq!(poll_with(wrapper), (7, true), "dkron is queried if the protocol version differs");
@@ -65,27 +70,25 @@ fn skips_dkron_if_the_wrapper_has_the_same_protocol() {
 #[test]
 fn queries_dkron_if_the_wrapper_returns_no_state() {
     let ports = ports();
-    let _dkron = MockServer::start(1, ports.dkron, follower);
+    let _dkron = start_mock(1, ports.dkron, follower);
     let wrapper_result = |handler: Option<Handler>| {
-        let _wrapper = handler.map(|handler| MockServer::start(1, ports.wrapper, handler));
+        let _wrapper = handler.map(|handler| start_mock(1, ports.wrapper, handler));
         let observation = poll_peer(1, None, ports).expect("an address").remove(0);
         assert!(matches!(observation.dkron, Reply::Answer(_)), "{observation:?}");
         observation.wrapper
     };
     assert_eq!(wrapper_result(None), Reply::Refused);
-    assert_eq!(wrapper_result(Some(|_| None)), Reply::NoResponse);
-    assert_eq!(wrapper_result(Some(|_| Some((404, String::new())))), Reply::Unreadable);
-    assert_eq!(wrapper_result(Some(|_| Some((200, "{}".into())))), Reply::Unreadable);
-    assert_eq!(wrapper_result(Some(|_| Some((503, FUTURE_STATE.into())))), Reply::Unreadable);
+    assert_eq!(wrapper_result(Some(|_| Behaviour::Close)), Reply::NoResponse);
+    assert_eq!(wrapper_result(Some(|_| respond(404, ""))), Reply::Unreadable);
+    assert_eq!(wrapper_result(Some(|_| respond(200, "{}"))), Reply::Unreadable);
+    assert_eq!(wrapper_result(Some(|_| respond(503, FUTURE_STATE))), Reply::Unreadable);
 }
 
 #[test]
 fn falls_back_to_dns_if_the_peer_is_not_at_its_pod_ip() {
     let ports = ports();
-    let _wrapper = MockServer::start(7, ports.wrapper, wrapper);
-    let _other_pod = MockServer::start(8, ports.wrapper, |line| {
-        wrapper(line).map(|(status, body)| (status, body.replace("a-0", "b-0")))
-    });
+    let _wrapper = start_mock(7, ports.wrapper, wrapper);
+    let _other_pod = start_mock(8, ports.wrapper, |line| wrapper_with_state(line, &FUTURE_STATE.replace("a-0", "b-0")));
     assert_eq!(summarize(&poll_peer(9, Some(7), ports)), [(ip(7), false, true)]);
     assert_eq!(
         summarize(&poll_peer(7, Some(9), ports)),

@@ -25,7 +25,6 @@ mod json_diff;
 mod leader_labels;
 mod lockout;
 mod many_namespaces;
-mod mock_server;
 mod namespace;
 mod program;
 mod replica;

@@ -4,7 +4,7 @@
 //! pod, next to a mock dkron and a mock wrapper.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -18,12 +18,12 @@ use dkron_ha::common::protocol::notices::Notices;
 use dkron_ha::wrapper::state_machine::Reason;
 use serde_json::json;
 use tempfile::TempDir;
+use test_support::mock_server::{MockServer, Request, respond};
 
 use crate::audit::RequestCounts;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::fault_proxy::FaultProxy;
 use crate::leader_labels::{LabelsByPod, LeaderLabels};
-use crate::mock_server::MockServer;
 use crate::namespace::Namespace;
 use crate::scenarios::SERVERS;
 use crate::sidecar::{PodContext, Sidecar};
@@ -117,8 +117,8 @@ impl<'c> ServerSet<'c> {
             pod: &member.name,
             namespace: &self.namespace.name,
             api_server_port: self.proxy.port(),
-            dkron_port: member.dkron.port,
-            wrapper_port: member.wrapper.port,
+            dkron_port: member.dkron.address.port(),
+            wrapper_port: member.wrapper.address.port(),
             directory,
         };
         let sidecar = Sidecar::start(&context)?;
@@ -162,27 +162,27 @@ fn pod_name(ordinal: usize) -> String {
 /// Starts the mock dkron and the mock wrapper of one pod, but not its sidecar.
 fn start_mocks(namespace: &str, ordinal: usize, leader: &Arc<Mutex<Option<usize>>>) -> Result<Server> {
     let leader = Arc::clone(leader);
-    let dkron = MockServer::start(move |path| {
+    let dkron = MockServer::start((Ipv4Addr::LOCALHOST, 0), move |request: &Request| {
         let is_leader = *leader.lock().unwrap_or_else(PoisonError::into_inner) == Some(ordinal);
-        match path {
-            "/debug/vars" => (200, format!("{{\n\"scheduler_started\": {}\n}}\n", u8::from(is_leader))),
-            "/v1/jobs" | "/v1/busy" => (200, "[]".into()),
-            _ if is_leader => (200, "\"I am a leader\"".into()),
-            _ => (404, "\"I am a follower\"".into()),
+        match request.path() {
+            "/debug/vars" => respond(200, format!("{{\n\"scheduler_started\": {}\n}}\n", u8::from(is_leader))),
+            "/v1/jobs" | "/v1/busy" => respond(200, "[]"),
+            _ if is_leader => respond(200, "\"I am a leader\""),
+            _ => respond(404, "\"I am a follower\""),
         }
     })?;
     let notices = Arc::new(Mutex::new(Notices::new(namespace.into(), pod_name(ordinal).into(), clock::now().at)));
     let state =
         json!({"namespace": namespace, "cluster": "dkron", "pod": pod_name(ordinal), "formed": true}).to_string();
     let served_notices = Arc::clone(&notices);
-    let wrapper = MockServer::start(move |path| match path {
-        STATE => (200, state.clone()),
+    let wrapper = MockServer::start((Ipv4Addr::LOCALHOST, 0), move |request: &Request| match request.path() {
+        STATE => respond(200, &state),
         NOTICES => match serde_json::to_string(&*served_notices.lock().unwrap_or_else(PoisonError::into_inner)) {
-            Ok(text) => (200, text),
-            Err(error) => (500, error.to_string()),
+            Ok(text) => respond(200, text),
+            Err(error) => respond(500, error.to_string()),
         },
-        path if path.starts_with("/probe/") => (200, "the server is ready".into()),
-        _ => (404, String::new()),
+        path if path.starts_with("/probe/") => respond(200, "the server is ready"),
+        _ => respond(404, ""),
     })?;
     Ok(Server { name: pod_name(ordinal), directory: tempfile::tempdir()?, dkron, wrapper, notices, sidecar: None })
 }

@@ -214,9 +214,9 @@ fn polls_the_injected_server_address_when_the_join_flag_names_no_host() {
     drop(wrapper);
 
     fs::remove_file(agent.path("events")).expect("remove the events file");
-    let requests_before = server.request_count();
+    let connections_before = server.connection_count();
     let wrapper = start_in_cluster("b");
-    eventually("the wrapper to poll the server", || server.request_count() > requests_before + 2);
+    eventually("the wrapper to poll the server", || server.connection_count() > connections_before + 2);
     let log = wrapper.read("stderr");
     assert!(!log.contains("the servers see"), "a server of another cluster must be ignored: {log}");
 }

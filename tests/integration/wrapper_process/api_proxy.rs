@@ -1,8 +1,9 @@
 //! If dkron's API needs TLS or credentials, the wrapper sends its requests to the sidecar's API proxy.
 
+use test_support::mock_server::Request;
 use test_support::wait::eventually;
 
-use crate::fakes::{FakeApiProxy, FakeServer, NO_LEADER, REMOTE_LEADER};
+use crate::fakes::{FakeServer, NO_LEADER, REMOTE_LEADER, start_api_proxy};
 use crate::test_pod::{TestPod, pod_ip};
 use crate::wrapper::RunningWrapper;
 
@@ -20,14 +21,14 @@ fn start_server(pod: &TestPod, ordinals: &[u8]) -> RunningWrapper {
 #[test]
 fn passes_the_login_from_the_script_with_requests_for_its_own_dkron() {
     let pod = TestPod::standalone(&[]).with_script(SCRIPT);
-    let proxy = FakeApiProxy::start(&pod.path(SOCKET), NO_LEADER);
+    let proxy = start_api_proxy(&pod.path(SOCKET), NO_LEADER);
     pod.set_desired_state(1, &[0]);
     let wrapper = start_server(&pod, &[0]);
     eventually("the wrapper to ask for dkron's members", || {
-        proxy.requests().iter().any(|request| request.starts_with("GET /v1/members"))
+        proxy.requests().iter().any(|request| request.line() == "GET /v1/members")
     });
-    for request in proxy.requests() {
-        assert!(request.contains(LOGIN_HEADER) && !request.contains("dkron-ha-peer"), "{request}");
+    for Request { head, .. } in proxy.requests() {
+        assert!(head.contains(LOGIN_HEADER) && !head.contains("dkron-ha-peer"), "{head}");
     }
     let log = wrapper.read("stderr");
     assert!(!log.contains("p@ss") && !log.contains("p%40ss"), "the password must not be logged: {log}");
@@ -36,7 +37,7 @@ fn passes_the_login_from_the_script_with_requests_for_its_own_dkron() {
 #[test]
 fn polls_a_peer_without_a_wrapper_through_the_proxy() {
     let pod = TestPod::with_peers(0, &[]).with_script(SCRIPT);
-    let proxy = FakeApiProxy::start(&pod.path(SOCKET), REMOTE_LEADER);
+    let proxy = start_api_proxy(&pod.path(SOCKET), REMOTE_LEADER);
     let peer = FakeServer::dkron(pod_ip(1), pod.dkron_port, NO_LEADER);
     pod.set_desired_state(3, &[0, 1]);
     // Only the proxy reports a leader, so dkron starts only if the wrapper uses the proxy's response.
@@ -44,8 +45,8 @@ fn polls_a_peer_without_a_wrapper_through_the_proxy() {
     assert!(launch.has_arg("--join=127.0.0.11"), "{:?}", launch.args_and_env);
 
     let requests = proxy.requests();
-    let is_peer_poll = |request: &&String| request.contains("\r\ndkron-ha-peer: 127.0.0.11\r\n");
-    assert!(requests.iter().filter(is_peer_poll).any(|request| request.starts_with("GET /v1/leader ")), "{requests:?}");
-    assert!(requests.iter().all(|request| request.contains(LOGIN_HEADER)), "{requests:?}");
-    assert_eq!(peer.request_count(), 0, "the peer's API must not be called directly");
+    let is_peer_poll = |request: &&Request| request.head.contains("\r\ndkron-ha-peer: 127.0.0.11\r\n");
+    assert!(requests.iter().filter(is_peer_poll).any(|request| request.line() == "GET /v1/leader"), "{requests:?}");
+    assert!(requests.iter().all(|request| request.head.contains(LOGIN_HEADER)), "{requests:?}");
+    assert_eq!(peer.connection_count(), 0, "the peer's API must not be called directly");
 }

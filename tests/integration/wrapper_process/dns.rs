@@ -102,7 +102,7 @@ fn resolves_peers_only_by_their_fully_qualified_names() {
         .env("DKRON_HA_PEERS", "a-0.a.n.svc,a-1.a.n.svc,a-2.a.n.svc")
         .spawn();
     wrapper.wait_for_text("stderr", "waiting for a leader");
-    eventually("the wrapper to poll the peer", || peer.request_count() > 2);
+    eventually("the wrapper to poll the peer", || peer.connection_count() > 2);
     assert!(!pod.has_dkron_started(), "dkron must not start while a-2 does not resolve");
 
     // The peer reports 127.0.0.11 as its IP, but the wrapper must join the IP that the peer's name resolves to.

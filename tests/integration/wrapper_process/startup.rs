@@ -83,7 +83,7 @@ fn does_not_bootstrap_while_a_peer_is_missing_or_from_another_cluster() {
     let mut foreign_leader = leader_state(2);
     foreign_leader["namespace"] = json!("other");
     let last_peer = pod.start_peer(2, &foreign_leader);
-    eventually("the wrapper to poll the foreign leader", || last_peer.request_count() > 2);
+    eventually("the wrapper to poll the foreign leader", || last_peer.connection_count() > 2);
     thread::sleep(SEVERAL_POLLS);
     assert!(!pod.has_dkron_started(), "dkron must not start while a foreign leader has the IP of a-2");
     assert_eq!(pod.raft_calls(), "", "the wrapper must not send Raft commands to a foreign leader");
@@ -146,11 +146,11 @@ fn joins_an_uninjected_dkron_once_kubernetes_confirms_its_ip() {
     let wrapper = pod.wrapper_command(&[0, 1, 2]).spawn();
     wrapper.wait_for_text("stderr", "waiting for a leader");
     thread::sleep(SEVERAL_POLLS);
-    assert_eq!(peer.request_count(), 0, "the peer's IP is not in desired.json yet");
+    assert_eq!(peer.connection_count(), 0, "the peer's IP is not in desired.json yet");
 
     peer.set_leader(FALSE_LEADER);
     pod.set_desired_state(3, &[0, 1, 2]);
-    eventually("the wrapper to poll the peer", || peer.request_count() > 6);
+    eventually("the wrapper to poll the peer", || peer.connection_count() > 6);
     assert!(!pod.has_dkron_started(), "a leader without an RPC address must be ignored");
 
     peer.set_leader(NO_LEADER);

@@ -4,17 +4,19 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
+use test_support::mock_server::{Behaviour, Request, respond};
+
 use super::*;
 use crate::common::protocol::state::{Leader, MemberStatus};
 use crate::wrapper::dkron::local::{LocalDkron, stringify_error};
-use crate::wrapper::dkron::mock_server::{Handler, MockServer, follower, free_port, ip, member_json, server_tags};
+use crate::wrapper::dkron::mocks::{Handler, follower, free_port, ip, member_json, server_tags, start_mock};
 use crate::wrapper::dkron::runs::RunLister;
 use crate::wrapper::state_machine::Outcome;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn view_of(handler: Handler) -> Reply<DkronView> {
-    fetch_view(MockServer::start(1, 0, handler).address, Instant::now() + TIMEOUT, &mut drop)
+    fetch_view(start_mock(1, 0, handler).address, Instant::now() + TIMEOUT, &mut drop)
 }
 
 #[test]
@@ -30,8 +32,8 @@ fn fetches_the_leader_and_the_servers() {
 #[test]
 fn status_500_means_no_leader() {
     let leaderless = |line: &str| match line {
-        "GET /v1/leader" => Some((500, "null".into())),
-        "GET /v1/members" => Some((200, "[]".into())),
+        "GET /v1/leader" => respond(500, "null"),
+        "GET /v1/members" => respond(200, "[]"),
         _ => follower(line),
     };
     assert_eq!(view_of(leaderless), Reply::Answer(DkronView::default()));
@@ -41,7 +43,7 @@ fn status_500_means_no_leader() {
 fn ignores_a_leader_that_a_starting_dkron_names_only_once() {
     static ALREADY_REQUESTED: AtomicBool = AtomicBool::new(false);
     let starting = |line: &str| match line {
-        "GET /v1/leader" if ALREADY_REQUESTED.swap(true, Ordering::Relaxed) => Some((500, "null".into())),
+        "GET /v1/leader" if ALREADY_REQUESTED.swap(true, Ordering::Relaxed) => respond(500, "null"),
         _ => follower(line),
     };
     assert!(matches!(view_of(starting), Reply::Answer(DkronView { leader: None, .. })));
@@ -49,17 +51,17 @@ fn ignores_a_leader_that_a_starting_dkron_names_only_once() {
 
 #[test]
 fn an_incomplete_or_invalid_response_gives_no_view() {
-    let no_members = |line: &str| if line.contains("members") { None } else { follower(line) };
+    let no_members = |line: &str| if line.contains("members") { Behaviour::Close } else { follower(line) };
     assert_eq!(
         view_of(no_members),
         Reply::NoResponse,
         "an empty member list would wrongly mean that all names are free"
     );
-    let truncated = |line: &str| if line.contains("members") { Some((200, "[".into())) } else { follower(line) };
+    let truncated = |line: &str| if line.contains("members") { respond(200, "[") } else { follower(line) };
     assert_eq!(view_of(truncated), Reply::Unreadable);
-    let not_dkron = |_: &str| Some((200, "<html></html>".into()));
+    let not_dkron = |_: &str| respond(200, "<html></html>");
     assert_eq!(view_of(not_dkron), Reply::Unreadable);
-    let unauthorized = |_: &str| Some((401, "null".into()));
+    let unauthorized = |_: &str| respond(401, "null");
     assert_eq!(view_of(unauthorized), Reply::Unreadable);
     assert_eq!(fetch_view(SocketAddr::from((ip(1), free_port())), Instant::now() + TIMEOUT, &mut drop), Reply::Refused);
 }
@@ -70,7 +72,7 @@ fn accepts_thousands_of_agents_but_rejects_too_many_servers() {
         let agent = member_json("agent", "10.0.0.1", "", 1);
         let members =
             [member_json("a-0", "10.0.0.2", &server_tags("10.0.0.2"), 1), vec![agent; 20_000].join(",")].join(",");
-        if line.contains("members") { Some((200, format!("[{members}]"))) } else { follower(line) }
+        if line.contains("members") { respond(200, format!("[{members}]")) } else { follower(line) }
     };
     match view_of(many_agents) {
         Reply::Answer(view) => assert_eq!(view.members.len(), 1),
@@ -78,7 +80,7 @@ fn accepts_thousands_of_agents_but_rejects_too_many_servers() {
     }
     let servers = |line: &str| {
         let members = vec![member_json("a-0", "10.0.0.2", &server_tags("10.0.0.2"), 1); MAX_SERVERS + 1].join(",");
-        if line.contains("members") { Some((200, format!("[{members}]"))) } else { follower(line) }
+        if line.contains("members") { respond(200, format!("[{members}]")) } else { follower(line) }
     };
     assert_eq!(view_of(servers), Reply::Unreadable);
 }
@@ -88,7 +90,7 @@ fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
     let port = free_port();
     let dkron = LocalDkron::new(port, Some(ip(18)), None);
     assert_eq!(dkron.fetch_view(TIMEOUT, &mut drop), None);
-    let server = MockServer::start(18, port, follower);
+    let server = start_mock(18, port, follower);
     assert!(dkron.fetch_view(TIMEOUT, &mut drop).is_some_and(|view| view.leader.is_some()));
     // Without gRPC, the runs come from `/v1/busy`. Each is reduced to whether it executes on `node`.
     let list_runs = |node: &str, led_until_nanos| {
@@ -100,11 +102,11 @@ fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
     assert_eq!(list_runs("a-0", 9), Ok(vec![true, false, true]));
     assert_eq!(list_runs("a-9", 8), Ok(vec![false, false]));
     assert_eq!(dkron.leave(TIMEOUT), Ok(()));
-    assert_eq!(server.requests().last().map(String::as_str), Some("POST /v1/leave"));
+    assert_eq!(server.requests().last().map(Request::line), Some("POST /v1/leave"));
     drop(server);
-    let _restarted = MockServer::start(1, port, |line| match line {
-        "POST /v1/leave" => Some((500, "{}".into())),
-        "GET /v1/busy" => Some((500, "[]".into())),
+    let _restarted = start_mock(1, port, |line| match line {
+        "POST /v1/leave" => respond(500, "{}"),
+        "GET /v1/busy" => respond(500, "[]"),
         line => follower(line),
     });
     assert!(dkron.fetch_view(TIMEOUT, &mut drop).is_some(), "dkron was restarted on another address");
@@ -117,17 +119,17 @@ fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
 fn asks_for_the_role_again_only_after_the_leader_has_changed_or_a_poll_has_failed() {
     static HAS_NEW_LEADER: AtomicBool = AtomicBool::new(false);
     static IS_DOWN: AtomicBool = AtomicBool::new(false);
-    let server = MockServer::start(1, 0, |line| match line {
-        _ if IS_DOWN.load(Ordering::Relaxed) => None,
+    let server = start_mock(1, 0, |line| match line {
+        _ if IS_DOWN.load(Ordering::Relaxed) => Behaviour::Close,
         "GET /v1/leader" if HAS_NEW_LEADER.load(Ordering::Relaxed) => {
-            Some((200, member_json("a-0", "127.0.0.2", &server_tags("127.0.0.2"), 1)))
+            respond(200, member_json("a-0", "127.0.0.2", &server_tags("127.0.0.2"), 1))
         }
-        "GET /v1/isleader" if HAS_NEW_LEADER.load(Ordering::Relaxed) => Some((200, String::new())),
+        "GET /v1/isleader" if HAS_NEW_LEADER.load(Ordering::Relaxed) => respond(200, ""),
         line => follower(line),
     });
     let dkron = LocalDkron::new(server.address.port(), None, None).with_node("a-0".into());
     let poll = || dkron.fetch_view(TIMEOUT, &mut drop).map(|view| view.is_leader);
-    let role_requests = || server.requests().iter().filter(|line| line.ends_with("isleader")).count();
+    let role_requests = || server.requests().iter().filter(|request| request.path() == "/v1/isleader").count();
     assert_eq!([poll(), poll()], [Some(false); 2]);
     assert_eq!(role_requests(), 1);
     HAS_NEW_LEADER.store(true, Ordering::Relaxed);
@@ -155,10 +157,10 @@ fn a_probe_times_out_only_at_an_open_port_that_stays_silent() {
         Some(http::ApiProxy { socket: "/no/sidecar".into(), login: None, peer: None }),
     );
     assert!(!dkron.probe_times_out(TIMEOUT), "the port is closed");
-    let wants_credentials = MockServer::start(19, port, |_| Some((401, String::new())));
+    let wants_credentials = start_mock(19, port, |_| respond(401, ""));
     assert_eq!(dkron.fetch_view(TIMEOUT, &mut drop), None);
     assert!(!dkron.probe_times_out(TIMEOUT));
-    assert_eq!(wants_credentials.requests(), ["GET /v1/leader"]);
+    assert_eq!(wants_credentials.requests().iter().map(Request::line).collect::<Vec<_>>(), ["GET /v1/leader"]);
 
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let dkron = LocalDkron::new(frozen.local_addr().expect("its address").port(), None, None);

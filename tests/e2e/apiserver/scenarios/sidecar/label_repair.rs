@@ -1,5 +1,6 @@
 //! Checks that the sidecar corrects its pod's leader label when that label is wrong or missing.
 
+use std::net::Ipv4Addr;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -7,11 +8,11 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::annotation;
 use dkron_ha::common::names::label::LEADER;
 use dkron_ha::common::names::path::READYZ;
+use test_support::mock_server::{MockServer, Request, respond};
 use test_support::report::{Row, Times};
 use test_support::wait::wait_until;
 
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::mock_server::MockServer;
 use crate::report::RowExt as _;
 use crate::server_set::{SERVER_COUNT, ServerSet, expected_labels};
 
@@ -144,7 +145,7 @@ fn terminate_leader_sidecar(servers: &mut ServerSet<'_>) -> Result<Duration> {
     let sidecar = leader.sidecar.take().context("the leader's sidecar is not running")?;
     // Simulate the wrapper's exit by replacing the mock wrapper, which closes its port. The replacement listens on a
     // port that the sidecar does not know.
-    leader.wrapper = MockServer::start(|_| (503, String::new()))?;
+    leader.wrapper = MockServer::start((Ipv4Addr::LOCALHOST, 0), |_: &Request| respond(503, ""))?;
     let signalled_at = Instant::now();
     sidecar.terminate()?;
     let labels = servers.labels.current();

@@ -56,11 +56,11 @@ pub fn catches_up_after_a_failover_during_an_outage(cluster: &Cluster) -> Result
     let desired_json_delay = outage_end.elapsed();
 
     let mut dkron_requests = servers.members[1].dkron.requests();
-    dkron_requests.retain(|(time, _)| (outage_start..outage_end).contains(time));
+    dkron_requests.retain(|request| (outage_start..outage_end).contains(&request.received_at));
     let routine_paths = ["/v1/isleader", "/debug/vars", "/v1/jobs", "/v1/members", "/v1"];
-    let only_polled = dkron_requests.iter().all(|(_, path)| routine_paths.contains(&path.as_str()));
-    dkron_requests.retain(|(_, path)| path == "/v1/isleader");
-    let request_times: Vec<Instant> = dkron_requests.iter().map(|(time, _)| *time).collect();
+    let only_polled = dkron_requests.iter().all(|request| routine_paths.contains(&request.path()));
+    dkron_requests.retain(|request| request.path() == "/v1/isleader");
+    let request_times: Vec<Instant> = dkron_requests.iter().map(|request| request.received_at).collect();
     let longest_gap = request_times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(OUTAGE_DURATION);
     Row::new("failover during a 60 s API server outage", "labels are correct <= 5 s after it; dkron is not disturbed")
         .measure("labels correct after", format!("{:.2} s", label_delay.as_secs_f64()))

@@ -1,0 +1,169 @@
+//! A mock HTTP server that records its requests. It serves one request at a time, and expects none to have a body.
+
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixListener;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::Instant;
+
+use crate::ports;
+use crate::wait::DEFAULT_TIMEOUT;
+
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The request line and the headers, exactly as they were sent.
+    pub head: String,
+    pub received_at: Instant,
+}
+
+impl Request {
+    /// The method and the path, such as `GET /v1/leader`.
+    pub fn line(&self) -> &str {
+        self.head.split_once(" HTTP/").map_or("", |(line, _)| line)
+    }
+
+    /// The path, with its query.
+    pub fn path(&self) -> &str {
+        self.head.split(' ').nth(1).unwrap_or_default()
+    }
+}
+
+/// What the server does with a request.
+pub enum Behaviour {
+    Respond {
+        status: u16,
+        body: String,
+    },
+    /// Closes the connection without a response.
+    Close,
+    /// Keeps the connection open without a response, until the server is dropped.
+    Hang,
+}
+
+pub fn respond(status: u16, body: impl Into<String>) -> Behaviour {
+    Behaviour::Respond { status, body: body.into() }
+}
+
+pub trait Handler: Fn(&Request) -> Behaviour + Send + 'static {}
+
+impl<F: Fn(&Request) -> Behaviour + Send + 'static> Handler for F {}
+
+struct State {
+    handler: Box<dyn Handler>,
+    requests: Vec<Request>,
+    connection_count: usize,
+}
+
+/// A running server. Once it is dropped, its port refuses connections and can be used again.
+pub struct MockServer<Address = SocketAddr> {
+    pub address: Address,
+    state: Arc<Mutex<State>>,
+    _thread: ServerThread,
+}
+
+impl MockServer {
+    pub fn start(address: impl Into<SocketAddr>, handler: impl Handler) -> io::Result<Self> {
+        let listener = TcpListener::bind(address.into())?;
+        Ok(Self::spawn(listener.local_addr()?, listener.try_clone()?.into(), handler, move || {
+            let (stream, _) = listener.accept()?;
+            stream.set_read_timeout(Some(DEFAULT_TIMEOUT)).map(|()| stream)
+        }))
+    }
+}
+
+impl MockServer<PathBuf> {
+    pub fn on_unix_socket(path: &Path, handler: impl Handler) -> io::Result<Self> {
+        let listener = UnixListener::bind(path)?;
+        Ok(Self::spawn(path.to_owned(), listener.try_clone()?.into(), handler, move || {
+            let (stream, _) = listener.accept()?;
+            stream.set_read_timeout(Some(DEFAULT_TIMEOUT)).map(|()| stream)
+        }))
+    }
+}
+
+impl<Address> MockServer<Address> {
+    fn spawn<Stream: Read + Write>(
+        address: Address,
+        listener: OwnedFd,
+        handler: impl Handler,
+        accept: impl Fn() -> io::Result<Stream> + Send + 'static,
+    ) -> Self {
+        let state = Arc::new(Mutex::new(State { handler: Box::new(handler), requests: vec![], connection_count: 0 }));
+        let thread_state = Arc::clone(&state);
+        let handle = thread::spawn(move || serve(accept, &thread_state));
+        Self { address, state, _thread: ServerThread { listener: Some(listener), handle: Some(handle) } }
+    }
+
+    pub fn set_handler(&self, handler: impl Handler) {
+        lock(&self.state).handler = Box::new(handler);
+    }
+
+    /// The requests so far, oldest first. A request is listed before its client receives the response.
+    pub fn requests(&self) -> Vec<Request> {
+        lock(&self.state).requests.clone()
+    }
+
+    /// Also counts the connections that did not carry a complete request.
+    pub fn connection_count(&self) -> usize {
+        lock(&self.state).connection_count
+    }
+}
+
+struct ServerThread {
+    listener: Option<OwnedFd>,
+    handle: Option<JoinHandle<()>>,
+}
+
+impl Drop for ServerThread {
+    fn drop(&mut self) {
+        if let Some(listener) = self.listener.take() {
+            ports::close(listener);
+        }
+        if let Some(handle) = self.handle.take() {
+            // A handler that panicked has already printed its message.
+            let _ = handle.join();
+        }
+    }
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn serve<Stream: Read + Write>(accept: impl Fn() -> io::Result<Stream>, state: &Mutex<State>) {
+    let mut hanging_streams = Vec::new();
+    loop {
+        let mut stream = match accept() {
+            Ok(stream) => stream,
+            // Linux returns this error once the listener has been shut down.
+            Err(error) if error.kind() == ErrorKind::InvalidInput => return,
+            Err(_) => continue,
+        };
+        lock(state).connection_count += 1;
+        let Some(request) = read_request(&mut stream) else { continue };
+        let behaviour = (lock(state).handler)(&request);
+        lock(state).requests.push(request);
+        match behaviour {
+            Behaviour::Respond { status, body } => {
+                let head = format!("HTTP/1.1 {status} Mock\r\nContent-Length: {}\r\nConnection: close", body.len());
+                // The client may have given up.
+                let _ = stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes());
+            }
+            Behaviour::Close => {}
+            Behaviour::Hang => hanging_streams.push(stream),
+        }
+    }
+}
+
+/// Returns `None` if the connection ends or times out first.
+fn read_request(stream: impl Read) -> Option<Request> {
+    let mut reader = BufReader::new(stream);
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        reader.read_line(&mut head).ok().filter(|length| *length > 0)?;
+    }
+    Some(Request { head, received_at: Instant::now() })
+}

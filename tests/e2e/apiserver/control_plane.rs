@@ -9,6 +9,8 @@ use std::{fs, io};
 
 use anyhow::{Context, Result, anyhow};
 use tempfile::TempDir;
+use test_support::kubernetes::credentials::Credentials;
+use test_support::kubernetes::flags;
 use test_support::kubernetes::kubectl::Kubectl;
 use test_support::kubernetes::process::{Process, UnexpectedExit};
 use test_support::kubernetes::stopwatch::Stopwatch;
@@ -16,7 +18,7 @@ use test_support::wait::{TimedOut, wait_until};
 
 use crate::assets::Assets;
 use crate::audit::AuditLog;
-use crate::components::{self, Files, Ports, Profile};
+use crate::components::{self, Ports, Profile};
 use crate::shard::log_dir;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -69,19 +71,20 @@ impl ControlPlane {
         let mut stopwatch = Stopwatch::start();
         let directory = tempfile::Builder::new().prefix("dkron-ha-apiserver-").tempdir()?;
         let ports = Ports::choose()?;
-        let files = Files::write(directory.path(), &ports)?;
+        let address = (Ipv4Addr::LOCALHOST, ports.api_server).into();
+        let credentials = Credentials::write(directory.path(), address, &["localhost"])?;
         let audit = AuditLog::in_directory(directory.path(), profile.audit_policy)?;
         let home = directory.path().join("home");
         fs::create_dir(&home).context("creating a home directory for kubectl")?;
-        let kubectl = Kubectl::new(assets.kubectl.clone(), files.admin_kubeconfig.clone(), home);
+        let kubectl = Kubectl::new(assets.kubectl.clone(), credentials.kubeconfig("admin"), home);
         stopwatch.lap("files");
 
-        let arguments = components::etcd_arguments(&ports, &files);
+        let arguments = flags::etcd(directory.path(), ports.etcd);
         let mut processes = vec![Process::start("etcd", &assets.etcd, &arguments, &[], logs)?];
         wait_for(&mut processes, "etcd to listen", || Ok(is_listening(ports.etcd)))?;
         stopwatch.lap("etcd");
 
-        let arguments = components::api_server_arguments(&ports, &files, profile);
+        let arguments = components::api_server_flags(directory.path(), &credentials, ports.etcd, profile);
         processes.push(Process::start("kube-apiserver", &assets.api_server, &arguments, &[], logs)?);
         wait_for(&mut processes, "kube-apiserver to listen", || Ok(is_listening(ports.api_server)))?;
         wait_for(&mut processes, "kube-apiserver to be ready", || {
@@ -89,7 +92,7 @@ impl ControlPlane {
         })?;
         stopwatch.lap("kube-apiserver");
 
-        let arguments = components::controller_manager_arguments(&files, profile);
+        let arguments = components::controller_manager_flags(directory.path(), &credentials, profile);
         processes.push(Process::start("kube-controller-manager", &assets.controller_manager, &arguments, &[], logs)?);
         wait_for(&mut processes, "the default ServiceAccount", || {
             Ok(kubectl.find("serviceaccount", "default", "default")?.is_some())

@@ -1,7 +1,9 @@
-//! Support for the suites that run real Kubernetes components: child processes, certificates and `kubectl`.
+//! Support for the suites that run real Kubernetes components: child processes, credentials, flags and `kubectl`.
 
 pub mod ca;
 pub mod command;
+pub mod credentials;
+pub mod flags;
 pub mod kubectl;
 pub mod process;
 pub mod stopwatch;

@@ -58,7 +58,7 @@ impl ControlPlane {
             fs::create_dir_all(state_dir.join(directory)).with_context(|| format!("creating {directory}"))?;
         }
         network::create_switch()?;
-        let credentials = Credentials::write(&state_dir.join("files"))?;
+        let credentials = credentials::write(&state_dir.join("files"))?;
         let kubectl = Kubectl::new(assets.tool("kubectl"), credentials.kubeconfig("admin"), state_dir.join("home"));
         let processes = Processes::new(LOG_DIR.into());
         let control_plane = Self { processes, assets: assets.clone(), state_dir, credentials, kubectl };
@@ -121,7 +121,7 @@ impl ControlPlane {
     pub fn start_component(&self, name: &'static str) -> Result<()> {
         let arguments = match name {
             "etcd" => components::etcd(&self.state_dir),
-            "kube-apiserver" => components::api_server(&self.credentials),
+            "kube-apiserver" => components::api_server(&self.state_dir, &self.credentials)?,
             "kube-controller-manager" => components::controller_manager(&self.state_dir, &self.credentials),
             "kube-scheduler" => components::scheduler(&self.credentials),
             "kube-proxy" => {

@@ -59,8 +59,19 @@ pub fn request(
 
 /// Uploads a file as the form field `file`, like `curl --form`.
 pub fn post_file(at: impl Into<SocketAddr>, path: &str, contents: &str, timeout: Duration) -> Result<Response> {
+    post_file_as(at, path, "file", contents, timeout)
+}
+
+/// Like [`post_file`], with another name for the form field.
+pub fn post_file_as(
+    at: impl Into<SocketAddr>,
+    path: &str,
+    field: &str,
+    contents: &str,
+    timeout: Duration,
+) -> Result<Response> {
     const BOUNDARY: &str = "end-of-the-uploaded-file";
-    let disposition = r#"Content-Disposition: form-data; name="file"; filename="upload""#;
+    let disposition = format!(r#"Content-Disposition: form-data; name="{field}"; filename="upload""#);
     let body = format!("--{BOUNDARY}\r\n{disposition}\r\n\r\n{contents}\r\n--{BOUNDARY}--\r\n");
     send(at.into(), &format!("POST {path}"), &format!("multipart/form-data; boundary={BOUNDARY}"), &body, timeout)
 }

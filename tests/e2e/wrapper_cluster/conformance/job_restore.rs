@@ -1,6 +1,6 @@
 //! Checks how dkron restores an export of jobs that is uploaded to `/v1/restore`.
 
-use std::net::TcpStream;
+use std::net::IpAddr;
 
 use libtest_mimic::Failed;
 use serde_json::{Value, json};
@@ -20,12 +20,8 @@ pub const CHECKS: &[Check] = &[
 
 /// Uploads `jobs` as a file in the form field `field`.
 fn upload(node: &Node, field: &str, jobs: &Value) -> Result<Response, Failed> {
-    let disposition = format!(r#"Content-Disposition: form-data; name="{field}"; filename="jobs.json""#);
-    let body = format!("--Boundary\r\n{disposition}\r\n\r\n{jobs}\r\n--Boundary--\r\n");
-    let head = "POST /v1/restore HTTP/1.0\r\nContent-Type: multipart/form-data; boundary=Boundary";
-    let stream = TcpStream::connect((node.address.as_str(), 8080))?;
-    stream.set_read_timeout(Some(seconds(60)))?;
-    Ok(http::exchange(stream, format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes())?)
+    let ip: IpAddr = node.address.parse()?;
+    Ok(http::post_file_as((ip, 8080), "/v1/restore", field, &jobs.to_string(), seconds(60))?)
 }
 
 fn restores_an_export(subject: &Subject) -> Result<(), Failed> {

@@ -10,6 +10,7 @@
 //! | [`kubernetes`] | runs Kubernetes components and `kubectl` |
 //! | [`pod_client`], [`workload`] | call dkron in a pod, and count what happens to job runs |
 //! | [`job_api`] | an in-memory model of dkron's job API |
+//! | [`memory`] | the memory use of a process |
 //! | [`report`], [`time_limits`] | the table of measurements that a suite prints, and when their limits apply |
 //! | [`markdown`], [`source`] | read the manual and the product's source |
 #![allow(clippy::missing_errors_doc, clippy::missing_panics_doc, reason = "an error or a panic fails the test")]
@@ -21,6 +22,7 @@ pub mod kill_with_parent;
 pub mod kubernetes;
 pub mod leaky_client;
 pub mod markdown;
+pub mod memory;
 pub mod mock_server;
 pub mod namespaces;
 pub mod pod_client;

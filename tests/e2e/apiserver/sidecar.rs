@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::env;
 use dkron_ha::common::names::path::METRICS;
 use test_support::kubernetes::process::Process;
+use test_support::memory;
 
 use crate::shard::log_dir;
 use crate::{http, program};
@@ -97,9 +98,7 @@ impl Sidecar {
     }
 
     pub fn usage(&self) -> Result<Usage> {
-        let read_proc_file =
-            |file: &str| -> Result<String> { Ok(fs::read_to_string(format!("/proc/{}/{file}", self.process.id()))?) };
-        let stat = read_proc_file("stat")?;
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.process.id()))?;
         // In the process's `stat` file in `/proc`, skip past the program name, which is in parentheses and may contain
         // spaces.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
@@ -109,10 +108,7 @@ impl Sidecar {
         let user_ticks = ticks(11)?;
         let system_ticks = ticks(12)?;
         let cpu = Duration::from_millis((user_ticks + system_ticks) * 1000 / TICKS_PER_SECOND);
-        let status = read_proc_file("status")?;
-        let rss = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-        let rss = rss.context("/proc/<pid>/status has no RssAnon")?;
-        Ok(Usage { cpu, private_kib: rss.trim().trim_end_matches(" kB").parse()? })
+        Ok(Usage { cpu, private_kib: memory::private_kib(self.process.id())? })
     }
 }
 

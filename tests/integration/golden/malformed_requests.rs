@@ -6,6 +6,7 @@ use dkron_ha::cli::offline::SharedClusters;
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use serde_json::{Value, json};
+use test_support::memory;
 use tokio::runtime::Runtime;
 
 /// A valid admission request of about `size` bytes, for a pod that the webhook patches.
@@ -141,7 +142,5 @@ fn every_body_gets_a_clear_response_and_the_server_keeps_working() {
 
 /// The resident memory of this process, which includes the client, the server and any test that runs in parallel.
 fn resident_kib() -> i64 {
-    let status = std::fs::read_to_string("/proc/self/status").expect("a mounted procfs");
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a VmRSS line");
-    line.split_whitespace().nth(1).and_then(|number| number.parse().ok()).expect("a number after VmRSS")
+    memory::resident_kib("self").expect("a mounted procfs").into()
 }

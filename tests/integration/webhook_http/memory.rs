@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use test_support::memory;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -34,7 +35,7 @@ async fn send_large_bodies_concurrently() {
     // Warm up, so that threads, buffers and the allocator's arenas do not count as growth.
     server.connect().await.mutate("a").await;
     let body: Arc<[u8]> = vec![b'x'; BODY_BYTES].into();
-    let initial_kib = read_memory_kib("VmRSS");
+    let initial_kib = memory::resident_kib("self").unwrap();
 
     let almost_done = Arc::new(Semaphore::new(0));
     let mut clients = JoinSet::new();
@@ -62,15 +63,8 @@ async fn send_large_bodies_concurrently() {
     let rejected = count(503);
     assert!(reviewed > 0 && reviewed + rejected == CLIENTS, "{statuses:?}");
     assert_eq!(server.connect().await.mutate("a").await.status, 200);
-    let growth_kib = read_memory_kib("VmHWM").saturating_sub(initial_kib);
+    let growth_kib = memory::peak_resident_kib("self").unwrap().saturating_sub(initial_kib);
     println!("\ngrowth_kib={growth_kib} reviewed={reviewed} rejected={rejected}");
-}
-
-/// Reads a memory field of this process, such as `VmRSS`.
-fn read_memory_kib(field: &str) -> usize {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let value = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
-    value.trim_start_matches(':').trim().trim_end_matches(" kB").parse().unwrap()
 }
 
 /// Runs the clients and a server in a child process, and returns how much the memory of that process grew. The server

@@ -2,15 +2,15 @@
 //!
 //! The limits are generous enough for a debug build on a busy machine.
 
-use std::fs;
+use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use rustix::process::Pid;
+use test_support::memory;
 use test_support::time_limits::assert_below;
-use test_support::wait::wait_until_with;
+use test_support::wait::{eventually, wait_until_with};
 
-use crate::fakes::write_fake_dkron;
-use crate::process_tree::status_field;
+use crate::fakes::{FakeServer, NO_LEADER, write_fake_dkron};
+use crate::http::get_status;
 use crate::test_pod::TestPod;
 use crate::wrapper::WrapperCommand;
 
@@ -18,18 +18,16 @@ use crate::wrapper::WrapperCommand;
 /// reported.
 const SAMPLES: usize = 9;
 
-/// The most resident memory that the wrapper may use when it is Cargo's test build. That build is larger than a release
-/// build because of its symbols.
-const MAX_TEST_BUILD_RSS_KIB: u64 = 64 * 1024;
-const MAX_RELEASE_RSS_KIB: u64 = 2 * 1024;
-const MAX_ANONYMOUS_RSS_KIB: u64 = 16 * 1024;
-const MAX_START_DELAY: Duration = Duration::from_millis(500);
+/// The most private memory of the released wrapper: about twice what it uses.
+const MAX_RELEASE_PRIVATE_KIB: u32 = 512;
 
-/// Reads a memory field of `/proc/PID/status`.
-fn memory_kib(pid: Pid, field: &str) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).expect("read the process status");
-    status_field(&status, field).trim_end_matches(" kB").parse().expect("a number of KiB")
-}
+/// The same for Cargo's test build, which has larger stack frames and the data of shared libraries.
+const MAX_TEST_BUILD_PRIVATE_KIB: u32 = 2 * 1024;
+
+/// With this many probes before the measurement, a leak of 64 bytes in each takes the released wrapper over its limit.
+const PROBES: usize = 5_000;
+
+const MAX_START_DELAY: Duration = Duration::from_millis(500);
 
 #[test]
 fn memory_stays_within_the_limits() {
@@ -37,19 +35,21 @@ fn memory_stays_within_the_limits() {
     pod.set_desired_state(1, &[0]);
     let server = pod.wrapper_command(&[0]).spawn();
     pod.wait_for_dkron_start();
-    // Let the wrapper poll dkron a few times, so that all its threads have run.
-    std::thread::sleep(Duration::from_secs(1));
+    let dkron = FakeServer::dkron(Ipv4Addr::LOCALHOST, pod.dkron_port, NO_LEADER);
+    eventually("the wrapper to poll dkron a few times", || dkron.connection_count() > 5);
+    let answered = (0..PROBES).filter(|_| get_status(pod.wrapper_port, "/probe/ready") == 503).count();
+    // On a busy machine, the wrapper may close a connection whose request is late.
+    assert!(answered > PROBES * 9 / 10, "the wrapper answered only {answered} probes");
     let agent = WrapperCommand::run_shell("echo up; exec sleep 600").spawn();
     agent.wait_for_text("stdout", "up");
 
     let is_release = std::env::var_os("DKRON_HA_INIT").is_some();
-    let max_rss = if is_release { MAX_RELEASE_RSS_KIB } else { MAX_TEST_BUILD_RSS_KIB };
+    let limit = if is_release { MAX_RELEASE_PRIVATE_KIB } else { MAX_TEST_BUILD_PRIVATE_KIB };
     for (role, pid) in [("a single server", server.pid()), ("an agent", agent.pid())] {
-        let rss = memory_kib(pid, "VmRSS");
-        let anonymous = memory_kib(pid, "RssAnon");
-        println!("wrapper memory for {role}: {rss} KiB (VmRSS), of which {anonymous} KiB is private (RssAnon)");
-        assert!(rss < max_rss, "VmRSS for {role} is {rss} KiB");
-        assert!(anonymous < MAX_ANONYMOUS_RSS_KIB, "RssAnon for {role} is {anonymous} KiB");
+        let resident = memory::resident_kib(pid.as_raw_nonzero()).expect("the wrapper is running");
+        let private = memory::private_kib(pid.as_raw_nonzero()).expect("the wrapper is running");
+        println!("wrapper memory for {role}: {resident} KiB (VmRSS), of which {private} KiB is private (RssAnon)");
+        assert!(private < limit, "the wrapper of {role} has {private} KiB of private memory; the limit is {limit} KiB");
     }
 }
 

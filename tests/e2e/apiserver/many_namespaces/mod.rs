@@ -11,7 +11,7 @@
 //! | `traffic` | a steady stream of admission requests |
 //! | `first_pod` | the time until the first pod of a new namespace is admitted |
 //! | `resync` | the progress of the new controller's first pass |
-//! | `usage` | peak memory and open files |
+//! | `usage` | the peak number of open files |
 
 mod first_pod;
 mod objects;
@@ -19,7 +19,7 @@ mod populate;
 mod restart;
 mod resync;
 mod traffic;
-pub mod usage;
+mod usage;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;

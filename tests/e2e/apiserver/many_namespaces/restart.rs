@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use test_support::memory;
 use test_support::wait::wait_until;
 
 use super::first_pod::{self, FirstPod};
@@ -69,7 +70,7 @@ pub fn measure(
         drop(running);
         let measurements = Measurements {
             uptime: started.elapsed(),
-            peak_resident_kib: usage::peak_resident_kib(pid)?,
+            peak_resident_kib: memory::peak_resident_kib(pid)?,
             peak_open_files: join(open_files)?,
             log: new.log()?,
             traffic: join(traffic),

@@ -1,4 +1,4 @@
-//! Reads the peak memory and the peak number of open files of a process from `/proc`.
+//! Reads the peak number of open files of a process from `/proc`.
 
 use std::fs;
 use std::thread;
@@ -17,11 +17,4 @@ pub fn peak_open_files(pid: u32, keep_going: impl Fn() -> bool) -> Result<usize>
         thread::sleep(SAMPLE_INTERVAL);
     }
     Ok(peak)
-}
-
-/// The largest resident set size since the process started.
-pub fn peak_resident_kib(pid: u32) -> Result<u32> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    Ok(peak.context("/proc/<pid>/status has no VmHWM")?.trim().trim_end_matches(" kB").parse()?)
 }

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::label;
 use dkron_ha::common::names::object::SERVER_ACCOUNT;
 use serde_json::{Value, json};
+use test_support::memory::peak_resident_kib;
 use test_support::report::Row;
 use test_support::wait::wait_until;
 
@@ -15,7 +16,6 @@ use super::controller::new_controller_managed_namespace;
 use super::rights::ForeignObject;
 use crate::api::{ApiClient, ApiRequest};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::many_namespaces::usage::peak_resident_kib;
 use crate::namespace::Namespace;
 use crate::program;
 use crate::replica::{Replica, ReplicaConfig};

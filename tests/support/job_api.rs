@@ -1,4 +1,4 @@
-//! An in-memory model of the part of dkron's job API that the job backup uses. It follows dkron 4.1.2.
+//! An in-memory model of the part of dkron's job API that lists, reads and saves jobs. It follows dkron 4.1.2.
 
 use std::collections::BTreeMap;
 

@@ -1,21 +1,22 @@
 //! The leader's sidecar reports blocked jobs and missed runs, and catches up. The cluster suite tests the closing of executions, which
 //! needs dkron's gRPC API.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::MutexGuard;
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, Uri};
-use dkron_ha::dkron::types::Job;
+use dkron_ha::dkron::types;
 use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
+use test_support::job_api::Job;
 use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};
 use tokio::time::sleep;
 
+use crate::fake_dkron::{FakeDkron, Scheduler, SharedDkron, parse_jobs, serve};
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
-use crate::net::{free_port, get, listen_on_loopback};
+use crate::net::get;
 use crate::sidecar::{TestSidecar, fast_timing};
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/jobs/leases/dkron-ha-scheduler";
@@ -25,55 +26,6 @@ const HEARTBEAT: &str = "scheduler.dkron-ha.io/dkron";
 /// Long enough for several rounds of every check, and for a job to be reported as blocked.
 const SEVERAL_POLLS: Duration = Duration::from_millis(700);
 
-/// The state of a fake that serves both dkron's API and the wrapper's on one port.
-struct FakeDkron {
-    is_scheduling: bool,
-    version: &'static str,
-    /// A port on which nothing listens.
-    rpc_port: u16,
-    jobs: Value,
-    executions: Value,
-    /// The jobs that were started through the API. Each has an execution of its own from then on.
-    started: Vec<String>,
-    /// The job processes that the wrapper reports, or `None` if it does not answer.
-    processes: Option<Value>,
-}
-
-async fn handle_request(State(dkron): State<Arc<Mutex<FakeDkron>>>, uri: Uri) -> Result<String, StatusCode> {
-    let mut dkron = dkron.lock().expect("an unpoisoned lock");
-    let job = uri.path().split('/').nth(3).unwrap_or_default().to_owned();
-    let tags = json!({"version": dkron.version, "rpc_addr": format!("127.0.0.1:{}", dkron.rpc_port)});
-    let response = match uri.path() {
-        "/debug/vars" => return Ok(format!("{{\n\"scheduler_started\": {}\n}}\n", u8::from(dkron.is_scheduling))),
-        "/v1/isleader" => Value::Null,
-        "/v1/state" => json!({"namespace": "jobs", "cluster": "dkron", "pod": "dkron-0", "formed": true}),
-        "/v1" => json!({"tags": tags}),
-        "/v1/members" => json!([{"Name": "dkron-0", "Addr": "127.0.0.1", "Status": 1, "Tags": tags}]),
-        "/v1/busy" => json!([]),
-        "/v1/jobs" => dkron.jobs.clone(),
-        path if path.ends_with("/run") => {
-            dkron.started.push(job);
-            Value::Null
-        }
-        path if path.ends_with("/executions") && dkron.started.contains(&job) => {
-            json!([{"node_name": "dkron-0", "group": Timestamp::now().as_millisecond() * 1_000_000 + 1_000_000}])
-        }
-        path if path.ends_with("/executions") => dkron.executions.clone(),
-        path if path.starts_with("/v1/jobs/") => {
-            let mut jobs = dkron.jobs.as_array().into_iter().flatten();
-            jobs.find(|other| other["name"] == job).ok_or(StatusCode::NOT_FOUND)?.clone()
-        }
-        "/v1/zones/" => json!({"file": null}),
-        path if path.starts_with("/v1/runs/") => json!({
-            "namespace": "jobs", "pod": "dkron-0", "node": "dkron-0", "since": 0,
-            "now": Timestamp::now().as_millisecond(), "sockets": [], "orphanedPlugins": 0,
-            "processes": dkron.processes.as_ref().ok_or(StatusCode::NOT_FOUND)?,
-        }),
-        _ => return Err(StatusCode::NOT_FOUND),
-    };
-    Ok(response.to_string())
-}
-
 fn hours_ago(hours: i64) -> Timestamp {
     Timestamp::now() - SignedDuration::from_hours(hours)
 }
@@ -81,26 +33,15 @@ fn hours_ago(hours: i64) -> Timestamp {
 /// A sidecar next to a leader whose scheduler has not started yet.
 struct Fixture {
     kubernetes: FakeKubernetes,
-    dkron: Arc<Mutex<FakeDkron>>,
+    dkron: SharedDkron,
     sidecar: TestSidecar,
 }
 
 impl Fixture {
-    async fn start(jobs: Value, executions: Value) -> Self {
-        let rpc_port = free_port();
-        let dkron = FakeDkron {
-            is_scheduling: false,
-            version: "4.1.2",
-            rpc_port,
-            jobs,
-            executions,
-            started: Vec::new(),
-            processes: Some(json!([])),
-        };
-        let dkron = Arc::new(Mutex::new(dkron));
-        let (listener, address) = listen_on_loopback().await;
-        let router = Router::new().fallback(handle_request).with_state(Arc::clone(&dkron));
-        tokio::spawn(axum::serve(listener, router).into_future());
+    async fn start(jobs: BTreeMap<String, Job>, executions: Value) -> Self {
+        let dkron = FakeDkron { scheduler: Scheduler::Stopped, executions, ..FakeDkron::with_jobs("first", jobs) };
+        let (dkron, port) = serve(dkron).await;
+        let address = (Ipv4Addr::LOCALHOST, port).into();
         let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.1", true)]).await;
         let sidecar = TestSidecar::start(address, address, kubernetes.address, fast_timing()).await;
         Self { kubernetes, dkron, sidecar }
@@ -110,14 +51,16 @@ impl Fixture {
     async fn with_lost_result() -> Self {
         let job = json!({"name": "bill", "schedule": "@manually", "concurrency": "forbid", "executor": "shell"});
         let execution = json!({"job_name": "bill", "node_name": "dkron-0", "started_at": hours_ago(1)});
-        Self::start(json!([job]), json!([execution])).await
+        Self::start(parse_jobs([job]), json!([execution])).await
     }
 
     /// Starts after an outage of three hours, during which the job `bill` and a disabled job were due.
     async fn after_an_outage() -> Self {
         let schedule = format!("@at {:.0}", hours_ago(1));
-        let jobs =
-            json!([{"name": "bill", "schedule": schedule}, {"name": "off", "schedule": schedule, "disabled": true}]);
+        let jobs = parse_jobs([
+            json!({"name": "bill", "schedule": schedule}),
+            json!({"name": "off", "schedule": schedule, "disabled": true}),
+        ]);
         let fixture = Self::start(jobs, json!([])).await;
         let heartbeat = json!({"runningAt": hours_ago(3), "stoppedBy": hours_ago(3)}).to_string();
         let lease = json!({"metadata": {"annotations": {HEARTBEAT: heartbeat}}});
@@ -127,6 +70,10 @@ impl Fixture {
 
     fn dkron(&self) -> MutexGuard<'_, FakeDkron> {
         self.dkron.lock().expect("an unpoisoned lock")
+    }
+
+    fn ask_for_catch_up(&self) {
+        self.dkron().job("bill").metadata = Some([("dkron-ha.io/catch-up".into(), "2h".into())].into());
     }
 
     async fn status(&self) -> JobsStatus {
@@ -164,13 +111,13 @@ async fn a_gap_ends_when_the_scheduler_starts_and_is_reported_once() {
 
     for _term in 0..2 {
         let started = Timestamp::now();
-        fixture.dkron().is_scheduling = true;
+        fixture.dkron().scheduler = Scheduler::Started;
         wait_until("a heartbeat", || fixture.heartbeat_time() > started).await;
         fixture
             .wait_for_status(|status| status.last_gap_with_missed_runs.is_some_and(|gap| gap.missed_runs == 1))
             .await;
         wait_until("the Event", || !fixture.notes("RunsMissed").is_empty()).await;
-        fixture.dkron().is_scheduling = false;
+        fixture.dkron().scheduler = Scheduler::Stopped;
         fixture.wait_for_status(|status| status.scheduler == SchedulerState::Stopped).await;
     }
     let notes = fixture.notes("RunsMissed");
@@ -182,7 +129,7 @@ async fn a_gap_ends_when_the_scheduler_starts_and_is_reported_once() {
 async fn a_refused_config_map_does_not_hold_back_the_event_or_the_heartbeat() {
     let fixture = Fixture::after_an_outage().await;
     fixture.kubernetes.state().forbidden_write = Some(CONFIG_MAP);
-    fixture.dkron().is_scheduling = true;
+    fixture.dkron().scheduler = Scheduler::Started;
     wait_until("a heartbeat", || fixture.heartbeat_time() > hours_ago(1)).await;
     wait_until("the Event", || fixture.notes("RunsMissed").len() == 1).await;
     fixture.wait_for_status(|status| status.gap_error.is_some()).await;
@@ -191,10 +138,10 @@ async fn a_refused_config_map_does_not_hold_back_the_event_or_the_heartbeat() {
 #[tokio::test]
 async fn starts_only_the_job_that_asks_for_catch_up_and_names_one_with_an_invalid_value() {
     let fixture = Fixture::after_an_outage().await;
-    let schedule = fixture.dkron().jobs[0]["schedule"].clone();
+    let schedule = fixture.dkron().job("bill").other_fields["schedule"].clone();
     let job = |name, window| json!({"name": name, "schedule": schedule, "metadata": {"dkron-ha.io/catch-up": window}});
-    fixture.dkron().jobs = json!([job("bill", "2h"), job("late", "30m"), job("typo", "2 hours")]);
-    fixture.dkron().is_scheduling = true;
+    fixture.dkron().api.jobs = parse_jobs([job("bill", "2h"), job("late", "30m"), job("typo", "2 hours")]);
+    fixture.dkron().scheduler = Scheduler::Started;
     wait_until("the Event of the catch-up", || !fixture.notes("RunCaughtUp").is_empty()).await;
     wait_until("the Event of the invalid value", || !fixture.notes("CatchUpInvalid").is_empty()).await;
     assert_eq!(fixture.dkron().started, ["bill"]);
@@ -209,10 +156,10 @@ async fn starts_only_the_job_that_asks_for_catch_up_and_names_one_with_an_invali
 #[tokio::test]
 async fn starts_nothing_after_the_lease_has_been_restored() {
     let fixture = Fixture::after_an_outage().await;
-    fixture.dkron().jobs[0]["metadata"] = json!({"dkron-ha.io/catch-up": "2h"});
+    fixture.ask_for_catch_up();
     let restore = |lease: &mut Value| lease["metadata"]["creationTimestamp"] = json!(format!("{:.0}", hours_ago(0)));
     fixture.kubernetes.state().applied.get_mut(LEASE).map(restore);
-    fixture.dkron().is_scheduling = true;
+    fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.unknown_jobs == 1)).await;
     assert!(fixture.dkron().started.is_empty());
 }
@@ -220,13 +167,13 @@ async fn starts_nothing_after_the_lease_has_been_restored() {
 #[tokio::test]
 async fn starts_nothing_that_may_have_run_on_disks_that_were_restored() {
     let fixture = Fixture::after_an_outage().await;
-    fixture.dkron().jobs[0]["metadata"] = json!({"dkron-ha.io/catch-up": "2h"});
-    let job: Job = serde_json::from_value(fixture.dkron().jobs[0].clone()).expect("a job");
+    fixture.ask_for_catch_up();
+    let job: types::Job = serde_json::from_value(json!(fixture.dkron().job("bill"))).expect("a job");
     let latest_result = json!({"fingerprint": job.fingerprint(), "results": 1});
     let heartbeat = json!({"runningAt": hours_ago(2), "stoppedBy": hours_ago(0), "latestResult": latest_result});
     let lease = json!({"metadata": {"annotations": {HEARTBEAT: heartbeat.to_string()}}});
     fixture.kubernetes.state().applied.insert(LEASE.into(), lease);
-    fixture.dkron().is_scheduling = true;
+    fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.unknown_jobs == 1)).await;
     assert!(fixture.dkron().started.is_empty());
 }
@@ -234,9 +181,9 @@ async fn starts_nothing_that_may_have_run_on_disks_that_were_restored() {
 #[tokio::test]
 async fn starts_nothing_without_a_stored_claim() {
     let fixture = Fixture::after_an_outage().await;
-    fixture.dkron().jobs[0]["metadata"] = json!({"dkron-ha.io/catch-up": "2h"});
+    fixture.ask_for_catch_up();
     fixture.kubernetes.state().forbidden_write = Some(CONFIG_MAP);
-    fixture.dkron().is_scheduling = true;
+    fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.waiting_jobs == 1)).await;
     sleep(SEVERAL_POLLS).await;
     assert!(fixture.dkron().started.is_empty());
@@ -250,7 +197,7 @@ async fn waits_for_a_live_process_and_reports_the_job_if_grpc_is_out_of_reach() 
     let fixture = Fixture::with_lost_result().await;
     let orphan = json!({"startedAt": hours_ago(1).as_millisecond(), "identified": true, "orphaned": true});
     fixture.dkron().processes = Some(json!([orphan]));
-    fixture.dkron().is_scheduling = true;
+    fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.running == ["bill"]).await;
     sleep(SEVERAL_POLLS).await;
     assert_eq!(fixture.status().await.blocked, []);
@@ -267,7 +214,7 @@ async fn waits_for_a_live_process_and_reports_the_job_if_grpc_is_out_of_reach() 
 async fn a_job_without_proof_is_blocked_until_its_result_arrives() {
     let fixture = Fixture::with_lost_result().await;
     fixture.dkron().processes = None;
-    fixture.dkron().is_scheduling = true;
+    fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_until_blocked(BlockCause::NodeUnreachable).await;
     fixture.dkron().executions[0]["finished_at"] = json!(Timestamp::now());
     fixture.wait_for_status(|status| status.count == Some(1) && status.blocked.is_empty()).await;
@@ -277,7 +224,7 @@ async fn a_job_without_proof_is_blocked_until_its_result_arrives() {
 async fn a_lost_result_blocks_nothing_before_dkron_4_0_9() {
     let fixture = Fixture::with_lost_result().await;
     fixture.dkron().version = "4.0.8";
-    fixture.dkron().is_scheduling = true;
+    fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.count == Some(1)).await;
     sleep(SEVERAL_POLLS).await;
     assert_eq!(fixture.status().await.blocked, []);

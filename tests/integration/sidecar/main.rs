@@ -2,6 +2,7 @@
 //! over real connections on the loopback interface.
 
 // Helpers.
+mod fake_dkron;
 mod fake_kubernetes;
 mod mock_server;
 mod net;

@@ -7,20 +7,22 @@ use dkron_ha::job_backup::restore;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::fake_dkron::{FakeDkron, Scheduler, make_jobs, serve};
 use super::fixture::{Fixture, SEVERAL_POLLS};
+use crate::fake_dkron::{FakeDkron, Scheduler, make_jobs, serve};
 use crate::net::get;
 
 /// Returns a new leader of the fixture's first cluster.
 fn new_leader(job_count: usize, scheduler: Scheduler) -> FakeDkron {
-    FakeDkron { jobs: make_jobs(job_count, "billing"), scheduler, ..FakeDkron::empty("first") }
+    FakeDkron { scheduler, ..FakeDkron::with_jobs("first", make_jobs(job_count, "billing")) }
 }
 
 #[tokio::test]
 async fn job_runs_do_not_trigger_a_backup() {
     let fixture = Fixture::with_backup().await;
     let data_before = fixture.secret_data();
-    fixture.dkron().jobs.values_mut().for_each(|job| job["success_count"] = json!(1));
+    for job in fixture.dkron().api.jobs.values_mut() {
+        job.other_fields.insert("success_count".into(), json!(1));
+    }
     sleep(SEVERAL_POLLS).await;
     assert_eq!(fixture.secret_data(), data_before);
 }
@@ -55,7 +57,7 @@ async fn jobs_that_vanish_across_a_leader_change_are_kept_through_later_edits() 
 
     // These deletions push the vanished jobs out of `previous`. One leader sees them, so they add nothing to `kept`.
     for remaining in [17, 16] {
-        fixture.dkron().jobs.pop_first();
+        fixture.dkron().api.jobs.pop_first();
         fixture.wait_for_backup(remaining).await;
     }
     assert_eq!(fixture.backup_job_names("kept").expect("the kept jobs"), ["job-0018", "job-0019"]);
@@ -72,7 +74,7 @@ async fn keeps_the_last_complete_backup_when_the_secret_is_full() {
         other_backup.into();
     // Grow the jobs rather than their number, because the sidecar polls a long list less often.
     let incompressible: String = std::iter::repeat_with(fastrand::alphanumeric).take(4000).collect();
-    fixture.dkron().jobs = make_jobs(21, &incompressible);
+    fixture.dkron().api.jobs = make_jobs(21, &incompressible);
     fixture.wait_for_event("JobsNotCopied", "DKHA-403").await;
     assert_eq!(fixture.backup_job_count("latest"), Some(20));
     let metrics = get(fixture.sidecar.port, "/metrics").await.body;
@@ -83,7 +85,7 @@ async fn keeps_the_last_complete_backup_when_the_secret_is_full() {
 async fn reads_all_of_a_long_list_and_of_a_list_with_large_jobs() {
     for jobs in [make_jobs(2500, ""), make_jobs(25, &"x".repeat(100_000))] {
         let names = jobs.keys().cloned().collect();
-        let (_, port) = serve(FakeDkron { jobs, ..FakeDkron::default() }).await;
+        let (_, port) = serve(FakeDkron::with_jobs("first", jobs)).await;
         assert_eq!(restore::read_jobs(&DkronApi::plain_http(port)).await.expect("the job list").names, names);
     }
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until, wait_until};
 
-use super::fake_dkron::{FakeDkron, Scheduler, SharedDkron, make_jobs, serve};
+use crate::fake_dkron::{FakeDkron, Scheduler, SharedDkron, make_jobs, serve};
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::get;
 use crate::sidecar::{TestSidecar, test_config};
@@ -41,7 +41,7 @@ impl Fixture {
         let kubernetes = FakeKubernetes::start(vec![pod]).await;
         kubernetes.state().backup_secret = Some(json!({"metadata": {"name": "dkron-ha-jobs"}}));
         kubernetes.state().is_secret_forbidden = !has_access;
-        let (dkron, port) = serve(FakeDkron { jobs: make_jobs(20, "billing"), ..FakeDkron::empty("first") }).await;
+        let (dkron, port) = serve(FakeDkron::with_jobs("first", make_jobs(20, "billing"))).await;
         let directory = tempfile::tempdir().expect("a temporary directory");
         let sidecar = TestSidecar::with_config(test_config(port, port, kubernetes.address, directory.path()).await);
         Self { kubernetes, dkron, sidecar, _directory: directory }

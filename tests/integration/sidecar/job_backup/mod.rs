@@ -1,7 +1,6 @@
 //! The sidecar backs up dkron's jobs to a Secret, and restores them into a new cluster.
 
 // Helpers.
-mod fake_dkron;
 mod fixture;
 
 // Tests.

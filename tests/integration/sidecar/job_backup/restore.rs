@@ -9,8 +9,8 @@ use dkron_ha::common::protocol::cluster_id;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::fake_dkron::{FakeDkron, Scheduler, make_jobs};
 use super::fixture::{Fixture, SEVERAL_POLLS};
+use crate::fake_dkron::{FakeDkron, Scheduler, make_jobs, parse_jobs};
 use crate::net::get;
 
 /// The form of cluster ID that earlier releases created. It does not tell the cluster's age.
@@ -27,9 +27,9 @@ async fn restores_jobs_into_a_new_cluster_but_not_after_they_were_deleted() {
     fixture.replace_dkron(FakeDkron::empty("second")).await;
     // The "20" at the end of the expected text is the start of the year in the backup's timestamp.
     fixture.wait_for_event("JobsRestored", "restored 20 jobs from the backup taken at 20").await;
-    assert_eq!(fixture.dkron().jobs, make_jobs(20, "billing"));
+    assert_eq!(fixture.dkron().api.jobs, make_jobs(20, "billing"));
 
-    fixture.dkron().jobs.clear();
+    fixture.dkron().api.jobs.clear();
     fixture.wait_for_backup(0).await;
     fixture.replace_dkron(FakeDkron::empty("third")).await;
     sleep(SEVERAL_POLLS).await;
@@ -40,13 +40,13 @@ async fn restores_jobs_into_a_new_cluster_but_not_after_they_were_deleted() {
 #[tokio::test]
 async fn restores_into_a_young_cluster_without_overwriting_the_job_of_a_client() {
     let fixture = Fixture::with_backup().await;
-    let young = FakeDkron::empty(&id_of_cluster_aged(Duration::from_secs(30)));
-    fixture.replace_dkron(FakeDkron { jobs: make_jobs(1, "client"), ..young }).await;
+    let young_id = id_of_cluster_aged(Duration::from_secs(30));
+    fixture.replace_dkron(FakeDkron::with_jobs(&young_id, make_jobs(1, "client"))).await;
     fixture.wait_for_event("JobsRestored", "restored 20 jobs").await;
 
     let mut expected = make_jobs(20, "billing");
     expected.extend(make_jobs(1, "client"));
-    assert_eq!(fixture.dkron().jobs, expected);
+    assert_eq!(fixture.dkron().api.jobs, expected);
     assert_eq!(fixture.dkron().created_count, 19);
     assert!(!fixture.has_event("JobsNotRestored"));
 }
@@ -69,10 +69,10 @@ async fn next_leader_resumes_a_failed_restore() {
     fixture.wait_for_event("JobsCopyFailed", "answered POST /v1/jobs with 500").await;
     assert_eq!(fixture.backup_job_count("latest"), Some(20));
 
-    let restored_so_far = fixture.dkron().jobs.clone();
-    fixture.replace_dkron(FakeDkron { jobs: restored_so_far, ..FakeDkron::empty("second") }).await;
+    let restored_so_far = fixture.dkron().api.jobs.clone();
+    fixture.replace_dkron(FakeDkron::with_jobs("second", restored_so_far)).await;
     fixture.wait_for_event("JobsRestored", "restored 20 jobs").await;
-    assert_eq!(fixture.dkron().jobs, make_jobs(20, "billing"));
+    assert_eq!(fixture.dkron().api.jobs, make_jobs(20, "billing"));
     assert_eq!(fixture.dkron().created_count, 13);
 }
 
@@ -89,7 +89,7 @@ async fn enables_no_job_until_the_secret_records_that_all_exist() {
 
     fixture.kubernetes.state().secret_writes_left = None;
     fixture.wait_for_event("JobsRestored", "restored 20 jobs").await;
-    assert_eq!(fixture.dkron().jobs, make_jobs(20, "billing"));
+    assert_eq!(fixture.dkron().api.jobs, make_jobs(20, "billing"));
     assert_eq!(fixture.dkron().created_count, 20);
     assert_eq!(fixture.dkron().enabled_count, 20);
 }
@@ -108,7 +108,7 @@ async fn does_not_restore_into_an_adopted_cluster() {
 async fn does_not_restore_into_a_cluster_that_has_jobs_and_may_be_old() {
     for id in [&id_of_cluster_aged(Duration::from_secs(25 * 3600)), RANDOM_UUID] {
         let fixture = Fixture::with_backup().await;
-        fixture.replace_dkron(FakeDkron { jobs: make_jobs(1, "another"), ..FakeDkron::empty(id) }).await;
+        fixture.replace_dkron(FakeDkron::with_jobs(id, make_jobs(1, "another"))).await;
         fixture.wait_for_event("JobsNotRestored", "DKHA-405").await;
         sleep(SEVERAL_POLLS).await;
         let metrics = get(fixture.sidecar.port, "/metrics").await.body;
@@ -121,7 +121,7 @@ async fn does_not_restore_into_a_cluster_that_has_jobs_and_may_be_old() {
 #[tokio::test]
 async fn restores_the_other_jobs_when_dkron_rejects_one() {
     let fixture = Fixture::with_backup().await;
-    fixture.dkron().jobs.insert("a".into(), json!({"name": "a", "schedule": "invalid"}));
+    fixture.dkron().api.jobs.extend(parse_jobs([json!({"name": "a", "schedule": "invalid"})]));
     fixture.wait_for_backup(21).await;
     fixture.replace_dkron(FakeDkron::empty("second")).await;
     let only_job_a_rejected = format!("DKHA-406: {}: a;", diagnostics::JOBS_REJECTED.title());
@@ -144,7 +144,7 @@ async fn neither_restores_nor_overwrites_a_backup_of_another_cluster_or_format()
 
         fixture.replace_dkron(FakeDkron::empty("second")).await;
         fixture.wait_for_event("JobsCopyRefused", code).await;
-        fixture.dkron().jobs = make_jobs(1, "another");
+        fixture.dkron().api.jobs = make_jobs(1, "another");
         sleep(SEVERAL_POLLS).await;
         assert_eq!(fixture.dkron().created_count, 0);
         assert_eq!(fixture.secret_data(), data);

@@ -1,0 +1,155 @@
+//! A fake of the routes of dkron and the wrapper that the leader's sidecar uses to back up and monitor jobs.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use k8s_openapi::jiff::Timestamp;
+use serde_json::{Value, json};
+use test_support::job_api::{Job, JobApi};
+
+use crate::net::{free_port, listen_on_loopback};
+
+#[derive(Clone, Copy)]
+pub enum Scheduler {
+    Started,
+    Stopped,
+    /// dkron does not serve `/debug/vars`.
+    Unknown,
+}
+
+/// The state of a fake that serves both dkron's API and the wrapper's on one port.
+pub struct FakeDkron {
+    pub cluster_id: String,
+    pub version: &'static str,
+    /// A port on which nothing listens.
+    pub rpc_port: u16,
+    pub scheduler: Scheduler,
+    pub is_follower: bool,
+    pub api: JobApi,
+    /// Creating a job fails with HTTP 500 once this many jobs exist.
+    pub job_limit: Option<usize>,
+    /// The number of jobs that were created through the API.
+    pub created_count: usize,
+    /// The number of requests that created or replaced a job, and left it enabled.
+    pub enabled_count: usize,
+    /// The executions of every job that is not in `started`.
+    pub executions: Value,
+    /// The jobs that were started through the API. Each has an execution of its own from then on.
+    pub started: Vec<String>,
+    /// The job processes that the wrapper reports, or `None` if it does not answer.
+    pub processes: Option<Value>,
+}
+
+impl FakeDkron {
+    /// A leader whose scheduler has started.
+    pub fn with_jobs(cluster_id: &str, jobs: BTreeMap<String, Job>) -> Self {
+        Self {
+            cluster_id: cluster_id.into(),
+            version: "4.1.2",
+            rpc_port: free_port(),
+            scheduler: Scheduler::Started,
+            is_follower: false,
+            api: JobApi { jobs },
+            job_limit: None,
+            created_count: 0,
+            enabled_count: 0,
+            executions: json!([]),
+            started: Vec::new(),
+            processes: Some(json!([])),
+        }
+    }
+
+    pub fn empty(cluster_id: &str) -> Self {
+        Self::with_jobs(cluster_id, BTreeMap::new())
+    }
+
+    pub fn job(&mut self, name: &str) -> &mut Job {
+        self.api.jobs.get_mut(name).expect("an existing job")
+    }
+
+    fn handle(&mut self, method: &Method, path: &str, body: &[u8]) -> Response {
+        let tags = json!({"version": self.version, "rpc_addr": format!("127.0.0.1:{}", self.rpc_port)});
+        let now = Timestamp::now().as_millisecond();
+        let json = match path.split('/').skip(1).collect::<Vec<_>>()[..] {
+            ["debug", "vars"] => return self.debug_vars(),
+            ["v1"] => json!({"tags": tags}),
+            ["v1", "isleader"] if !self.is_follower => Value::Null,
+            ["v1", "members"] => json!([{"Name": "dkron-0", "Addr": "127.0.0.1", "Status": 1, "Tags": tags}]),
+            ["v1", "busy"] => json!([]),
+            ["v1", "jobs"] if method == Method::POST => return self.save_job(path, body),
+            ["v1", "jobs"] | ["v1", "jobs", _] => return self.api.handle(method, path, body),
+            ["v1", "jobs", job, "run"] => {
+                self.started.push(job.into());
+                Value::Null
+            }
+            ["v1", "jobs", job, "executions"] if self.started.iter().any(|started| started == job) => {
+                json!([{"node_name": "dkron-0", "group": (now + 1) * 1_000_000}])
+            }
+            ["v1", "jobs", _, "executions"] => self.executions.clone(),
+            // The remaining routes are the wrapper's.
+            ["v1", "state"] => json!({
+                "namespace": "jobs", "cluster": "dkron", "pod": "dkron-0", "formed": true,
+                "owner": {"namespace": "jobs", "cluster": "dkron", "setUid": "set-1", "founding": self.cluster_id},
+            }),
+            ["v1", "zones", ""] => json!({"file": null}),
+            ["v1", "runs", ..] if self.processes.is_some() => json!({
+                "namespace": "jobs", "pod": "dkron-0", "node": "dkron-0", "since": 0, "now": now,
+                "sockets": [], "orphanedPlugins": 0, "processes": self.processes,
+            }),
+            _ => return StatusCode::NOT_FOUND.into_response(),
+        };
+        json.to_string().into_response()
+    }
+
+    fn debug_vars(&self) -> Response {
+        match self.scheduler {
+            Scheduler::Started => "{\n\"scheduler_started\": 1\n}\n".into_response(),
+            Scheduler::Stopped => "{\n\"scheduler_started\": 0\n}\n".into_response(),
+            Scheduler::Unknown => StatusCode::NOT_FOUND.into_response(),
+        }
+    }
+
+    fn save_job(&mut self, path: &str, body: &[u8]) -> Response {
+        let job: Job = serde_json::from_slice(body).expect("a JSON job");
+        let count_before = self.api.jobs.len();
+        if self.job_limit == Some(count_before) {
+            return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        }
+        if job.other_fields.get("schedule").is_some_and(|schedule| schedule == "invalid") {
+            return StatusCode::BAD_REQUEST.into_response();
+        }
+        let response = self.api.handle(&Method::POST, path, body);
+        self.created_count += self.api.jobs.len() - count_before;
+        self.enabled_count += usize::from(!job.disabled);
+        response
+    }
+}
+
+pub type SharedDkron = Arc<Mutex<FakeDkron>>;
+
+/// Starts the fake, and returns its state and its port.
+pub async fn serve(dkron: FakeDkron) -> (SharedDkron, u16) {
+    let handle = async |State(dkron): State<SharedDkron>, method: Method, uri: Uri, body: Bytes| {
+        dkron.lock().expect("an unpoisoned lock").handle(&method, uri.path(), &body)
+    };
+    let dkron = Arc::new(Mutex::new(dkron));
+    let (listener, address) = listen_on_loopback().await;
+    let router = Router::new().fallback(handle).with_state(Arc::clone(&dkron));
+    tokio::spawn(axum::serve(listener, router).into_future());
+    (dkron, address.port())
+}
+
+/// Parses jobs in dkron's format, and indexes them by name.
+pub fn parse_jobs(jobs: impl IntoIterator<Item = Value>) -> BTreeMap<String, Job> {
+    let jobs = jobs.into_iter().map(|job| serde_json::from_value::<Job>(job).expect("a job"));
+    jobs.map(|job| (job.name.clone(), job)).collect()
+}
+
+pub fn make_jobs(count: usize, owner: &str) -> BTreeMap<String, Job> {
+    parse_jobs((0..count).map(|number| json!({"name": format!("job-{number:04}"), "owner": owner})))
+}

@@ -12,7 +12,7 @@ use test_support::kubernetes::kubectl::Kubectl;
 use test_support::report::Row;
 use test_support::wait::wait_until;
 
-use super::permissions::{LEASE_RULE, ensure_permissions, user_name, webhook_cluster_rules};
+use super::permissions::{LEASE_RULES, ensure_permissions, on_named, user_name, webhook_cluster_rules};
 use super::samples::server_pod;
 use crate::cluster::Cluster;
 use crate::default_install::{self, CA_RECOVERY_TIMEOUT, DefaultInstall};
@@ -66,7 +66,8 @@ pub fn replicas_that_start_together_share_one_ca(cluster: &Cluster) -> Result<()
 fn ensure_documented_permissions(cluster: &Cluster) -> Result<()> {
     let webhook = user_name(INSTALLATION, INSTALLATION);
     let cluster_rules = webhook_cluster_rules("get list watch patch");
-    let own_namespace_rules = [&cluster_rules[..], &[LEASE_RULE, ("secrets", "create get update delete")]].concat();
+    let ca_rule = on_named("secrets", &[CA_SECRET], "get update delete");
+    let own_namespace_rules = [&cluster_rules[..], &LEASE_RULES, &[ca_rule]].concat();
     ensure_permissions(cluster, &webhook, "default", &cluster_rules)?;
     ensure_permissions(cluster, &webhook, INSTALLATION, &own_namespace_rules)
 }

@@ -1,9 +1,12 @@
 //! Checks what the service accounts of dkron-ha may do, according to the API server's RBAC and admission policies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use dkron_ha::common::names::object::{AGENT_ACCOUNT, INSTALLATION, SERVER_ACCOUNT};
+use dkron_ha::common::names::object::{
+    AGENT_ACCOUNT, BOUND_ROLES, INSTALLATION, JOB_BACKUP_SECRET, MISSED_RUNS_CONFIG_MAP, SCHEDULER_LEASE,
+    SERVER_ACCOUNT,
+};
 use dkron_ha::common::names::{annotation, injected, label, path};
 use test_support::kubernetes::command::Output;
 use test_support::wait::wait_until;
@@ -13,14 +16,30 @@ use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::find_named;
 use crate::namespace::Namespace;
 
-/// A resource, and the space-separated verbs that are allowed on it.
-pub type Rule = (&'static str, &'static str);
+/// The verbs that are allowed on a resource.
+#[derive(Clone, Copy)]
+pub struct Rule {
+    resource: &'static str,
+    /// Separated by spaces.
+    verbs: &'static str,
+    /// The only objects to which the rule applies, or none if it applies to all.
+    names: &'static [&'static str],
+}
 
-type VerbsByResource = BTreeMap<String, BTreeSet<String>>;
+pub const fn on_all(resource: &'static str, verbs: &'static str) -> Rule {
+    Rule { resource, verbs, names: &[] }
+}
+
+pub const fn on_named(resource: &'static str, names: &'static [&'static str], verbs: &'static str) -> Rule {
+    Rule { resource, verbs, names }
+}
 
 /// The permissions on Leases with which the webhook's replicas elect the one that runs the controller. They apply only
 /// in the webhook's own namespace.
-pub const LEASE_RULE: Rule = ("leases.coordination.k8s.io", "create get update");
+pub const LEASE_RULES: [Rule; 2] = [
+    on_all("leases.coordination.k8s.io", "create"),
+    on_named("leases.coordination.k8s.io", &[INSTALLATION], "get update"),
+];
 
 /// Each ServiceAccount has exactly the documented permissions, both in its own namespace and in another one.
 pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) -> Result<()> {
@@ -28,45 +47,46 @@ pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) 
 
     let server = user_name(&namespace.name, SERVER_ACCOUNT);
     let server_rules = [
-        ("pods", "get list watch patch"),
-        ("statefulsets.apps", "get list watch"),
-        ("secrets", "get update"),
-        ("configmaps", "get create patch"),
-        ("leases.coordination.k8s.io", "get create patch"),
-        ("events.events.k8s.io", "create patch"),
+        on_all("pods", "get list watch patch"),
+        on_all("statefulsets.apps", "get list watch"),
+        on_named("secrets", &[JOB_BACKUP_SECRET], "get update"),
+        on_named("configmaps", &[MISSED_RUNS_CONFIG_MAP], "get create patch"),
+        on_named("leases.coordination.k8s.io", &[SCHEDULER_LEASE], "get create patch"),
+        on_all("events.events.k8s.io", "create patch"),
     ];
     ensure_permissions(cluster, &server, &namespace.name, &server_rules)?;
     ensure_permissions(cluster, &server, "default", &[])?;
 
     let agent = user_name(&namespace.name, AGENT_ACCOUNT);
-    ensure_permissions(cluster, &agent, &namespace.name, &[("pods", "list")])?;
+    ensure_permissions(cluster, &agent, &namespace.name, &[on_all("pods", "list")])?;
     ensure_permissions(cluster, &agent, "default", &[])?;
 
     let webhook = user_name(INSTALLATION, INSTALLATION);
     let cluster_rules = webhook_cluster_rules("get list watch");
-    let own_namespace_rules = [&cluster_rules[..], &[LEASE_RULE]].concat();
+    let own_namespace_rules = [&cluster_rules[..], &LEASE_RULES].concat();
     ensure_permissions(cluster, &webhook, "default", &cluster_rules)?;
     ensure_permissions(cluster, &webhook, INSTALLATION, &own_namespace_rules)
 }
 
 /// The permissions that the webhook and the controller have in every namespace. The verbs for the webhook configuration
 /// are a parameter, because `patch` is granted only in installations that use the built-in CA.
-pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 13] {
+pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 14] {
     let manage = "list watch create patch delete";
     [
-        ("statefulsets.apps", "list watch"),
-        ("mutatingwebhookconfigurations.admissionregistration.k8s.io", webhook_config_verbs),
-        ("namespaces", "list watch"),
-        ("pods", "list watch delete"),
-        ("statefulsets.apps/status", "patch"),
-        ("serviceaccounts", manage),
-        ("services", manage),
-        ("poddisruptionbudgets.policy", manage),
-        ("rolebindings.rbac.authorization.k8s.io", manage),
-        ("roles.rbac.authorization.k8s.io", "list"),
-        ("clusterroles.rbac.authorization.k8s.io", "bind list"),
-        ("secrets", "create"),
-        ("events.events.k8s.io", "create patch"),
+        on_all("statefulsets.apps", "list watch"),
+        on_named("mutatingwebhookconfigurations.admissionregistration.k8s.io", &[INSTALLATION], webhook_config_verbs),
+        on_all("namespaces", "list watch"),
+        on_all("pods", "list watch delete"),
+        on_all("statefulsets.apps/status", "patch"),
+        on_all("serviceaccounts", manage),
+        on_all("services", manage),
+        on_all("poddisruptionbudgets.policy", manage),
+        on_all("rolebindings.rbac.authorization.k8s.io", manage),
+        on_all("roles.rbac.authorization.k8s.io", "list"),
+        on_all("clusterroles.rbac.authorization.k8s.io", "list"),
+        on_named("clusterroles.rbac.authorization.k8s.io", &BOUND_ROLES, "bind"),
+        on_all("secrets", "create"),
+        on_all("events.events.k8s.io", "create patch"),
     ]
 }
 
@@ -75,9 +95,11 @@ pub fn ensure_permissions(cluster: &Cluster, user: &str, namespace: &str, expect
     let as_user = format!("--as={user}");
     let listing = cluster.kubectl().run(&["auth", "can-i", "--list", "-n", namespace, &as_user], None)?.ok()?;
     let actual = parse_permissions(&listing);
-    let expected: VerbsByResource =
-        expected.iter().map(|(resource, verbs)| (resource.to_string(), parse_verbs(verbs))).collect();
-    ensure!(actual == expected, "in namespace {namespace}, {user} has permissions {actual:?}, expected {expected:?}");
+    let expected: BTreeSet<_> =
+        expected.iter().flat_map(|rule| expand(rule.resource, rule.names, rule.verbs)).collect();
+    let excess: Vec<_> = actual.difference(&expected).collect();
+    let missing: Vec<_> = expected.difference(&actual).collect();
+    ensure!(actual == expected, "in namespace {namespace}, {user} may also {excess:?}, and may not {missing:?}");
     Ok(())
 }
 
@@ -181,18 +203,21 @@ pub fn user_name(namespace: &str, account: &str) -> String {
 
 /// Parses the table that `kubectl auth can-i --list` prints. Omits the permissions that every ServiceAccount has: the
 /// `selfsubject*` reviews, and non-resource URLs such as `/version`, whose rows start with a space.
-fn parse_permissions(listing: &Output) -> VerbsByResource {
-    let mut permissions = VerbsByResource::new();
-    for line in listing.stdout.lines().skip(1).filter(|line| !line.starts_with(' ')) {
-        let Some((resource, other_columns)) = line.split_once(' ') else { continue };
-        if !resource.starts_with("self") {
-            let verbs = other_columns.rsplit('[').next().unwrap_or_default();
-            permissions.entry(resource.to_owned()).or_default().extend(parse_verbs(verbs.trim_end_matches(']')));
-        }
-    }
-    permissions
+fn parse_permissions(listing: &Output) -> BTreeSet<String> {
+    let rows = listing.stdout.lines().skip(1).filter(|row| !row.starts_with(' ') && !row.starts_with("self"));
+    rows.flat_map(|row| {
+        let columns: Vec<_> = row.split('[').map(|column| column.trim_end_matches([' ', ']'])).collect();
+        let [resource, _urls, names, verbs] = columns[..] else { return vec![row.to_owned()] };
+        expand(resource, &names.split_whitespace().collect::<Vec<_>>(), verbs)
+    })
+    .collect()
 }
 
-fn parse_verbs(verbs: &str) -> BTreeSet<String> {
-    verbs.split_whitespace().map(str::to_owned).collect()
+/// Lists the single permissions of a rule, such as `list pods` or `get secrets named dkron-ha-jobs`.
+fn expand(resource: &str, names: &[&str], verbs: &str) -> Vec<String> {
+    let mut objects: Vec<_> = names.iter().map(|name| format!("{resource} named {name}")).collect();
+    if objects.is_empty() {
+        objects.push(resource.to_owned());
+    }
+    verbs.split_whitespace().flat_map(|verb| objects.iter().map(move |object| format!("{verb} {object}"))).collect()
 }

@@ -49,6 +49,16 @@ impl Installation {
         rendered.context("the manifests contain no webhook configuration")
     }
 
+    /// A pod made from the template of the webhook's Deployment.
+    pub fn webhook_pod(&self) -> Result<Value> {
+        let deployment = self.objects.iter().find(|object| object["kind"] == "Deployment");
+        let mut pod = deployment.context("the manifests contain no Deployment")?["spec"]["template"].clone();
+        pod["apiVersion"] = "v1".into();
+        pod["kind"] = "Pod".into();
+        pod["metadata"]["name"] = "webhook".into();
+        Ok(pod)
+    }
+
     /// The rendered webhook configuration, changed to call this loopback port instead of the Service.
     pub fn webhook_config_for_port(&self, port: u16) -> Result<Value> {
         let mut config = self.rendered_webhook_config()?.clone();

@@ -2,7 +2,7 @@
 //!
 //! An admission policy imitates `restricted-v2`, the security context constraint with which `OpenShift` does this.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use test_support::wait::wait_until;
 
@@ -71,12 +71,7 @@ fn ensure_pods_are_accepted(cluster: &Cluster, namespace: &Namespace) -> Result<
     namespace.apply(&server_pod)?;
     ensure!(is_injected_pod(&namespace.get("pod", "trial-0")?), "the server pod is not injected");
 
-    let deployment = cluster.installation().objects.iter().find(|object| object["kind"] == "Deployment");
-    let deployment = deployment.context("the manifests contain no Deployment")?;
-    let mut webhook_pod = deployment["spec"]["template"].clone();
-    webhook_pod["apiVersion"] = json!("v1");
-    webhook_pod["kind"] = json!("Pod");
-    webhook_pod["metadata"]["name"] = json!("webhook");
+    let mut webhook_pod = cluster.installation().webhook_pod()?;
     webhook_pod["spec"]["serviceAccountName"] = json!("default");
     namespace.apply(&webhook_pod.to_string())?;
     Ok(())

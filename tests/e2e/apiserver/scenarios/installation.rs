@@ -1,6 +1,7 @@
-//! Checks that the output of `dkron-ha manifests` shows no drift after a real API server has stored it.
+//! Checks that the output of `dkron-ha manifests` is accepted by a real API server, and shows no drift once stored.
 
 use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::{Map, Value};
 
 use super::rendered::manifests_yaml;
@@ -68,5 +69,16 @@ pub fn reapplying_namespace_objects_changes_nothing(cluster: &Cluster) -> Result
     );
     let bindings: Vec<Value> = namespace.kubectl.list_json("rolebindings", &namespace.name)?;
     ensure!(bindings.len() == 3, "expected 3 RoleBindings: {bindings:?}");
+    Ok(())
+}
+
+/// The webhook's namespace enforces the Pod Security Standard `restricted`, and the webhook's pod meets it.
+pub fn webhook_pod_meets_the_restricted_standard(cluster: &Cluster) -> Result<()> {
+    let kubectl = cluster.kubectl().in_namespace(INSTALLATION)?;
+    let mut pod = cluster.installation().webhook_pod()?;
+    kubectl.apply(&pod.to_string(), &["--dry-run=server"])?.ok()?;
+    pod["spec"]["securityContext"]["runAsNonRoot"] = false.into();
+    let error = kubectl.apply(&pod.to_string(), &["--dry-run=server"])?.expect_failure()?;
+    ensure!(error.contains("violates PodSecurity \"restricted"), "the pod was rejected for another reason: {error}");
     Ok(())
 }

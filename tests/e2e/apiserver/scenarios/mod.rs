@@ -76,6 +76,7 @@ scenarios! {
     installation::reapplying_the_manifests_changes_nothing,
     installation::stored_webhook_config_equals_the_rendered_one,
     installation::reapplying_namespace_objects_changes_nothing,
+    installation::webhook_pod_meets_the_restricted_standard,
     permissions::service_accounts_have_only_the_documented_permissions,
     permissions::sidecar_may_change_only_its_label_and_annotation,
     permissions::dkron_container_has_no_token_and_cannot_write_the_shared_volume,

@@ -29,8 +29,7 @@ fn matches_exactly_the_same_pods_as_the_webhook() {
         for selector in ["namespaceSelector", "objectSelector", "matchPolicy"] {
             assert_eq!(match_resources[selector], webhook[selector], "{selector}");
         }
-        let rule = &policy["spec"]["matchConstraints"]["resourceRules"][0];
-        assert_eq!(*rule, webhook["rules"][0]);
+        assert_eq!(policy["spec"]["matchConstraints"]["resourceRules"], webhook["rules"]);
     }
 }
 

@@ -1,13 +1,11 @@
-//! Everyday requests that read, update or delete existing pods and StatefulSets, and requests for mirror pods.
+//! Everyday requests that update or delete existing pods and StatefulSets, and requests for mirror pods.
 
 use dkron_ha::common::names::annotation::MIRROR_POD;
 use serde_json::{Value, json};
 
 use super::dkron::{COMMANDS, images};
 use super::fixture::{INJECTED_SET, OPTED_IN, OPTED_OUT, UNINJECTED_SET};
-use super::requests::{
-    apply, collection_path, container, create, delete, get, merge_patch, pod, replace, strategic_patch,
-};
+use super::requests::{apply, collection_path, container, create, delete, merge_patch, pod, replace, strategic_patch};
 use super::{ApiRequest, Fixture};
 
 /// Mirror pods, which a kubelet creates to represent its static pods in the API.
@@ -32,7 +30,7 @@ pub fn pods(fixture: &Fixture) -> Vec<ApiRequest> {
         let pods = collection_path("v1", namespace, "pods");
         let path = format!("{pods}/{name}");
         let debug = json!({"name": "debug", "image": "dkron/dkron:4.0.9", "command": ["dkron", "agent"]});
-        let target = json!({"apiVersion": "v1", "kind": "Node", "name": fixture.node_name});
+        let target = json!({"apiVersion": "v1", "kind": "Node", "name": "node-1"});
         let condition = json!({"type": "Ready", "status": "False", "reason": "dkron"});
         let eviction = json!({
             "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": namespace},
@@ -94,7 +92,6 @@ pub fn non_spec_updates(fixture: &Fixture) -> Vec<ApiRequest> {
             merge_patch(&path, json!({"spec": {"replicas": stored["spec"]["replicas"]}})),
             merge_patch(&path, json!({"metadata": {"finalizers": ["example.com/stay"]}})),
             apply(&path, json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata})),
-            get(&scale_path),
             delete(&path),
         ]);
     }

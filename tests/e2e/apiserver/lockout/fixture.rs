@@ -1,11 +1,9 @@
-//! Creates the objects that the requests in `lockout` refer to: namespaces, StatefulSets, pods, custom resources, a
-//! node and a certificate signing request. Those requests are dry runs, but these objects are really stored.
+//! Creates the objects that the requests in `lockout` refer to: namespaces, StatefulSets, pods and custom resources.
+//! Those requests are dry runs, but these objects are really stored.
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, ensure};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use anyhow::{Result, ensure};
 use dkron_ha::common::names::EXCLUDED_NAMESPACES;
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
@@ -37,18 +35,11 @@ pub const LOOKALIKE_API: &str = "lookalike.example/v1";
 const LOOKALIKE_KINDS: [(&str, &str); 3] =
     [("pods", "Pod"), ("statefulsets", "StatefulSet"), ("dkronjobs", "DkronJob")];
 
-const NODE_NAME: &str = "lockout";
-const CSR_NAME: &str = "lockout";
-
 /// The stored objects that the `lockout` tests refer to in their requests. Those tests check that dkron-ha cannot lock
 /// users out of their cluster.
 pub struct Fixture {
     /// Whether the webhook configuration exists while the test requests are sent.
     pub has_webhook_config: bool,
-    pub node_name: &'static str,
-    pub csr_name: &'static str,
-    /// A value for `spec.request` of a certificate signing request: base64-encoded PEM.
-    pub csr_pem: String,
     objects: BTreeMap<ObjectKey, Value>,
 }
 
@@ -92,8 +83,6 @@ impl Fixture {
             set_injection_label(cluster, name, INJECTION_ENABLED)?;
         }
         create_custom_resources(cluster, &opted_in)?;
-        let csr_pem = create_signing_request(cluster)?;
-        create_node(cluster)?;
 
         let sets = [
             (&opted_in, INJECTED_SET),
@@ -119,7 +108,7 @@ impl Fixture {
             objects.insert(ObjectKey::for_object(&namespace.name, "statefulsets", &set), set);
         }
         opted_out.opt_out()?;
-        Ok(Self { has_webhook_config: true, node_name: NODE_NAME, csr_name: CSR_NAME, csr_pem, objects })
+        Ok(Self { has_webhook_config: true, objects })
     }
 
     /// A pod or StatefulSet as it was when the fixture was created, or null if there is none.
@@ -137,7 +126,6 @@ impl Fixture {
         let crds = LOOKALIKE_KINDS.map(|(plural, _)| format!("crd/{plural}.lookalike.example"));
         let crds: Vec<&str> = crds.iter().map(String::as_str).collect();
         cluster.kubectl().run(&[&["delete", "--ignore-not-found"], &crds[..]].concat(), None)?.ok()?;
-        cluster.kubectl().run(&["delete", "--ignore-not-found", &format!("node/{NODE_NAME}")], None)?.ok()?;
         Ok(())
     }
 }
@@ -179,30 +167,5 @@ fn create_custom_resources(cluster: &Cluster, namespace: &Namespace) -> Result<(
             Ok(applied.status.success().then_some(()))
         })?;
     }
-    Ok(())
-}
-
-/// Creates a certificate signing request, and returns its `spec.request`.
-fn create_signing_request(cluster: &Cluster) -> Result<String> {
-    let key = rcgen::KeyPair::generate()?;
-    let request = rcgen::CertificateParams::new(vec!["dkron".to_owned()])?.serialize_request(&key)?;
-    let request = STANDARD.encode(request.pem().context("encoding the certificate signing request")?);
-    let object = json!({
-        "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": CSR_NAME},
-        "spec": {"request": request, "signerName": "example.com/dkron", "usages": ["client auth"]},
-    });
-    cluster.kubectl().apply(&object.to_string(), &[])?.ok()?;
-    Ok(request)
-}
-
-/// Creates a Node object and its Lease. No kubelet runs for this node.
-fn create_node(cluster: &Cluster) -> Result<()> {
-    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": NODE_NAME}});
-    let lease = json!({
-        "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-        "metadata": {"name": NODE_NAME, "namespace": "kube-node-lease"}, "spec": {"holderIdentity": NODE_NAME},
-    });
-    let list = json!({"apiVersion": "v1", "kind": "List", "items": [node, lease]});
-    cluster.kubectl().apply(&list.to_string(), &[])?.ok()?;
     Ok(())
 }

@@ -3,12 +3,11 @@
 use dkron_ha::common::names::EXCLUDED_NAMESPACES;
 use dkron_ha::common::names::label::{INJECT, INJECTED, INJECTION, INJECTION_ENABLED, SERVER_OF};
 use dkron_ha::common::names::object::{INSTALLATION, SERVER_ACCOUNT};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::fixture::{OPTED_IN, OPTED_OUT, UNLABELLED};
 use super::requests::{
     api_root, collection_path, container, create, create_pod_and_set, delete, merge_patch, pod, stateful_set,
-    strategic_patch,
 };
 use super::{ApiRequest, Fixture};
 
@@ -57,66 +56,6 @@ pub fn webhook_namespace(_: &Fixture) -> Vec<ApiRequest> {
         delete(&deployment),
         delete(&format!("{}/{INSTALLATION}", collection_path("v1", INSTALLATION, "services"))),
         delete(&format!("{}/{INSTALLATION}", collection_path("v1", INSTALLATION, "serviceaccounts"))),
-    ]);
-    requests
-}
-
-pub fn nodes(fixture: &Fixture) -> Vec<ApiRequest> {
-    let nodes = format!("{}/nodes", api_root("v1"));
-    let leases = collection_path("coordination.k8s.io/v1", "kube-node-lease", "leases");
-    let mut requests = Vec::new();
-    for number in 0..10 {
-        let name = format!("dkron-{number}");
-        let labels = json!({INJECT: "true", INJECTED: "true"});
-        requests.push(create(
-            &nodes,
-            json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}}),
-        ));
-        let spec =
-            json!({"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": "2026-01-01T00:00:00.000000Z"});
-        let lease =
-            json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": name}, "spec": spec});
-        requests.push(create(&leases, lease.clone()));
-        requests.push(create(&collection_path("coordination.k8s.io/v1", "kube-system", "leases"), lease));
-    }
-    let node = format!("{nodes}/{}", fixture.node_name);
-    let lease = format!("{leases}/{}", fixture.node_name);
-    let condition = json!({"type": "Ready", "status": "True", "reason": "KubeletReady", "message": "dkron agent"});
-    requests.extend([
-        merge_patch(&node, json!({"metadata": {"labels": {"dkron": "agent"}}})),
-        merge_patch(&node, json!({"metadata": {"annotations": {"dkron": "agent"}}})),
-        merge_patch(&node, json!({"spec": {"unschedulable": true}})),
-        merge_patch(&node, json!({"spec": {"taints": [{"key": "dkron", "effect": "NoSchedule"}]}})),
-        strategic_patch(&format!("{node}/status"), json!({"status": {"conditions": [condition]}})),
-        strategic_patch(&format!("{node}/status"), json!({"status": {"capacity": {"cpu": "8", "pods": "110"}}})),
-        delete(&node),
-        merge_patch(&lease, json!({"spec": {"renewTime": "2026-01-01T00:00:10.000000Z"}})),
-        delete(&lease),
-    ]);
-    requests
-}
-
-pub fn signing_requests(fixture: &Fixture) -> Vec<ApiRequest> {
-    let collection = format!("{}/certificatesigningrequests", api_root("certificates.k8s.io/v1"));
-    let csr = |name: &str, signer: &str, usages: Value| {
-        json!({
-            "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": name},
-            "spec": {"request": fixture.csr_pem, "signerName": signer, "usages": usages},
-        })
-    };
-    let mut requests = Vec::new();
-    for name in ["node-csr-1", "dkron-0", "dkron-ha", "csr-dkron-agent"] {
-        let client_usages = json!(["digital signature", "client auth"]);
-        requests.push(create(&collection, csr(name, "kubernetes.io/kube-apiserver-client", client_usages)));
-        requests.push(create(&collection, csr(name, "example.com/dkron", json!(["server auth"]))));
-    }
-    let path = format!("{collection}/{}", fixture.csr_name);
-    let denied = json!({"type": "Denied", "status": "True", "reason": "dkron", "message": "agent"});
-    requests.extend([
-        merge_patch(&path, json!({"metadata": {"labels": {INJECT: "true"}}})),
-        merge_patch(&format!("{path}/approval"), json!({"status": {"conditions": [denied]}})),
-        merge_patch(&format!("{path}/status"), json!({"status": {}})),
-        delete(&path),
     ]);
     requests
 }

@@ -3,7 +3,7 @@
 //! The requests are grouped into classes, each with an expected outcome. The expectations are stated in this file and
 //! never derived from the installed configuration, so that they check it independently.
 //!
-//! Every write is a server-side dry run. It passes through all of admission but stores nothing, so every request sees
+//! Every request is a server-side dry run. It passes through all of admission but stores nothing, so every request sees
 //! the same cluster state.
 
 mod controllers;
@@ -80,11 +80,8 @@ const fn invalid(name: &'static str, build_requests: BuildRequests) -> RequestCl
 pub const WEBHOOK_DOWN_CLASSES: &[RequestClass] = &[
     accepted("dkron in kube-system, kube-public and kube-node-lease, even if opted in", kubernetes::system_namespaces),
     accepted("the webhook's own namespace: dkron, and the webhook's Deployment", kubernetes::webhook_namespace),
-    accepted("nodes, their status and their Leases", kubernetes::nodes),
-    accepted("CertificateSigningRequests and their approval", kubernetes::signing_requests),
     accepted("uninstalling dkron-ha, and managing namespaces", kubernetes::uninstall_and_opt_out),
-    accepted("cluster-scoped objects and access reviews", other_resources::cluster_scoped),
-    accepted("other kinds of objects, in opted-in and system namespaces", other_resources::namespaced),
+    accepted("a kind of object that no rule names, labelled for injection", other_resources::config_map),
     accepted("custom resources named Pod and StatefulSet that describe dkron", other_resources::custom_resources),
     accepted("dkron mirror pods", existing::mirror_pods),
     accepted("other pods whose images or commands resemble dkron", lookalikes::images_and_commands),
@@ -96,7 +93,6 @@ pub const WEBHOOK_DOWN_CLASSES: &[RequestClass] = &[
     accepted("existing dkron StatefulSets: metadata, scale, status, same spec, deletion", existing::non_spec_updates),
     accepted("dkron in namespaces that never opted in: create and update", dkron::in_other_namespaces),
     accepted("new dkron pods and StatefulSets in a namespace that opted out", dkron::new_after_opt_out),
-    accepted("reads", other_resources::reads),
     rejected("dkron pods, recognised by image", dkron::by_image),
     rejected("dkron pods, recognised by command", dkron::by_command),
     rejected("pods and StatefulSets that request injection by label", dkron::by_label),

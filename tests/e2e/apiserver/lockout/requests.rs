@@ -1,4 +1,4 @@
-//! Builders for API requests, and for the objects in them. Every write is a server-side dry run.
+//! Builders for API requests, and for the objects in them. Every request is a server-side dry run.
 
 use serde_json::{Value, json};
 
@@ -40,10 +40,6 @@ pub fn apply(path: &str, object: Value) -> ApiRequest {
 
 pub fn delete(path: &str) -> ApiRequest {
     dry_run("DELETE", path, JSON, Value::Null)
-}
-
-pub fn get(path: &str) -> ApiRequest {
-    ApiRequest { method: "GET", path: path.to_owned(), content_type: JSON, body: Value::Null }
 }
 
 /// The path of a resource collection in a namespace. `api` is `v1` or `<group>/<version>`.

@@ -22,8 +22,8 @@ use crate::servers::{Servers, job_names};
 use super::previous_release::{Release, with_previous_release};
 use super::wait_for_release;
 
-/// Each release must keep the runs that the other has reported. All jobs ask for catch-up, but only a miss that the
-/// current release has found itself may be started.
+/// Each release must keep the runs that the other has reported. A job with catch-up is started once, by the release that
+/// found its miss. No later release starts it again, or starts a job without catch-up.
 pub fn from_the_previous_release_with_reports(cluster: &Cluster) -> Result<()> {
     with_previous_release(cluster, |cluster, previous| {
         let current = &Release::current(cluster);
@@ -40,41 +40,43 @@ pub fn from_the_previous_release_with_reports(cluster: &Cluster) -> Result<()> {
                 servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
                 wait_for_release(&servers, release.image)?;
             }
-            miss_a_run(&servers, job, &ledger)?;
-            jobs.insert(job.to_owned());
+            jobs.extend(miss_two_runs(&servers, job, &ledger)?);
             for reader in [previous, current] {
                 wait_until(&format!("{} to report {jobs:?}", reader.image), STARTUP_TIMEOUT, || {
                     Ok((reported_jobs(&servers, reader)? == jobs).then_some(()))
                 })?;
             }
-            if release.image == current.image {
-                wait_until("the catch-up", STARTUP_TIMEOUT, || {
-                    Ok(ledger.runs().into_iter().find(|run| run.job == job))
-                })?;
-            }
+            wait_until("the catch-up", STARTUP_TIMEOUT, || Ok(ledger.runs().into_iter().find(|run| run.job == job)))?;
         }
         let started: Vec<_> = ledger.runs().into_iter().map(|run| run.job).collect();
         let kept: BTreeSet<_> = job_names(servers.leader_address()?)?.into_iter().collect();
         Row::new(cluster, "an outage under each of two releases, twice", "both report all misses; no old miss starts")
             .measure("started", format!("{started:?}"))
-            .check(started == ["upgraded", "last"], "the wrong jobs were started")
+            .check(started == ["first", "upgraded", "downgraded", "last"], "the wrong jobs were started")
             .check(kept == jobs, "a job is gone")
             .finish()
     })
 }
 
-/// Creates a job that asks for catch-up, and stops all servers while it is due.
-fn miss_a_run(servers: &Servers<'_>, name: &str, ledger: &Ledger) -> Result<()> {
+/// Creates the job `name`, which asks for catch-up, and another that does not. Stops all servers while both are due, and
+/// returns their names.
+fn miss_two_runs(servers: &Servers<'_>, name: &str, ledger: &Ledger) -> Result<[String; 2]> {
     let outage = unix_time() + seconds(30);
     let due = outage + seconds(15);
-    let mut job = Job::new(name, Schedule::At(due.as_secs()), 0, &Tag::server()).definition(ledger.address);
-    job["metadata"] = json!({"dkron-ha.io/catch-up": "1h"});
-    pod_client::jobs::send(servers.leader_address()?, &job)?;
+    let names = [name.to_owned(), format!("{name}-lost")];
+    let mut jobs = names
+        .each_ref()
+        .map(|name| Job::new(name, Schedule::At(due.as_secs()), 0, &Tag::server()).definition(ledger.address));
+    jobs[0]["metadata"] = json!({"dkron-ha.io/catch-up": "1h"});
+    for job in &jobs {
+        pod_client::jobs::send(servers.leader_address()?, job)?;
+    }
     sleep_until(outage)?;
     stop_all_servers(servers)?;
     sleep_until(due)?;
     scale(servers, 3)?;
-    servers.wait_until_healthy(3, STARTUP_TIMEOUT)
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    Ok(names)
 }
 
 /// The jobs that the release's `jobs missed` lists in its gaps.

@@ -1,7 +1,9 @@
 //! Reads the memory use of a process from `/proc`. A process is given by its ID, or as `"self"`.
 
 use std::fmt::Display;
-use std::fs;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::{Context, Result};
 
@@ -18,6 +20,33 @@ pub fn resident_kib(process: impl Display) -> Result<u32> {
 /// The most resident memory since the process started.
 pub fn peak_resident_kib(process: impl Display) -> Result<u32> {
     read_kib(process, "VmHWM:")
+}
+
+/// The result of an action, and the most private memory that any one of the watched processes had meanwhile.
+pub struct Watched<T> {
+    pub result: T,
+    pub peak_private_kib: u32,
+}
+
+/// Samples the private memory of `processes` while `action` runs, because Linux keeps no peak of it. A process may exit
+/// meanwhile.
+pub fn watch_private<T>(processes: &[String], action: impl FnOnce() -> Result<T>) -> Result<Watched<T>> {
+    const INTERVAL: Duration = Duration::from_millis(10);
+    let (running, finished) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        let sampler = scope.spawn(move || {
+            let sample = || processes.iter().flat_map(private_kib).max();
+            let mut peak = sample();
+            while finished.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                peak = peak.max(sample());
+            }
+            peak
+        });
+        let result = action();
+        drop(running);
+        let peak = sampler.join().ok().flatten();
+        Ok(Watched { result: result?, peak_private_kib: peak.context("none of the processes was running")? })
+    })
 }
 
 fn read_kib(process: impl Display, field: &str) -> Result<u32> {

@@ -32,7 +32,7 @@ const JOB_COUNT: usize = 10_000;
 /// All jobs are due this long after the first is created. The server must be down by then, with all jobs created.
 const SETUP_TIME: Duration = seconds(240);
 
-const MEMORY_LIMIT_KIB: u64 = 32 << 10;
+const MEMORY_LIMIT_KIB: u32 = 32 << 10;
 
 /// The unit of the CPU times in `/proc/PID/stat`.
 const CLOCK_TICK: Duration = Duration::from_millis(10);

@@ -19,7 +19,7 @@ use crate::servers::Servers;
 
 use super::definitions::{custom_job, generate_job, record_run};
 use super::fixture::{BackedUpCluster, EXPECTED, job_definitions, wait_for_leader};
-use super::usage::leader_sidecar_usage;
+use super::usage::{leader_sidecar_usage, watch_sidecars};
 
 // These names sort before those of the generated jobs, so a restore creates the first two jobs early. It creates the
 // child only after all jobs that have no parent.
@@ -52,8 +52,14 @@ pub fn retries_a_failing_restore(cluster: &Cluster) -> Result<()> {
     fixture.check_jobs_return(Row::new(cluster, "200 jobs, and the restore fails for five minutes", EXPECTED))?.finish()
 }
 
+/// The leader that was deleted during a restore, and how far it had got.
+struct Interruption {
+    leader: String,
+    restored_jobs: usize,
+}
+
 /// Deletes the leader's pod while its sidecar is restoring thousands of jobs. The next leader must finish the restore,
-/// and the sidecar's memory use must stay below 24 MiB while backing up and while restoring.
+/// and no sidecar's private memory may reach 16 MiB while backing up or while restoring.
 pub fn resumes_a_large_restore(cluster: &Cluster) -> Result<()> {
     let job_count = if cluster.assets.is_real_dkron { 10_000 } else { 2_000 };
     let fixture = BackedUpCluster::start(cluster, &ledger::manifest_without_volumes()?, job_count)?;
@@ -62,35 +68,39 @@ pub fn resumes_a_large_restore(cluster: &Cluster) -> Result<()> {
         r"kubectl get secret dkron-ha-jobs -o jsonpath='{.data.dkron_latest\.json\.gz}' | base64 -d | wc -c",
     )?;
     let initial_usage = leader_sidecar_usage(servers)?;
-    thread::sleep(seconds(62));
+    let backups = watch_sidecars(servers, || {
+        thread::sleep(seconds(62));
+        Ok(())
+    })?;
     let backup_usage = leader_sidecar_usage(servers)?;
 
     fixture.delete_all_pods()?;
     let elected_at = Instant::now();
-    let restored_by_first_leader = wait_until("the first restored jobs", seconds(60), || {
-        Ok(Some(job_definitions(servers)?.len()).filter(|count| *count > 0))
+    let restore = watch_sidecars(servers, || {
+        let restored_jobs = wait_until("the first restored jobs", seconds(60), || {
+            Ok(Some(job_definitions(servers)?.len()).filter(|count| *count > 0))
+        })?;
+        let leader = servers.leader()?;
+        servers.delete(&leader, &[])?;
+        fixture.wait_for_restore_event()?;
+        Ok(Interruption { leader: leader.name, restored_jobs })
     })?;
-    let first_leader = servers.leader()?;
-    servers.delete(&first_leader, &[])?;
-    fixture.wait_for_restore_event()?;
     let restore_time = elected_at.elapsed();
     let restore_usage = leader_sidecar_usage(servers)?;
     let finished_by = servers
         .run_shell("kubectl get events --field-selector=reason=JobsRestored -o jsonpath='{..reportingInstance}'")?;
 
-    let row = Row::new(cluster, "many jobs, and the leader is deleted during the restore", "all restored; < 24 MiB")
+    let row = Row::new(cluster, "many jobs, and the leader is deleted during the restore", "all restored; < 16 MiB")
         .measure("backup size in bytes", backup_size.stdout.trim())
         .measure_time("CPU time per minute of backups", backup_usage.cpu_time.saturating_sub(initial_usage.cpu_time))
         .measure_time("CPU time for the restore", restore_usage.cpu_time)
-        .measure("peak RSS in KiB during backups", backup_usage.peak_rss_kib)
-        .measure("during the restore", restore_usage.peak_rss_kib)
-        .measure("jobs restored when the leader was deleted", restored_by_first_leader)
+        .measure("peak private memory in KiB during backups", backups.peak_private_kib)
+        .measure("during the restore", restore.peak_private_kib)
+        .measure("peak RSS in KiB", backup_usage.peak_rss_kib.max(restore_usage.peak_rss_kib))
+        .measure("jobs restored when the leader was deleted", restore.result.restored_jobs)
         .measure_time("restored after", restore_time)
-        .check(finished_by.stdout != first_leader.name, "the first leader finished the restore before it stopped")
-        .check(
-            backup_usage.peak_rss_kib.max(restore_usage.peak_rss_kib) < 24 << 10,
-            "the sidecar used too much memory",
-        );
+        .check(finished_by.stdout != restore.result.leader, "the first leader finished the restore before it stopped")
+        .check(backups.peak_private_kib.max(restore.peak_private_kib) < 16 << 10, "the sidecar used too much memory");
     fixture.check_jobs_return(row)?.finish()
 }
 

@@ -9,6 +9,7 @@
 //! | [`kill_with_parent`], [`namespaces`] | make sure that no process or network outlives a suite |
 //! | [`kubernetes`] | runs Kubernetes components and `kubectl` |
 //! | [`pod_client`], [`workload`] | call dkron in a pod, and count what happens to job runs |
+//! | [`leadership`] | measures which server is the leader, and for how long there is none |
 //! | [`job_api`] | an in-memory model of dkron's job API |
 //! | [`memory`] | the memory use of a process |
 //! | [`report`], [`time_limits`] | the table of measurements that a suite prints, and when their limits apply |
@@ -20,6 +21,7 @@ pub mod interrupt;
 pub mod job_api;
 pub mod kill_with_parent;
 pub mod kubernetes;
+pub mod leadership;
 pub mod leaky_client;
 pub mod markdown;
 pub mod memory;

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use libtest_mimic::{Failed, Trial};
+use test_support::leadership::Timeline;
 use test_support::pod_client::jobs::{Execution, Executions};
 use test_support::pod_client::raft;
 use test_support::report::Times;
 use test_support::workload::Report;
 use test_support::workload::jobs::{Job, Schedule, Tag};
 use test_support::workload::ledger::Run;
-
-use crate::cluster::Timeline;
 
 type SelfTest = fn();
 
@@ -53,6 +52,7 @@ fn measures_the_gap_between_two_leaders() {
     let timeline = timeline(&[("a.1", 1000, 5000), ("b.1", 6500, 9000)]);
     let leadership = timeline.summarize(ms(2000), ms(9000));
     assert_eq!((leadership.gaps.as_slice(), leadership.changes), ([ms(1500)].as_slice(), 1));
+    assert_eq!(leadership.longest_gap_start, ms(5000));
     assert_eq!(timeline.summarize(ms(7000), ms(9000)).changes, 0, "a change before the window must not count");
     assert_eq!(timeline.summarize(ms(5200), ms(9000)).gaps, [ms(1300)], "a gap must be clipped to the window");
     assert_eq!(timeline.first_leader_after(ms(5500)), Some(ms(6500)));

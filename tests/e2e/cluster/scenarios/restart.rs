@@ -55,8 +55,6 @@ struct RestartStats {
     leader_gaps: Times,
     /// How often the leader changed, for each round of deleting a follower and the leader.
     leader_changes: Vec<usize>,
-    follower_responses: u32,
-    requests: u32,
 }
 
 impl RestartStats {
@@ -65,7 +63,6 @@ impl RestartStats {
             .measure("leader back after", &self.leader_recovery)
             .measure("longest leader gap", &self.leader_gaps)
             .measure("leader changes", format!("{:?}", self.leader_changes))
-            .measure("responses from followers", format!("{} of {}", self.follower_responses, self.requests))
     }
 }
 
@@ -84,8 +81,6 @@ fn replace_follower_and_leader(servers: &Servers<'_>, delete_flags: &[&str], rou
         let round = watcher.finish()?;
         total.leader_gaps.push(round.longest_gap);
         total.leader_changes.push(round.leader_changes());
-        total.follower_responses += round.follower_responses;
-        total.requests += round.requests;
     }
     Ok(total)
 }

@@ -84,7 +84,6 @@ impl Rollout {
         row.measure_time("rollout", self.duration)
             .measure("leader changes", stats.leader_changes())
             .check_leader_gap(stats)
-            .measure("responses from followers", format!("{} of {}", stats.follower_responses, stats.requests))
             .measure_ticks(&self.ticks)
             .jobs_undisturbed(&self.workload)
             .check(self.ticks.missed_at_most(3), "too many ticks were missed")

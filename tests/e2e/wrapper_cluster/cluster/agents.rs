@@ -104,7 +104,7 @@ impl Cluster {
 
     /// Announces the leader to this agent, as the leader's sidecar does. Its pod has the label `app=dkron`.
     pub fn announce_leader(&self, number: u32) -> Result<()> {
-        let (_, leader) = self.observer.leader().context("no leader")?;
+        let leader = self.observer.leader().context("no leader")?.address;
         let cluster = ClusterRef { namespace: spec::NAMESPACE.into(), cluster: spec::NAME.into() };
         let announcement = Announcement { cluster, ip: leader, labels: [("app".into(), "dkron".into())].into() };
         let agent = (self.address_of(&agent_name(number))?, port::WRAPPER);

@@ -96,7 +96,6 @@ impl Cluster {
     }
 
     fn leader_address(&self) -> Result<IpAddr> {
-        let (_, address) = self.observer.leader().context("no leader")?;
-        Ok(address)
+        Ok(self.observer.leader().context("no leader")?.address)
     }
 }

@@ -20,6 +20,10 @@ impl Clock {
         Self(Instant::now())
     }
 
+    pub fn origin(self) -> Instant {
+        self.0
+    }
+
     pub fn now(self) -> Duration {
         self.0.elapsed()
     }

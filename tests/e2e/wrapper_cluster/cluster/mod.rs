@@ -6,7 +6,6 @@
 //! | `network`, `hosts`, `name_server`, `sandbox` | addresses, DNS names and namespaces |
 //! | `container`, `pod` | processes, and the pods that they belong to |
 //! | `sidecar` | writes `desired.json` in place of the real sidecar |
-//! | `observer`, `timeline` | record which server is the leader |
 //! | `agents` | dkron agents outside the StatefulSet |
 //! | `jobs` | jobs and their executions |
 //! | `lifecycle` | starts, deletes and kills pods |
@@ -29,13 +28,11 @@ mod manifest;
 mod name_server;
 mod network;
 mod notices;
-mod observer;
 mod pod;
 mod sandbox;
 mod sidecar;
 mod spec;
 mod state_dump;
-mod timeline;
 mod volume;
 mod watch;
 
@@ -49,19 +46,18 @@ use std::{fs, thread};
 use anyhow::{Context, Result, anyhow};
 use dkron_ha::common::names::port;
 use test_support::http;
+use test_support::leadership::Observer;
 
 pub use dkron::{Dkron, DkronKind};
 pub use lifecycle::in_parallel;
 pub use manifest::{DATA_VOLUME, DKRON_PATH, FILES_VOLUME, ManifestContainer};
 pub use network::{DeadAddress, IpStack};
 pub use spec::{ClusterSpec, GOSSIP_KEY, LaunchMode, NAME, NAMESPACE, agent_name, host_name, pod_name};
-pub use timeline::Timeline;
 pub use volume::{Files, VolumeFault};
 
 use hosts::Hosts;
 use log::{Clock, Log};
 use network::{HOST_ADDRESS, Network, Router};
-use observer::Observer;
 use pod::Pod;
 use sidecar::FakeSidecar;
 
@@ -139,7 +135,10 @@ impl Cluster {
             hosts: Hosts::create(&dir.join("hosts"))?,
             sidecar: FakeSidecar::start("3c8a1f0e-0001-4000-8000-000000000001", spec.replicas, false)?,
             network: router.network(spec.dead_address, spec.ip_stack)?,
-            observer: Observer::new(clock, log.clone()),
+            observer: Observer::new(clock.origin(), {
+                let log = log.clone();
+                move |line| log.line(line)
+            }),
             pods: (0..MAX_SERVERS).map(pod_name).map(pod).collect(),
             agents: (0..MAX_AGENTS).map(agent_name).map(pod).collect(),
             container_restarts: AtomicU32::new(0),

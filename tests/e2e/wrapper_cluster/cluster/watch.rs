@@ -8,12 +8,12 @@ use anyhow::{Context, Result};
 use dkron_ha::common::names::path::PROBE_READY;
 use dkron_ha::wrapper::dkron::log_position;
 use serde_json::Value;
+use test_support::leadership::LeadershipSummary;
 use test_support::pod_client::raft::{self, Server};
 use test_support::wait::wait_until_with;
 use test_support::{http, pod_client};
 
 use super::pod::Pod;
-use super::timeline::LeadershipSummary;
 use super::{Cluster, HTTP_PORT, Ordinal, RPC_PORT, WRAPPER_PORT, pod_name};
 
 /// The pause between polls while waiting for a cluster state. It is this long because most polls run dkron's CLI, which
@@ -39,7 +39,8 @@ impl Cluster {
 
     /// The server that was the leader at the latest poll.
     pub fn leader(&self) -> Option<Ordinal> {
-        let (instance, _) = self.observer.leader()?;
+        // An instance such as `dkron-0.2` is the second creation of the pod `dkron-0`.
+        let instance = self.observer.leader()?.instance;
         instance.split('.').next()?.rsplit('-').next()?.parse().ok()
     }
 
@@ -52,7 +53,7 @@ impl Cluster {
 
     /// The Raft configuration according to the leader.
     pub fn raft_config(&self) -> Option<Vec<Server>> {
-        let (_, address) = self.observer.leader()?;
+        let address = self.observer.leader()?.address;
         raft::list(&self.dkron_cli, address).ok()
     }
 
@@ -136,7 +137,7 @@ impl Cluster {
 
     /// The names and addresses of the Serf members that the leader considers alive.
     pub fn alive_members(&self) -> Option<Vec<(String, String)>> {
-        let (_, address) = self.observer.leader()?;
+        let address = self.observer.leader()?.address;
         let members = http::get((address, HTTP_PORT), "/v1/members", REQUEST_TIMEOUT).ok()?.json().ok()?;
         let alive = members.as_array()?.iter().filter(|member| member["Status"] == 1);
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

@@ -178,7 +178,7 @@ impl Observations {
             .at_most(
                 stats.longest_gap,
                 gap_limit,
-                &format!("the leader gap that began at {}", stats.format_gap_start()),
+                &format!("the leader gap that began at {:.3}", stats.longest_gap_start),
             )
             .check(
                 self.ticks.duplicated == 0,

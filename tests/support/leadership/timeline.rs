@@ -6,7 +6,7 @@ use std::time::Duration;
 /// An unbroken series of polls in which one server claimed leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tenure {
-    /// The pod's name, followed by how many times the pod has been created, as in `dkron-0.2`.
+    /// The name under which the observer knows the server.
     pub instance: String,
     pub first: Duration,
     pub last: Duration,
@@ -23,7 +23,9 @@ pub struct Timeline {
 pub struct LeadershipSummary {
     /// The length of each leaderless period.
     pub gaps: Vec<Duration>,
-    /// How often leadership moved to a different pod. A recreated pod counts as a different one.
+    /// When the longest of those periods began.
+    pub longest_gap_start: Duration,
+    /// How often leadership moved to a different instance.
     pub changes: usize,
     /// The longest period in which two servers both claimed leadership.
     pub longest_overlap: Duration,
@@ -37,6 +39,14 @@ impl LeadershipSummary {
 
     pub fn longest_gap(&self) -> Duration {
         self.gaps.iter().max().copied().unwrap_or_default()
+    }
+
+    fn add_gap(&mut self, start: Duration, end: Duration) {
+        let length = end.saturating_sub(start);
+        if length > self.longest_gap() {
+            self.longest_gap_start = start;
+        }
+        self.gaps.push(length);
     }
 }
 
@@ -72,7 +82,7 @@ impl Timeline {
         let mut leader: Option<&Tenure> = None;
         for tenure in tenures {
             if tenure.first > covered_until {
-                leadership.gaps.push(tenure.first.saturating_sub(covered_until));
+                leadership.add_gap(covered_until, tenure.first);
             }
             if let Some(previous) = leader.filter(|previous| previous.instance != tenure.instance) {
                 leadership.changes += 1;
@@ -83,7 +93,7 @@ impl Timeline {
             leader = Some(tenure);
         }
         if to > covered_until + Self::POLL_TOLERANCE {
-            leadership.gaps.push(to.saturating_sub(covered_until));
+            leadership.add_gap(covered_until, to);
         }
         leadership
     }

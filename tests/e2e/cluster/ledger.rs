@@ -6,7 +6,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use test_support::pod_client::jobs::Ticks;
 
 /// The job command that records a run, by appending the Unix time and the pod's name to a file on the host (the
 /// ledger). It sleeps first because `date` reads a clock that can lag by 10 ms, and could otherwise print the second
@@ -61,6 +60,13 @@ impl Ledger {
         };
         contents.lines().map(|line| parse(line).with_context(|| format!("invalid ledger line {line:?}"))).collect()
     }
+}
+
+/// For a job that runs every second: how many runs were due, and how many were missed or duplicated.
+pub struct Ticks {
+    pub expected: usize,
+    pub missed: usize,
+    pub duplicated: usize,
 }
 
 /// Counts the missed and duplicated runs of a job that is due every second, from its first run to its last.

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use test_support::pod_client::jobs::Ticks;
 use test_support::report::{self, Row, Times};
 
 use crate::cluster::Cluster;
 use crate::leader_watcher::LeaderStats;
+use crate::ledger::Ticks;
 
 /// This suite's columns and checks.
 pub trait RowExt: Sized {

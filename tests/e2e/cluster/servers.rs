@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use test_support::http;
 use test_support::kubernetes::command::Output;
 use test_support::kubernetes::kubectl::Kubectl;
-use test_support::pod_client::jobs::{self, EACH_SECOND, Executions, Ticks};
+use test_support::pod_client::jobs::{self, EACH_SECOND};
 use test_support::pod_client::raft;
 use test_support::wait::{TimedOut, wait_until};
 use test_support::workload::jobs::{Job, Tag};
@@ -395,13 +395,6 @@ impl<'c> Servers<'c> {
     /// Creates a job that runs every second, on any one server.
     pub fn create_tick_job(&self, name: &str) -> Result<()> {
         jobs::create(self.leader_service()?, name, EACH_SECOND, "true", &json!({"server": "true:1"}))
-    }
-
-    /// Counts the missed and duplicated runs of a job that is due every second, according to the leader's records.
-    pub fn count_ticks(&self, job: &str) -> Result<Ticks> {
-        let mut executions = Executions::new();
-        jobs::executions(self.leader_service()?, job, &mut executions)?;
-        Ticks::count(&executions)
     }
 
     /// Waits until the Service that routes to the dkron leader accepts connections, and returns its cluster IP.

@@ -28,10 +28,16 @@ const PROBES: &str = "        readinessProbe: {httpGet: {path: /v1/leader, port:
 struct Measurement {
     name: &'static str,
     value: u64,
+    limit: Limit,
 }
 
-/// The only measurement that may be worse with dkron-ha, which spends that time on saving runs.
-const TIME_TO_STOP: &str = "longest time to stop, seconds";
+/// What a measurement may be with dkron-ha.
+#[derive(Clone, Copy)]
+enum Limit {
+    Zero,
+    NoWorseThanPlain,
+    Any,
+}
 
 /// Two dkron clusters of three servers, from the same manifest.
 pub struct Pair<'c> {
@@ -78,13 +84,18 @@ fn compare(cluster: &Cluster, name: &str, measure: fn(&Servers<'_>) -> Result<Ve
     report(cluster, name, &plain.context("plain dkron")?, &injected.context("injected dkron")?)
 }
 
-/// Prints the rows of the table. No measurement but [`TIME_TO_STOP`] may be worse with dkron-ha than with plain dkron.
+/// Prints the rows of the table, and checks the measurements with dkron-ha against their limits.
 fn report(cluster: &Cluster, name: &str, plain: &[Measurement], injected: &[Measurement]) -> Result<()> {
-    let mut row = Row::new(cluster, name, "only the time to stop is worse with dkron-ha than without");
+    let mut row =
+        Row::new(cluster, name, "with dkron-ha no run is lost or damaged, and only the time to stop is worse");
     for (plain, injected) in plain.iter().zip(injected) {
         let line = format!("| {name} | {} | {} | {} |", plain.name, plain.value, injected.value);
-        let is_acceptable = injected.value <= plain.value || plain.name == TIME_TO_STOP;
-        row = row.check(is_acceptable, &format!("worse with dkron-ha: {line}"));
+        let limit = match injected.limit {
+            Limit::Zero => 0,
+            Limit::NoWorseThanPlain => plain.value,
+            Limit::Any => u64::MAX,
+        };
+        row = row.check(injected.value <= limit, &format!("more than {limit} with dkron-ha: {line}"));
         println!("    {line}");
     }
     row.measure("measurements", plain.len()).finish()
@@ -186,16 +197,18 @@ fn under_workload(
     };
     let report = workload.report()?;
     println!("    {}: {report}", servers.namespace);
-    let count = |name, runs: &[String]| Measurement { name, value: runs.len() as u64 };
+    let count = |name, runs: &[String]| Measurement { name, value: runs.len() as u64, limit: Limit::Zero };
+    let limit = Limit::NoWorseThanPlain;
     Ok(vec![
         count("runs missed", &report.missed),
         count("runs duplicated", &report.duplicated),
         count("runs killed", &report.killed),
         count("runs unrecorded", &report.unrecorded),
         count("jobs left blocked", &report.blocked),
-        Measurement { name: "longest scheduling gap, seconds", value: report.longest_gap.as_secs() },
-        Measurement { name: "restarts unfinished at the end", value: unfinished.into() },
-        Measurement { name: TIME_TO_STOP, value: time_to_stop.as_secs() },
+        Measurement { name: "longest scheduling gap, seconds", value: report.longest_gap.as_secs(), limit },
+        Measurement { name: "restarts unfinished at the end", value: unfinished.into(), limit },
+        // dkron-ha spends this time on saving runs.
+        Measurement { name: "longest time to stop, seconds", value: time_to_stop.as_secs(), limit: Limit::Any },
     ])
 }
 
@@ -208,7 +221,8 @@ fn freeze_leader(servers: &Servers<'_>) -> Result<Vec<Measurement>> {
     servers.run_shell(&format!("kill -STOP {pid}"))?;
     adoption::wait_for_leader(servers, seconds(300))?;
     servers.wait_for_voters(&servers.list()?, seconds(120))?;
-    Ok(vec![Measurement { name: "seconds until it is a voter again", value: frozen_at.elapsed().as_secs() }])
+    let value = frozen_at.elapsed().as_secs();
+    Ok(vec![Measurement { name: "seconds until it is a voter again", value, limit: Limit::NoWorseThanPlain }])
 }
 
 /// Asks dkron for the leader, because uninjected pods have no leader label.

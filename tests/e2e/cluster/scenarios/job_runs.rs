@@ -1,20 +1,22 @@
-//! Performs routine operations, such as rollouts, node drains and scaling, while dkron is running jobs. No operation
-//! may cause a run to be killed, duplicated or left unrecorded.
+//! Performs routine operations, such as rollouts, node drains and scaling, while dkron is running jobs. The checks are
+//! those of [`LoadedCluster::measure`].
 
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use test_support::pod_client;
 use test_support::report::{Row, Times};
 use test_support::wait::wait_until;
-use test_support::workload::Workload;
 use test_support::workload::jobs::{self, Job, Tag};
 
 use crate::cluster::Cluster;
 use crate::report::RowExt as _;
 use crate::servers::Servers;
 
+use super::job_recovery::annotate_template;
+use super::loaded_cluster::{LoadedCluster, Operation};
 use super::{STARTUP_TIMEOUT, agent_deployments, nodes, quick_start, repetitions, scale, seconds};
 
 pub const EXAMPLE_MANIFEST: &str = include_str!("../../../../deploy/example/dkron.yaml");
@@ -26,25 +28,39 @@ const LEADER_LAST_PATCH: &str =
 /// How long to wait for pods to be replaced. It allows each of three servers to use its whole grace period.
 const ROLLOUT_TIMEOUT: Duration = seconds(1000);
 
+/// Kubernetes replaces the pods by ordinal, wherever the leader is, so leadership can move with each of them.
+pub const ROLLOUT_LEADER_CHANGES: RangeInclusive<usize> = 1..=3;
+
+/// Restarts the servers under jobs of a few seconds, which is quick enough for every CI run. The rollout is leader-last,
+/// so the leader must change exactly once.
+pub fn short_rollout(cluster: &Cluster) -> Result<()> {
+    let servers =
+        start_with_pod_tags(cluster, &annotate_template(EXAMPLE_MANIFEST, "dkron-ha.io/rollout: leader-last")?)?;
+    let rollout = Operation::new("a leader-last rollout under short jobs", 1..=1).each_step_within(seconds(60));
+    // Each server waits for its runs before it stops, so longer ones would slow down every step.
+    let quick_jobs = jobs::short(&Tag::agent()).into_iter().filter(|job| job.duration <= seconds(4));
+    load_with_agents(&servers, quick_jobs.collect())?.measure(&rollout, [&servers], restart_servers)
+}
+
 /// Restarts the servers on three nodes. The jobs include some for which one due time means several runs.
 pub fn rolling_restarts_on_three_nodes(cluster: &Cluster) -> Result<()> {
     nodes::ensure_three_nodes(cluster)?;
     let servers = start_tagged_servers(cluster)?;
-    let restarts = repetitions(1, 10);
-    let name = format!("{restarts} rolling restarts of the servers");
-    LoadedCluster::start_with(&servers, jobs::compound(2))?.measure(&name, 0..restarts, |_| restart_servers(&servers))
+    let count = repetitions(1, 10);
+    let restarts = Operation::new(&format!("{count} rolling restarts of the servers"), ROLLOUT_LEADER_CHANGES);
+    let mut loaded = load_with_agents(&servers, [jobs::full(&Tag::agent()), jobs::compound(2)].concat())?;
+    loaded.measure(&restarts, 0..count, |_| restart_servers(&servers))
 }
 
 /// Restarts servers that need tens of seconds to apply their log, while a job is due every second.
 pub fn rolling_restarts_with_a_history(cluster: &Cluster) -> Result<()> {
     let servers = start_tagged_servers(cluster)?;
     create_history(servers.leader_address()?)?;
-    let mut workload = servers.start_workload(vec![jobs::tick("tick", &Tag::server())])?;
-    let durations = time_each(0..repetitions(1, 3), |_| restart_servers(&servers))?;
-    Row::new(cluster, &format!("{} rolling restarts of servers with a history", durations.0.len()), "no run missed")
-        .measure("took", durations)
-        .no_run_lost(&workload.report()?)
-        .finish()
+    let count = repetitions(1, 3);
+    let restarts =
+        Operation::new(&format!("{count} rolling restarts of servers with a history"), ROLLOUT_LEADER_CHANGES);
+    let mut loaded = LoadedCluster::start(&servers, vec![jobs::tick("tick", &Tag::server())])?;
+    loaded.measure(&restarts, 0..count, |_| restart_servers(&servers))
 }
 
 /// Stores 1,500 executions with 8 KB of output each.
@@ -57,19 +73,21 @@ pub fn create_history(leader: Ipv4Addr) -> Result<()> {
 pub fn routine_operations(cluster: &Cluster) -> Result<()> {
     nodes::ensure_three_nodes(cluster)?;
     quick_start::with_servers(cluster, |servers, _| {
-        let mut loaded = LoadedCluster::start(servers)?;
+        let mut loaded = load_with_agents(servers, jobs::full(&Tag::agent()))?;
         let results = [
-            loaded.measure("a leader-last rollout", [LEADER_LAST_PATCH], |patch| {
+            loaded.measure(&Operation::new("a leader-last rollout", 1..=1), [LEADER_LAST_PATCH], |patch| {
                 servers.run_kubectl(&["patch", "statefulset/dkron", "--patch", patch])?;
                 servers.wait_for_rollout(ROLLOUT_TIMEOUT)?;
                 servers.wait_until_healthy(3, STARTUP_TIMEOUT)
             }),
-            loaded.measure("a rolling restart of the agents", [servers], restart_agents),
-            loaded.measure("a drain of each node", nodes::node_numbers(cluster), |node| {
+            loaded.measure(&Operation::new("a rolling restart of the agents", 0..=0), [servers], restart_agents),
+            loaded.measure(&Operation::new("a drain of each node", 0..=1), nodes::node_numbers(cluster), |node| {
                 nodes::drain_and_uncordon(cluster, node)?;
                 servers.wait_until_healthy(3, STARTUP_TIMEOUT)
             }),
-            loaded.measure("scaling from 3 to 5 to 3", [5, 3], |replicas| scale::scale_to(servers, replicas).map(drop)),
+            loaded.measure(&Operation::new("scaling from 3 to 5 to 3", 0..=1), [5, 3], |replicas| {
+                scale::scale_to(servers, replicas).map(drop)
+            }),
         ];
         results.into_iter().collect()
     })
@@ -78,22 +96,22 @@ pub fn routine_operations(cluster: &Cluster) -> Result<()> {
 /// Restarts the leader and then a follower, while that follower executes a 100 s run. The run must end and be recorded.
 pub fn long_run_on_a_follower(cluster: &Cluster) -> Result<()> {
     let servers = start_tagged_servers(cluster)?;
-    let mut loaded = LoadedCluster::start(&servers)?;
+    let mut loaded = load_with_agents(&servers, jobs::full(&Tag::agent()))?;
     let leader = servers.leader()?;
     let follower = servers.follower()?;
     loaded.workload.run_once(|schedule| Job::new("once", schedule, 100, &Tag::new("pod", &follower.name)))?;
-    loaded.measure("a 100 s run on a follower; the leader restarts, then the follower", [leader, follower], |server| {
-        servers.replace(&server, &[], ROLLOUT_TIMEOUT).map(drop)
-    })
+    let restarts = Operation::new("a 100 s run on a follower; the leader restarts, then the follower", 0..=1);
+    loaded.measure(&restarts, [leader, follower], |server| servers.replace(&server, &[], ROLLOUT_TIMEOUT).map(drop))
 }
 
 /// Restarts all servers while an agent executes a job run that takes longer than the servers' termination grace period.
 /// The run must finish, and dkron must record its result.
 pub fn run_longer_than_the_grace_period(cluster: &Cluster) -> Result<()> {
     let servers = start_tagged_servers(cluster)?;
-    let mut loaded = LoadedCluster::start(&servers)?;
+    let mut loaded = load_with_agents(&servers, jobs::full(&Tag::agent()))?;
     loaded.workload.run_once(|schedule| Job::new("once", schedule, 360, &Tag::agent()))?;
-    loaded.measure("a rolling restart of the servers during a 360 s run on an agent", [&servers], restart_servers)
+    let name = "a rolling restart of the servers during a 360 s run on an agent";
+    loaded.measure(&Operation::new(name, ROLLOUT_LEADER_CHANGES), [&servers], restart_servers)
 }
 
 /// Deletes a server whose current job run takes longer than the pod's termination grace period, so that dkron has to be
@@ -159,40 +177,8 @@ pub fn restart_agents(servers: &Servers<'_>) -> Result<()> {
     servers.wait_for_members(5, STARTUP_TIMEOUT)
 }
 
-/// A dkron cluster of three servers and two agents that is running the test jobs of `jobs::full`, which take up to 45 s
-/// each.
-pub struct LoadedCluster<'c> {
-    pub cluster: &'c Cluster,
-    pub workload: Workload,
-}
-
-impl<'c> LoadedCluster<'c> {
-    fn start(servers: &Servers<'c>) -> Result<Self> {
-        Self::start_with(servers, Vec::new())
-    }
-
-    fn start_with(servers: &Servers<'c>, more_jobs: Vec<Job>) -> Result<Self> {
-        start_agents(servers, 2)?;
-        Ok(Self {
-            cluster: servers.cluster,
-            workload: servers.start_workload([jobs::full(&Tag::agent()), more_jobs].concat())?,
-        })
-    }
-
-    /// Runs `operation` for each input, and adds a row to the results table with what happened to the job runs in the
-    /// meantime.
-    pub fn measure<T>(
-        &mut self,
-        name: &str,
-        inputs: impl IntoIterator<Item = T>,
-        operation: impl Fn(T) -> Result<()>,
-    ) -> Result<()> {
-        let durations = time_each(inputs, operation)?;
-        let report = self.workload.report()?;
-        Row::new(self.cluster, name, "no run killed, duplicated or unrecorded; no job blocked; gap <= 2 s")
-            .measure("took", durations)
-            .jobs_undisturbed(&report)
-            .no_run_incomplete(&report)
-            .finish()
-    }
+/// Adds two agents to the servers, and starts these jobs.
+fn load_with_agents<'s>(servers: &'s Servers<'s>, jobs: Vec<Job>) -> Result<LoadedCluster<'s>> {
+    start_agents(servers, 2)?;
+    LoadedCluster::start(servers, jobs)
 }

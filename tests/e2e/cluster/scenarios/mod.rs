@@ -14,6 +14,7 @@ mod idle;
 mod job_recovery;
 mod job_runs;
 mod jobs;
+mod loaded_cluster;
 mod nodes;
 mod on_call;
 mod outage;
@@ -24,7 +25,6 @@ mod probes;
 mod production;
 mod quick_start;
 mod restart;
-mod rollout;
 mod scale;
 mod shapes;
 mod sizing;
@@ -41,7 +41,7 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 50] = [
+pub const SLOW: [(&str, Scenario); 49] = [
     ("sizing::small_outputs", sizing::small_outputs),
     ("sizing::medium_outputs", sizing::medium_outputs),
     ("sizing::large_outputs", sizing::large_outputs),
@@ -78,7 +78,6 @@ pub const SLOW: [(&str, Scenario); 50] = [
     ("job_recovery::audit::every_without_volumes", job_recovery::audit::every_without_volumes),
     ("job_recovery::audit::restored_volume", job_recovery::audit::restored_volume),
     ("job_recovery::audit::unreachable_node", job_recovery::audit::unreachable_node),
-    ("job_recovery::missed::rolling_restarts", job_recovery::missed::rolling_restarts),
     ("job_recovery::missed::outage_without_volumes", job_recovery::missed::outage_without_volumes),
     ("job_recovery::missed::outage_with_volumes", job_recovery::missed::outage_with_volumes),
     ("adoption::opts_in_without_volumes", adoption::opts_in_without_volumes),
@@ -139,13 +138,11 @@ pub const MULTI_NODE: [(&str, Scenario); 11] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 44] = [
+pub const EXCLUSIVE: [(&str, Scenario); 42] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
-    ("rollout::rolling_restart", rollout::rolling_restart),
-    ("rollout::leader_last", rollout::leader_last),
-    ("findings::none_during_rollouts", findings::none_during_rollouts),
+    ("job_runs::short_rollout", job_runs::short_rollout),
     ("scale::up_and_down", scale::up_and_down),
     ("probes::stays_ready_beside_leaked_connections", probes::stays_ready_beside_leaked_connections),
     ("job_runs::long_run_on_a_follower", job_runs::long_run_on_a_follower),

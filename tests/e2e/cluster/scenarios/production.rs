@@ -24,7 +24,8 @@ use crate::report::RowExt as _;
 use crate::servers::{Servers, job_names};
 
 use super::job_recovery::run_cli;
-use super::job_runs::{LoadedCluster, restart_agents, restart_servers};
+use super::job_runs::{ROLLOUT_LEADER_CHANGES, restart_agents, restart_servers};
+use super::loaded_cluster::{LoadedCluster, Operation};
 use super::{STARTUP_TIMEOUT, adoption, nodes, policies, seconds};
 
 const GUIDE: &str = include_str!("../../../../docs/production.md");
@@ -54,12 +55,17 @@ pub fn survives_maintenance(cluster: &Cluster) -> Result<()> {
     let _enforcer = PolicyEnforcer::start(cluster)?;
     let servers = deploy(cluster)?;
     admits_only_labelled_clients(&servers, servers.leader_address()?)?;
-    let mut loaded = LoadedCluster { cluster, workload: servers.start_workload(full(&Tag::agent()))? };
+    let mut loaded = LoadedCluster::start(&servers, full(&Tag::agent()))?;
     wait_for_clean_check(&servers)?;
+    let operation = |name, leader_changes| Operation::new(&format!("production example: {name}"), leader_changes);
     let results = [
-        loaded.measure("production example: a rolling restart of the servers", [&servers], restart_servers),
-        loaded.measure("production example: a rolling restart of the agents", [&servers], restart_agents),
-        loaded.measure("production example: a drain of each node", nodes::node_numbers(cluster), |node| {
+        loaded.measure(
+            &operation("a rolling restart of the servers", ROLLOUT_LEADER_CHANGES),
+            [&servers],
+            restart_servers,
+        ),
+        loaded.measure(&operation("a rolling restart of the agents", 0..=0), [&servers], restart_agents),
+        loaded.measure(&operation("a drain of each node", 0..=1), nodes::node_numbers(cluster), |node| {
             nodes::drain_and_uncordon(cluster, node)?;
             servers.wait_until_healthy(3, STARTUP_TIMEOUT)
         }),

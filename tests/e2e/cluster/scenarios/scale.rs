@@ -19,8 +19,8 @@ use super::{IDLE_SCHEDULE, PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 /// The name of a job that must survive while no server is running.
 const IDLE_JOB: &str = "kept";
 
-/// Scales from three servers to five and back. Each step must take at most 30 s. Jobs must keep being scheduled, and
-/// every run that starts must end and be recorded.
+/// Scales from three servers to five and back. Each step must take at most 30 s. Every run that is due must start,
+/// end and be recorded.
 pub fn up_and_down(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "scale", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;

@@ -46,7 +46,7 @@ pub fn node_shutdown(cluster: &Cluster) -> Result<()> {
     workload.run_once(|schedule| Job::new("long", schedule, 40, &Tag::agent()))?;
     let stop_time = shut_down(&servers, &servers.leader()?)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    Row::new(cluster, "the leader's node shuts down during a long run on an agent", "exit <= 10 s; no run damaged")
+    Row::new(cluster, "the leader's node shuts down during a long run on an agent", "exit <= 10 s; no run lost")
         .measure_time("exit after", stop_time)
         .at_most(stop_time, seconds(10), "the exit")
         .jobs_undisturbed(&workload.report()?)

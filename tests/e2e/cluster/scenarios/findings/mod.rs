@@ -6,20 +6,17 @@ pub mod pods;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use test_support::report::Row;
 use test_support::wait::wait_until;
-use test_support::workload::jobs::{Tag, tick};
 
 use crate::cluster::{Cluster, collapse_whitespace};
 use crate::ledger::MANIFEST_WITH_VOLUMES;
-use crate::report::RowExt as _;
 use crate::servers::Servers;
 
 use super::job_recovery::run_cli;
-use super::job_runs::{restart_servers, start_agents};
-use super::{STARTUP_TIMEOUT, agent_deployments, repetitions, seconds};
+use super::job_runs::start_agents;
+use super::seconds;
 
 /// Some findings need a pod to be stuck for a minute, or a run to be stuck for two.
 const FINDING_TIMEOUT: Duration = seconds(240);
@@ -69,30 +66,4 @@ fn start_with_agents(cluster: &Cluster) -> Result<Servers<'_>> {
     let servers = super::jobs::start_servers(cluster, MANIFEST_WITH_VOLUMES)?;
     start_agents(&servers, 2)?;
     Ok(servers)
-}
-
-/// Runs `status` again and again while the servers and the agents are replaced.
-pub fn none_during_rollouts(cluster: &Cluster) -> Result<()> {
-    let servers = start_with_agents(cluster)?;
-    let _workload = servers.start_workload(vec![tick("tick", &Tag::agent())])?;
-    let rollouts = repetitions(1, 3);
-    let (mut calls, mut findings) = (0, Vec::new());
-    thread::scope(|scope| {
-        let restarts = scope.spawn(|| {
-            (0..rollouts)
-                .try_for_each(|_| restart_servers(&servers).and_then(|()| agent_deployments::redeploy(&servers)))?;
-            servers.wait_for_members(5, STARTUP_TIMEOUT)
-        });
-        while !restarts.is_finished() {
-            let status = run_cli(&servers, &["status", "-o", "json"])?.json()?;
-            findings.extend(status["clusters"][0]["findings"].as_array().context("no list of findings")?.clone());
-            calls += 1;
-            thread::sleep(Duration::from_millis(500));
-        }
-        restarts.join().map_err(|_| anyhow!("the restarts panicked"))?
-    })?;
-    Row::new(cluster, &format!("{rollouts} rolling restarts of servers and agents"), "`status` reports no problem")
-        .measure("calls", calls)
-        .check(findings.is_empty(), &format!("reported {findings:?}"))
-        .finish()
 }

@@ -1,6 +1,6 @@
 //! Compares the runs that `dkron-ha jobs missed` reports with the ledger.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use anyhow::{Result, ensure};
@@ -9,22 +9,21 @@ use serde_json::{Value, json};
 use test_support::pod_client;
 use test_support::report::Row;
 use test_support::wait::wait_until;
-use test_support::workload::jobs::{self, Job, Schedule, Tag};
+use test_support::workload::jobs::{Job, Schedule, Tag};
 use test_support::workload::ledger::Ledger;
-use test_support::workload::{Report, unix_time};
+use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
 use crate::images::{TIME_ZONE, TIME_ZONE_OFFSET};
 use crate::ledger::{MANIFEST_WITH_VOLUMES, manifest_without_volumes};
 use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
-use crate::scenarios::job_runs::{restart_servers, start_tagged_servers};
 use crate::scenarios::jobs::wait_for_leader;
-use crate::scenarios::{STARTUP_TIMEOUT, repetitions, seconds};
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 
 use super::{
-    Gap, MissedJob, events, gaps, parse_time, run_cli, runs_of, scale, sleep_until, stop_all_servers, wait_for_backup,
+    Gap, events, gaps, parse_time, run_cli, runs_of, scale, sleep_until, stop_all_servers, wait_for_backup,
     wait_for_event, wait_for_gap, wait_for_heartbeat,
 };
 
@@ -139,50 +138,4 @@ fn compare_outage_report(row: Row, gaps: &[Gap], not_run: &BTreeSet<&str>, has_v
         .check(reported == *not_run, &format!("reported {reported:?}, but the ledger lacks {not_run:?}"))
         .check(reported_runs == reported.len(), "a job was due once, but more missed runs were reported")
         .check(unknown.iter().all(may_be_unknown), &format!("reported as unknown: {unknown:?}")))
-}
-
-/// Restarts the servers repeatedly while short jobs are due every second. Every run that is reported as missed must be
-/// absent from the ledger.
-pub fn rolling_restarts(cluster: &Cluster) -> Result<()> {
-    let servers = start_tagged_servers(cluster)?;
-    let quick_jobs = jobs::short(&Tag::server()).into_iter().filter(|job| job.duration <= seconds(3));
-    let mut workload = servers.start_workload(quick_jobs.collect())?;
-    // A gap starts at the last heartbeat, and dkron does not record when a job was created. So let a heartbeat pass.
-    sleep_until(unix_time() + seconds(17))?;
-    let restarts = repetitions(1, 10);
-    // Collect the gaps after each restart, because only the last ten are kept.
-    let mut gaps_by_start = BTreeMap::new();
-    for _ in 0..restarts {
-        let started_at = unix_time();
-        restart_servers(&servers)?;
-        let gaps = wait_for_gap(&servers, started_at, seconds(60))?;
-        gaps_by_start.extend(gaps.into_iter().map(|gap| (gap.start.clone(), gap)));
-    }
-    sleep_until(unix_time() + seconds(10))?;
-    gaps_by_start.extend(gaps(&servers)?.into_iter().map(|gap| (gap.start.clone(), gap)));
-    let report = workload.report()?;
-    let reported: Vec<&MissedJob> = gaps_by_start.values().flat_map(|gap| &gap.missed).collect();
-    let mut unconfirmed = Vec::new();
-    for missed in &reported {
-        if !is_confirmed(missed, &report)? {
-            unconfirmed.push(missed);
-        }
-    }
-    let failure = format!("reported {unconfirmed:?}, but the ledger lacks only {:?}", report.missed);
-    Row::new(cluster, &format!("{restarts} rolling restarts"), "`jobs missed` reports no run that is in the ledger")
-        .measure("gaps reported", gaps_by_start.len())
-        .measure("runs due", report.due)
-        .measure("not in the ledger", report.missed.len())
-        .measure("reported as missed", reported.iter().map(|missed| missed.runs).sum::<usize>())
-        .measure("jobs reported as unknown", gaps_by_start.values().map(|gap| gap.unknown.len()).sum::<usize>())
-        .check(unconfirmed.is_empty(), &failure)
-        .finish()
-}
-
-/// Whether the ledger lacks the first and the last of the reported runs, and at least the reported number in all.
-fn is_confirmed(missed: &MissedJob, report: &Report) -> Result<bool> {
-    let first = parse_time(&missed.first_due)?.as_secs();
-    let last = parse_time(&missed.last_due)?.as_secs();
-    let was_missed = |due: &u64| report.was_missed(&missed.job, *due);
-    Ok(was_missed(&first) && was_missed(&last) && (first..=last).filter(was_missed).count() >= missed.runs)
 }

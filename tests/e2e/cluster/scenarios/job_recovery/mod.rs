@@ -188,12 +188,9 @@ struct Gap {
 }
 
 #[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
 struct MissedJob {
     job: String,
     runs: usize,
-    first_due: String,
-    last_due: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -253,7 +250,7 @@ pub fn scale(servers: &Servers<'_>, replicas: usize) -> Result<()> {
 }
 
 /// Adds an annotation, given as `KEY: VALUE`, to a pod template that has none.
-fn annotate_template(manifest: &str, annotation: &str) -> Result<String> {
+pub fn annotate_template(manifest: &str, annotation: &str) -> Result<String> {
     let metadata = "  template:\n    metadata:\n";
     ensure!(manifest.contains(metadata), "the manifest has no pod template");
     Ok(manifest.replace(metadata, &format!("{metadata}      annotations: {{{annotation}}}\n")))

@@ -59,8 +59,7 @@ fn nodes_used_by(servers: &Servers<'_>) -> Result<BTreeSet<u8>> {
     servers.list()?.iter().map(node_of).collect()
 }
 
-/// Drains and uncordons one node after another. Jobs must keep being scheduled, and every run that starts must end and
-/// be recorded.
+/// Drains and uncordons one node after another. Every run that is due must start, end and be recorded.
 pub fn drain(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "drain")?;
     let mut longest_recovery = [Duration::ZERO; 2];

@@ -8,14 +8,14 @@ use dkron_ha::common::names::object::INSTALLATION;
 use dkron_ha::common::names::port::DKRON_RPC;
 use dkron_ha::wrapper::dkron::leadership_transfer::transfer_leadership;
 use serde_json::json;
-use test_support::pod_client::jobs::{self, EACH_SECOND, Ticks};
+use test_support::pod_client::jobs::{self, EACH_SECOND};
 use test_support::report::Row;
 use test_support::wait::wait_until;
 use test_support::workload::{Report, Workload};
 
 use crate::cluster::Cluster;
 use crate::leader_watcher::{LeaderStats, LeaderWatcher};
-use crate::ledger::{self, Ledger, Run};
+use crate::ledger::{self, Ledger, Run, Ticks};
 use crate::node::ZONE_COUNT;
 use crate::report::RowExt as _;
 use crate::scenarios::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};

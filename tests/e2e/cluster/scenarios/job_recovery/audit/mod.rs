@@ -6,7 +6,7 @@ mod job_api;
 mod operator;
 mod periods;
 mod random_edits;
-pub(super) mod reports;
+pub mod reports;
 mod restores;
 mod single_server;
 mod trial;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 
@@ -120,6 +120,7 @@ struct Finding {
     code: String,
     severity: String,
     subjects: Subjects,
+    problem: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -130,6 +131,13 @@ struct Subjects {
 impl Status {
     pub fn read(servers: &Servers<'_>) -> Result<Self> {
         read(servers, &["status", "-o", "json"])
+    }
+
+    /// Describes the findings about the namespace's only cluster, whatever the exit code of `status` is.
+    pub fn read_findings(servers: &Servers<'_>) -> Result<Vec<String>> {
+        let status: Self = serde_json::from_value(run_cli(servers, &["status", "-o", "json"])?.json()?)?;
+        let findings = &status.clusters.first().context("`status` shows no cluster")?.findings;
+        Ok(findings.iter().map(|finding| format!("{}: {}", finding.code, finding.problem)).collect())
     }
 
     /// The jobs that the warnings with this code name, sorted.

@@ -92,34 +92,6 @@ pub fn succeeded_exactly_once(executions: &Executions) -> bool {
     executions.len() == 1 && executions.values().all(|execution| execution.finished && execution.success)
 }
 
-/// For a job that runs every second: how many runs were due, and how many were missed or duplicated.
-pub struct Ticks {
-    pub expected: usize,
-    pub missed: usize,
-    pub duplicated: usize,
-}
-
-impl Ticks {
-    /// Counts the runs between the first and the last recorded execution.
-    pub fn count(executions: &Executions) -> Result<Self> {
-        let mut per_second: BTreeMap<u64, usize> = BTreeMap::new();
-        for execution in executions.values() {
-            *per_second.entry(execution.due).or_default() += 1;
-        }
-        let (first, _) = per_second.first_key_value().context("the job never ran")?;
-        let (last, _) = per_second.last_key_value().context("the job never ran")?;
-        let expected = usize::try_from(last - first + 1)?;
-        let duplicated = per_second.values().filter(|count| **count > 1).count();
-        Ok(Self { expected, missed: expected - per_second.len(), duplicated })
-    }
-
-    /// Whether at most `percent` percent of the runs were missed. If fewer than 100 runs were due, up to `percent`
-    /// missed runs are still allowed.
-    pub fn missed_at_most(&self, percent: usize) -> bool {
-        self.missed * 100 <= self.expected * percent || self.expected < 100 && self.missed <= percent
-    }
-}
-
 /// Gives the cluster a history that a restarted server needs long to replay: runs one job `count` times, with `bytes` of
 /// output each.
 pub fn create_history(leader: impl Into<IpAddr> + Copy, count: usize, bytes: usize) -> Result<()> {

@@ -173,18 +173,11 @@ impl Row {
         self.no_run_damaged(report).check(report.missed.is_empty(), &format!("missed {:?}", report.missed))
     }
 
-    /// Checks that once dkron had begun a run, it also started its retry, its children and its copies on other nodes.
-    #[must_use]
-    pub fn no_run_incomplete(self, report: &Report) -> Self {
-        self.check(report.incomplete.is_empty(), &format!("incomplete {:?}", report.incomplete))
-    }
-
-    /// Checks the job runs after a graceful restart. In addition to the checks of `no_run_damaged`, dkron must have
+    /// Checks the job runs after a graceful restart. In addition to the checks of `no_run_lost`, dkron must have
     /// kept starting runs throughout, with no gap longer than `MAX_GAP`.
     #[must_use]
     pub fn jobs_undisturbed(self, report: &Report) -> Self {
-        let gap = format!("the longest scheduling gap (missed: {:?})", report.missed);
-        self.no_run_damaged(report).at_most(report.longest_gap, MAX_GAP, &gap)
+        self.no_run_lost(report).at_most(report.longest_gap, MAX_GAP, "the longest scheduling gap")
     }
 }
 

@@ -20,11 +20,8 @@ const MAX_DELAY: u64 = 60;
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     pub due: usize,
-    /// The runs that were due, but never started.
+    /// The runs that were due, but never started. They include retries, children, and runs on further nodes.
     pub missed: Vec<String>,
-    /// The missed runs that should have followed from one that dkron did start: retries, children, and runs on further
-    /// nodes.
-    pub incomplete: Vec<String>,
     /// The runs that started more often than they were due.
     pub duplicated: Vec<String>,
     /// The runs that started, but never ended.
@@ -93,21 +90,11 @@ impl Report {
             let attempts = executions.values().filter(|execution| execution.due == time).count();
             let is_missed =
                 !served.contains(&time) || job.on_all_of.is_some_and(|nodes| (1..nodes).contains(&attempts));
-            let has_begun = match &job.parent {
-                Some(parent) => !self.was_missed(parent, time),
-                None => attempts > 0,
-            };
             self.missed.extend(is_missed.then(|| label(time)));
-            self.incomplete.extend((is_missed && has_begun).then(|| label(time)));
         }
         let latest = executions.values().max_by_key(|execution| execution.group);
         let stuck = latest.filter(|latest| job.forbid && !latest.finished && latest.due < interval.end);
         self.blocked.extend(stuck.map(|execution| label(execution.due)));
-    }
-
-    /// Whether the job was due at this Unix time, and that run never started.
-    pub fn was_missed(&self, job: &str, due: u64) -> bool {
-        self.missed.contains(&run_label(job, due))
     }
 
     /// Describes the runs that were duplicated, killed or unrecorded, and the jobs that are blocked.

@@ -7,12 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::json;
 use test_support::http;
-use test_support::pod_client::jobs::{self, EACH_SECOND, Executions};
+use test_support::pod_client::jobs::{self, Executions};
 use test_support::wait::wait_until_with;
 use test_support::workload::Workload;
 use test_support::workload::jobs::Job;
 
-use super::spec::NAME;
 use super::{Cluster, HTTP_PORT, Ordinal, pod_name};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,11 +20,6 @@ impl Cluster {
     /// Creates these jobs in dkron, and returns the `Workload` that tracks what happens to their runs.
     pub fn workload(&self, jobs: Vec<Job>) -> Result<Workload> {
         Workload::start(super::HOST_ADDRESS, jobs, self.hosts.addresses())
-    }
-
-    /// Creates a job that runs every second on any one server.
-    pub fn create_job_every_second(&self, name: &str) -> Result<()> {
-        jobs::create(self.leader_address()?, name, EACH_SECOND, "true", &json!({"any": format!("{NAME}:1")}))
     }
 
     /// Stores `count` executions with `bytes` of output each.
@@ -82,15 +76,10 @@ impl Cluster {
         )
     }
 
-    /// Adds the job's recorded executions to `known`. dkron keeps only the newest 100.
-    pub fn executions(&self, name: &str, known: &mut Executions) -> Result<()> {
-        jobs::executions(self.leader_address()?, name, known)
-    }
-
     /// Whether dkron has recorded exactly one execution of the job, and that execution succeeded.
     pub fn is_recorded_as_success(&self, name: &str) -> Result<bool> {
         let mut executions = Executions::new();
-        self.executions(name, &mut executions)?;
+        jobs::executions(self.leader_address()?, name, &mut executions)?;
         self.note(&format!("{executions:?}"));
         Ok(jobs::succeeded_exactly_once(&executions))
     }

@@ -140,8 +140,8 @@ pub fn server_container(
     }
     argv.extend(["dkron", "agent", "--server", "--disable-usage-stats"].map(OsString::from));
     argv.push(format!("--data-dir={}", paths.data.display()).into());
-    // Set the dkron tags by which a job selects a server: `any` matches every server, and `pod` matches only this one.
-    argv.extend([format!("--tag=any={NAME}").into(), format!("--tag=pod={pod}").into()]);
+    // With this dkron tag, a job can select one server.
+    argv.push(format!("--tag=pod={pod}").into());
     argv.extend(spec.encrypt_flag());
     if launch_mode != LaunchMode::Wrapped {
         argv.push(format!("--bootstrap-expect={}", spec.initial_size).into());

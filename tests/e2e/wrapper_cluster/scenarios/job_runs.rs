@@ -39,11 +39,10 @@ pub fn rolling_restart() -> Result<()> {
         }
         workload.report()
     })?;
-    Row::new("rolling restart under the job workload", &dkron, rolls, "no run damaged; gap <= 2 s; <= 90 s each")
+    Row::new("rolling restart under the job workload", &dkron, rolls, "no run lost; gap <= 2 s; <= 90 s each")
         .measure("roll", &roll_times)
         .at_most(roll_times.longest(), seconds(90), "the longest roll")
         .jobs_undisturbed(&report)
-        .no_run_incomplete(&report)
         .finish()
 }
 
@@ -57,9 +56,8 @@ pub fn rolling_restart_with_a_history() -> Result<()> {
         servers.iter().rev().try_for_each(|server| replace(cluster, *server))?;
         workload.report()
     })?;
-    Row::new("rolling restart of servers with a history", &dkron, 1, "no run damaged; gap <= 2 s")
+    Row::new("rolling restart of servers with a history", &dkron, 1, "no run lost; gap <= 2 s")
         .jobs_undisturbed(&report)
-        .check(report.missed.len() <= 2, "more runs were missed than leadership transfers can explain")
         .finish()
 }
 
@@ -126,7 +124,7 @@ pub fn leader_with_remote_runs() -> Result<()> {
         replace(cluster, cluster.leader().context("no leader")?)?;
         workload.report()
     })?;
-    Row::new("the leader restarts while its runs are on an agent", &dkron, 1, "no run damaged; gap <= 2 s")
+    Row::new("the leader restarts while its runs are on an agent", &dkron, 1, "no run lost; gap <= 2 s")
         .jobs_undisturbed(&report)
         .finish()
 }

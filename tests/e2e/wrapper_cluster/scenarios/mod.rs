@@ -35,7 +35,7 @@ use crate::cluster::{Cluster, IpStack, Ordinal, log_dirs};
 type Scenario = fn() -> Result<()>;
 
 /// All scenarios except those in the lists below.
-const SCENARIOS: [(&str, Scenario); 57] = [
+const SCENARIOS: [(&str, Scenario); 55] = [
     ("stray_follower_healed_by_a_removal", stray_follower::healed_by_a_removal),
     ("stray_follower_healed_by_a_restart", stray_follower::healed_by_a_restart),
     ("first_start_of_3", first_start::three_servers),
@@ -53,8 +53,6 @@ const SCENARIOS: [(&str, Scenario); 57] = [
     ("scale_5_to_2", scale::five_to_two),
     ("scale_3_to_5_to_3", scale::up_and_down),
     ("scale_by_killing", scale::down_by_killing),
-    ("roll", roll::with_a_job_every_second),
-    ("roll_with_old_addresses_refused", roll::with_old_addresses_refused),
     ("roll_while_one_is_down", quorum::roll_while_one_is_down),
     ("two_stopped_half_a_second_apart", quorum::two_stopped_half_a_second_apart),
     ("long_job_on_the_leader", long_job::on_the_leader),
@@ -113,11 +111,12 @@ const IPV6_SCENARIOS: [(&str, Scenario); 1] = [("ipv6_only", ipv6::only)];
 const SLOW_IPV6_SCENARIOS: [(&str, Scenario); 1] = [("dual_stack_opt_in", ipv6::dual_stack_opt_in)];
 
 /// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`.
-const JOB_RUN_SCENARIOS: [(&str, Scenario); 9] = [
+const JOB_RUN_SCENARIOS: [(&str, Scenario); 10] = [
     ("job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
     ("job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
     ("job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs),
     ("job_runs_rolling_restart", job_runs::rolling_restart),
+    ("job_runs_leader_last_roll", roll::with_a_job_every_second),
     ("job_runs_agent_deployments", job_runs::agent_deployments),
     ("job_runs_node_shutdown", job_runs::node_shutdown),
     ("job_runs_single_server", job_runs::single_server),

@@ -93,7 +93,8 @@ pub const SLOW: [(&str, Scenario); 49] = [
     ("jobs::exports_and_restores_manually", jobs::exports_and_restores_manually),
 ];
 
-/// Scenarios that only use their own namespaces, and so can run at the same time.
+/// Scenarios that only use their own namespaces, and so can run at the same time. The long ones come first,
+/// so that the batch does not end with one of them running alone.
 pub const CONCURRENT: [(&str, Scenario); 24] = [
     ("job_recovery::unblocks::automatically", job_recovery::unblocks::automatically),
     ("job_recovery::unblocks::manually", job_recovery::unblocks::manually),
@@ -102,12 +103,13 @@ pub const CONCURRENT: [(&str, Scenario); 24] = [
     ("jobs::restores_while_a_client_writes", jobs::restores_while_a_client_writes),
     ("jobs::restores_with_own_service_account", jobs::restores_with_own_service_account),
     ("on_call::status_shows_each_state", on_call::status_shows_each_state),
+    ("pro::starts_and_restarts", pro::starts_and_restarts),
+    ("scale::deleted_and_applied_again", scale::deleted_and_applied_again),
     ("plain::forms_a_cluster", plain::forms_a_cluster),
     ("plain::limits_service_account_tokens", plain::limits_service_account_tokens),
     ("production::passes_check", production::passes_check),
     ("job_runs::kill_is_reported", job_runs::kill_is_reported),
     ("scale::to_zero_and_back", scale::to_zero_and_back),
-    ("scale::deleted_and_applied_again", scale::deleted_and_applied_again),
     ("shapes::official_chart", shapes::official_chart),
     ("shapes::shell_script", shapes::shell_script),
     ("shapes::bare_pods", shapes::bare_pods),
@@ -118,7 +120,6 @@ pub const CONCURRENT: [(&str, Scenario); 24] = [
     ("shapes::automount_disabled", shapes::automount_disabled),
     ("shapes::custom_serf_port", shapes::custom_serf_port),
     ("shapes::namespace_opted_out", shapes::namespace_opted_out),
-    ("pro::starts_and_restarts", pro::starts_and_restarts),
 ];
 
 /// Scenarios that need several nodes. They run one at a time, and leave the cluster with three nodes.

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use dkron_ha::common::diagnostics::JOBS_FAILING;
 use test_support::report::{Row, Times};
 use test_support::wait::wait_until_with;
 use test_support::workload::jobs::Job;
@@ -17,7 +18,7 @@ use crate::leader_watcher::{LeaderStats, LeaderWatcher};
 use crate::report::RowExt as _;
 use crate::servers::Servers;
 
-use super::job_recovery::audit::reports::{Miss, Missed, Status};
+use super::job_recovery::audit::reports::{Finding, Miss, Missed, Status};
 use super::job_runs::time_each;
 use super::{STARTUP_TIMEOUT, seconds};
 
@@ -50,12 +51,15 @@ impl Operation {
 pub struct LoadedCluster<'s> {
     servers: &'s Servers<'s>,
     pub workload: Workload,
+    /// The jobs whose first attempt fails on purpose.
+    retried_jobs: Vec<String>,
 }
 
 impl<'s> LoadedCluster<'s> {
     /// One of the jobs must be due every second.
     pub fn start(servers: &'s Servers<'s>, jobs: Vec<Job>) -> Result<Self> {
-        Ok(Self { servers, workload: servers.start_workload(jobs)? })
+        let retried_jobs = jobs.iter().filter(|job| job.needs_retry).map(|job| job.name.clone()).collect();
+        Ok(Self { servers, workload: servers.start_workload(jobs)?, retried_jobs })
     }
 
     /// Runs `step` for each input, and adds a row to the results table. Fails if the ledger shows a lost or damaged run,
@@ -67,10 +71,11 @@ impl<'s> LoadedCluster<'s> {
         step: impl Fn(T) -> Result<()>,
     ) -> Result<()> {
         let servers = self.servers;
+        let retried_jobs = &self.retried_jobs;
         let watcher = LeaderWatcher::via_service(servers)?;
         let observations = thread::scope(|scope| {
             let (keep_polling, stop) = mpsc::channel();
-            let poller = scope.spawn(move || poll_status(servers, &stop));
+            let poller = scope.spawn(move || poll_status(servers, retried_jobs, &stop));
             let durations = time_each(inputs, step)?;
             let ended_at = unix_time();
             let runs = self.workload.report()?;
@@ -136,11 +141,21 @@ struct StatusCalls {
 }
 
 /// Calls `dkron-ha status` until the sender of `stop` is dropped.
-fn poll_status(servers: &Servers<'_>, stop: &Receiver<()>) -> StatusCalls {
+fn poll_status(servers: &Servers<'_>, retried_jobs: &[String], stop: &Receiver<()>) -> StatusCalls {
+    // A job counts as failing if the sidecar happens to look between a failed attempt and its retry.
+    let is_expected = |finding: &Finding| {
+        finding.code == JOBS_FAILING.to_string() && retried_jobs.iter().any(|job| finding.is_only_about(job))
+    };
     let mut calls = StatusCalls::default();
     loop {
         calls.count += 1;
-        calls.problems.extend(Status::read_findings(servers).unwrap_or_else(|error| vec![format!("{error:#}")]));
+        match Status::read_findings(servers) {
+            Ok(findings) => {
+                let unexpected = findings.iter().filter(|finding| !is_expected(finding));
+                calls.problems.extend(unexpected.map(|finding| format!("{}: {}", finding.code, finding.problem)));
+            }
+            Err(error) => calls.problems.extend([format!("{error:#}")]),
+        }
         if stop.recv_timeout(CLI_INTERVAL) != Err(RecvTimeoutError::Timeout) {
             return calls;
         }

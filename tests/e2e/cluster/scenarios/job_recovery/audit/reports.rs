@@ -116,11 +116,17 @@ struct ClusterStatus {
 }
 
 #[derive(Debug, Deserialize)]
-struct Finding {
-    code: String,
+pub struct Finding {
+    pub code: String,
     severity: String,
     subjects: Subjects,
-    problem: String,
+    pub problem: String,
+}
+
+impl Finding {
+    pub fn is_only_about(&self, name: &str) -> bool {
+        self.subjects.first == [name]
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -133,11 +139,10 @@ impl Status {
         read(servers, &["status", "-o", "json"])
     }
 
-    /// Describes the findings about the namespace's only cluster, whatever the exit code of `status` is.
-    pub fn read_findings(servers: &Servers<'_>) -> Result<Vec<String>> {
+    /// Returns the findings about the namespace's only cluster, whatever the exit code of `status` is.
+    pub fn read_findings(servers: &Servers<'_>) -> Result<Vec<Finding>> {
         let status: Self = serde_json::from_value(run_cli(servers, &["status", "-o", "json"])?.json()?)?;
-        let findings = &status.clusters.first().context("`status` shows no cluster")?.findings;
-        Ok(findings.iter().map(|finding| format!("{}: {}", finding.code, finding.problem)).collect())
+        Ok(status.clusters.into_iter().next().context("`status` shows no cluster")?.findings)
     }
 
     /// The jobs that the warnings with this code name, sorted.

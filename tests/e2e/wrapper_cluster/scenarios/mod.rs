@@ -110,18 +110,19 @@ const IPV6_SCENARIOS: [(&str, Scenario); 1] = [("ipv6_only", ipv6::only)];
 /// Scenarios that need a kernel with IPv6, and only run with `--full` because they take about three minutes.
 const SLOW_IPV6_SCENARIOS: [(&str, Scenario); 1] = [("dual_stack_opt_in", ipv6::dual_stack_opt_in)];
 
-/// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`.
+/// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`. The long
+/// ones come first, so that the threads end at about the same time.
 const JOB_RUN_SCENARIOS: [(&str, Scenario); 10] = [
     ("job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
     ("job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
-    ("job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs),
     ("job_runs_rolling_restart", job_runs::rolling_restart),
+    ("job_runs_transfer_rejected", job_runs::transfer_rejected),
+    ("job_runs_single_server", job_runs::single_server),
     ("job_runs_leader_last_roll", roll::with_a_job_every_second),
+    ("job_runs_all_servers_together", job_runs::all_servers_together),
+    ("job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs),
     ("job_runs_agent_deployments", job_runs::agent_deployments),
     ("job_runs_node_shutdown", job_runs::node_shutdown),
-    ("job_runs_single_server", job_runs::single_server),
-    ("job_runs_all_servers_together", job_runs::all_servers_together),
-    ("job_runs_transfer_rejected", job_runs::transfer_rejected),
 ];
 
 /// Scenarios that count job runs and keep the processors busy. They would delay the results of the other scenarios' jobs

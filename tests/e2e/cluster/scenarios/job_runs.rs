@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use dkron_ha::common::diagnostics::JOBS_WITHOUT_NODE;
 use test_support::pod_client;
 use test_support::report::{Row, Times};
 use test_support::wait::wait_until;
@@ -100,6 +101,8 @@ pub fn long_run_on_a_follower(cluster: &Cluster) -> Result<()> {
     let leader = servers.leader()?;
     let follower = servers.follower()?;
     loaded.workload.run_once(|schedule| Job::new("once", schedule, 100, &Tag::new("pod", &follower.name)))?;
+    // The job has no node while that follower is replaced.
+    loaded.allow_finding(JOBS_WITHOUT_NODE, "once");
     let restarts = Operation::new("a 100 s run on a follower; the leader restarts, then the follower", 0..=1);
     loaded.measure(&restarts, [leader, follower], |server| servers.replace(&server, &[], ROLLOUT_TIMEOUT).map(drop))
 }

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use dkron_ha::common::diagnostics::JOBS_FAILING;
+use dkron_ha::common::diagnostics::{Code, JOBS_FAILING};
 use test_support::report::{Row, Times};
 use test_support::wait::wait_until_with;
 use test_support::workload::jobs::Job;
@@ -51,15 +51,28 @@ impl Operation {
 pub struct LoadedCluster<'s> {
     servers: &'s Servers<'s>,
     pub workload: Workload,
-    /// The jobs whose first attempt fails on purpose.
-    retried_jobs: Vec<String>,
+    expected_findings: Vec<ExpectedFinding>,
+}
+
+/// A finding that follows from how the scenario has defined a job.
+struct ExpectedFinding {
+    code: Code,
+    job: String,
 }
 
 impl<'s> LoadedCluster<'s> {
     /// One of the jobs must be due every second.
     pub fn start(servers: &'s Servers<'s>, jobs: Vec<Job>) -> Result<Self> {
-        let retried_jobs = jobs.iter().filter(|job| job.needs_retry).map(|job| job.name.clone()).collect();
-        Ok(Self { servers, workload: servers.start_workload(jobs)?, retried_jobs })
+        // A job counts as failing if the sidecar happens to look between a failed attempt and its retry.
+        let retried_jobs = jobs.iter().filter(|job| job.needs_retry);
+        let expected_findings =
+            retried_jobs.map(|job| ExpectedFinding { code: JOBS_FAILING, job: job.name.clone() }).collect();
+        Ok(Self { servers, workload: servers.start_workload(jobs)?, expected_findings })
+    }
+
+    /// Lets `status` report this code about one job.
+    pub fn allow_finding(&mut self, code: Code, job: &str) {
+        self.expected_findings.push(ExpectedFinding { code, job: job.to_owned() });
     }
 
     /// Runs `step` for each input, and adds a row to the results table. Fails if the ledger shows a lost or damaged run,
@@ -71,11 +84,11 @@ impl<'s> LoadedCluster<'s> {
         step: impl Fn(T) -> Result<()>,
     ) -> Result<()> {
         let servers = self.servers;
-        let retried_jobs = &self.retried_jobs;
+        let expected_findings = &self.expected_findings;
         let watcher = LeaderWatcher::via_service(servers)?;
         let observations = thread::scope(|scope| {
             let (keep_polling, stop) = mpsc::channel();
-            let poller = scope.spawn(move || poll_status(servers, retried_jobs, &stop));
+            let poller = scope.spawn(move || poll_status(servers, expected_findings, &stop));
             let durations = time_each(inputs, step)?;
             let ended_at = unix_time();
             let runs = self.workload.report()?;
@@ -141,10 +154,11 @@ struct StatusCalls {
 }
 
 /// Calls `dkron-ha status` until the sender of `stop` is dropped.
-fn poll_status(servers: &Servers<'_>, retried_jobs: &[String], stop: &Receiver<()>) -> StatusCalls {
-    // A job counts as failing if the sidecar happens to look between a failed attempt and its retry.
+fn poll_status(servers: &Servers<'_>, expected: &[ExpectedFinding], stop: &Receiver<()>) -> StatusCalls {
     let is_expected = |finding: &Finding| {
-        finding.code == JOBS_FAILING.to_string() && retried_jobs.iter().any(|job| finding.is_only_about(job))
+        expected
+            .iter()
+            .any(|ExpectedFinding { code, job }| finding.code == code.to_string() && finding.is_only_about(job))
     };
     let mut calls = StatusCalls::default();
     loop {

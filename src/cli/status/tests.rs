@@ -90,6 +90,7 @@ fn reports_a_rollout_for_an_outdated_pod_but_not_for_a_missing_pod() {
 fn counts_a_server_that_is_not_a_voter_as_missing() {
     let raft = ["d-0", "d-1"].map(|id| json!({"id": id, "address": "", "voter": true}));
     let crashed = ServerStatus { state: Err("not running".into()), ..server("d-2", &json!({})) };
-    let status = cluster([server("d-0", &json!({"leads": true, "raft": raft})), server("d-1", &json!({})), crashed]);
+    let follower = server("d-1", &json!({"leader": {"name": "d-0", "rpcAddr": ""}}));
+    let status = cluster([server("d-0", &json!({"leads": true, "raft": raft})), follower, crashed]);
     assert_eq!(status.headline(), "d-0 is the leader; 2 of 3 servers are voting (quorum is 2)");
 }

@@ -28,6 +28,7 @@ use crate::report::RowExt as _;
 const RESTARTS_VARIABLE: &str = "DKRON_HA_ROLLOUTS";
 const SCALED_TIMING_RESTARTS: usize = 3;
 const DEFAULT_TIMING_RESTARTS: usize = 5;
+const MAX_RESTARTS_UNTIL_FAILURE: usize = 5;
 
 /// The time that the Deployment allows a replica between SIGTERM and SIGKILL.
 const TERMINATION_GRACE_PERIOD: Duration = Duration::from_secs(110);
@@ -158,10 +159,18 @@ fn expect_no_failures(scenario: &str, timing: &Timing, restarts: usize) -> Resul
         .finish()
 }
 
+/// A request fails only if a new connection happens to go to a stopped replica, which one restart does not guarantee.
 fn expect_failures(scenario: &str, timing: &Timing) -> Result<()> {
-    let outcome = restart_under_load(timing, 1)?;
-    let row = outcome.add_measurements(Row::new(scenario, "the test detects failed requests").measure("restarts", 1));
-    row.check(!outcome.stats.failed_requests().is_empty(), "no request failed").finish()
+    let mut restarts = 0;
+    let outcome = loop {
+        restarts += 1;
+        let outcome = restart_under_load(timing, 1)?;
+        if !outcome.stats.failed_requests().is_empty() || restarts == MAX_RESTARTS_UNTIL_FAILURE {
+            break outcome;
+        }
+    };
+    let row = Row::new(scenario, "the test detects failed requests").measure("restarts", restarts);
+    outcome.add_measurements(row).check(!outcome.stats.failed_requests().is_empty(), "no request failed").finish()
 }
 
 fn restart_under_load(timing: &Timing, restarts: usize) -> Result<Outcome> {

@@ -1,6 +1,7 @@
 //! Mistakes in jobs, and around their runs.
 
 use std::net::TcpListener;
+use std::thread;
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::port::SIDECAR;
@@ -9,12 +10,13 @@ use test_support::pod_client::jobs::Executions;
 use test_support::wait::wait_until;
 use test_support::{http, pod_client};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, collapse_whitespace};
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
-use crate::scenarios::job_runs::AGENTS_MANIFEST;
+use crate::scenarios::job_recovery::run_cli;
+use crate::scenarios::job_runs::{AGENTS_MANIFEST, restart_servers};
 use crate::scenarios::jobs::{single_server, start_servers};
-use crate::scenarios::{IDLE_SCHEDULE, STARTUP_TIMEOUT};
+use crate::scenarios::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 use crate::servers::{REQUEST_TIMEOUT, Servers};
 
 use super::{FINDING_TIMEOUT, wait_for_error, wait_for_event, wait_for_output};
@@ -146,8 +148,24 @@ pub fn stuck_start_notification(cluster: &Cluster) -> Result<()> {
         // Accept the first connection and leave it open, but refuse any later one.
         let _connection = endpoint.accept()?;
         drop(endpoint);
-        crate::scenarios::job_runs::restart_servers(servers)
+        restart_servers(servers)?;
+        // The job ran on any one server. If the new leader's sidecar started after that server was replaced, it has no
+        // proof that the run has ended, and must ask the user to unblock the job.
+        wait_until("the job to run again, or `status` to ask for `jobs unblock`", FINDING_TIMEOUT, || {
+            thread::sleep(seconds(2));
+            let status = collapse_whitespace(&run_cli(servers, &["status"])?.stdout);
+            if status.contains("was replaced, and Kubernetes did not confirm that its old container stopped") {
+                return wait_for_output(servers, "jobs unblock sync", 0, &["unblocked sync"]).map(|_| Some(()));
+            }
+            Ok(runs_again(servers)?.then_some(()))
+        })
     })
+}
+
+fn runs_again(servers: &Servers<'_>) -> Result<bool> {
+    let mut executions = Executions::new();
+    pod_client::jobs::executions(servers.leader_address()?, "sync", &mut executions)?;
+    Ok(executions.values().filter(|execution| execution.success).count() > 2)
 }
 
 /// Sends one kind of notification to a port that never answers. The job must be reported, and run again after `cure`.
@@ -166,10 +184,6 @@ fn block_with_notification(
     wait_for_output(&servers, "jobs unblock sync --force", 1, &[cause])?;
 
     cure(&servers, endpoint)?;
-    wait_until("the job to run again", STARTUP_TIMEOUT, || {
-        let mut executions = Executions::new();
-        pod_client::jobs::executions(servers.leader_address()?, "sync", &mut executions)?;
-        Ok((executions.values().filter(|execution| execution.success).count() > 2).then_some(()))
-    })?;
+    wait_until("the job to run again", STARTUP_TIMEOUT, || Ok(runs_again(&servers)?.then_some(())))?;
     wait_for_output(&servers, "check", 0, &[]).map(drop)
 }

@@ -142,6 +142,22 @@ pub async fn create_paused(
     Ok(created)
 }
 
+/// Returns the one-off jobs that `plan` restores as disabled, and that dkron now has as disabled.
+///
+/// This asks dkron, because the job may have been created by an earlier attempt, or by a client that enabled it.
+///
+/// # Errors
+/// Fails if a request fails.
+pub async fn find_held(dkron: &impl DkronTransport, plan: &RestorePlan) -> Result<Vec<String>, JobError> {
+    let mut held = Vec::new();
+    for job in plan.jobs.iter().filter(|job| job.is_held) {
+        if Dkron(dkron).job_json(&job.name).await?.is_some_and(|json| pause::is_disabled_by_user(&json)) {
+            held.push(job.name.to_string());
+        }
+    }
+    Ok(held)
+}
+
 /// Enables those of `jobs` that are paused with `mark`, and returns their number. `jobs` must be in restore order.
 ///
 /// # Errors

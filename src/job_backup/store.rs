@@ -217,6 +217,17 @@ impl<'a> ClusterBackup<'a> {
         self.record.cluster_id == cluster_id && !self.record.restoring
     }
 
+    /// Returns the plan for an automatic restore of the most recent backup.
+    ///
+    /// # Errors
+    /// Fails if that list is unreadable.
+    pub fn plan_restore(&self, now: Timestamp) -> Result<RestorePlan, JobError> {
+        let mut plan = self.parse_list(Version::Latest)?;
+        let backed_up_at = self.latest().map_or(now, |latest| latest.created_at);
+        plan.hold_one_off_jobs(Unobserved { backed_up_at, now });
+        Ok(plan)
+    }
+
     /// Decides whether to back up the cluster's jobs, restore them or do nothing, and updates the in-memory Secret data
     /// to what the caller must write. Changed jobs are backed up no sooner than `min_interval` after the last backup.
     ///
@@ -235,8 +246,7 @@ impl<'a> ClusterBackup<'a> {
         let needs_restore =
             if is_same_cluster { self.record.restoring } else { live.is_new(&self.record.cluster_id, now) };
         if let Some(summary) = latest.filter(|latest| needs_restore && latest.job_count > 0) {
-            let mut plan = self.plan_restore(Version::Latest)?;
-            plan.hold_one_off_jobs(Unobserved { backed_up_at: summary.created_at, now });
+            let plan = self.plan_restore(now)?;
             self.record.cluster_id.clone_from(&live.id);
             self.record.restoring = true;
             self.save_record()?;
@@ -354,11 +364,11 @@ impl<'a> ClusterBackup<'a> {
 
     /// Whether the cluster has a job for every name in the `kept` list.
     fn has_all_kept_jobs(&self, live: &LiveCluster) -> bool {
-        let kept = self.plan_restore(Version::Kept);
+        let kept = self.parse_list(Version::Kept);
         kept.is_ok_and(|kept| kept.jobs.iter().all(|job| live.jobs.names.contains(&*job.name)))
     }
 
-    fn plan_restore(&self, version: Version) -> Result<RestorePlan, JobError> {
+    fn parse_list(&self, version: Version) -> Result<RestorePlan, JobError> {
         RestorePlan::from_gzip(self.compressed_list(version).to_vec(), list::MAX_JSON_BYTES)
     }
 

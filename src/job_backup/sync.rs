@@ -66,8 +66,8 @@ pub enum Outcome {
         /// The one-off jobs that were restored as disabled.
         held: Vec<String>,
     },
-    /// This many jobs of an interrupted restore were enabled.
-    Resumed { backup: Option<ListSummary>, enabled: usize },
+    /// This many jobs of an interrupted restore were enabled, and the one-off jobs in `held` stay disabled.
+    Resumed { backup: Option<ListSummary>, enabled: usize, held: Vec<String> },
 }
 
 /// The backup state of one leader. Create it when the scheduler has started, and drop it when leadership ends.
@@ -127,9 +127,14 @@ impl Synchronizer {
         let backup = open(&mut secret, cluster)?;
         let latest = backup.latest();
         if has_paused_jobs && backup.has_created_all_jobs(&cluster.id) {
+            // An unreadable backup must not keep the paused jobs disabled.
+            let held = match backup.plan_restore(env.now()) {
+                Ok(plan) => restore::find_held(env, &plan).await?,
+                Err(_) => Vec::new(),
+            };
             let enabled = restore::enable_listed(env, &jobs, Mark::Automatic).await?;
             self.is_restoring = false;
-            return Ok(Outcome::Resumed { backup: latest, enabled });
+            return Ok(Outcome::Resumed { backup: latest, enabled, held });
         }
 
         let ClusterIdentity { id, bootstrapped, .. } = cluster.clone();
@@ -150,14 +155,13 @@ impl Synchronizer {
             BackupAction::Restore(plan, backup) => {
                 self.is_restoring = true;
                 env.write_secret(secret).await?;
-                let created = restore_all(env, cluster, &live, &plan).await?;
+                let created = restore::create_paused(env, &plan, &live.jobs, Mark::Automatic).await?;
+                let held = restore::find_held(env, &plan).await?;
+                finish_restore(env, cluster, &plan).await?;
                 self.is_restoring = false;
                 // Rejected jobs are missing without having been deleted, so the next round must retain them.
                 self.has_synced = created.rejected.is_empty();
                 self.rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
-                let held = plan.jobs.iter().filter(|job| job.is_held).map(|job| job.name.to_string());
-                let held =
-                    held.filter(|name| !live.jobs.names.contains(name) && !self.rejected.contains(name)).collect();
                 return Ok(Outcome::Restored { backup, created, held });
             }
         };
@@ -179,20 +183,13 @@ impl Synchronizer {
     }
 }
 
-/// Creates the missing jobs of `plan`, records in the Secret that they all exist, and only then enables them.
-async fn restore_all(
-    env: &impl Environment,
-    cluster: &ClusterIdentity,
-    live: &LiveCluster,
-    plan: &RestorePlan,
-) -> Result<Created, JobError> {
-    let created = restore::create_paused(env, plan, &live.jobs, Mark::Automatic).await?;
+/// Records in the Secret that all jobs of `plan` exist, and only then enables them.
+async fn finish_restore(env: &impl Environment, cluster: &ClusterIdentity, plan: &RestorePlan) -> Result<(), JobError> {
     // Read the Secret again. All clusters in the namespace share it, so another one may have written to it by now.
     let mut secret = env.read_secret().await?;
     open(&mut secret, cluster)?.finish_restore(&cluster.id)?;
     env.write_secret(secret).await?;
-    restore::enable_paused(env, &plan.jobs, Mark::Automatic).await?;
-    Ok(created)
+    restore::enable_paused(env, &plan.jobs, Mark::Automatic).await.map(drop)
 }
 
 fn open<'a>(secret: &'a mut Secret, cluster: &'a ClusterIdentity) -> Result<ClusterBackup<'a>, JobError> {

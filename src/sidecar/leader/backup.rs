@@ -188,8 +188,7 @@ impl<'a> Backup<'a> {
             Outcome::Restored { backup, created, held } => {
                 self.set_saved(Some(backup), created.count == backup.job_count);
                 self.unreported.extend(created.rejection());
-                let held = (!held.is_empty()).then(|| list_names(held.iter().map(String::as_str)));
-                self.unreported.extend(held.map(|names| JobError::new(diagnostics::ONE_OFF_JOBS_DISABLED, names)));
+                self.unreported.extend(describe_held(&held));
                 let restored = count_of(backup.job_count.saturating_sub(created.rejected.len()), "job");
                 self.announce(
                     "JobsRestored",
@@ -197,8 +196,9 @@ impl<'a> Backup<'a> {
                 )
                 .await;
             }
-            Outcome::Resumed { backup, enabled } => {
+            Outcome::Resumed { backup, enabled, held } => {
                 self.set_saved(backup, false);
+                self.unreported.extend(describe_held(&held));
                 self.announce(
                     "JobsRestored",
                     &format!("enabled {} of an interrupted restore", count_of(enabled, "job")),
@@ -236,6 +236,11 @@ impl<'a> Backup<'a> {
         };
         self.context.warn_once(&[problem.code.to_string()], EVENT_ACTION, reason, &problem.to_string()).await
     }
+}
+
+fn describe_held(names: &[String]) -> Option<JobError> {
+    let detail = list_names(names.iter().map(String::as_str));
+    (!names.is_empty()).then(|| JobError::new(diagnostics::ONE_OFF_JOBS_DISABLED, detail))
 }
 
 fn describe_retained(retained: &Retained) -> JobError {

@@ -95,6 +95,31 @@ async fn enables_no_job_until_the_secret_records_that_all_exist() {
 }
 
 #[tokio::test]
+async fn names_the_disabled_one_off_job_whichever_pass_was_interrupted() {
+    let one_off = |name: &str| json!({"name": name, "schedule": "@every 1h", "ephemeral": true});
+    for (secret_writes_left, job_limit, message) in
+        [(Some(1), None, "restored 22 jobs"), (None, Some(22), "enabled 20 jobs of an interrupted restore")]
+    {
+        let fixture = Fixture::with_backup().await;
+        fixture.dkron().api.jobs.extend(parse_jobs([one_off("lost"), one_off("registered-again")]));
+        fixture.wait_for_backup(22).await;
+
+        fixture.kubernetes.state().secret_writes_left = secret_writes_left;
+        let young_id = id_of_cluster_aged(Duration::from_secs(30));
+        let dkron = FakeDkron::with_jobs(&young_id, parse_jobs([one_off("registered-again")]));
+        fixture.replace_dkron(FakeDkron { job_limit, ..dkron }).await;
+        fixture.wait_for_event("JobsCopyFailed", "DKHA-407").await;
+        assert!(fixture.dkron().job("lost").disabled);
+
+        fixture.kubernetes.state().secret_writes_left = None;
+        fixture.dkron().job_limit = None;
+        fixture.wait_for_event("JobsRestored", message).await;
+        let only_the_lost_job = format!("DKHA-409: {}: lost;", diagnostics::ONE_OFF_JOBS_DISABLED.title());
+        fixture.wait_for_event("JobsNotRestored", &only_the_lost_job).await;
+    }
+}
+
+#[tokio::test]
 async fn does_not_restore_into_an_adopted_cluster() {
     // An adopted cluster is one that dkron bootstrapped without the wrapper. Its ID is the StatefulSet's UID.
     let fixture = Fixture::with_backup().await;

@@ -19,7 +19,8 @@
 //!   normal rotation. A replica that has none makes a new CA current at once. Either way, the built-in CAs in the
 //!   `caBundle` become previous CAs, because other replicas may still serve certificates from them.
 //! - If the CA of a trusted serving certificate is removed from the Secret, the replica that serves the certificate
-//!   adds the CA back. It does not publish a bundle without that CA.
+//!   adds the CA back. It does not publish a bundle without that CA. A replica that has just started cannot know which
+//!   CAs are in use. If the Secret has none of the built-in CAs in the `caBundle`, it adds them all.
 //! - If the Secret needs an update but is immutable, or the API server rejects the update as invalid, the Secret is
 //!   deleted and created again.
 //!
@@ -37,7 +38,6 @@
 //! [`PROPAGATION_DELAY`]: super::trust_timer::PROPAGATION_DELAY
 
 use std::cmp::Reverse;
-use std::iter;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -71,9 +71,6 @@ pub struct Rotation {
     service: String,
     namespace: String,
     jitter: Jitter,
-    /// The CA that this replica generated at startup to sign its first certificate. It is written to the CA Secret only
-    /// if the replica has found no other built-in CA, either in the Secret or in the `caBundle`.
-    startup_ca: Arc<CertificateAuthority>,
     /// The CAs from the last usable version of the Secret.
     cas: Option<CaSet>,
     serving: IssuedLeaf,
@@ -105,19 +102,18 @@ pub struct Rotation {
 
 impl Rotation {
     /// Creates the state of a replica that starts behind the Service `service` in `namespace`. The replica has a
-    /// certificate to serve right away, although the API server does not trust it yet.
+    /// certificate to serve right away, from a temporary CA that the API server never trusts.
     ///
     /// # Errors
     /// Fails if the system provides no randomness.
     pub fn new(service: &str, namespace: &str, now: SystemTime, jitter: Jitter) -> Result<Self, IssueError> {
-        let startup_ca = Arc::new(CertificateAuthority::create(CA_COMMON_NAME, now, BUILT_IN_CA_LIFETIME)?);
+        let temporary_ca = CertificateAuthority::create(CA_COMMON_NAME, now, BUILT_IN_CA_LIFETIME)?;
         let hosts = required_hosts(service, namespace, &WebhookConfigState::Absent);
-        let serving = IssuedLeaf::new(&startup_ca, hosts, now)?;
+        let serving = IssuedLeaf::new(&temporary_ca, hosts, now)?;
         Ok(Self {
             service: service.into(),
             namespace: namespace.into(),
             jitter,
-            startup_ca,
             cas: None,
             serving,
             candidate: None,
@@ -173,7 +169,7 @@ impl Rotation {
             && matches!(update_reason, None | Some(UpdateReason::RenewalDue | UpdateReason::PromoteNext));
         if is_secret_usable
             && let Some(config) = config.present()
-            && !self.is_serving_ca_missing(config, now.wall)
+            && self.missing_cas(config, now.wall).is_empty()
             && let Some(step) = self.plan_publish(config, now.monotonic)
         {
             return Ok(step);
@@ -205,9 +201,7 @@ impl Rotation {
     fn track_trust(&mut self, config: &WebhookConfigState, now: SystemTime) {
         let Some(config) = config.present() else { return };
         self.was_ever_trusted |= config.verify(&self.serving.cert, now).is_ok();
-        let is_valid = |ca: &&CertificateDer<'_>| CaInfo::parse(ca).is_ok_and(|ca| ca.validity.is_valid_at(now));
-        self.initially_trusted
-            .get_or_insert_with(|| built_in_cas(config).certificates().iter().filter(is_valid).cloned().collect());
+        self.initially_trusted.get_or_insert_with(|| valid_built_in_cas(config, now));
     }
 
     /// Loads the CAs from the CA Secret into `self.cas`, if they are usable. If the Secret needs an update, returns the
@@ -311,11 +305,19 @@ impl Rotation {
         Some(Arc::clone(&self.serving.cert))
     }
 
-    /// Whether the API server trusts the serving certificate, but the CA Secret lacks the CA that signed it. Replacing
-    /// the `caBundle` with the Secret's CAs would then make the API server reject this replica.
-    fn is_serving_ca_missing(&self, config: &WebhookConfig, now: SystemTime) -> bool {
-        let is_missing = self.cas.as_ref().is_some_and(|cas| !cas.bundle().contains(&self.serving.issuer));
-        is_missing && config.verify(&self.serving.cert, now).is_ok()
+    /// Returns the CAs that the Secret lacks, although the `caBundle` has them and a replica may serve a certificate
+    /// from them. Replacing the `caBundle` with the Secret's CAs would make the API server reject that replica.
+    fn missing_cas(&self, config: &WebhookConfig, now: SystemTime) -> Vec<CertificateDer<'static>> {
+        let Some(stored) = self.cas.as_ref().map(CaSet::bundle) else { return Vec::new() };
+        let in_use = if config.verify(&self.serving.cert, now).is_ok() {
+            vec![self.serving.issuer.clone()]
+        } else if self.was_ever_trusted {
+            // Something has overwritten the `caBundle`, so its CAs are not worth keeping.
+            Vec::new()
+        } else {
+            valid_built_in_cas(config, now).certificates().to_vec()
+        };
+        if in_use.iter().any(|ca| stored.contains(ca)) { Vec::new() } else { in_use }
     }
 
     /// Returns the step that writes the Secret's CAs to the `caBundle`, unless they are already there or
@@ -363,10 +365,16 @@ impl Rotation {
                 (cas.promoted().unwrap_or_else(|| cas.clone()), UpdateReason::PromoteNext)
             }
             (Some(reason), ..) => (self.cas_with_new_ca(config, now)?, reason),
-            (None, Some(config), Some(cas)) if self.is_serving_ca_missing(config, now) => {
-                let previous = iter::once(&self.serving.issuer).chain(cas.previous()).cloned();
-                let repaired = CaSet::new(Arc::clone(cas.current()), previous).with_next(cas.next().cloned());
-                (repaired, UpdateReason::ServingCaMissing)
+            (None, Some(config), Some(cas)) => {
+                let missing = self.missing_cas(config, now);
+                if missing.is_empty() {
+                    return Ok(None);
+                }
+                // A current CA that is not published yet is also stored as the next CA, so that replicas wait for it.
+                let unpublished = Some(cas.current()).filter(|ca| !is_in_every_bundle(config, ca.certificate()));
+                let previous = missing.into_iter().chain(cas.previous().iter().cloned());
+                let repaired = CaSet::new(Arc::clone(cas.current()), previous);
+                (repaired.with_next(cas.next().or(unpublished).cloned()), UpdateReason::ServingCaMissing)
             }
             _ => return Ok(None),
         };
@@ -380,12 +388,9 @@ impl Rotation {
     /// Returns the set of CAs to store in the CA Secret, with a new CA added. If this replica knows a valid current CA,
     /// the new CA becomes the next CA, which does not sign yet. Otherwise it becomes the current CA at once.
     fn cas_with_new_ca(&self, config: &WebhookConfigState, now: SystemTime) -> Result<CaSet, IssueError> {
-        let is_first_ca = self.cas.is_none() && self.initially_trusted.as_ref().is_none_or(Bundle::is_empty);
-        let new_ca = if is_first_ca {
-            Arc::clone(&self.startup_ca)
-        } else {
-            Arc::new(CertificateAuthority::create(CA_COMMON_NAME, now, BUILT_IN_CA_LIFETIME)?)
-        };
+        let is_first_ca =
+            self.cas.is_none() && config.present().is_none_or(|config| valid_built_in_cas(config, now).is_empty());
+        let new_ca = Arc::new(CertificateAuthority::create(CA_COMMON_NAME, now, BUILT_IN_CA_LIFETIME)?);
         let previous = self.cas_to_keep_trusted(config, now);
         let valid_current = self.cas.as_ref().map(CaSet::current).filter(|ca| ca.validity().is_valid_at(now));
         Ok(match valid_current {
@@ -444,6 +449,11 @@ fn built_in_cas(config: &WebhookConfig) -> Bundle {
     let certificates =
         config.webhooks.iter().flat_map(|webhook| Bundle::from_pem(&webhook.ca_bundle).certificates().to_vec());
     certificates.filter(|ca| CaInfo::parse(ca).is_ok_and(|ca| ca.common_name == CA_COMMON_NAME)).collect()
+}
+
+fn valid_built_in_cas(config: &WebhookConfig, now: SystemTime) -> Bundle {
+    let is_valid = |ca: &&CertificateDer<'_>| CaInfo::parse(ca).is_ok_and(|ca| ca.validity.is_valid_at(now));
+    built_in_cas(config).certificates().iter().filter(is_valid).cloned().collect()
 }
 
 fn is_in_every_bundle(config: &WebhookConfig, ca: &CertificateDer<'_>) -> bool {

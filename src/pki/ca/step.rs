@@ -86,7 +86,7 @@ pub enum UpdateReason {
     /// for every API server to trust it, or because the current CA is no longer valid.
     #[error("the next CA becomes the current CA")]
     PromoteNext,
-    /// The CA that signed this replica's serving certificate is missing from the Secret, and must be added back as a
+    /// A CA that may have signed a replica's serving certificate is missing from the Secret, and must be added back as a
     /// previous CA so that it stays trusted. The CA that signs new certificates does not change.
     #[error("a CA whose certificates are still in use was missing from the Secret")]
     ServingCaMissing,

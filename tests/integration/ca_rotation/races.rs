@@ -34,6 +34,15 @@ fn racing_replicas_never_break_each_others_certificates() {
     );
 }
 
+/// In these schedules the Secret is lost during the first installation, and a replica that has not seen the first
+/// `caBundle` creates another CA.
+#[test]
+fn a_second_first_ca_does_not_replace_the_published_one() {
+    for seed in [88, 574, 680, 819, 901, 948] {
+        run_schedule(seed, &mut Duration::default());
+    }
+}
+
 /// Runs and checks the random sequence of faults that `seed` determines.
 fn run_schedule(seed: u64, slowest_recovery: &mut Duration) -> Cluster {
     let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 2, seed);

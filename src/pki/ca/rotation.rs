@@ -20,7 +20,8 @@
 //!   `caBundle` become previous CAs, because other replicas may still serve certificates from them.
 //! - If the CA of a trusted serving certificate is removed from the Secret, the replica that serves the certificate
 //!   adds the CA back. It does not publish a bundle without that CA. A replica that has just started cannot know which
-//!   CAs are in use. If the Secret has none of the built-in CAs in the `caBundle`, it adds them all.
+//!   CAs are in use. If another built-in CA has displaced all of those in the `caBundle` from the Secret, it adds them
+//!   back. It leaves a Secret with the user's own CA alone.
 //! - If the Secret needs an update but is immutable, or the API server rejects the update as invalid, the Secret is
 //!   deleted and created again.
 //!
@@ -308,15 +309,16 @@ impl Rotation {
     /// Returns the CAs that the Secret lacks, although the `caBundle` has them and a replica may serve a certificate
     /// from them. Replacing the `caBundle` with the Secret's CAs would make the API server reject that replica.
     fn missing_cas(&self, config: &WebhookConfig, now: SystemTime) -> Vec<CertificateDer<'static>> {
-        let Some(stored) = self.cas.as_ref().map(CaSet::bundle) else { return Vec::new() };
+        let Some(cas) = &self.cas else { return Vec::new() };
         let in_use = if config.verify(&self.serving.cert, now).is_ok() {
             vec![self.serving.issuer.clone()]
-        } else if self.was_ever_trusted {
-            // Something has overwritten the `caBundle`, so its CAs are not worth keeping.
+        } else if self.was_ever_trusted || !is_built_in(cas.current().certificate()) {
+            // Something has overwritten the `caBundle`, or the user has replaced its CAs with their own.
             Vec::new()
         } else {
             valid_built_in_cas(config, now).certificates().to_vec()
         };
+        let stored = cas.bundle();
         if in_use.iter().any(|ca| stored.contains(ca)) { Vec::new() } else { in_use }
     }
 
@@ -370,8 +372,9 @@ impl Rotation {
                 if missing.is_empty() {
                     return Ok(None);
                 }
-                // A current CA that is not published yet is also stored as the next CA, so that replicas wait for it.
-                let unpublished = Some(cas.current()).filter(|ca| !is_in_every_bundle(config, ca.certificate()));
+                // A built-in CA that is not published yet is also stored as the next CA, so that replicas wait for it.
+                let unpublished = Some(cas.current())
+                    .filter(|ca| is_built_in(ca.certificate()) && !is_in_every_bundle(config, ca.certificate()));
                 let previous = missing.into_iter().chain(cas.previous().iter().cloned());
                 let repaired = CaSet::new(Arc::clone(cas.current()), previous);
                 (repaired.with_next(cas.next().or(unpublished).cloned()), UpdateReason::ServingCaMissing)
@@ -448,7 +451,11 @@ impl Rotation {
 fn built_in_cas(config: &WebhookConfig) -> Bundle {
     let certificates =
         config.webhooks.iter().flat_map(|webhook| Bundle::from_pem(&webhook.ca_bundle).certificates().to_vec());
-    certificates.filter(|ca| CaInfo::parse(ca).is_ok_and(|ca| ca.common_name == CA_COMMON_NAME)).collect()
+    certificates.filter(is_built_in).collect()
+}
+
+fn is_built_in(ca: &CertificateDer<'_>) -> bool {
+    CaInfo::parse(ca).is_ok_and(|ca| ca.common_name == CA_COMMON_NAME)
 }
 
 fn valid_built_in_cas(config: &WebhookConfig, now: SystemTime) -> Bundle {

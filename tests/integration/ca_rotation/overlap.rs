@@ -1,11 +1,13 @@
 //! During a rotation, the old and the new CA must both be trusted. Each test covers one rule that this depends on.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use dkron_ha::pki::Jitter;
-use dkron_ha::pki::ca::ca_set::MAX_PREVIOUS_CAS;
+use dkron_ha::pki::ca::ca_set::{CaSet, MAX_PREVIOUS_CAS};
+use dkron_ha::pki::ca::rotation::{BUILT_IN_CA_LIFETIME, CA_COMMON_NAME};
 use dkron_ha::pki::ca::step::{ObservedState, SecretState, Step, StoredSecret};
 use dkron_ha::pki::ca::{Rotation, WebhookConfigState};
+use dkron_ha::pki::{CertificateAuthority, Jitter};
 
 use crate::api_server::{MockApiServer, NAMESPACE, SERVICE};
 use crate::cluster::Cluster;
@@ -43,6 +45,36 @@ fn a_replica_that_missed_a_ca_keeps_it_in_the_bundle() {
     assert_eq!(cluster.counts.forced_cas, 2, "{}", cluster.event_log());
     assert!(cluster.trust_losses.is_empty(), "{:#?}\n{}", cluster.trust_losses, cluster.event_log());
     assert!(cluster.failed_handshakes.is_empty(), "{:#?}\n{}", cluster.failed_handshakes, cluster.event_log());
+}
+
+/// Starts two replicas that find a built-in CA in the `caBundle`, and only another CA, named `name`, in the Secret.
+/// Returns the CAs in the Secret once the replicas have settled.
+fn start_with_displaced_ca(name: &str) -> CaSet {
+    let create_ca = |name| {
+        CertificateAuthority::create(name, wall_clock(Duration::ZERO, 0), BUILT_IN_CA_LIFETIME)
+            .expect("failed to create a CA")
+    };
+    let published = create_ca(CA_COMMON_NAME);
+    let stored = CaSet::new(Arc::new(create_ca(name)), []);
+    let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 1, 1);
+    cluster.edit(|api| api.edit_ca_bundles(|_, ca_bundle| *ca_bundle = published.certificate_pem().into()));
+    cluster.edit(|api| api.edit_secret(|secret| stored.write_to(&mut secret.data)));
+    cluster.start_replicas(2);
+    cluster.run_for(4 * MINUTE);
+    assert!(cluster.is_healthy() && cluster.failed_handshakes.is_empty(), "{}", cluster.event_log());
+    let settled = cluster.api.stored_cas().expect("the Secret has no CA");
+    assert_eq!(settled.current().certificate(), stored.current().certificate());
+    settled
+}
+
+#[test]
+fn a_new_replica_keeps_a_published_ca_that_another_built_in_ca_has_displaced() {
+    assert_eq!(start_with_displaced_ca(CA_COMMON_NAME).previous().len(), 1);
+}
+
+#[test]
+fn a_new_replica_adds_no_ca_to_the_users_own() {
+    assert_eq!(start_with_displaced_ca("the user's CA").previous().len(), 0);
 }
 
 #[test]

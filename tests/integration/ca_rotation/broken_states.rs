@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use dkron_ha::pki::CertificateAuthority;
 use dkron_ha::pki::ca::ca_set::{CURRENT_CERTIFICATE, CURRENT_KEY, PREVIOUS_CERTIFICATES, SecretData};
-use dkron_ha::pki::ca::rotation::{BUILT_IN_CA_LIFETIME, CA_COMMON_NAME};
 use dkron_ha::pki::ca::webhook_config::{Webhook, WebhookConfig};
 use dkron_ha::pki::issue::LEAF_LIFETIME;
 
 use crate::api_server::{HOST, MockApiServer};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, create_ca, create_named_ca};
 use crate::replica::wall_clock;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -21,12 +20,6 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Puts a cluster into a broken state.
 type Damage = fn(&mut Cluster);
-
-/// Creates a CA as of `day_offset` days after the start of the simulation. A negative offset gives an old CA.
-fn create_ca(day_offset: i64) -> CertificateAuthority {
-    let created_at = wall_clock(Duration::ZERO, day_offset * 24 * 60 * 60);
-    CertificateAuthority::create(CA_COMMON_NAME, created_at, BUILT_IN_CA_LIFETIME).expect("failed to create a CA")
-}
 
 /// Sets these keys of the Secret, and creates the Secret if it is missing.
 fn write_secret(cluster: &mut Cluster, entries: &[(&str, &str)]) {
@@ -114,10 +107,7 @@ const AT_STARTUP: &[(&str, Damage)] = &[
     }),
     ("caBundle with garbage", |cluster| write_ca_bundles(cluster, "garbage")),
     ("caBundle of an unrelated CA", |cluster| {
-        let now = wall_clock(Duration::ZERO, 0);
-        let unrelated =
-            CertificateAuthority::create("unrelated CA", now, BUILT_IN_CA_LIFETIME).expect("failed to create a CA");
-        write_ca_bundles(cluster, unrelated.certificate_pem());
+        write_ca_bundles(cluster, create_named_ca("unrelated CA", 0).certificate_pem());
     }),
     ("caBundle of a CA whose Secret is gone", |cluster| write_ca_bundles(cluster, create_ca(0).certificate_pem())),
     ("webhook configuration created late", |cluster| {

@@ -106,14 +106,9 @@ impl Cluster {
     /// replica.
     pub fn store_aged_ca(&mut self, age_days: u64, previous_count: usize) {
         let age_days = i64::try_from(age_days).expect("the age fits into an i64");
-        let create_ca = |age_days: i64| {
-            let created_at = wall_clock(Duration::ZERO, -age_days * 24 * 60 * 60);
-            CertificateAuthority::create(CA_COMMON_NAME, created_at, BUILT_IN_CA_LIFETIME)
-                .expect("failed to create a CA")
-        };
         let previous =
-            (1..).take(previous_count).map(|extra_days| create_ca(age_days + extra_days).certificate().clone());
-        let cas = CaSet::new(Arc::new(create_ca(age_days)), previous);
+            (1..).take(previous_count).map(|extra_days| create_ca(-age_days - extra_days).certificate().clone());
+        let cas = CaSet::new(Arc::new(create_ca(-age_days)), previous);
         self.edit(|api| api.edit_secret(|secret| cas.write_to(&mut secret.data)));
     }
 
@@ -349,6 +344,16 @@ impl Cluster {
             }
         }
     }
+}
+
+/// Creates a built-in CA as of `day_offset` days after the start of the simulation. A negative offset gives an old CA.
+pub fn create_ca(day_offset: i64) -> CertificateAuthority {
+    create_named_ca(CA_COMMON_NAME, day_offset)
+}
+
+pub fn create_named_ca(name: &str, day_offset: i64) -> CertificateAuthority {
+    let created_at = wall_clock(Duration::ZERO, day_offset * 24 * 60 * 60);
+    CertificateAuthority::create(name, created_at, BUILT_IN_CA_LIFETIME).expect("failed to create a CA")
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dkron_ha::pki::Jitter;
 use dkron_ha::pki::ca::ca_set::{CaSet, MAX_PREVIOUS_CAS};
-use dkron_ha::pki::ca::rotation::{BUILT_IN_CA_LIFETIME, CA_COMMON_NAME};
+use dkron_ha::pki::ca::rotation::CA_COMMON_NAME;
 use dkron_ha::pki::ca::step::{ObservedState, SecretState, Step, StoredSecret};
 use dkron_ha::pki::ca::{Rotation, WebhookConfigState};
-use dkron_ha::pki::{CertificateAuthority, Jitter};
 
 use crate::api_server::{MockApiServer, NAMESPACE, SERVICE};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, create_ca, create_named_ca};
 use crate::replica::{read_clocks, wall_clock};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -50,12 +50,8 @@ fn a_replica_that_missed_a_ca_keeps_it_in_the_bundle() {
 /// Starts two replicas that find a built-in CA in the `caBundle`, and only another CA, named `name`, in the Secret.
 /// Returns the CAs in the Secret once the replicas have settled.
 fn start_with_displaced_ca(name: &str) -> CaSet {
-    let create_ca = |name| {
-        CertificateAuthority::create(name, wall_clock(Duration::ZERO, 0), BUILT_IN_CA_LIFETIME)
-            .expect("failed to create a CA")
-    };
-    let published = create_ca(CA_COMMON_NAME);
-    let stored = CaSet::new(Arc::new(create_ca(name)), []);
+    let published = create_ca(0);
+    let stored = CaSet::new(Arc::new(create_named_ca(name, 0)), []);
     let mut cluster = Cluster::new(MockApiServer::freshly_installed(), 1, 1);
     cluster.edit(|api| api.edit_ca_bundles(|_, ca_bundle| *ca_bundle = published.certificate_pem().into()));
     cluster.edit(|api| api.edit_secret(|secret| stored.write_to(&mut secret.data)));

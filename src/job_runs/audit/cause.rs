@@ -85,7 +85,7 @@ impl JobAudit<'_> {
         self.audit.gaps.iter().find(|gap| due.trigger == Trigger::Schedule && gap.was_idle_at(due.at))
     }
 
-    pub(super) fn had_no_node(&self, due: &Due<'_>, cause: Cause) -> bool {
+    fn had_no_node(&self, due: &Due<'_>, cause: Cause) -> bool {
         due.trigger == Trigger::Schedule && cause == Cause::NoNode && self.audit.nodes.had_no_node(self.job, due.at)
     }
 

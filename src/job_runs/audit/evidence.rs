@@ -32,7 +32,7 @@ impl JobAudit<'_> {
         let is_unread = history.is_none() && !is_plain();
         let unread_since = if due.trigger == Trigger::Schedule { due.at } else { self.checked_until() };
         let age = |time| self.audit.now.duration_since(self.scheduler_start().into_iter().fold(time, Timestamp::max));
-        let is_pending = self.may_still_start(due, cause)
+        let is_pending = self.may_still_start(due)
             || (obstacle == Some(Obstacle::Unexamined) && age(due.at) < MAX_PROOF_DELAY)
             || (is_unread && age(unread_since) < MAX_READ_DELAY);
         let is_excused = obstacle == Some(Obstacle::RunInProgress) || self.may_predate_job(due);

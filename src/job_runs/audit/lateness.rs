@@ -13,9 +13,8 @@ use crate::job_runs::schedule::Schedule;
 /// unresponsive node for 47 s.
 const MAX_LATENESS: SignedDuration = SignedDuration::from_secs(55);
 
-/// The same if dkron cannot be trying to reach a node: the job had none, or an earlier scheduler should have dispatched the
-/// run and no node has failed since. It is long enough for Serf to notice such a failure, and for the check of `forbid` to
-/// give up on a dead server.
+/// The same if an earlier scheduler should have dispatched the run, and no node has failed since. It is long enough for Serf
+/// to notice such a failure, and for the check of `forbid` to give up on a dead server.
 const SHORT_LATENESS: SignedDuration = SignedDuration::from_secs(12);
 
 /// How much each job that is due at the same time can delay a run. With 10,000 jobs, a dispatch takes dkron that long.
@@ -61,7 +60,7 @@ impl Backlog {
 }
 
 impl JobAudit<'_> {
-    pub(super) fn may_still_start(&self, due: &Due<'_>, cause: Cause) -> bool {
+    pub(super) fn may_still_start(&self, due: &Due<'_>) -> bool {
         let Audit { nodes, dispatch_limit, .. } = *self.audit;
         // The job list is part of the evidence, so it has to be newer than any start too.
         let now = self.audit.jobs.read_at;
@@ -82,9 +81,10 @@ impl JobAudit<'_> {
         let has_lost_node = || nodes.explain(self.job, due.at) == Some(Cause::NodeGone);
         let lateness = if self.idle_gap(due).is_some() {
             return false;
-        } else if (Some(active_at) <= self.scheduler_start() && !has_lost_node()) || self.had_no_node(due, cause) {
+        } else if Some(active_at) <= self.scheduler_start() && !has_lost_node() {
             SHORT_LATENESS
         } else {
+            // This also holds if no node was seen. dkron may have chosen one that was alive only between two reads.
             dispatch_limit
         };
         now < active_at + due.backoff() + lateness + self.audit.backlog.delay

@@ -157,7 +157,7 @@ impl NodeHistory {
         self.watched_since.is_some_and(|since| since <= time) && time <= self.last_read
     }
 
-    /// Whether it is certain that dkron had no node to choose for a run at `time`.
+    /// Whether this leader saw no node for the job in the reads before and after `time`.
     pub fn had_no_node(&self, job: &Job, time: Timestamp) -> bool {
         self.was_watching_at(time) && !self.stays_for(job).any(|stay| stay.may_cover(time))
     }

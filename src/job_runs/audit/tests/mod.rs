@@ -175,14 +175,11 @@ fn a_run_in_a_gap_is_reported_at_once_unless_a_scheduler_may_have_dispatched_it(
 }
 
 #[test]
-fn does_not_wait_long_for_a_run_that_had_no_node_to_go_to() {
-    let result = |now, reads| Case { until: 55, now, nodes: nodes(reads), ..Case::new(at_50(), []) }.result();
-    assert_eq!(result(61, &[(48, ""), (53, ""), (58, "a")]), "50?");
-    assert_eq!(result(63, &[(48, ""), (53, ""), (58, "a")]), "1 50-50 NoNode");
-    // In each of these cases dkron may have chosen a node, and may still be trying to reach it.
-    assert_eq!(result(63, &[(48, "a"), (53, "")]), "50?");
-    assert_eq!(result(63, &[(48, ""), (53, "a")]), "50?");
-    assert_eq!(result(63, &[(53, ""), (58, "")]), "50?");
+fn waits_for_a_run_that_seems_to_have_had_no_node() {
+    // dkron may have chosen a node that was alive only between two reads, and may reach it now that it is back.
+    let reads = [(48, ""), (53, ""), (58, "a")];
+    let result = |now| Case { until: 55, now, nodes: nodes(&reads), ..Case::new(at_50(), []) }.result();
+    assert_eq!([result(63), result(104), result(106)], ["50?", "50?", "1 50-50 NoNode"]);
 }
 
 #[test]

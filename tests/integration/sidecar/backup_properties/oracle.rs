@@ -202,9 +202,9 @@ impl Oracle {
         }
     }
 
-    /// Allows the jobs that the cluster now lacks to end up in `kept`.
-    pub fn allow_missing_in_kept(&mut self, cluster: &Jobs, now: Duration) {
-        for name in self.protected.clone().iter().filter(|name| !cluster.contains_key(*name)) {
+    /// Allows the jobs that are not in `existing` to end up in `kept`.
+    pub fn allow_missing_in_kept(&mut self, existing: &BTreeSet<String>, now: Duration) {
+        for name in self.protected.clone().difference(existing) {
             self.allow_in_kept(name, now);
         }
     }

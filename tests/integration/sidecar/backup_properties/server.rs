@@ -228,6 +228,10 @@ impl Environment for Server<'_> {
             self.log(world, "fails to write the Secret");
             return Err(JobError::transient("the Secret was not written"));
         }
+        if world.is_too_old_for_a_restore() {
+            // A job that a client has created since this server listed the jobs belongs to the next backup.
+            world.oracle.allow_missing_in_kept(&lock(&self.reads).listed, world.now);
+        }
         if !world.has(Defect::SecretWritesAreDropped) {
             world.secret.write(secret);
         }

@@ -175,10 +175,12 @@ impl World {
     pub fn advance_clock(&mut self, duration: Duration) {
         self.log(format!("{} s pass", duration.as_secs()));
         self.now += duration;
-        if self.now >= self.disks.bootstrapped_at + DAY && self.secret.record.cluster_id != self.disks.cluster_id {
-            self.oracle.allow_missing_in_kept(&self.disks.api.jobs, self.now);
-        }
         self.oracle.clock_advanced(self.now);
+    }
+
+    /// Whether the cluster is a day old, and the backup is still that of another cluster.
+    pub fn is_too_old_for_a_restore(&self) -> bool {
+        self.now >= self.disks.bootstrapped_at + DAY && self.secret.record.cluster_id != self.disks.cluster_id
     }
 
     pub fn touch_secret(&mut self) {
@@ -215,7 +217,7 @@ impl World {
         let index = if self.random.bool() { newest } else { self.random.usize(..=newest) };
         self.log(format!("the volumes are rolled back to snapshot {index}"));
         self.replace_disks(self.snapshots[index].clone());
-        self.oracle.allow_missing_in_kept(&self.disks.api.jobs, self.now);
+        self.oracle.allow_missing_in_kept(&self.disks.api.jobs.keys().cloned().collect(), self.now);
         true
     }
 

@@ -158,9 +158,10 @@ pub fn start_uninjected<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Serv
 pub fn wait_for_leader(servers: &Servers<'_>, timeout: Duration) -> Result<Ipv4Addr> {
     wait_until("all three servers to know a leader", timeout, || {
         let addresses: Vec<Ipv4Addr> = servers.list()?.iter().filter_map(|server| server.address).collect();
-        let knows_leader = |address: &Ipv4Addr| pod_client::leader(*address, REQUEST_TIMEOUT).is_some();
-        let all_know_leader = addresses.len() == 3 && addresses.iter().all(knows_leader);
-        Ok(addresses.into_iter().find(|address| is_leader(*address)).filter(|_| all_know_leader))
+        let all_follow =
+            |leader| addresses.iter().all(|address| pod_client::follows(*address, leader, REQUEST_TIMEOUT));
+        let leader = addresses.iter().copied().find(|address| is_leader(*address));
+        Ok(leader.filter(|leader| addresses.len() == 3 && all_follow(*leader)))
     })
 }
 

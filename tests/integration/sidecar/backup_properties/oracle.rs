@@ -148,6 +148,10 @@ impl Oracle {
         let is_allowed = write.is_manual || is_race || !self.backed_up_deletions.contains(name);
         self.require(is_allowed, Property::NoDeletionIsUndone, || format!("{name} was created again"));
         self.job_exists(name);
+        if is_race && !write.job.disabled {
+            // The POST was meant to enable the job that a client has just deleted, so it does not come from the backup.
+            return;
+        }
         let children = write.source.values().filter(|child| child.parent_job == *name && !child.disabled);
         let children = children.map(|child| child.name.clone());
         let is_expected = |child: &String| (write.is_manual && !is_race) || !self.deleted.contains(child);

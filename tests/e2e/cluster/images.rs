@@ -74,13 +74,16 @@ impl Images {
     }
 }
 
-/// Whether an OCI archive has the annotation from which containerd takes an image's full name. `image/pack` writes it,
-/// but buildah does not.
+/// Whether containerd finds the image's full name in an OCI archive. If so, the same name must not be passed to the import,
+/// which would then fail.
 fn has_containerd_name(archive: &Path) -> Result<bool> {
     let output = Command::new("tar").arg("-xOf").arg(archive).arg("index.json").output().context("running tar")?;
     ensure!(output.status.success(), "{} is not an OCI archive: it has no index.json", archive.display());
     let index: Value = serde_json::from_slice(&output.stdout).context("parsing the image's index.json")?;
-    Ok(index["manifests"][0]["annotations"]["io.containerd.image.name"].is_string())
+    let annotations = &index["manifests"][0]["annotations"];
+    // buildah puts the name into the OCI annotation, and `image/pack` into containerd's own.
+    let has_full_name = annotations["org.opencontainers.image.ref.name"] == qualified_name(DKRON_HA);
+    Ok(has_full_name || annotations["io.containerd.image.name"].is_string())
 }
 
 /// Expands a short Docker Hub name, which the kubelet does by itself but `ctr` does not.

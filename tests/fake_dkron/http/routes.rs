@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use super::message::{Request, Response};
@@ -16,7 +17,8 @@ use crate::rpc_server::PARENT_NOT_FOUND_ERROR;
 use crate::version::MajorVersion;
 
 pub fn handle_request(node: &Arc<Node>, request: &Request) -> Response {
-    let segments: Vec<&str> = request.path.trim_start_matches('/').split('/').collect();
+    let path = percent_decode_str(&request.path).decode_utf8_lossy();
+    let segments: Vec<&str> = path.trim_start_matches('/').split('/').collect();
     match (request.method.as_str(), segments.as_slice()) {
         ("GET", ["health"]) => Response::json(200, &json!({"status": "healthy"}), false).without_whom_header(),
         ("GET", ["debug", "vars"]) => debug_variables(node),

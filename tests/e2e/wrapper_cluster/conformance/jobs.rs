@@ -106,6 +106,7 @@ fn records_a_failed_command(subject: &Subject) -> Result<(), Failed> {
     assert!(output.contains("exit status 3") && output.contains("hello"), "{output}");
     let job = node.get("/v1/jobs/bad").ok_or("no response")?.json_or_null();
     assert_eq!((&job["status"], &job["error_count"]), (&"failed".into(), &1.into()));
+    assert_eq!(stored_job(&node, "b%61d")?["name"], "bad", "a name in a path is percent-decoded");
     let deleted = node.request("DELETE", "/v1/jobs/bad", "");
     let deleted_again = node.request("DELETE", "/v1/jobs/bad", "");
     assert_eq!(

@@ -254,6 +254,8 @@ pub mod path {
     /// The route on which a wrapper lists what could be a run of one job in its container. The job's name follows this
     /// prefix.
     pub const RUNS: &str = "/v1/runs/";
+    /// The route on which a wrapper lists what its dkron has logged about job runs.
+    pub const RUN_LOG: &str = "/v1/run-log";
     /// The route on which a wrapper serves a time zone file of its container. The zone's name follows this prefix, and is
     /// empty for the local zone.
     pub const ZONES: &str = "/v1/zones/";

@@ -20,7 +20,8 @@
 //! | [`notices`] | selects the log messages that become Kubernetes Events | none |
 //! | [`http_server`] | serves the wrapper's state, probes and metrics | sockets |
 //! | `process` | starts, signals and inspects dkron, its subcommands and its jobs | processes, files |
-//! | `crash` | finds out why dkron has crashed | pipes, files |
+//! | [`output`] | relays dkron's output, and records what it says about job runs | pipes |
+//! | `crash` | finds out why dkron has crashed | files |
 //! | `join_probe` | keeps a new agent's pod unready until the agent has joined | files |
 //! | `sys` | helpers for threads, socket deadlines and random values | threads, sockets, files |
 //! | `exit`, `fatal_error` | exit codes, and the errors that cause them | stderr |
@@ -40,6 +41,7 @@ mod invocation;
 mod join_probe;
 mod log;
 pub mod notices;
+pub mod output;
 pub mod polling;
 mod process;
 mod run;

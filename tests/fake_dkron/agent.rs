@@ -72,7 +72,7 @@ fn reload_tags(node: &Node, args: &ParsedArgs) {
 
 fn start_node(mut settings: Settings) -> Result<Arc<Node>, String> {
     let version = MajorVersion::from_environment();
-    let log = Logger::new(&settings.node_name);
+    let log = Logger::new(&settings.node_name, &settings.log_level);
     let plugins = Plugins::start().map_err(|error| error.to_string())?;
     let bind = address::resolve(&settings.bind_addr, DEFAULT_SERF_PORT)?;
     // By default dkron 3 advertises exactly the address that it binds, even a loopback address or another port.

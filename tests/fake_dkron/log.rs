@@ -2,15 +2,21 @@
 
 use super::time::{self, NANOS_PER_SECOND};
 
+const LEVELS: [&str; 5] = ["info", "warning", "error", "fatal", "panic"];
+
 /// Logs to stderr, and adds the `node` field to every line that does not have one.
 #[derive(Clone)]
 pub struct Logger {
     node_name: String,
+    /// The index of the least severe level that is logged.
+    min_level: usize,
 }
 
 impl Logger {
-    pub fn new(node_name: &str) -> Self {
-        Self { node_name: node_name.to_owned() }
+    pub fn new(node_name: &str, level: &str) -> Self {
+        let level = if level.eq_ignore_ascii_case("warn") { "warning" } else { level };
+        let min_level = LEVELS.iter().position(|name| name.eq_ignore_ascii_case(level)).unwrap_or(0);
+        Self { node_name: node_name.to_owned(), min_level }
     }
 
     pub fn info(&self, message: &str, fields: &[(&str, &str)]) {
@@ -32,12 +38,16 @@ impl Logger {
     }
 
     fn write(&self, level: &str, message: &str, fields: &[(&str, &str)]) {
+        if LEVELS[..self.min_level].contains(&level) {
+            return;
+        }
         let mut fields = fields.to_vec();
         if fields.iter().all(|(key, _)| *key != "node") {
             fields.push(("node", &self.node_name));
         }
         fields.sort_unstable();
-        eprintln!("{}", format_line(level, message, &fields));
+        // One write, as in dkron, so that the lines of two processes do not mix.
+        eprint!("{}", format_line(level, message, &fields) + "\n");
     }
 }
 

@@ -180,6 +180,8 @@ fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) ->
         thread::sleep(retry.backoff());
         return run::run_job(node, &retry).map(drop);
     }
+    notify(&node.settings.webhook_endpoint)
+        .map_err(|error| format!("notifier: error posting notification: {error}"))?;
     let Some(job) = find_job(&job_name).filter(|job| job.status == "success") else { return Ok(()) };
     for child in job.dependent_jobs.iter().flatten().filter_map(|name| find_job(name)) {
         run::run_due_job(node, &child);
@@ -188,4 +190,10 @@ fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) ->
         delete_job(node, raft, &job_name)?;
     }
     Ok(())
+}
+
+/// Only models whether the webhook can be reached. dkron accepts any response.
+fn notify(endpoint: &str) -> io::Result<()> {
+    let Some(address) = endpoint.strip_prefix("http://").and_then(|rest| rest.split('/').next()) else { return Ok(()) };
+    TcpStream::connect(address).map(drop)
 }

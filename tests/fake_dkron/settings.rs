@@ -37,6 +37,9 @@ pub struct Settings {
     pub datacenter: String,
     pub tags: BTreeMap<String, String>,
     pub encrypt_key: String,
+    pub log_level: String,
+    /// The URL that is notified of each result. Empty unless a payload is set too.
+    pub webhook_endpoint: String,
     pub raft_multiplier: u32,
     /// How often the leader reconciles the Raft configuration with Serf. dkron has no flag for this setting.
     pub reconcile_interval: Duration,
@@ -164,6 +167,12 @@ impl Settings {
             datacenter: sources.string("datacenter"),
             tags: sources.tags()?,
             encrypt_key: sources.string("encrypt"),
+            log_level: sources.string("log-level"),
+            webhook_endpoint: if sources.string("webhook-payload").is_empty() {
+                String::new()
+            } else {
+                sources.string("webhook-endpoint")
+            },
             raft_multiplier: sources.number("raft-multiplier")?,
             reconcile_interval: sources.duration("reconcileinterval", "60s")?,
             serf_reconnect_timeout: sources.duration("serf-reconnect-timeout", "24h")?,

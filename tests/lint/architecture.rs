@@ -104,9 +104,10 @@ const WITHOUT_IO: &[&str] = &[
     "wrapper::config::merge",
     "wrapper::config::search",
     "wrapper::config::values",
-    "wrapper::crash::error_line",
     "wrapper::dkron::storage_error",
     "wrapper::invocation",
+    "wrapper::output::error_line",
+    "wrapper::output::log_line",
 ];
 
 const IO: &[&str] = &[

@@ -45,6 +45,8 @@ pub mod flag {
     pub const USERNAME: &str = "username";
     /// The password that the HTTP API of Dkron Pro requires.
     pub const PASSWORD: &str = "password";
+    /// The least severe level that dkron logs.
+    pub const LOG_LEVEL: &str = "log-level";
     /// How often the leader tries again to send a run to its node.
     pub const RUN_MAX_RETRIES: &str = "agent-run-max-retries";
     /// The pause before the first of those retries. It doubles with each further one.

@@ -10,6 +10,7 @@ pub mod desired;
 pub mod desired_file;
 pub mod diagnosis;
 pub mod notices;
+pub mod run_log;
 pub mod runs;
 pub mod state;
 pub mod zone;

@@ -44,6 +44,7 @@ pub struct EffectiveConfig {
     pub joins: Vec<String>,
     /// The `username:password` of Dkron Pro's HTTP API.
     pub login: Option<String>,
+    pub log_level: Option<String>,
     pub dispatch_retries: DispatchRetries,
 }
 
@@ -74,6 +75,7 @@ impl EffectiveConfig {
             joins: [sources.values(flag::RETRY_JOIN), sources.values(flag::JOIN)].concat(),
             login: value_or(flag::USERNAME, None)
                 .map(|username| format!("{username}:{}", value_or(flag::PASSWORD, None).unwrap_or_default())),
+            log_level: value_or(flag::LOG_LEVEL, None).map(str::to_owned),
             dispatch_retries: DispatchRetries {
                 count: value_or(flag::RUN_MAX_RETRIES, None).map(str::to_owned),
                 initial_interval: value_or(flag::RUN_RETRY_INITIAL_INTERVAL, None).map(str::to_owned),
@@ -145,6 +147,7 @@ mod tests {
             http_port: None,
             joins: Vec::new(),
             login: None,
+            log_level: None,
             dispatch_retries: DispatchRetries::default(),
         };
         assert_eq!(resolve(&["dkron", "agent"], &[], &Values::default()), expected);
@@ -175,6 +178,7 @@ mod tests {
             http_port: Some(http_port),
             joins: Vec::new(),
             login: None,
+            log_level: None,
             dispatch_retries: DispatchRetries::default(),
         };
         let file = config_file(&[

@@ -85,6 +85,11 @@ impl SettingsError {
 }
 
 impl WrapperSettings {
+    /// Whether the webhook has configured this container.
+    pub fn is_injected(&self) -> bool {
+        self.role != ConfiguredRole::Unset || !self.peers.is_empty() || self.initial_cluster_size == Some(1)
+    }
+
     /// Reads and validates the wrapper's environment variables.
     ///
     /// # Errors

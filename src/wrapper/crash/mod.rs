@@ -1,26 +1,19 @@
 //! Finds out why dkron has crashed, and passes that on to Kubernetes if the container exits too.
-//!
-//! | module | purpose | I/O |
-//! | --- | --- | --- |
-//! | `output_relay` | reads dkron's output after a crash | pipes |
-//! | `error_line` | finds dkron's error in that output, and removes secrets from it | none |
-//! | `memory` | whether the container has run out of memory | files |
 
-mod error_line;
 mod memory;
-mod output_relay;
 
 use std::cell::{Cell, RefCell};
 use std::fs::{self, OpenOptions};
-use std::io::Write as _;
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::exit::Exit;
+use super::output::relay::{Output, OutputRelay};
 use super::process::child::Streams;
 use crate::common::protocol::diagnosis::TERMINATION_MESSAGE_PREFIX;
-use output_relay::OutputRelay;
 
-/// The file that tells the pod's next container to read dkron's output.
+/// The file that tells the pod's next container that dkron has exited with an error.
 const MARKER_FILE: &str = "crashed";
 
 /// Kubernetes copies this file into the container's status.
@@ -33,6 +26,9 @@ pub struct CrashWatch {
     marker: PathBuf,
     /// Whether the previous dkron, in this container or the one before it, has exited with an error.
     has_failed: Cell<bool>,
+    /// Whether dkron's output is relayed even if it has not failed.
+    relays_always: bool,
+    output: Arc<Output>,
     relay: RefCell<Option<OutputRelay>>,
     memory_kills: Cell<u64>,
 }
@@ -48,15 +44,19 @@ pub struct ExitDetails {
 }
 
 impl CrashWatch {
-    pub fn new(run_dir: &Path) -> Self {
+    pub fn new(run_dir: &Path, output: Arc<Output>, is_injected: bool) -> Self {
         let marker = run_dir.join(MARKER_FILE);
         let has_failed = fs::remove_file(&marker).is_ok().into();
-        Self { marker, has_failed, relay: RefCell::default(), memory_kills: memory::count_kills().into() }
+        // dkron logs in another format on a terminal, so a pipe would change what the user sees.
+        let relays_always = is_injected && !io::stderr().is_terminal();
+        let memory_kills = memory::count_kills().into();
+        Self { marker, has_failed, relays_always, output, relay: RefCell::default(), memory_kills }
     }
 
     /// Returns the output streams for a child that is about to be started, unless it should inherit the wrapper's.
     pub fn streams(&self) -> Option<Streams> {
-        let (relay, streams) = self.has_failed.get().then(OutputRelay::start)?.ok()?;
+        let is_relayed = self.relays_always || self.has_failed.get();
+        let (relay, streams) = is_relayed.then(|| OutputRelay::start(&self.output))?.ok()?;
         self.relay.replace(Some(relay));
         Some(streams)
     }
@@ -64,12 +64,14 @@ impl CrashWatch {
     /// Call this for every exit of dkron.
     pub fn examine(&self, exit: Exit) -> ExitDetails {
         let errors = self.relay.take().map(OutputRelay::finish).unwrap_or_default();
+        self.output.runs.record_exit();
         let kills = memory::count_kills();
         let is_out_of_memory = self.memory_kills.replace(kills) < kills && exit.code() == SIGKILL_EXIT_CODE;
         let is_fatal_error = matches!(exit, Exit::Code(1 | 2));
-        self.has_failed.set(is_fatal_error);
+        // A storage error makes the server discard its Raft state, so it only counts if dkron fails twice in a row.
+        let had_failed = self.has_failed.replace(is_fatal_error);
         let cause = errors.error_line.filter(|_| is_fatal_error).or(is_out_of_memory.then(memory::describe_exhaustion));
-        ExitDetails { is_fatal_error, storage_error: errors.storage_error, cause }
+        ExitDetails { is_fatal_error, storage_error: errors.storage_error.filter(|_| had_failed), cause }
     }
 
     /// Leaves what is known about a crash behind, before the container exits because of it. Failures are ignored: the

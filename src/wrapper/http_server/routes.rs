@@ -7,6 +7,7 @@ use super::metrics;
 use super::shared_status::SharedStatus;
 use crate::common::names::path;
 use crate::common::protocol::announcement::{Announcement, ClusterRef};
+use crate::common::protocol::run_log::RunLogQuery;
 use crate::common::protocol::state::WrapperState;
 use crate::common::protocol::zone::ZoneFile;
 use crate::wrapper::agent::MemberReport;
@@ -23,12 +24,13 @@ const INTERNAL_SERVER_ERROR: &str = "500 Internal Server Error";
 const SERVICE_UNAVAILABLE: &str = "503 Service Unavailable";
 
 /// The paths of all `GET` routes. Those that end with a slash are only prefixes, to which requests append a name.
-const PATHS: [&str; 10] = [
+const PATHS: [&str; 11] = [
     path::STATE,
     path::DIAGNOSIS,
     path::NOTICES,
     path::MEMBER,
     path::RUNS,
+    path::RUN_LOG,
     path::ZONES,
     path::PROBE_LIVE,
     path::PROBE_READY,
@@ -134,6 +136,7 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
     match request.path {
         path::STATE => get_state(request.query, snapshot.state.as_ref(), status),
         path::DIAGNOSIS => Response::json(&status.diagnosis()),
+        path::RUN_LOG => Response::json(&status.runs.sign(status.output.runs.read(RunLogQuery::parse(request.query)))),
         path::NOTICES => match status.read_notices() {
             Some(notices) => Response::json(&*notices),
             None => Response::text(NOT_FOUND, "notices are only available on dkron servers"),

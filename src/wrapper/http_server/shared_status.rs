@@ -9,6 +9,7 @@ use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{Name, SerfMember, WrapperState};
+use crate::wrapper::output::relay::Output;
 use crate::wrapper::process::run_activity::RunObserver;
 use crate::wrapper::state_machine::Health;
 
@@ -61,6 +62,7 @@ pub struct SharedStatus {
     announcements: OnceLock<AnnouncementSink>,
     diagnosis: Mutex<Diagnosis>,
     pub runs: RunObserver,
+    pub output: Arc<Output>,
 }
 
 /// Passes an announcement to the main loop.
@@ -94,6 +96,7 @@ impl SharedStatus {
             announcements: OnceLock::new(),
             diagnosis: Mutex::default(),
             runs: RunObserver::default(),
+            output: Arc::default(),
         }
     }
 

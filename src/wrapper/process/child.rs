@@ -2,10 +2,10 @@
 //!
 //! Only the main loop's thread calls these functions, so a PID is never used after its process has been reaped.
 
-use std::io;
+use std::io::{self, PipeWriter};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::PoisonError;
 
 use nix::errno::Errno;
@@ -20,8 +20,8 @@ use crate::wrapper::exit::Exit;
 
 /// The output streams to give to the child.
 pub struct Streams {
-    pub stdout: Stdio,
-    pub stderr: Stdio,
+    pub stdout: PipeWriter,
+    pub stderr: PipeWriter,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -15,6 +15,7 @@ use crate::wrapper::command::{
 };
 use crate::wrapper::config::{self, MergedFileError, RECONCILE_INTERVAL, Setting, UserFile};
 use crate::wrapper::log::info;
+use crate::wrapper::output::log_line::{RECORDED_LEVEL_FLAG, hidden_levels};
 
 const HOSTNAME_FILE: &str = "/proc/sys/kernel/hostname";
 
@@ -87,6 +88,18 @@ impl DkronStart {
                 ChildCommand::for_server(command, sources, start, copy.as_deref())
             }
         })
+    }
+
+    /// Makes a dkron with a quiet log level write the lines about runs. Call it only if the relay receives dkron's log,
+    /// because that hides the additional lines again.
+    pub fn raise_log_level(&self, child: &mut ChildCommand) {
+        let is_quiet = !hidden_levels(self.effective_config().log_level.as_deref()).is_empty();
+        // dkron uses the last value of a repeated flag.
+        let argv =
+            DkronCommand::parse(&child.argv, &self.environment).replace_flags(&[], &[RECORDED_LEVEL_FLAG.into()]);
+        if let Some(argv) = argv.filter(|_| is_quiet) {
+            child.argv = argv;
+        }
     }
 
     fn write_copy(

@@ -10,6 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::{process_tree, time_zones};
 use crate::common::clock;
+use crate::common::protocol::run_log::RunLog;
 use crate::common::protocol::runs::{JobProcess, PluginSocket, RunActivity};
 use crate::common::protocol::state::Name;
 
@@ -40,6 +41,11 @@ impl RunObserver {
     /// Records that dkron is about to be started. Only the first call has an effect.
     pub fn record_dkron_start(&self) {
         self.first_start.get_or_init(|| unix_millis(SystemTime::now()));
+    }
+
+    /// Adds the names by which a reader can tell whose log it has received.
+    pub fn sign(&self, log: RunLog) -> RunLog {
+        RunLog { namespace: self.namespace.clone(), node: self.node.get().cloned(), ..log }
     }
 
     /// Lists what could be a run of `job`.

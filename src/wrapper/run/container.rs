@@ -72,7 +72,7 @@ impl Container {
         let status = SharedStatus::new(Snapshot { health, state: None, counters: Counters::default() });
         let status = Arc::new(status.with_run_observer(runs));
         let start = DkronStart::read_here(argv);
-        let crashes = CrashWatch::new(&settings.run_dir);
+        let crashes = CrashWatch::new(&settings.run_dir, Arc::clone(&status.output), settings.is_injected());
         Ok(Self { settings, program, start, domain, status, crashes, has_http_server: Cell::new(false) })
     }
 

@@ -19,6 +19,7 @@ use crate::wrapper::disk::DataDir;
 use crate::wrapper::dkron::gossip::message::Key;
 use crate::wrapper::dkron::http::ApiProxy;
 use crate::wrapper::log::warn;
+use crate::wrapper::output::log_line::hidden_levels;
 use crate::wrapper::polling::{Ports, survey};
 use crate::wrapper::state_machine::{DkronVersion, LocalServer, Marker, PeerName, Storage};
 use crate::wrapper::sys::random;
@@ -123,7 +124,7 @@ impl<'a> RunContext<'a> {
             .collect()
     }
 
-    /// Makes `/v1/runs` report dkron's node name, and `/v1/diagnosis` its settings.
+    /// Passes dkron's node name and settings on to the HTTP routes, and its log level to the relay of its output.
     pub fn publish_settings(&self) {
         let EffectiveConfig { gossip_key, is_gossip_key_known, region, api_on_loopback, data_dir, .. } = &self.dkron;
         let key_check = gossip_key.as_deref().map_or(Some(String::new()), |key| Key::from_base64(key)?.check_value());
@@ -135,6 +136,7 @@ impl<'a> RunContext<'a> {
             dispatch_retries: self.dkron.dispatch_retries.clone(),
         };
         self.container.status.update_diagnosis(|diagnosis| diagnosis.settings = settings);
+        self.container.status.output.hidden_levels.get_or_init(|| hidden_levels(self.dkron.log_level.as_deref()));
         if let Some(node) = &self.dkron.node_name {
             self.container.status.runs.record_node(node.as_str().into());
         }

@@ -12,11 +12,12 @@ use crate::wrapper::command::{OverrideMethod, find_uncontrolled_setting};
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log::info;
+use crate::wrapper::output::relay::pipe_id;
 use crate::wrapper::process::dkron_start::{Changes, DkronStart};
 use crate::wrapper::process::process_tree::{self, RunningDkron};
 use crate::wrapper::process::signals::CaughtSignal;
 use crate::wrapper::process::{child, find};
-use crate::wrapper::shim::{Instruction, LAUNCH_ENV_VAR, Report, ShimTask, WaitingShim};
+use crate::wrapper::shim::{Instruction, LAUNCH_ENV_VAR, PIPES_ENV_VAR, Report, ShimTask, WaitingShim};
 use crate::wrapper::unmanaged::UnmanagedServer;
 
 /// How often the wrapper checks whether the processes that it has killed are gone.
@@ -126,6 +127,7 @@ impl<'a> Launcher<'a> {
         let Container { program, start: given, status, .. } = self.container;
         status.runs.record_dkron_start();
         let first_script = self.first_script.take();
+        let is_direct = matches!(self.route, Route::Direct);
         let observed = match &mut self.route {
             Route::Direct => given,
             Route::Shim { search_path, waiting } => {
@@ -161,7 +163,11 @@ impl<'a> Launcher<'a> {
         };
         let mut command = observed.apply(&changes, &given.command());
         command.unset_env.extend_from_slice(given.environment.service_links());
-        Ok(child::start(program, &command, self.container.crashes.streams())?)
+        let streams = self.container.crashes.streams();
+        if is_direct && streams.is_some() && changes != Changes::None {
+            given.raise_log_level(&mut command);
+        }
+        Ok(child::start(program, &command, streams)?)
     }
 }
 
@@ -179,5 +185,8 @@ pub fn spawn_with_shim(
     }
     command.set_env.extend(search_path.and_then(OsStr::to_str).map(|path| ("PATH".into(), path.into())));
     command.set_env.push((LAUNCH_ENV_VAR.into(), serde_json::to_string(&task).unwrap_or_default()));
-    Ok(child::start(&container.program, &command, container.crashes.streams())?)
+    let streams = container.crashes.streams();
+    let pipes = streams.iter().flat_map(|streams| [&streams.stdout, &streams.stderr]).filter_map(pipe_id);
+    command.set_env.push((PIPES_ENV_VAR.into(), pipes.collect::<Vec<_>>().join(" ")));
+    Ok(child::start(&container.program, &command, streams)?)
 }

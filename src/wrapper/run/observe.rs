@@ -13,7 +13,6 @@ use super::launcher::{Launcher, spawn_with_shim};
 use crate::common::clock;
 use crate::common::dkron_args::DKRON_BINARY;
 use crate::common::protocol::state::{DiskState, WrapperState};
-use crate::wrapper::command::ConfiguredRole;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
@@ -39,8 +38,7 @@ pub fn wait_for_dkron<'a>(
     container: &'a Container,
     events: &EventQueue,
 ) -> Result<ControlFlow<Exit, Launcher<'a>>, FatalError> {
-    let is_injected = container.settings.role != ConfiguredRole::Unset || container.knows_peers();
-    if !is_injected || container.start.command().is_dkron_agent() {
+    if !container.settings.is_injected() || container.start.command().is_dkron_agent() {
         return Ok(Continue(Launcher::direct(container)));
     }
     container.start_http_server_if_configured();

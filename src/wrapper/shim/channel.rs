@@ -21,6 +21,9 @@ use crate::wrapper::sys::random;
 /// Passes a [`ShimTask`], as JSON, through the start script to the shim.
 pub const LAUNCH_ENV_VAR: &str = "DKRON_HA_LAUNCH";
 
+/// Lists the pipes that the wrapper relays, so that the shim can tell whether the script has redirected dkron's log.
+pub const PIPES_ENV_VAR: &str = "DKRON_HA_PIPES";
+
 /// The file in the run directory that holds the changes of the first start, for a script that starts dkron again.
 const CHANGES_FILE: &str = "first-start.json";
 

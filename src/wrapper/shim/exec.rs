@@ -5,13 +5,14 @@ use std::env::{var, var_os};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, absolute};
 
-use super::channel::{AcceptedReport, Instruction, LAUNCH_ENV_VAR, Report, ShimTask};
+use super::channel::{AcceptedReport, Instruction, LAUNCH_ENV_VAR, PIPES_ENV_VAR, Report, ShimTask};
 use super::link::search_path_without_shim;
 use crate::common::dkron_args::{DKRON_BINARY, flag};
 use crate::common::names::env;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log;
+use crate::wrapper::output::relay::pipe_id;
 use crate::wrapper::process::dkron_start::{Changes, DkronStart};
 use crate::wrapper::process::{child, find};
 
@@ -38,7 +39,11 @@ fn try_exec_dkron(argv: Vec<OsString>) -> Result<Infallible, FatalError> {
         changes = instruction.changes;
     }
     let mut command = start.apply(&changes, &start.command());
-    command.unset_env.push(LAUNCH_ENV_VAR.to_owned());
+    let is_relayed = |log: String| var(PIPES_ENV_VAR).is_ok_and(|pipes| pipes.split(' ').any(|pipe| pipe == log));
+    if changes != Changes::None && pipe_id(std::io::stderr()).is_some_and(is_relayed) {
+        start.raise_log_level(&mut command);
+    }
+    command.unset_env.extend([LAUNCH_ENV_VAR, PIPES_ENV_VAR].map(str::to_owned));
     command.set_env.extend(search_path.as_deref().and_then(OsStr::to_str).map(|path| ("PATH".into(), path.into())));
     Err(child::exec(&program, &command).into())
 }

@@ -18,6 +18,7 @@ mod http_api;
 mod job_restore;
 mod job_updates;
 mod jobs;
+mod log_lines;
 mod member_names;
 mod node;
 mod raft_membership;
@@ -78,6 +79,7 @@ pub fn trials() -> Vec<Trial> {
             runs::CHECKS,
             follow_ups::CHECKS,
             run_evidence::CHECKS,
+            log_lines::CHECKS,
             scheduling::CHECKS,
             due_times::CHECKS,
             set_execution::CHECKS,

@@ -30,22 +30,20 @@ pub fn run_due_job(node: &Arc<Node>, job: &Job) {
     if !job.is_active() {
         return;
     }
-    let raft = node.raft();
-    let is_running = || {
-        may_be_active(node, &job.name) || raft.is_some_and(|raft| raft.core().store.has_unfinished_execution(&job.name))
-    };
-    if job.forbids_concurrency() && is_running() {
-        node.log.info("job: Skipping concurrent execution", &[("job", &job.name)]);
-        return;
+    if job.forbids_concurrency() {
+        let Some(active) = fetch_active_executions(node) else {
+            return node
+                .log
+                .error("job: Error querying for active executions", &[("error", "context deadline exceeded")]);
+        };
+        let is_stored = node.raft().is_some_and(|raft| raft.core().store.has_unfinished_execution(&job.name));
+        if is_stored || active.iter().any(|execution| execution.job_name == job.name) {
+            return node.log.info("job: Skipping concurrent execution", &[("job", &job.name)]);
+        }
     }
     if let Err(error) = run_job(node, &Execution::new(&job.name)) {
         node.log.error("job: Error running job", &[("error", &error)]);
     }
-}
-
-/// Whether a server reports an active execution of the job. Also true if any alive server does not answer.
-fn may_be_active(node: &Node, job_name: &str) -> bool {
-    fetch_active_executions(node).is_none_or(|active| active.iter().any(|execution| execution.job_name == job_name))
 }
 
 /// The unfinished executions that the alive servers have dispatched, or `None` if one of the servers does not answer.
@@ -117,8 +115,9 @@ fn spawn_dispatch(node: &Arc<Node>, target: &Member, job: &Job, execution: &Exec
     let execution = execution.clone();
     thread::spawn(move || {
         node.log.info("agent: Calling AgentRun", &[("job_name", &job.name), ("node", &address)]);
-        if let Err(error) = dispatch(&node, &address, job, execution) {
-            node.log.error("agent: Error calling AgentRun", &[("error", &error), ("node", &address)]);
+        let name = job.name.clone();
+        if dispatch(&node, &address, job, execution).is_err() {
+            node.log.error("agent: Error calling AgentRun", &[("job_name", &name), ("node", &address)]);
         }
     })
 }

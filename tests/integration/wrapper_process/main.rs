@@ -30,6 +30,7 @@ mod pid_one;
 mod probes;
 mod reload;
 mod renamed_binary;
+mod run_log;
 mod secrets;
 mod shim;
 mod signals;

@@ -10,6 +10,7 @@ use dkron_ha::common::protocol::desired::DesiredState;
 use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::diagnosis::Diagnosis;
 use dkron_ha::common::protocol::notices::{AsEvent as _, Notices};
+use dkron_ha::common::protocol::run_log::RunLog;
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
 use dkron_ha::wrapper::agent::{AgentMessage, MemberReport};
 use dkron_ha::wrapper::notices;
@@ -129,7 +130,7 @@ fn assert_round_trip<T: Serialize + DeserializeOwned>(example: &Value) {
 fn the_json_examples_match_the_types() {
     let page = page();
     let examples: Vec<&str> = page.split("```json\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    let [desired_text, marker, state, member, diagnosis, notices] = examples[..] else {
+    let [desired_text, marker, state, member, run_log, diagnosis, notices] = examples[..] else {
         panic!("{} examples", examples.len())
     };
     let value = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
@@ -138,6 +139,7 @@ fn the_json_examples_match_the_types() {
     let boot = written["boot"].as_str().expect("a text");
     desired_file::from_json(desired_text, boot, Moment(u64::MAX)).expect("a valid desired.json");
     assert_round_trip::<DesiredState>(&desired);
+    assert_round_trip::<RunLog>(&value(run_log));
     assert_round_trip::<Marker>(&value(marker));
     assert_round_trip::<WrapperState>(&value(state));
     assert_round_trip::<Notices>(&value(notices));

@@ -3,6 +3,7 @@
 //! The line ends up in Events and in the pod's status, which more people may read than the log. dkron's errors quote
 //! settings, and any setting may hold a password, so every value is removed.
 
+use super::log_line::{field, split_at_closing_quote};
 use crate::common::text::excerpt;
 
 const MAX_BYTES: usize = 200;
@@ -19,30 +20,13 @@ pub fn find_error(line: &str) -> Option<String> {
         error.to_owned()
     } else if line.starts_with("panic: ") || line.starts_with("fatal error: ") {
         line.to_owned()
-    } else if line.split(' ').take(2).any(|word| word == "level=fatal") {
-        ["msg", "error"].into_iter().filter_map(|key| log_field(line, key)).collect::<Vec<_>>().join(": ")
+    } else if field(line, "level") == Some("fatal") {
+        let escaped = ["msg", "error"].into_iter().filter_map(|key| field(line, key)).collect::<Vec<_>>().join(": ");
+        escaped.replace("\\\"", "\"").replace("\\\\", "\\").replace("\\n", " ")
     } else {
         return None;
     };
     Some(excerpt(&remove_values(&error), MAX_BYTES))
-}
-
-/// Reads the value of `key` from a log line of the form `key=value key="quoted value"`.
-fn log_field(line: &str, key: &str) -> Option<String> {
-    let (_, rest) = line.split_once(&format!(" {key}="))?;
-    let Some(quoted) = rest.strip_prefix('"') else { return rest.split_whitespace().next().map(str::to_owned) };
-    Some(split_at_closing_quote(quoted).0.replace("\\\"", "\"").replace("\\\\", "\\").replace("\\n", " "))
-}
-
-/// Splits the text after an opening `"` into the quoted part and the rest.
-fn split_at_closing_quote(text: &str) -> (&str, &str) {
-    let mut is_escaped = false;
-    let closes = |character| {
-        let was_escaped = std::mem::replace(&mut is_escaped, false);
-        is_escaped = character == '\\' && !was_escaped;
-        character == '"' && !was_escaped
-    };
-    text.split_once(closes).unwrap_or((text, ""))
 }
 
 /// Removes quoted text other than the name of a flag, and every word that looks like a value.

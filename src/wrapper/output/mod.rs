@@ -1,0 +1,13 @@
+//! Reads dkron's output on its way to the container's log.
+//!
+//! | module | purpose | I/O |
+//! | --- | --- | --- |
+//! | `relay` | copies the output, and passes each line to the others | pipes |
+//! | `log_line` | parses dkron's log format, and recognizes the lines about job runs | none |
+//! | `recorder` | keeps the latest of those lines | the clock |
+//! | `error_line` | finds the error with which dkron exits, and removes secrets from it | none |
+
+mod error_line;
+pub mod log_line;
+mod recorder;
+pub(super) mod relay;

@@ -1,0 +1,116 @@
+//! Keeps the latest of dkron's log lines about job runs, for `/v1/run-log`.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use super::log_line::RunLine;
+use crate::common::protocol::run_log::{LineKind, LogLine, NO_JOB, PAGE_SIZE, RunLog, RunLogQuery};
+
+/// Enough for a server that sends 10,000 runs to itself at once. The lines take 720 KB.
+const MAX_LINES: usize = 30_000;
+
+#[derive(Debug)]
+pub struct RunRecorder(Mutex<Record>);
+
+#[derive(Debug, Default)]
+struct Record {
+    lines: VecDeque<LogLine>,
+    /// No line after this time has been dropped.
+    since: i64,
+    /// The last time that was handed out.
+    clock: i64,
+    scheduler_started_at: Option<i64>,
+    recognized: Vec<LineKind>,
+    /// The times since which a stream may have output that has not been read.
+    backlogs: Vec<i64>,
+}
+
+/// While this exists, the record does not claim to be complete beyond the time of its creation.
+pub struct Backlog<'a> {
+    recorder: &'a RunRecorder,
+    since: i64,
+}
+
+impl Record {
+    /// Never returns a time twice, so that a time can serve as a position in the record.
+    fn now(&mut self) -> i64 {
+        let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.clock = i64::try_from(elapsed.as_micros()).unwrap_or(0).max(self.clock + 1);
+        self.clock
+    }
+}
+
+impl Default for RunRecorder {
+    fn default() -> Self {
+        // Pages that are never written use no memory, whereas growing would copy the lines.
+        let mut record = Record { lines: VecDeque::with_capacity(MAX_LINES), ..Record::default() };
+        record.since = record.now();
+        let recorder = Self(Mutex::new(record));
+        recorder.record_exit();
+        recorder
+    }
+}
+
+impl RunRecorder {
+    pub fn record(&self, RunLine { kind, job }: RunLine) {
+        let mut record = self.lock();
+        let at = record.now();
+        if record.lines.len() == MAX_LINES {
+            record.since = record.lines.pop_front().map_or(at, |oldest| oldest.at);
+        }
+        record.lines.push_back(LogLine { at, kind, job });
+        if kind == LineKind::SchedulerStarting {
+            record.scheduler_started_at = Some(at);
+        }
+        if !record.recognized.contains(&kind) {
+            record.recognized.push(kind);
+        }
+    }
+
+    pub fn record_exit(&self) {
+        self.record(RunLine { kind: LineKind::Exited, job: NO_JOB });
+    }
+
+    pub fn begin_backlog(&self) -> Backlog<'_> {
+        let mut record = self.lock();
+        let since = record.now();
+        record.backlogs.push(since);
+        Backlog { recorder: self, since }
+    }
+
+    pub fn has_backlog(&self) -> bool {
+        !self.lock().backlogs.is_empty()
+    }
+
+    /// Returns one page, without the names of the namespace and the node.
+    pub fn read(&self, RunLogQuery { after, max_age }: RunLogQuery) -> RunLog {
+        let mut record = self.lock();
+        let now = record.now();
+        // A position in the future comes from another container's clock.
+        let after = if after < now { after } else { 0 };
+        let since = record.since.max(after).max(now.saturating_sub(max_age.max(0).saturating_mul(1_000_000)));
+        let complete_until = record.backlogs.first().map_or(now, |time| since.max(*time));
+        let later = record.lines.range(record.lines.partition_point(|line| line.at <= since)..);
+        let lines: Vec<_> = later.take_while(|line| line.at <= complete_until).take(PAGE_SIZE).copied().collect();
+        RunLog {
+            now,
+            since,
+            until: lines.get(PAGE_SIZE - 1).map_or(complete_until, |last| last.at),
+            scheduler_started_at: record.scheduler_started_at,
+            recognized: record.recognized.clone(),
+            lines,
+            ..RunLog::default()
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Record> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Backlog<'_> {
+    fn drop(&mut self) {
+        self.recorder.lock().backlogs.retain(|since| *since != self.since);
+    }
+}

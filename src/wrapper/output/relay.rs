@@ -1,0 +1,163 @@
+//! Copies dkron's output to the wrapper's, records the lines about job runs, and looks for the reason of its exit.
+//!
+//! There is no queue. If the container's log is read slowly, dkron waits as it would without the wrapper.
+
+use std::io::{self, ErrorKind, PipeReader, Read as _, Write};
+use std::os::fd::AsFd;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use super::error_line::find_error;
+use super::log_line::{LINE_START, field, find_run_line};
+use super::recorder::RunRecorder;
+use crate::wrapper::dkron::storage_error::StorageErrorFinder;
+use crate::wrapper::process::child::Streams;
+use crate::wrapper::sys::threads;
+
+/// Only this much of a line is examined.
+const MAX_LINE_BYTES: usize = 16 << 10;
+
+const READ_BYTES: usize = 8 << 10;
+
+/// How long to wait for the end of the output after dkron has exited. Another process may keep the streams open.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The same while output is left that the reader of the container's log has not taken yet.
+const SLOW_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The last error of each kind in dkron's output.
+#[derive(Debug, Default)]
+pub struct Errors {
+    pub storage_error: Option<&'static str>,
+    pub error_line: Option<String>,
+}
+
+/// What the relays of all of dkron's starts share.
+#[derive(Debug, Default)]
+pub struct Output {
+    pub runs: RunRecorder,
+    /// See [`super::log_line::hidden_levels`]. A start script runs before dkron's level is known.
+    pub hidden_levels: OnceLock<&'static [&'static str]>,
+}
+
+#[derive(Debug)]
+pub struct OutputRelay {
+    /// Each thread holds a reference until its stream has ended.
+    errors: Arc<Mutex<Errors>>,
+    output: Arc<Output>,
+}
+
+impl OutputRelay {
+    /// Starts a thread for each of the two streams.
+    ///
+    /// # Errors
+    /// A pipe or thread cannot be created.
+    pub fn start(output: &Arc<Output>) -> io::Result<(Self, Streams)> {
+        let errors = Arc::default();
+        let relay_to = |target: Box<dyn Write + Send>| {
+            let (reader, writer) = io::pipe()?;
+            let (output, errors) = (Arc::clone(output), Arc::clone(&errors));
+            let relay = move || Stream::new(target, &output, &errors).relay(reader);
+            threads::spawn_detached("output", Box::new(relay)).map(|()| writer)
+        };
+        let streams = Streams { stdout: relay_to(Box::new(io::stdout()))?, stderr: relay_to(Box::new(io::stderr()))? };
+        Ok((Self { errors, output: Arc::clone(output) }, streams))
+    }
+
+    /// Waits for the rest of the output of a dkron that has exited.
+    pub fn finish(self) -> Errors {
+        let started = Instant::now();
+        let timeout = || if self.output.runs.has_backlog() { SLOW_DRAIN_TIMEOUT } else { DRAIN_TIMEOUT };
+        while Arc::strong_count(&self.errors) > 1 && started.elapsed() < timeout() {
+            std::thread::sleep(DRAIN_POLL_INTERVAL);
+        }
+        std::mem::take(&mut self.errors.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// Identifies a pipe, so that another process can tell whether it writes to it.
+pub fn pipe_id(pipe: impl AsFd) -> Option<String> {
+    rustix::fs::fstat(pipe).ok().map(|file| format!("{}:{}", file.st_dev, file.st_ino))
+}
+
+struct Stream<'a> {
+    target: Box<dyn Write + Send>,
+    output: &'a Output,
+    errors: &'a Mutex<Errors>,
+    finder: StorageErrorFinder,
+    line: Vec<u8>,
+    /// How much of `line` has been written to `target`.
+    written: usize,
+    /// Whether the current line is hidden. `None` until it has been examined.
+    is_hidden: Option<bool>,
+}
+
+impl<'a> Stream<'a> {
+    fn new(target: Box<dyn Write + Send>, output: &'a Output, errors: &'a Mutex<Errors>) -> Self {
+        let finder = StorageErrorFinder::default();
+        Self { target, output, errors, finder, line: Vec::new(), written: 0, is_hidden: None }
+    }
+
+    fn relay(mut self, mut source: PipeReader) {
+        let mut buffer = [0; READ_BYTES];
+        let mut backlog = None;
+        loop {
+            let length = match source.read(&mut buffer) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Ok(0) | Err(_) => return self.end_part(),
+                Ok(length) => length,
+            };
+            backlog.get_or_insert_with(|| self.output.runs.begin_backlog());
+            buffer[..length].split_inclusive(|byte| *byte == b'\n').for_each(|bytes| self.push(bytes));
+            backlog.take_if(|_| length < READ_BYTES);
+        }
+    }
+
+    fn push(&mut self, bytes: &[u8]) {
+        self.line.extend_from_slice(bytes);
+        if bytes.ends_with(b"\n") {
+            self.end_part();
+            self.is_hidden = None;
+        } else if self.line.len() >= MAX_LINE_BYTES {
+            self.end_part();
+        } else if self.is_hidden.is_none() && !self.line.iter().zip(LINE_START.bytes()).all(|(a, b)| *a == b) {
+            // This is no log line, so its end may be far off, as with a script that prints a dot for each attempt.
+            self.write();
+        }
+    }
+
+    /// Passes on a line, or a part of a long one.
+    fn end_part(&mut self) {
+        let is_hidden = self.is_hidden.unwrap_or_else(|| self.examine());
+        if !is_hidden {
+            self.write();
+        }
+        self.is_hidden = Some(is_hidden);
+        self.line.clear();
+        self.written = 0;
+    }
+
+    /// Returns whether the line must be hidden.
+    fn examine(&mut self) -> bool {
+        let text = String::from_utf8_lossy(&self.line);
+        if let Some(line) = find_run_line(&text) {
+            self.output.runs.record(line);
+        }
+        self.finder.read_line(&text);
+        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        errors.storage_error = self.finder.error.take().or(errors.storage_error);
+        errors.error_line = find_error(&text).or(errors.error_line.take());
+        // dkron's lines without the field `node`, such as those about signals, appear at any level.
+        let has_hidden_level = |levels: &&[&str]| field(&text, "level").is_some_and(|level| levels.contains(&level));
+        self.output.hidden_levels.get().is_some_and(has_hidden_level)
+            && (field(&text, "node").is_some() || !text.ends_with('\n'))
+    }
+
+    fn write(&mut self) {
+        // Keep reading even if the wrapper's stream is broken. A closed pipe would kill dkron.
+        _ = self.target.write_all(&self.line[self.written..]).and_then(|()| self.target.flush());
+        self.written = self.line.len();
+    }
+}

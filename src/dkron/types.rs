@@ -26,6 +26,8 @@ pub struct Job {
     pub schedule: Box<str>,
     pub timezone: Box<str>,
     pub disabled: bool,
+    /// Whether dkron deletes the job after its first success.
+    pub ephemeral: bool,
     pub parent_job: Box<str>,
     pub concurrency: Box<str>,
     pub executor: Box<str>,
@@ -209,6 +211,10 @@ impl Member {
 
     pub fn is_server(&self) -> bool {
         self.tags.is_server()
+    }
+
+    pub fn has_failed(&self) -> bool {
+        !self.is_alive() && !self.has_left()
     }
 
     /// Whether the member has left gracefully. It then still finishes its runs.

@@ -160,12 +160,12 @@ fn describe_never_run(reason: NeverRuns, jobs: &[String]) -> Finding {
 fn check_monitoring(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     let audit = status.audit.clone().unwrap_or_default();
-    if audit.lost_jobs > 0 {
-        let problem = format!("{} lost a run in the last 24h", count_of(audit.lost_jobs, "job"));
+    let unexplained = audit.unknown_jobs.saturating_sub(audit.edited_jobs);
+    for (count, what) in [(audit.lost_jobs, "lost"), (unexplained, "may have lost")] {
+        let problem = format!("{} {what} a run in the last 24h", count_of(count, "job"));
         let fix = format!("for the causes: dkron-ha jobs missed -n {} {}", cluster.namespace, cluster.name);
-        findings.push(
-            Finding::new(Warning, RUNS_MISSED, problem, fix).about(Names { count: audit.lost_jobs, first: Vec::new() }),
-        );
+        let finding = Finding::new(Warning, RUNS_MISSED, problem, fix).about(Names { count, first: Vec::new() });
+        findings.extend((count > 0).then_some(finding));
     }
     findings.extend(audit.never_run.iter().map(|(reason, jobs)| describe_never_run(*reason, jobs)));
     let mut warn_about = |jobs: &[String], code, describe: fn(&Names) -> String, fix: &str| {
@@ -188,6 +188,14 @@ fn check_monitoring(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
         &audit.unchecked_jobs,
         RUNS_NOT_CHECKED,
         |jobs| format!("missed runs of {jobs} cannot be detected, because dkron-ha cannot evaluate the schedule"),
+        &explain(RUNS_NOT_CHECKED),
+    );
+    warn_about(
+        &audit.unrecognized_logs,
+        RUNS_NOT_CHECKED,
+        |nodes| {
+            format!("the wrapper of {nodes} does not find dkron's log lines about runs, so more runs will be unknown")
+        },
         &explain(RUNS_NOT_CHECKED),
     );
     let errors = [

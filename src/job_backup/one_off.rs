@@ -20,6 +20,14 @@ const MAX_RUN_TIME: SignedDuration = SignedDuration::from_hours(24);
 pub struct Unobserved {
     pub backed_up_at: Timestamp,
     pub now: Timestamp,
+    pub outage: Option<Outage>,
+}
+
+/// The time from the end of the old cluster's scheduler to the creation of the new cluster. No job has run in it.
+#[derive(Clone, Copy, Debug)]
+pub struct Outage {
+    pub start: Timestamp,
+    pub end: Timestamp,
 }
 
 #[derive(Deserialize)]
@@ -45,7 +53,8 @@ impl Unobserved {
         let since = self.backed_up_at.saturating_sub(MAX_RUN_TIME).unwrap_or(Timestamp::MIN);
         match Schedule::of(&job, &Zones::UTC) {
             Ok(Schedule::Never) => !job.parent_job.is_empty(),
-            Ok(Schedule::Once(due)) => due <= self.now,
+            Ok(Schedule::Once(due)) => due <= self.now && !self.outage.is_some_and(|it| it.start < due && due < it.end),
+            // The zones of dkron's container are not known here, so the outage cannot rule out a run.
             Ok(schedule @ Schedule::Cron { .. }) => schedule.next_after(since).is_some_and(|due| due <= self.now),
             Ok(Schedule::Every(_)) | Err(_) => true,
         }
@@ -62,8 +71,12 @@ mod tests {
     #[test]
     fn only_a_one_off_job_that_has_been_due_may_have_run() {
         let [backed_up_at, now] = ["2026-06-10T12:00:00Z", "2026-06-10T12:05:00Z"].map(|time| time.parse().unwrap());
+        let [start, end] = ["2026-06-10T12:02:00Z", "2026-06-10T12:04:00Z"].map(|time| time.parse().unwrap());
+        let unobserved = Unobserved { backed_up_at, now, outage: Some(Outage { start, end }) };
         for (mut job, expected) in [
             (json!({"schedule": "@at 2026-06-10T12:01:00Z"}), true),
+            (json!({"schedule": "@at 2026-06-10T12:03:00Z"}), false),
+            (json!({"schedule": "@at 2026-06-10T12:04:30Z"}), true),
             (json!({"schedule": "@at 2026-06-10T12:06:00Z"}), false),
             (json!({"schedule": "0 0 11 10 6 *"}), true),
             (json!({"schedule": "0 0 11 11 6 *"}), false),
@@ -76,7 +89,7 @@ mod tests {
             (json!({"schedule": "@hourly", "dkron_ha_dependent_jobs": ["remind"]}), false),
         ] {
             job.as_object_mut().unwrap().entry("ephemeral").or_insert(true.into());
-            assert_eq!(Unobserved { backed_up_at, now }.may_have_run(&to_raw_value(&job).unwrap()), expected, "{job}");
+            assert_eq!(unobserved.may_have_run(&to_raw_value(&job).unwrap()), expected, "{job}");
         }
     }
 }

@@ -39,7 +39,7 @@ use serde_json::Value;
 
 use super::kept;
 use super::list::{self, JobList};
-use super::one_off::Unobserved;
+use super::one_off::{Outage, Unobserved};
 use super::order::RestorePlan;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
@@ -114,6 +114,8 @@ pub struct LiveCluster {
     pub bootstrapped: bool,
     /// Whether the current leader has not seen the backup match its jobs yet.
     pub has_new_leader: bool,
+    /// By when the scheduler of the cluster before this one had stopped, if that is known.
+    pub predecessor_stopped_by: Option<Timestamp>,
     pub jobs: JobList,
 }
 
@@ -122,12 +124,14 @@ impl LiveCluster {
     /// `backup_id` is the ID of the cluster that the backup belongs to.
     fn is_new(&self, backup_id: &str, now: Timestamp) -> bool {
         // A cluster that is older than the backup's has come back from a snapshot of its volumes.
-        let created_at =
-            cluster_id::created_at(&self.id).filter(|time| Some(*time) >= cluster_id::created_at(backup_id));
-        let created_at = created_at.and_then(|time| Timestamp::UNIX_EPOCH.checked_add(time).ok());
+        let created_at = creation_time(&self.id).filter(|time| Some(*time) >= creation_time(backup_id));
         let is_young = created_at.is_some_and(|created_at| !has_elapsed(created_at, now, NEW_CLUSTER_AGE));
         self.bootstrapped && (is_young || self.jobs.names.is_empty())
     }
+}
+
+fn creation_time(cluster_id: &str) -> Option<Timestamp> {
+    Timestamp::UNIX_EPOCH.checked_add(cluster_id::created_at(cluster_id)?).ok()
 }
 
 /// The names of the jobs that have moved to `kept`, and that the user must be told about.
@@ -221,10 +225,10 @@ impl<'a> ClusterBackup<'a> {
     ///
     /// # Errors
     /// Fails if that list is unreadable.
-    pub fn plan_restore(&self, now: Timestamp) -> Result<RestorePlan, JobError> {
+    pub fn plan_restore(&self, now: Timestamp, outage: Option<Outage>) -> Result<RestorePlan, JobError> {
         let mut plan = self.parse_list(Version::Latest)?;
         let backed_up_at = self.latest().map_or(now, |latest| latest.created_at);
-        plan.hold_one_off_jobs(Unobserved { backed_up_at, now });
+        plan.hold_one_off_jobs(Unobserved { backed_up_at, now, outage });
         Ok(plan)
     }
 
@@ -246,7 +250,9 @@ impl<'a> ClusterBackup<'a> {
         let needs_restore =
             if is_same_cluster { self.record.restoring } else { live.is_new(&self.record.cluster_id, now) };
         if let Some(summary) = latest.filter(|latest| needs_restore && latest.job_count > 0) {
-            let plan = self.plan_restore(now)?;
+            let outage =
+                live.predecessor_stopped_by.zip(creation_time(&live.id)).map(|(start, end)| Outage { start, end });
+            let plan = self.plan_restore(now, outage)?;
             self.record.cluster_id.clone_from(&live.id);
             self.record.restoring = true;
             self.save_record()?;
@@ -322,7 +328,7 @@ impl<'a> ClusterBackup<'a> {
             kept_since: self.record.kept_since,
         };
         let backed_up_at = self.latest().map_or(now, |latest| latest.created_at);
-        let mut missing = kept::extend(&sources, &live.jobs.names, Unobserved { backed_up_at, now })?;
+        let mut missing = kept::extend(&sources, &live.jobs.names, Unobserved { backed_up_at, now, outage: None })?;
         if let Some(list) = missing.list.take() {
             let summary = ListSummary { created_at: now, job_count: list.names.len() };
             self.insert_list(Version::Kept, StoredList { summary, compressed: list.compressed });

@@ -43,6 +43,8 @@ pub struct ClusterIdentity {
     pub id: String,
     /// See [`LiveCluster::bootstrapped`].
     pub bootstrapped: bool,
+    /// See [`LiveCluster::predecessor_stopped_by`].
+    pub predecessor_stopped_by: Option<Timestamp>,
 }
 
 /// What a round has done.
@@ -128,7 +130,7 @@ impl Synchronizer {
         let latest = backup.latest();
         if has_paused_jobs && backup.has_created_all_jobs(&cluster.id) {
             // An unreadable backup must not keep the paused jobs disabled.
-            let held = match backup.plan_restore(env.now()) {
+            let held = match backup.plan_restore(env.now(), None) {
                 Ok(plan) => restore::find_held(env, &plan).await?,
                 Err(_) => Vec::new(),
             };
@@ -137,8 +139,8 @@ impl Synchronizer {
             return Ok(Outcome::Resumed { backup: latest, enabled, held });
         }
 
-        let ClusterIdentity { id, bootstrapped, .. } = cluster.clone();
-        let live = LiveCluster { id, bootstrapped, has_new_leader: !self.has_synced, jobs };
+        let ClusterIdentity { id, bootstrapped, predecessor_stopped_by, .. } = cluster.clone();
+        let live = LiveCluster { id, bootstrapped, has_new_leader: !self.has_synced, predecessor_stopped_by, jobs };
         let outcome = match backup.reconcile(&live, env.now(), min_interval)? {
             BackupAction::Wait => return Ok(Outcome::Postponed(latest)),
             BackupAction::UpToDate => Outcome::UpToDate(latest),

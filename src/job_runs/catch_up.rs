@@ -2,17 +2,21 @@
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::audit::Unfinished;
+use super::audit::{CONNECT_TIMEOUT, Unfinished};
 use super::history::History;
-use super::report::{Doubt, Miss, NodeHistory, Outcome, Trigger};
-use super::rule::{self, Evidence, Verdict};
+use super::logs::{Dispatch, Line, Logs};
+use super::report::{Cause, Doubt, Miss, NodeHistory, Outcome, Trigger};
 use super::schedule::Schedule;
 use super::zones::Zones;
 use crate::common::config::options::parse_catch_up_seconds;
+use crate::common::protocol::run_log::LineKind;
 use crate::dkron::types::{Execution, Job};
 
 /// A job that its scheduler is going to start within this time is left to the scheduler.
 const SCHEDULER_MARGIN: SignedDuration = SignedDuration::from_secs(5);
+
+/// How long a claim may have no execution after dkron must have given up on reaching its node.
+const CLAIM_MARGIN: SignedDuration = SignedDuration::from_secs(20);
 
 /// How late a job may start, unless it does not ask for catch-up.
 pub type Window = Option<SignedDuration>;
@@ -56,6 +60,8 @@ pub fn first_outcome(job: &Job, default: Window, due: Timestamp, now: Timestamp)
 pub enum Decision {
     Start,
     Wait,
+    /// Wait for dkron's own timer, with this new deadline.
+    Extend(Timestamp),
     Finish(Outcome),
 }
 
@@ -71,57 +77,65 @@ pub struct CatchUp<'a> {
     pub dispatched: &'a [Execution],
     pub unfinished: &'a Unfinished,
     pub nodes: &'a NodeHistory,
+    pub logs: &'a Logs,
+    pub dispatch_limit: SignedDuration,
+    /// When the current scheduler started the timers of the `@every` jobs.
+    pub scheduler_start: Option<Timestamp>,
     pub zones: &'a Zones,
     pub now: Timestamp,
 }
 
 impl CatchUp<'_> {
-    /// Decides without the job's executions, which are expensive to read. Returns `None` if they are needed.
+    /// Decides from the job list alone. Returns `None` if the job and its executions have to be read.
     pub fn decide_without_history(&self) -> Option<Decision> {
-        let has_later_result = self.job.is_some_and(|job| job.last_result() > Some(self.miss.last_due));
-        self.find_obstacle(None).filter(|_| !has_later_result)
+        let job = self.job.filter(|job| job.last_result() <= Some(self.miss.last_due))?;
+        self.find_obstacle(job, &History::default())
     }
 
     pub fn decide(&self, history: &History) -> Decision {
+        let Some(job) = self.job else { return Decision::Finish(Outcome::Cancelled) };
         // A later due time will get a run, or replace this miss once the audit has found that it did not.
-        let is_due_again = |job: &Job| {
-            let next = Schedule::of(job, self.zones).ok().and_then(|schedule| schedule.next_after(self.miss.last_due));
-            next.is_some_and(|next| next <= self.now + SCHEDULER_MARGIN && job.is_active_at(next))
-        };
-        let decision = if self.job.is_some_and(is_due_again) { Decision::Wait } else { Decision::Start };
-        self.find_obstacle(Some(history)).unwrap_or(decision)
+        let next = Schedule::of(job, self.zones).ok().and_then(|schedule| schedule.next_after(self.miss.last_due));
+        let is_due_again = next.is_some_and(|next| next <= self.now + SCHEDULER_MARGIN && job.is_active_at(next));
+        self.find_obstacle(job, history).unwrap_or(if is_due_again { Decision::Wait } else { Decision::Start })
     }
 
-    /// What has become of the audit's evidence since it found the miss.
-    fn evidence(&self, job: &Job, history: Option<&History>, has_run: bool) -> Evidence {
+    /// Returns why the miss no longer applies to the job, if that is so.
+    fn find_objection(&self, job: &Job) -> Option<Outcome> {
         let Miss { stamp, trigger, last_due, cause, .. } = *self.miss;
-        let doubt = history.filter(|history| has_lost_results(self.miss, job, history)).map(|_| Doubt::HistoryErased);
-        let evidence = Evidence { was_due: true, is_pending: false, cause, has_run, doubt, is_same_job: true };
         if let Some(stamp) = stamp {
-            return Evidence { is_same_job: job.fingerprint() == stamp.fingerprint, ..evidence };
+            return (job.fingerprint() != stamp.fingerprint).then_some(Outcome::Cancelled);
         }
-        // An earlier release did not apply the rule. Only a fixed due time can be verified afterwards.
-        match Schedule::of(job, self.zones) {
-            Ok(schedule) if trigger == Trigger::Schedule && schedule.has_fixed_times() => {
-                Evidence { is_same_job: schedule.includes(last_due) && job.is_active_at(last_due), ..evidence }
-            }
-            _ => Evidence { doubt: Some(Doubt::EarlierRelease), ..evidence },
+        // Version 0.3 reported every run without an execution. Only a fixed due time can be verified afterwards.
+        let schedule = Schedule::of(job, self.zones).ok().filter(Schedule::has_fixed_times);
+        match schedule.filter(|_| trigger == Trigger::Schedule) {
+            None => Some(Doubt::EarlierRelease.into()),
+            Some(schedule) if !schedule.includes(last_due) || !job.is_active_at(last_due) => Some(Outcome::Cancelled),
+            _ if job.results() > 0 && job.last_result().is_none() => Some(Doubt::HistoryErased.into()),
+            _ => (cause == Cause::Unknown).then(|| Doubt::NoCause.into()),
         }
     }
 
-    fn find_obstacle(&self, history: Option<&History>) -> Option<Decision> {
-        let Some(job) = self.job else { return Some(Decision::Finish(Outcome::Cancelled)) };
+    /// When dkron starts an `@every` job by itself, if that is less than half a period after a catch-up would start.
+    fn near_timer(&self, job: &Job) -> Option<Timestamp> {
+        let Ok(Schedule::Every(period)) = Schedule::of(job, self.zones) else { return None };
+        // dkron's `next` stays in the past until the new scheduler first runs the job. If that is overdue, a save has
+        // moved the timer, and it can end at any moment.
+        let timer = job.next.filter(|next| *next > self.now).or(self.scheduler_start?.checked_add(period).ok())?;
+        (timer.duration_since(self.now) < period / 2 + SCHEDULER_MARGIN + CONNECT_TIMEOUT).then_some(timer)
+    }
+
+    fn find_obstacle(&self, job: &Job, history: &History) -> Option<Decision> {
         let due = self.miss.last_due;
-        let executions = history.map_or(&[][..], |history| &history.own);
+        let executions = &history.own;
         let dispatched = || self.dispatched.iter().filter(|execution| *execution.job_name == *job.name);
-        let erased_run = || history?.erased_results(job).find(|end| *end >= due);
-        let ran_at = first_start_since(executions.iter().chain(dispatched()), due).or_else(erased_run);
-        match rule::judge(self.evidence(job, history, ran_at.is_some())) {
-            Verdict::NotMissed => return Some(Decision::Finish(Outcome::Superseded { at: ran_at.unwrap_or(due) })),
-            Verdict::Undecided => return Some(Decision::Wait),
-            Verdict::Obsolete => return Some(Decision::Finish(Outcome::Cancelled)),
-            Verdict::Unknown(doubt) => return Some(Decision::Finish(doubt.into())),
-            Verdict::Missed => {}
+        let logged = Logged::since(self.logs, &job.name, history, due, self.dispatch_limit, self.now);
+        let started_at = first_start_since(executions.iter().chain(dispatched()), due)
+            .or(history.erased_results(job).find(|end| *end >= due))
+            .or(logged.received_at)
+            .or(logged.sent_at.filter(|_| logged.dispatch == Some(Dispatch::Delivered)));
+        if let Some(outcome) = started_at.map(|at| Outcome::Superseded { at }).or_else(|| self.find_objection(job)) {
+            return Some(Decision::Finish(outcome));
         }
         if job.disabled || !job.is_active_at(self.now) || !is_requested(job, self.default_window) {
             return Some(Decision::Finish(Outcome::Cancelled));
@@ -129,33 +143,110 @@ impl CatchUp<'_> {
         if self.now > self.deadline {
             return Some(Decision::Finish(Outcome::Expired));
         }
+        if let Some(timer) = self.near_timer(job) {
+            // If the leader changes again before the timer ends, the job has to be caught up after all.
+            let deadline = timer + window_of(job, self.default_window).ok().flatten().unwrap_or_default();
+            let is_later = deadline > self.deadline + SCHEDULER_MARGIN && self.nodes.has_node_for(job);
+            return Some(if is_later { Decision::Extend(deadline) } else { Decision::Wait });
+        }
         // dkron's own route ignores `concurrency: forbid`. Before dkron 4.0.9 nothing closes a lost execution, so only
         // the latest run counts.
         let latest = executions.iter().map(|execution| execution.group).max();
         let may_be_running = dispatched().next().is_some()
             || [&self.unfinished.running, &self.unfinished.blocked].iter().any(|jobs| jobs.contains(&*job.name))
             || executions.iter().any(|execution| Some(execution.group) == latest && execution.ended_at().is_none());
-        ((job.forbids_overlap() && may_be_running) || !self.nodes.has_node_for(job)).then_some(Decision::Wait)
+        let is_being_sent = logged.dispatch == Some(Dispatch::InProgress);
+        (is_being_sent || (job.forbids_overlap() && may_be_running) || !self.nodes.has_node_for(job))
+            .then_some(Decision::Wait)
     }
 }
 
-/// What has become of a catch-up that was claimed at the time `at`, if dkron has no execution of it. Returns `None` if
-/// the job's counters show no run either.
-pub fn outcome_without_execution(miss: &Miss, at: Timestamp, job: Option<&Job>, history: &History) -> Option<Outcome> {
-    if job.is_some_and(|job| history.erased_results(job).any(|end| end >= at)) {
-        return Some(Outcome::CaughtUp { at });
-    }
-    job.is_none_or(|job| has_lost_results(miss, job, history)).then_some(Outcome::Unconfirmed { at })
+/// What the logs show of a job since some time.
+struct Logged {
+    received_at: Option<Timestamp>,
+    /// The latest dispatch.
+    sent_at: Option<Timestamp>,
+    dispatch: Option<Dispatch>,
 }
 
-/// Whether the job has been cleared since the miss was found, or has gained a result whose execution is gone.
-fn has_lost_results(miss: &Miss, job: &Job, history: &History) -> bool {
-    let known = miss.stamp.map_or(0, |stamp| stamp.results);
-    job.results() < known || (job.results() > known && history.is_erased_since(miss.last_due, job))
+impl Logged {
+    fn since(
+        logs: &Logs,
+        job: &str,
+        history: &History,
+        time: Timestamp,
+        dispatch_limit: SignedDuration,
+        now: Timestamp,
+    ) -> Self {
+        let lines = |kind| logs.about(job).iter().filter(move |line| line.kind == kind && line.at >= time);
+        let sent = lines(LineKind::Sent).next_back();
+        // dkron logs no failure for a run that it has recorded as refused.
+        let dispatch = |sent: &Line| {
+            let was_refused = history.has_refusal(sent.at - CONNECT_TIMEOUT..sent.at);
+            if was_refused { Dispatch::Failed } else { logs.dispatch(sent, sent.at + dispatch_limit, now) }
+        };
+        Self {
+            received_at: lines(LineKind::Received).next().map(|line| line.at),
+            sent_at: sent.map(|line| line.at),
+            dispatch: sent.map(dispatch),
+        }
+    }
+}
+
+/// dkron's answer to the request to run a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunAnswer {
+    /// The dispatch is over. dkron gives this answer even if the run has not reached its node.
+    Dispatched,
+    /// The job is missing, disabled or without a node, or the request has not reached dkron.
+    Refused,
+}
+
+/// A catch-up that a sidecar has claimed, and what has been observed since.
+pub struct Claim<'a> {
+    pub name: &'a str,
+    pub at: Timestamp,
+    pub answer: Option<RunAnswer>,
+    /// `None` if the job has been deleted.
+    pub job: Option<&'a Job>,
+    pub history: &'a History,
+    pub logs: &'a Logs,
+    pub dispatch_limit: SignedDuration,
+    pub now: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Confirmation {
+    Open,
+    /// dkron has not started the job, and will not.
+    Withdraw,
+    Finish(Outcome),
+}
+
+impl Claim<'_> {
+    pub fn confirm(&self) -> Confirmation {
+        let Self { at, answer, history, dispatch_limit, now, .. } = *self;
+        let logged = Logged::since(self.logs, self.name, history, at, dispatch_limit, now);
+        let has_result = self.job.is_some_and(|job| history.erased_results(job).any(|end| end >= at));
+        let has_arrived = logged.received_at.is_some() || logged.dispatch == Some(Dispatch::Delivered);
+        let has_run = has_result || (has_arrived && answer == Some(RunAnswer::Dispatched));
+        let was_refused = history.has_refusal(at..Timestamp::MAX);
+        let has_failed = match answer {
+            Some(RunAnswer::Dispatched) => logged.dispatch == Some(Dispatch::Failed) || was_refused,
+            Some(RunAnswer::Refused) => logged.sent_at.is_none(),
+            None => false,
+        };
+        match first_start_since(history.own.iter(), at).or(has_run.then_some(at)) {
+            Some(at) => Confirmation::Finish(Outcome::CaughtUp { at }),
+            None if has_failed && logged.received_at.is_none() => Confirmation::Withdraw,
+            None if now > at + dispatch_limit + CLAIM_MARGIN => Confirmation::Finish(Outcome::Unconfirmed { at }),
+            None => Confirmation::Open,
+        }
+    }
 }
 
 /// When the first of these executions started that was dispatched at or after `time`, or is a retry that began then.
-pub fn first_start_since<'a>(executions: impl Iterator<Item = &'a Execution>, time: Timestamp) -> Option<Timestamp> {
+fn first_start_since<'a>(executions: impl Iterator<Item = &'a Execution>, time: Timestamp) -> Option<Timestamp> {
     let start = |run: &Execution| if run.attempt > 1 { run.started_at } else { run.dispatched_at() };
     executions.filter(|execution| execution.has_started()).map(start).filter(|start| *start >= time).min()
 }
@@ -163,8 +254,9 @@ pub fn first_start_since<'a>(executions: impl Iterator<Item = &'a Execution>, ti
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job_runs::report::{Cause, JobStamp};
-    use crate::job_runs::test_data::{at, finished, job, nodes, running};
+    use crate::common::protocol::run_log::LineKind::{Failed, Received, Sent};
+    use crate::job_runs::report::JobStamp;
+    use crate::job_runs::test_data::{Logged, at, finished, job, logs, nodes, running};
 
     const HALF_AN_HOUR: Window = Some(SignedDuration::from_mins(30));
 
@@ -178,6 +270,17 @@ mod tests {
     }
 
     fn decide_about(miss: &Miss, job: Option<&Job>, executions: &[Execution], now: i64) -> Decision {
+        decide_with_logs(miss, job, executions, &[], now)
+    }
+
+    /// The scheduler has started at second 3000.
+    fn decide_with_logs(
+        miss: &Miss,
+        job: Option<&Job>,
+        executions: &[Execution],
+        lines: &[Logged],
+        now: i64,
+    ) -> Decision {
         let catch_up = CatchUp {
             job,
             miss,
@@ -186,6 +289,9 @@ mod tests {
             dispatched: &[],
             unfinished: &Unfinished::default(),
             nodes: &nodes(&[(0, "a")]),
+            logs: &logs("as", lines),
+            dispatch_limit: SignedDuration::from_secs(55),
+            scheduler_start: Some(at(3000)),
             zones: &Zones::UTC,
             now: at(now),
         };
@@ -202,12 +308,37 @@ mod tests {
     }
 
     #[test]
-    fn a_job_whose_history_was_erased_while_it_waited_is_not_started() {
+    fn a_job_that_was_created_again_is_started_unless_something_shows_a_run() {
         let daily = |success_count, last_success| Job { success_count, last_success, ..job("0 0 1 * * *") };
-        let decide = |job| decide_about(&miss_of(Some(&daily(5, Some(at(0))))), Some(&job), &[], 3700);
-        assert_eq!(decide(daily(5, Some(at(0)))), Decision::Start);
-        assert_eq!(decide(daily(6, Some(at(3650)))), Decision::Finish(Outcome::Superseded { at: at(3650) }));
-        assert_eq!(decide(daily(0, None)), Decision::Finish(Doubt::HistoryErased.into()));
+        let miss = miss_of(Some(&daily(5, Some(at(0)))));
+        let decide = |job, lines| decide_with_logs(&miss, Some(&job), &[], lines, 3700);
+        assert_eq!(decide(daily(0, None), &[(3600, Sent), (3647, Failed)]), Decision::Start);
+        assert_eq!(decide(daily(0, None), &[(3690, Sent)]), Decision::Wait);
+        for (job, lines) in [(daily(6, Some(at(3650))), &[][..]), (daily(0, None), &[(3650, Received)])] {
+            assert!(matches!(decide(job, lines), Decision::Finish(Outcome::Superseded { .. })));
+        }
+    }
+
+    #[test]
+    fn a_dispatch_that_its_node_has_refused_is_no_run() {
+        let daily = job("0 0 1 * * *");
+        let refused = [Execution { node_name: String::new(), success: false, ..finished(3620, 0) }];
+        let decide =
+            |executions| decide_with_logs(&miss_of(Some(&daily)), Some(&daily), executions, &[(3620, Sent)], 3700);
+        assert_eq!(decide(&refused), Decision::Start);
+        assert!(matches!(decide(&[]), Decision::Finish(Outcome::Superseded { .. })));
+    }
+
+    #[test]
+    fn an_every_job_is_left_to_a_timer_that_ends_within_half_a_period() {
+        let every = |period: &str| job(&format!("@every {period}"));
+        assert_eq!(decide(Some(&every("1600s")), &[], 3700), Decision::Start);
+        assert_eq!(decide(Some(&every("600s")), &[], 3700), Decision::Wait, "a save has moved the timer");
+        assert_eq!(decide(Some(&every("1400s")), &[], 3700), Decision::Extend(at(4400 + 1800)));
+        assert_eq!(
+            decide(Some(&Job { next: Some(at(3720)), ..every("1600s") }), &[], 3700),
+            Decision::Extend(at(5520))
+        );
     }
 
     #[test]
@@ -224,16 +355,25 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_withdrawn_only_if_the_counters_confirm_that_nothing_ran() {
-        let daily = || job("0 0 1 * * *");
-        let at = at(3700);
-        let outcome = |job| outcome_without_execution(&miss_of(Some(&daily())), at, Some(&job), &History::default());
-        assert_eq!(outcome(daily()), None);
+    fn a_claim_is_withdrawn_only_if_dkron_says_that_it_has_not_started_the_job() {
+        let confirm = |answer, lines, now| {
+            let (history, logs, dispatch_limit) =
+                (&History::default(), &logs("as", lines), SignedDuration::from_secs(55));
+            Claim { name: "job", at: at(0), answer, job: None, history, logs, dispatch_limit, now: at(now) }.confirm()
+        };
+        let (dispatched, caught_up) =
+            (Some(RunAnswer::Dispatched), Confirmation::Finish(Outcome::CaughtUp { at: at(0) }));
         assert_eq!(
-            outcome(Job { success_count: 1, last_success: Some(at), ..daily() }),
-            Some(Outcome::CaughtUp { at })
+            confirm(Some(RunAnswer::Refused), &[], 5),
+            Confirmation::Withdraw,
+            "the job was deleted just before"
         );
-        assert_eq!(outcome(Job { has_status: true, ..daily() }), Some(Outcome::Unconfirmed { at }));
+        assert_eq!(confirm(dispatched, &[(0, Sent), (47, Failed)], 50), Confirmation::Withdraw);
+        assert_eq!(confirm(dispatched, &[(0, Sent), (0, Received), (1, Failed)], 5), caught_up);
+        assert_eq!([5, 60].map(|now| confirm(dispatched, &[(0, Sent)], now)), [Confirmation::Open, caught_up]);
+        for (answer, lines) in [(dispatched, &[][..]), (None, &[(0, Sent), (47, Failed)])] {
+            assert_eq!(confirm(answer, lines, 80), Confirmation::Finish(Outcome::Unconfirmed { at: at(0) }));
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! keeps only 100 for each job. Both always take the oldest executions.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -23,6 +24,12 @@ impl History {
     pub fn starts(&self) -> Vec<Timestamp> {
         let started = self.own.iter().filter(|execution| execution.has_started());
         started.map(Execution::dispatched_at).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Whether a node broke off a dispatch of that time before it confirmed the start. An agent does that while it is
+    /// leaving, and also if its dkron is of another major version.
+    pub fn has_refusal(&self, during: Range<Timestamp>) -> bool {
+        self.own.iter().any(|run| !run.has_started() && during.contains(&run.dispatched_at()))
     }
 
     /// Whether an execution had ended by `time`. If so, none has been erased since.

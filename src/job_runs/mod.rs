@@ -5,8 +5,8 @@
 //! | --- | --- | --- |
 //! | [`schedule`] | when a schedule is due | no |
 //! | [`zones`] | the time zones for that | no |
-//! | [`rule`] | whether a run without an execution was missed | no |
-//! | [`audit`] | the due times, and the evidence for the rule | no |
+//! | [`logs`] | what dkron has logged about runs, on every node | no |
+//! | [`audit`] | the due times, and the rule that decides whether a run was missed | no |
 //! | [`history`] | a job's executions, and whether some were erased | no |
 //! | [`catch_up`] | whether to start a job for a missed run | no |
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
@@ -22,8 +22,8 @@ pub mod budget;
 pub mod catch_up;
 pub mod history;
 mod jobs;
+pub mod logs;
 pub mod report;
-pub mod rule;
 pub mod schedule;
 pub mod state;
 pub mod status;

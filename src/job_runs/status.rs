@@ -41,16 +41,23 @@ pub struct JobsStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct AuditStatus {
-    /// Runs that were due until this time have been examined.
+    /// Runs that were due between these two times have been examined.
+    pub checked_since: Timestamp,
     pub checked_until: Timestamp,
+    /// The number of jobs with such a run that has not started, and is not decided yet.
+    pub undecided_jobs: usize,
     /// The number of jobs that have lost a run in the last 24 hours.
     pub lost_jobs: usize,
-    /// The number of jobs for which that is unknown.
+    /// The number of jobs that may have lost one.
     pub unknown_jobs: usize,
+    /// The number of those whose owner changed them at about the due time.
+    pub edited_jobs: usize,
     /// The number of jobs that are waiting for catch-up.
     pub waiting_jobs: usize,
-    /// When it last became clear that a run stays lost.
+    /// When it last became clear that a run stays lost or unknown.
     pub last_lost_at: Option<Timestamp>,
+    /// The nodes whose wrapper does not find dkron's log lines about runs.
+    pub unrecognized_logs: Vec<String>,
     /// The enabled jobs whose schedule cannot be evaluated.
     pub unchecked_jobs: Vec<String>,
     /// The enabled jobs with an invalid value for `dkron-ha.io/catch-up`.

@@ -2,7 +2,9 @@
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
+use super::logs::Logs;
 use super::report::NodeHistory;
+use crate::common::protocol::run_log::{LineKind, LogLine, NO_JOB, RunLog, job_key};
 use crate::dkron::types::{Execution, Job, Member, Tags};
 
 pub const MIDNIGHT: i64 = 20_000 * 86_400;
@@ -48,4 +50,35 @@ pub fn nodes(reads: &[(i64, &str)]) -> NodeHistory {
         history.record(&letters.chars().map(member).collect::<Vec<_>>(), at(*second));
     }
     history
+}
+
+/// A line about the job `job`, as its second and its kind.
+pub type Logged = (i64, LineKind);
+
+/// The logs of these nodes, which are complete until second 100,000. The node `a` receives all runs, and the leader `s`
+/// writes all other lines.
+pub fn logs(nodes: &str, lines: &[Logged]) -> Logs {
+    let now = at(100_000);
+    let mut logs = Logs::default();
+    logs.leader = "s".into();
+    for node in nodes.chars() {
+        let own = lines.iter().filter(|(_, kind)| node == if *kind == LineKind::Received { 'a' } else { 's' });
+        let line = |&(second, kind): &Logged| {
+            let is_unnamed = matches!(kind, LineKind::Exited | LineKind::OverlapUnchecked);
+            LogLine {
+                at: at(second).as_microsecond() + 9000,
+                kind,
+                job: if is_unnamed { NO_JOB } else { job_key("job") },
+            }
+        };
+        let (until, lines) = (now.as_microsecond(), own.map(line).collect());
+        let recognized = vec![LineKind::Received, LineKind::SchedulerStarting];
+        logs.add(
+            &node.to_string(),
+            &RunLog { now: until, since: 1, until, recognized, lines, ..RunLog::default() },
+            now,
+        );
+    }
+    logs.finish(at(-100_000), |_| true);
+    logs
 }

@@ -78,7 +78,7 @@ impl Default for Metrics {
             lost_runs_time: register(
                 &mut registry,
                 "lost_runs_timestamp_seconds",
-                "When a run was last found to stay lost, whatever the cause",
+                "When a run was last found to stay lost or unknown, whatever the cause",
             ),
             waiting_jobs: register(&mut registry, "jobs_awaiting_catch_up", "Jobs that are waiting for catch-up"),
             catch_ups: register(&mut registry, "catch_ups", "Finished catch-ups, by outcome"),

@@ -1,5 +1,8 @@
 //! The HTTP client for the wrapper in this pod, and for those of other pods.
 
+use std::error::Error as _;
+use std::io;
+use std::iter::successors;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -14,8 +17,7 @@ use tokio::time::timeout;
 use super::SidecarConfig;
 use crate::common::k8s::error::root_cause;
 
-/// The size limit for the wrapper's responses. The response to a probe has only a line or two, and the wrapper's state
-/// document has one entry per server.
+/// The size limit for the wrapper's responses. The largest is a page of its record of runs.
 const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 
 #[derive(Debug, thiserror::Error)]
@@ -23,9 +25,16 @@ pub(super) enum WrapperError {
     #[error("request to {address} timed out after {limit:?}")]
     TimedOut { address: SocketAddr, limit: Duration },
     #[error("failed to connect to {address}: {cause}")]
-    Connect { address: SocketAddr, cause: String },
+    Connect { address: SocketAddr, cause: String, is_refused: bool },
     #[error("HTTP request to {address} failed: {cause}")]
     Http { address: SocketAddr, cause: String },
+}
+
+impl WrapperError {
+    /// Whether the pod has answered that nothing listens on the port.
+    pub fn is_refused(&self) -> bool {
+        matches!(self, Self::Connect { is_refused: true, .. })
+    }
 }
 
 pub(super) struct WrapperResponse {
@@ -62,7 +71,9 @@ pub(super) async fn request(
         let response = client.request(request).await.map_err(|error| {
             let cause = root_cause(&error);
             if error.is_connect() {
-                WrapperError::Connect { address, cause }
+                let mut causes = successors(error.source(), |&cause| cause.source());
+                let kind = causes.find_map(|cause| cause.downcast_ref::<io::Error>()).map(io::Error::kind);
+                WrapperError::Connect { address, cause, is_refused: kind == Some(io::ErrorKind::ConnectionRefused) }
             } else {
                 WrapperError::Http { address, cause }
             }

@@ -8,6 +8,7 @@ use dkron_ha::job_runs::Jobs;
 use dkron_ha::job_runs::audit::Unfinished;
 use dkron_ha::job_runs::catch_up::{CatchUp, Decision};
 use dkron_ha::job_runs::history::History;
+use dkron_ha::job_runs::logs::Logs;
 use dkron_ha::job_runs::report::{Doubt, Heartbeat, Outcome, Report, SchedulerStart, Stored};
 use flate2::read::GzDecoder;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -93,6 +94,9 @@ fn a_waiting_miss_is_started_only_if_it_meets_the_rule() {
                 dispatched: &[],
                 unfinished: &Unfinished::default(),
                 nodes: &report.nodes,
+                logs: &Logs::default(),
+                dispatch_limit: SignedDuration::from_secs(55),
+                scheduler_start: Some(now),
                 zones: &jobs.zones,
                 now,
             };

@@ -54,6 +54,7 @@ impl Cluster {
             name: "dkron".into(),
             id: NEW_CLUSTER_ID.into(),
             bootstrapped: true,
+            predecessor_stopped_by: None,
         };
         let jobs = restore::read_jobs(self).await.expect("the cluster's jobs");
         match Synchronizer::default().sync(self, &identity, jobs, Duration::ZERO).await {

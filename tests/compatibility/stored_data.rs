@@ -131,7 +131,13 @@ fn the_secret_with_the_job_backup() {
         |data: &store::SecretData| serde_json::from_slice::<Value>(&data["dkron_record.json"].0).expect("JSON");
     let mut expected = record(&data);
     let no_jobs = JobListBuilder::new(list::MAX_JSON_BYTES).finish().expect("a list");
-    let new_cluster = LiveCluster { id: "new".into(), bootstrapped: true, has_new_leader: true, jobs: no_jobs };
+    let new_cluster = LiveCluster {
+        id: "new".into(),
+        bootstrapped: true,
+        has_new_leader: true,
+        predecessor_stopped_by: None,
+        jobs: no_jobs,
+    };
     let now = "2026-12-25T12:00:00Z".parse().expect("a time");
     let backup = ClusterBackup::open(&mut data, "billing", "dkron").expect("readable");
     let Ok(BackupAction::Restore(plan, _)) = backup.reconcile(&new_cluster, now, Duration::ZERO) else {

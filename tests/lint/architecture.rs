@@ -94,6 +94,8 @@ const WITHOUT_IO: &[&str] = &[
     "job_runs::auditor::news",
     "job_runs::budget",
     "job_runs::catch_up",
+    "job_runs::history",
+    "job_runs::logs",
     "job_runs::schedule",
     "job_runs::state",
     "job_runs::survey",

@@ -1,12 +1,15 @@
 //! The part of `dkron-ha status` that says whether jobs are running. Does no I/O.
 
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::cli::text_wrap::wrap;
 use crate::common::text::{count_of, list_names};
 use crate::dkron::types::Execution;
 use crate::job_runs::report::GapSummary;
 use crate::job_runs::status::{AuditStatus, BackupStatus, JobsStatus, SchedulerState};
+
+/// The audit is at most this far behind, even with the largest job list.
+const MAX_AUDIT_DELAY: SignedDuration = SignedDuration::from_mins(5);
 
 /// Formats the status of the jobs, or the reason why it is unknown.
 pub fn format_jobs(status: Result<&JobsStatus, &str>, dispatched: &[Execution], now: Timestamp) -> String {
@@ -24,7 +27,9 @@ pub fn format_jobs(status: Result<&JobsStatus, &str>, dispatched: &[Execution], 
     if status.scheduler != SchedulerState::Stopped {
         text += &format_running(status, dispatched, now);
         text += &format_inactive(status);
-        text.extend(status.audit.as_ref().map(|audit| wrap(&format!("Missed: {}", describe_audit(audit)), "")));
+        text.extend(
+            status.audit.as_ref().map(|audit| wrap(&format!("Missed: {}", describe_audit(audit, status, now)), "")),
+        );
         text += &format_gaps(status, now);
     }
     text + &wrap(&format!("Backup: {}", describe_backup(&status.backup, now)), "")
@@ -54,7 +59,7 @@ fn format_inactive(status: &JobsStatus) -> String {
     if groups.is_empty() { String::new() } else { wrap(&line, "") }
 }
 
-fn describe_audit(audit: &AuditStatus) -> String {
+fn describe_audit(audit: &AuditStatus, status: &JobsStatus, now: Timestamp) -> String {
     let findings = [
         (audit.lost_jobs, "LOST a run in the last 24h"),
         (audit.unknown_jobs, "may have lost a run in the last 24h"),
@@ -62,10 +67,18 @@ fn describe_audit(audit: &AuditStatus) -> String {
     ];
     let findings = findings.iter().filter(|(jobs, _)| *jobs > 0);
     let findings: Vec<_> = findings.map(|(jobs, finding)| format!("{} {finding}", count_of(*jobs, "job"))).collect();
-    if findings.is_empty() {
-        return "no run was lost in the last 24h".into();
+    if !findings.is_empty() {
+        return format!("{}; see `dkron-ha jobs missed`", findings.join(", "));
     }
-    format!("{}; see `dkron-ha jobs missed`", findings.join(", "))
+    let is_behind = now.duration_since(audit.checked_until) > MAX_AUDIT_DELAY;
+    if is_behind || status.gap_error.is_some() || status.blocked_error.is_some() || !audit.unchecked_jobs.is_empty() {
+        "none found, but not all runs have been checked".into()
+    } else if audit.undecided_jobs > 0 {
+        format!("none so far; {} with a run that has not started yet", count_of(audit.undecided_jobs, "job"))
+    } else {
+        let since = audit.checked_since.max(now - SignedDuration::from_hours(24));
+        format!("no run was lost in the last {}", age(since, now))
+    }
 }
 
 fn format_gaps(status: &JobsStatus, now: Timestamp) -> String {
@@ -153,6 +166,16 @@ Last gap: at most 3s, ended 57s ago; no run is known to be missed
 Backup: 12 jobs, saved 3d ago; unchanged since
 ";
         assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn says_that_no_run_was_lost_only_for_the_time_that_has_been_checked() {
+        let missed = |until: &str, undecided: u8| {
+            let audit = json!({"checkedSince": "2026-06-01T09:00:00Z", "checkedUntil": format!("2026-06-01T{until}Z"), "undecidedJobs": undecided});
+            format(json!({"scheduler": "running", "audit": audit}))
+        };
+        assert!(missed("11:59:50", 0).contains("Missed: no run was lost in the last 3h\n"));
+        assert!([missed("11:00:00", 0), missed("11:59:50", 1)].iter().all(|text| !text.contains("no run was lost")));
     }
 
     #[test]

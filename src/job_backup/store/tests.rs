@@ -15,7 +15,13 @@ struct FakeSecret {
 
 fn cluster(id: &str, names: &str) -> LiveCluster {
     let jobs: Vec<_> = names.chars().map(|name| json!({"name": name})).collect();
-    LiveCluster { id: id.into(), bootstrapped: true, has_new_leader: false, jobs: job_list(&jobs) }
+    LiveCluster {
+        id: id.into(),
+        bootstrapped: true,
+        has_new_leader: false,
+        predecessor_stopped_by: None,
+        jobs: job_list(&jobs),
+    }
 }
 
 fn names(letters: &str) -> Vec<String> {

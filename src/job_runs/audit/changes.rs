@@ -4,9 +4,12 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Audit, JobAudit};
 use crate::dkron::types::Job;
-use crate::job_runs::report::{Change, Doubt, JobMark, NeverRuns};
+use crate::job_runs::report::{Change, Doubt, Gap, JobMark, NeverRuns};
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::zones::LOCAL;
+
+/// The first job list of a scheduler is read within this time of its start.
+const FIRST_LIST_DELAY: SignedDuration = SignedDuration::from_secs(5);
 
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
@@ -25,7 +28,6 @@ impl JobAudit<'_> {
         let has_lost_disks = || gaps.iter().any(|gap| gap.is_history_lost && checked_until <= gap.stopped_by);
         match previous.change {
             Some(Change::New) => self.mark = self.first_mark(previous.was_disabled),
-            Some(Change::Tags) => self.mark.add_doubt(Doubt::TagsChanged, now),
             Some(Change::LostResults) if !has_lost_disks() => self.mark.add_doubt(Doubt::HistoryErased, now),
             Some(Change::LostResults) | None => {}
         }
@@ -36,8 +38,12 @@ impl JobAudit<'_> {
 
     /// The mark of a job that has been created, enabled or rescheduled since the last round.
     fn first_mark(&self, was_disabled: bool) -> JobMark {
-        let now = self.audit.now;
-        let mark = JobMark { known_since: Some(now), period_start: self.period().map(|_| now), ..JobMark::default() };
+        let Audit { now, jobs, gaps, checked_until, .. } = *self.audit;
+        // After the loss of the disks, the job may be an older version from the backup.
+        let is_first_list = |gap: &Gap| checked_until < gap.stopped_by && jobs.read_at < gap.end + FIRST_LIST_DELAY;
+        let predates_gap = gaps.last().is_some_and(|gap| is_first_list(gap) && !gap.is_history_lost);
+        let period_start = self.period().map(|_| now);
+        let mark = JobMark { known_since: Some(now), predates_gap, period_start, ..JobMark::default() };
         let Schedule::Once(time) = self.schedule else { return mark };
         // dkron gives a one-off job its time as `next` only if that is still ahead. A replay of the log resets it.
         let has_no_run = time <= now && self.job.results() == 0;
@@ -72,8 +78,8 @@ impl JobAudit<'_> {
         (next > expected && skips_one_day() && !may_ignore_zone()).then_some(next)
     }
 
-    /// Why dkron does not get to start the job, if that is so. `skipped` is the latest due time that it did not attempt.
-    pub(super) fn find_never_runs(&self, skipped: Option<Timestamp>) -> Option<NeverRuns> {
+    /// Why dkron does not get to start the job, if that is so. `postponed` is the latest due time that a save has moved.
+    pub(super) fn find_never_runs(&self, postponed: Option<Timestamp>) -> Option<NeverRuns> {
         let is_a_period_overdue = |time: Timestamp| {
             self.job.next.zip(self.period()).is_some_and(|(next, period)| time.duration_since(next) >= period)
         };
@@ -81,7 +87,7 @@ impl JobAudit<'_> {
         let was_starved = known == Some(NeverRuns::SavedTooOften) && is_a_period_overdue(self.audit.until);
         if !self.job.parent_job.is_empty() && self.audit.jobs.starts_after_parent(self.job) == 0 {
             Some(NeverRuns::NotListed)
-        } else if was_starved || skipped.is_some_and(is_a_period_overdue) {
+        } else if was_starved || postponed.is_some_and(is_a_period_overdue) {
             Some(NeverRuns::SavedTooOften)
         } else {
             known.filter(|reason| *reason == NeverRuns::CreatedTooLate && self.job.results() == 0)

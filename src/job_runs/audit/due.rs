@@ -8,7 +8,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::JobAudit;
 use crate::dkron::types::{Execution, Job};
 use crate::job_runs::history::History;
-use crate::job_runs::report::Trigger;
+use crate::job_runs::report::{DISPATCH_DELAY, Trigger};
 use crate::job_runs::schedule::Schedule;
 
 /// Of the due times in one interval, only this many at its start and at its end are listed.
@@ -29,11 +29,22 @@ pub(super) struct Due<'a> {
     pub after: Option<&'a Execution>,
     /// Whether earlier due times were left out.
     pub follows_omitted: bool,
+    pub start: Start,
+}
+
+/// What shows the start of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Start {
+    None,
+    /// Only a node's log line, at this time.
+    Received(Timestamp),
+    /// An execution, or the job's last result.
+    Recorded,
 }
 
 impl Due<'_> {
     fn new(at: Timestamp, trigger: Trigger) -> Self {
-        Self { at, trigger, after: None, follows_omitted: false }
+        Self { at, trigger, after: None, follows_omitted: false, start: Start::None }
     }
 
     /// The earliest time at which the run can have been dispatched, on the leader's clock. The end of the run before it
@@ -66,11 +77,12 @@ impl JobAudit<'_> {
     /// Returns the due times that have not been checked yet, oldest first. Without `history`, the job list stands in for
     /// the executions: it shows the latest result of each job.
     pub(super) fn due_times<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
-        let mut followers = self.after_parent(history);
-        followers.extend(self.after_failure(history));
-        followers.retain(|due| self.checked_until() < due.at && due.at <= self.audit.until);
+        let mut others = self.after_parent(history);
+        others.extend(self.after_failure(history));
         let mut due_times = self.by_schedule(history);
-        due_times.extend(followers);
+        let timer = self.mark.timer_ends_at.filter(|end| due_times.iter().all(|due| due.at != *end));
+        others.extend(timer.map(|end| Due::new(end, Trigger::Schedule)));
+        due_times.extend(others.into_iter().filter(|due| self.checked_until() < due.at && due.at <= self.audit.until));
         due_times.retain(|due| self.job.is_active_at(due.at));
         due_times.sort_by_key(|due| due.at);
         due_times
@@ -100,6 +112,13 @@ impl JobAudit<'_> {
         let last_start = history.and_then(|history| history.starts().into_iter().rfind(|start| *start <= time));
         let estimate = || self.job.last_result().filter(|end| *end <= time).unwrap_or(self.checked_until());
         last_start.max(self.mark.period_start).unwrap_or_else(estimate)
+    }
+
+    /// When dkron's own timer for an `@every` job ends, if that is before the end of the period. A run by hand or a
+    /// catch-up begins a new period for the audit, but not for dkron.
+    pub(super) fn earlier_timer(&self, period_start: Option<Timestamp>) -> Option<Timestamp> {
+        let end = next_in_phase(period_start?, self.period()?, self.audit.until)?;
+        self.job.next.filter(|next| self.audit.until < *next && *next < end - DISPATCH_DELAY)
     }
 
     /// dkron starts a job's children when all executions of one run have succeeded. A run that needed a retry does not

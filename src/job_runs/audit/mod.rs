@@ -9,35 +9,36 @@
 //! | --- | --- |
 //! | `changes` | What has happened to the job since the last round? |
 //! | `due` | When was it due? |
-//! | `lateness` | Can a run still start? |
-//! | `cause` | What was seen to prevent it? |
-//! | `evidence` | What does the [rule](super::rule) need to know about it? |
+//! | `starts` | Which executions and log lines belong to a due time? |
+//! | `overlap` | Which other runs were in its way? |
+//! | `dispatch_limit` | How long does dkron try to reach a node? |
+//! | `rule` | Was the run missed? Only this module judges. |
 
-mod cause;
 mod changes;
+mod dispatch_limit;
 mod due;
-mod evidence;
-mod lateness;
+mod overlap;
+mod rule;
+mod starts;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 pub use changes::Previous;
-pub use lateness::{Backlog, dispatch_limit};
+pub use dispatch_limit::{CONNECT_TIMEOUT, dispatch_limit};
 
 use super::Jobs;
 use super::history::History;
-use super::report::{Cause, DISPATCH_DELAY, Gap, JobMark, JobStamp, Miss, NodeHistory, Trigger};
-use super::rule::{self, Verdict};
+use super::logs::Logs;
+use super::report::{DISPATCH_DELAY, Gap, JobMark, JobStamp, Miss, NodeHistory, Trigger};
 use super::schedule::Schedule;
 use crate::dkron::types::{Execution, Job};
 use due::Due;
-
-/// How long a child's due time stays undecided while a later run of its parent may have been credited with its run.
-const MAX_AMBIGUITY: SignedDuration = SignedDuration::from_mins(5);
+use rule::{Run, Verdict};
 
 /// What one round of the audit knows about the cluster.
 #[derive(Clone, Copy)]
@@ -58,12 +59,12 @@ pub struct Audit<'a> {
     /// The same from the previous round.
     pub dispatched_before: &'a [Execution],
     pub unfinished: &'a Unfinished,
-    pub backlog: Backlog,
+    pub logs: &'a Logs,
     /// See [`dispatch_limit`].
     pub dispatch_limit: SignedDuration,
 }
 
-/// What the search for blocked jobs has found out about unfinished executions, by job name.
+/// What the search for unfinished executions has found out, by job name.
 #[derive(Clone, Debug, Default)]
 pub struct Unfinished {
     /// The run is active, although no server is waiting for its result.
@@ -71,6 +72,8 @@ pub struct Unfinished {
     pub blocked: BTreeSet<String>,
     /// When the job last had an unfinished execution. A closed one does not show when it was closed.
     pub last_seen: BTreeMap<String, Timestamp>,
+    /// When the runs were dispatched whose result dkron will not record, as far as anyone can tell.
+    pub lost: BTreeMap<String, BTreeSet<Timestamp>>,
 }
 
 /// How much the check of a job depends on its executions. The greatest need sorts first.
@@ -111,6 +114,7 @@ impl<'a> JobAudit<'a> {
         if let Some(period) = this.period() {
             this.next_due = due::next_in_phase(this.period_start(None, audit.until), period, audit.until);
         }
+        this.next_due = this.next_due.into_iter().chain(this.mark.timer_ends_at).min();
         Ok(this)
     }
 
@@ -122,7 +126,7 @@ impl<'a> JobAudit<'a> {
             return (self.period().is_some() && has_unseen_start).then_some(Need::ConfirmsRun);
         };
         let was_idle = |due: &Due<'_>| self.audit.gaps.iter().any(|gap| gap.was_idle_at(due.at));
-        Some(if self.seems_to_have_run(&due_times) {
+        Some(if self.has_latest_result(&due_times) {
             Need::ConfirmsRun
         } else if self.is_silent_since(first.at) && due_times.iter().all(was_idle) {
             Need::ConfirmsMiss
@@ -138,42 +142,52 @@ impl<'a> JobAudit<'a> {
     /// Compares the due times with the executions. `history` is `None` if they have not been read.
     pub fn check(&self, history: Option<&History>) -> Finding {
         let mut due_times = self.due_times(history);
-        match history {
-            Some(history) => self.remove_started(&mut due_times, history),
-            None if self.seems_to_have_run(&due_times) => due_times.clear(),
-            None => {}
-        }
+        let lines = if due_times.is_empty() { Vec::new() } else { self.unmatched_lines(history) };
+        self.match_starts(&mut due_times, history, &lines);
         let mut misses = Vec::new();
         let mut undecided = None;
-        let mut skipped = None;
-        for due in due_times {
-            let evidence = self.collect_evidence(&due, history);
-            let miss = Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, evidence.cause) };
-            match rule::judge(evidence) {
+        let mut postponed = None;
+        for due in &due_times {
+            let span = self.span_of(due);
+            let lines = &lines[lines.partition_point(|line| line.at < span.start)..];
+            let lines = &lines[..lines.partition_point(|line| line.at < span.end)];
+            let obstacle = history.and_then(|history| self.find_obstacle(due, history));
+            let miss = |cause| Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, cause) };
+            match rule::judge(&Run { job: self, due, history, lines, obstacle }) {
                 Verdict::Undecided => {
                     // The job list shows only the latest result, so earlier runs may have been due as well.
                     let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
                     undecided = Some(if is_exact { due.at } else { self.checked_until() });
                     break;
                 }
-                Verdict::NotMissed if !evidence.was_due && evidence.cause == Cause::Unknown => skipped = Some(due.at),
-                Verdict::NotMissed | Verdict::Obsolete => {}
-                Verdict::Unknown(doubt) => self.add(&mut misses, &due, Miss { outcome: doubt.into(), ..miss }),
-                Verdict::Missed => {
+                Verdict::Started | Verdict::NotDue => {}
+                Verdict::Postponed => postponed = Some(due.at),
+                Verdict::Unknown(cause, doubt) => {
+                    self.add(&mut misses, due, Miss { outcome: doubt.into(), ..miss(cause) })
+                }
+                Verdict::Missed(cause) => {
                     let stamp = (!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job));
-                    self.add(&mut misses, &due, Miss { stamp, ..miss });
+                    self.add(&mut misses, due, Miss { stamp, ..miss(cause) });
                 }
             }
         }
 
         let behind = undecided.map(|due| self.checked_until().max(due - SignedDuration::from_nanos(1)));
         let checked_until = behind.unwrap_or(self.audit.until);
+        let known_since = self.mark.known_since.filter(|since| *since > checked_until);
+        let period_start = self.period().map(|period| self.marked_period_start(period, history, checked_until));
         let mark = JobMark {
             checked_until: behind,
-            known_since: self.mark.known_since.filter(|since| *since > checked_until),
-            period_start: self.period().map(|period| self.marked_period_start(period, history, checked_until)),
+            known_since,
+            predates_gap: self.mark.predates_gap && known_since.is_some(),
+            period_start,
+            timer_ends_at: self
+                .mark
+                .timer_ends_at
+                .filter(|end| *end > checked_until)
+                .or(self.earlier_timer(period_start)),
             doubt: self.mark.doubt.filter(|doubt| doubt.until > checked_until),
-            never_runs: self.find_never_runs(skipped),
+            never_runs: self.find_never_runs(postponed),
         };
         Finding { mark, misses }
     }
@@ -202,51 +216,10 @@ impl<'a> JobAudit<'a> {
         }
     }
 
-    /// Removes the due times that have an execution, or a result whose execution dkron has erased.
-    fn remove_started(&self, due_times: &mut Vec<Due<'_>>, history: &History) {
-        // A run is in `/v1/busy` before its execution is stored.
-        let executions = || history.own.iter().chain(self.dispatched(&self.job.name));
-        let is_retried =
-            |failed: &Execution| executions().any(|other| other.is_same_run(failed) && other.attempt > failed.attempt);
-        due_times.retain(|due| due.trigger != Trigger::Retry || !due.after.is_some_and(is_retried));
-
-        // Each start counts for the latest due time before it that has no run yet. It can be very late: a dkron that was
-        // frozen starts each overdue job once.
-        let starts = executions().filter(|run| run.has_started()).map(Execution::dispatched_at);
-        let starts: BTreeSet<_> = starts.chain(history.erased_results(self.job)).collect();
-        let next_due = self.due_after_round(due_times, history);
-        let mut credited_chains = 0;
-        for start in starts.into_iter().filter(|start| next_due.is_none_or(|due| *start < due)) {
-            let is_candidate = |due: &Due<'_>| due.trigger != Trigger::Retry && due.earliest_dispatch() <= start;
-            if let Some(index) = due_times.iter().rposition(is_candidate) {
-                credited_chains += usize::from(self.is_in_progress(&due_times.remove(index)));
-            }
-        }
-        // Children start one after the other. If several runs of the parent are working through theirs, a start may have
-        // been credited to a later one that has yet to reach this child.
-        due_times.retain(|due| {
-            let is_excused = credited_chains > 0
-                && due.trigger == Trigger::Parent
-                && self.audit.now.duration_since(due.at) > MAX_AMBIGUITY
-                && !self.is_in_progress(due);
-            credited_chains -= usize::from(is_excused);
-            !is_excused
-        });
-    }
-
-    /// The first due time that a later round examines. A start after it belongs to that round.
-    fn due_after_round(&self, due_times: &[Due<'_>], history: &History) -> Option<Timestamp> {
-        let until = self.audit.until;
-        let has_later_success = history.parent.iter().any(|run| run.success && run.ended_at() > Some(until));
-        let last_scheduled = due_times.iter().rfind(|due| due.trigger == Trigger::Schedule);
-        last_scheduled.and_then(|due| self.schedule.next_after(due.at)).or(has_later_success.then_some(until))
-    }
-
-    /// Whether the job list and `/v1/busy` are enough to believe that nothing was missed.
-    fn seems_to_have_run(&self, due_times: &[Due<'_>]) -> bool {
-        let [due] = due_times else { return false };
-        self.job.last_success >= Some(due.at)
-            || self.dispatched(&self.job.name).any(|execution| execution.dispatched_at() >= due.at)
+    /// The time in which an attempt to start the job belongs to this due time.
+    fn span_of(&self, due: &Due<'_>) -> Range<Timestamp> {
+        let next = self.schedule.next_after(due.at).filter(|_| due.trigger == Trigger::Schedule);
+        due.earliest_dispatch()..next.unwrap_or(Timestamp::MAX)
     }
 
     /// Whether the job is not running, and has had no result since `time`.

@@ -7,18 +7,19 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
+//! | `read_logs` | reads what the nodes have logged about runs |
 //! | `round` | checks every job of a new job list |
 //! | `starts` | claims, starts and confirms catch-ups |
 //! | `news` | what still has to be announced in Events |
 
 mod news;
+mod read_logs;
 mod round;
 mod starts;
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 
-use futures_util::{StreamExt as _, stream};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
 
@@ -27,19 +28,19 @@ pub use news::News;
 use super::Jobs;
 use super::audit::Unfinished;
 use super::budget::Budget;
-use super::catch_up::Window;
+use super::catch_up::{RunAnswer, Window};
+use super::logs::Logs;
 use super::report::{Heartbeat, Progress, Report, SchedulerStart, Stored};
 use super::status::AuditStatus;
-use crate::dkron::types::{Member, Nodes};
+use crate::common::protocol::run_log::{RunLog, RunLogQuery};
+use crate::dkron::types::Nodes;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 
 /// The share of the time that dkron may spend on listing executions for the audit.
 const BUDGET_SHARE: f64 = 0.015;
 
-/// The members are read from this long before a due time, so that a miss can be explained.
+/// The members are read from this long before a due time, so that no node that can receive the run is overlooked.
 const NODE_LOOKAHEAD: SignedDuration = SignedDuration::from_secs(10);
-
-const CONCURRENT_CONNECTIONS: usize = 64;
 
 /// The status counts the misses of this period.
 const STATUS_PERIOD: SignedDuration = SignedDuration::from_hours(24);
@@ -55,14 +56,24 @@ pub trait Environment: DkronTransport {
     /// Fails unless this server is still the leader, with a running scheduler.
     fn confirm_leadership(&self) -> impl Future<Output = Result<(), DkronError>> + Send;
 
-    /// Whether a TCP connection can be opened from where dkron runs.
-    fn can_connect(&self, address: SocketAddr) -> impl Future<Output = bool> + Send;
+    /// Asks the wrapper at this address.
+    fn read_run_log(&self, ip: IpAddr, query: RunLogQuery) -> impl Future<Output = LogAnswer> + Send;
 
     /// Asks dkron in the background to run a job. The receiver gets a message once it is certain that dkron will not
     /// start the run later: it has answered, or has never received the request.
-    fn request_run(&self, job: &str) -> oneshot::Receiver<()>;
+    fn request_run(&self, job: &str) -> oneshot::Receiver<RunAnswer>;
+
+    fn namespace(&self) -> &str;
 
     fn now(&self) -> Timestamp;
+}
+
+pub enum LogAnswer {
+    Page(RunLog),
+    /// The node has no wrapper, or one without a record.
+    Absent,
+    /// The wrapper may answer later.
+    Silent,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -111,6 +122,7 @@ pub struct Auditor {
     stored_mark: Option<Timestamp>,
     /// See [`crate::dkron::types::Tags::retries_broken_streams`].
     retries_broken_streams: bool,
+    logs: Logs,
     rounds: round::Rounds,
     starts: starts::Starts,
     pub news: News,
@@ -143,6 +155,7 @@ impl Auditor {
             stored: stored.report,
             attempted: None,
             retries_broken_streams: true,
+            logs: Logs::default(),
             starts: starts::Starts { requests: HashMap::new(), postponed: HashMap::new(), has_backlog: false },
             news: News::default(),
         })
@@ -164,37 +177,24 @@ impl Auditor {
         if let Some(Jobs { nodes: Some(nodes), read_at, .. }) = new_list {
             self.record_nodes(nodes, *read_at);
         }
-        let is_run_near = self.rounds.next_due.is_some_and(|due| due <= env.now() + NODE_LOOKAHEAD);
+        let is_due_within = |delay| self.rounds.next_due.is_some_and(|due| due <= env.now() + delay);
+        let (is_run_near, is_run_due) = (is_due_within(NODE_LOOKAHEAD), is_due_within(SignedDuration::ZERO));
         let is_waiting = self.report.misses.iter().any(|miss| miss.outcome.deadline().is_some());
         let lacks_nodes = new_list.is_some_and(|jobs| jobs.nodes.is_none() || !self.rounds.has_begun);
         if is_run_near || is_waiting || lacks_nodes {
-            self.read_nodes(env).await?;
+            let nodes = Dkron(env).nodes().await?;
+            self.record_nodes(&nodes, env.now());
         }
+        // A node takes its log with it when it leaves, so the logs are read between two job lists too.
+        let has_read_logs = is_run_due || is_waiting || !self.rounds.has_begun || self.logs.unrecognized().count() > 0;
+        if has_read_logs {
+            self.read_logs(env, observed).await;
+        }
+        self.report_lost_results(observed, env.now());
         match new_list {
-            Some(jobs) => self.check_jobs(env, jobs, observed).await,
+            Some(jobs) => self.check_jobs(env, jobs, observed, has_read_logs).await,
             None => Ok(()),
         }
-    }
-
-    /// Once a run may have been due, this also tries the port to which dkron sends runs. Serf does not notice if only that is
-    /// blocked, or if a node is down for a few seconds.
-    async fn read_nodes(&mut self, env: &impl Environment) -> Result<(), DkronError> {
-        let nodes = Dkron(env).nodes().await?;
-        let now = env.now();
-        self.record_nodes(&nodes, now);
-        if !self.rounds.has_begun || self.rounds.next_due.is_some_and(|due| due <= now) {
-            let live = nodes.local.into_iter().filter(Member::is_alive);
-            let check = async |member: Member| match member.tags.rpc_address() {
-                Some(address) if !env.can_connect(address).await => Some(member.name),
-                _ => None,
-            };
-            let results: Vec<_> =
-                stream::iter(live).map(check).buffer_unordered(CONCURRENT_CONNECTIONS).collect().await;
-            for node in results.into_iter().flatten() {
-                self.is_changed |= self.report.nodes.record_unreachable(&node, now);
-            }
-        }
-        Ok(())
     }
 
     fn record_nodes(&mut self, nodes: &Nodes, at: Timestamp) {
@@ -243,7 +243,10 @@ impl Auditor {
 
     pub fn status(&self, now: Timestamp) -> AuditStatus {
         let mut status = AuditStatus {
+            checked_since: self.report.checked_since,
             checked_until: self.report.checked_until,
+            undecided_jobs: self.report.marks.values().filter(|mark| mark.checked_until.is_some()).count(),
+            unrecognized_logs: self.logs.unrecognized().map(str::to_owned).collect(),
             last_lost_at: self.report.misses.iter().filter_map(|miss| miss.lost_at).max(),
             unchecked_jobs: self.rounds.unchecked_jobs.clone(),
             invalid_catch_up: self.rounds.invalid_catch_up.clone(),
@@ -254,8 +257,12 @@ impl Auditor {
         }
         let is_recent = |time: Timestamp| now.duration_since(time) < STATUS_PERIOD;
         for misses in self.report.misses.chunk_by(|a, b| a.job == b.job) {
-            status.lost_jobs += usize::from(misses.iter().any(|miss| miss.lost_at.is_some_and(is_recent)));
-            status.unknown_jobs += usize::from(misses.iter().any(|miss| miss.is_unknown() && is_recent(miss.last_due)));
+            let recent = || misses.iter().filter(|miss| is_recent(miss.lost_at.unwrap_or(miss.last_due)));
+            let unknown = || recent().filter(|miss| miss.is_unknown());
+            status.lost_jobs += usize::from(recent().any(|miss| miss.lost_at.is_some() && !miss.is_unknown()));
+            status.unknown_jobs += usize::from(unknown().count() > 0);
+            status.edited_jobs +=
+                usize::from(unknown().count() > 0 && unknown().all(|miss| miss.outcome.follows_an_edit()));
             status.waiting_jobs += usize::from(misses.iter().any(|miss| miss.outcome.deadline().is_some()));
         }
         status

@@ -8,16 +8,18 @@ use tokio::task::coop::consume_budget;
 use super::{Auditor, Environment, Observed};
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
-use crate::job_runs::audit::{Audit, Backlog, Finding, JobAudit, Need, Previous};
+use crate::job_runs::audit::{Audit, Finding, JobAudit, Need, Previous};
 use crate::job_runs::budget::Budget;
 use crate::job_runs::history::History;
-use crate::job_runs::report::{Cause, Gap, JobMark, JobStamp, KnownJobs, Miss, Outcome, Report};
+use crate::job_runs::report::{
+    Cause, Change, Doubt, Gap, JobMark, JobStamp, KnownJobs, Miss, Outcome, RETENTION, Report, Trigger,
+};
 use crate::job_runs::{Jobs, catch_up};
 
 /// A result is in the job list at most this long after the end of its run, even if the node's clock is a little slow.
-const RESULT_DELAY: SignedDuration = SignedDuration::from_secs(5);
+const RESULT_DELAY: SignedDuration = SignedDuration::from_secs(3);
 
-/// The number of descendants whose executions are read for a `forbid` job.
+/// The number of descendants whose executions are read for a `forbid` job, or that are listed with a lost result.
 const MAX_DESCENDANTS: usize = 20;
 
 /// The length of an output that is enough to recognise a broken stream.
@@ -36,7 +38,6 @@ pub(super) struct Rounds {
     disabled: Vec<u32>,
     /// See [`Audit::dispatched_before`].
     dispatched: Vec<Execution>,
-    backlog: Backlog,
     /// Whether a round has been completed.
     pub has_begun: bool,
     pub unchecked_jobs: Vec<String>,
@@ -52,7 +53,6 @@ impl Rounds {
             latest_result,
             disabled: Vec::new(),
             dispatched: Vec::new(),
-            backlog: Backlog::default(),
             has_begun: false,
             unchecked_jobs: Vec::new(),
             invalid_catch_up: Vec::new(),
@@ -94,6 +94,7 @@ impl Auditor {
         env: &impl Environment,
         jobs: &Jobs,
         observed: &Observed<'_>,
+        has_read_logs: bool,
     ) -> Result<(), DkronError> {
         if !self.rounds.has_begun {
             self.notice_older_disks(jobs);
@@ -101,6 +102,9 @@ impl Auditor {
         let mut findings = Findings::default();
         let due_jobs = self.find_due_jobs(jobs, &self.facts(jobs, observed, env.now()), &mut findings).await;
         if !due_jobs.is_empty() {
+            if !has_read_logs {
+                self.read_logs(env, observed).await;
+            }
             self.check_due_jobs(env, jobs, observed, due_jobs, &mut findings).await?;
         }
         self.apply(findings, jobs, observed, env.now());
@@ -114,6 +118,14 @@ impl Auditor {
         if let Some(gap) = self.report.gaps.last_mut().filter(|_| !jobs.all().iter().any(has_result)) {
             gap.is_history_lost = true;
             self.is_changed = true;
+        }
+    }
+
+    /// Whether a restore has disabled a one-off job that may have run, and that run has yet to be decided.
+    fn is_held(&self, job: &Job) -> bool {
+        job.ephemeral && self.report.gaps.last().is_some_and(|gap| gap.is_history_lost) && {
+            let Previous { mark, change, .. } = self.previous(job);
+            change != Some(Change::New) && (!self.rounds.has_begun || mark.checked_until.is_some())
         }
     }
 
@@ -138,7 +150,7 @@ impl Auditor {
             dispatched: &[],
             dispatched_before: &self.rounds.dispatched,
             unfinished: &observed.unfinished,
-            backlog: self.rounds.backlog,
+            logs: &self.logs,
             dispatch_limit: observed.dispatch_limit,
         }
     }
@@ -146,7 +158,7 @@ impl Auditor {
     /// Returns the jobs whose executions matter, the most urgent first, and checks all others.
     async fn find_due_jobs<'a>(&self, jobs: &'a Jobs, audit: &Audit<'_>, findings: &mut Findings) -> Vec<DueJob<'a>> {
         let mut due_jobs = Vec::new();
-        for job in jobs.all().iter().filter(|job| !job.disabled) {
+        for job in jobs.all().iter().filter(|job| !job.disabled || self.is_held(job)) {
             consume_budget().await;
             match JobAudit::new(audit, job, self.previous(job)) {
                 Ok(job_audit) => {
@@ -186,7 +198,6 @@ impl Auditor {
         let now = env.now();
         // Read `/v1/busy` first. A run that ends in between then shows as finished in its job's executions.
         let dispatched = Dkron(env).dispatched_executions().await?;
-        self.rounds.backlog.update(due_jobs.iter().filter(|due| due.need == Need::Required).count(), now);
         for DueJob { need, job, .. } in due_jobs {
             consume_budget().await;
             let budget = &mut self.rounds.budget;
@@ -201,6 +212,10 @@ impl Auditor {
                     continue;
                 }
             }
+            for execution in history.iter().flat_map(|history| &history.own) {
+                let is_own = self.report.gaps.last().is_none_or(|gap| gap.end < execution.dispatched_at());
+                self.logs.expect_lines_of(execution, is_own);
+            }
             let audit = Audit { dispatched: &dispatched, ..self.facts(jobs, observed, now) };
             if let Ok(job_audit) = JobAudit::new(&audit, job, self.previous(job)) {
                 findings.add(job, job_audit.check(history.as_ref()));
@@ -210,12 +225,53 @@ impl Auditor {
         Ok(())
     }
 
+    /// Reports the runs whose result was lost, unless this leader or an earlier one has done so.
+    pub(super) fn report_lost_results(&mut self, observed: &Observed<'_>, now: Timestamp) {
+        let Some(jobs) = observed.jobs else { return };
+        let outcome = Outcome::from(Doubt::ResultLost);
+        let mut misses = Vec::new();
+        for (job, times) in &observed.unfinished.lost {
+            for &at in times.iter().filter(|at| now.duration_since(**at) < RETENTION) {
+                let lists_it = |miss: &Miss| miss.outcome == outcome && (miss.first_due..=miss.last_due).contains(&at);
+                if !self.report.misses_of(job).iter().any(lists_it) {
+                    misses.push(Miss { outcome: outcome.clone(), ..Miss::new(job, at, Cause::Unknown) });
+                }
+            }
+        }
+        self.add_misses(misses, jobs, now);
+    }
+
+    fn add_misses(&mut self, mut misses: Vec<Miss>, jobs: &Jobs, now: Timestamp) {
+        // dkron starts no children without their parent's result. Neither does catch-up, because the parent may have failed.
+        let result_lost = Outcome::from(Doubt::ResultLost);
+        let children = misses.iter().filter(|miss| miss.outcome == result_lost).flat_map(|parent| {
+            let enabled = jobs.descendants(&parent.job, MAX_DESCENDANTS).into_iter().filter(|child| !child.disabled);
+            enabled.map(|child| Miss { job: child.name.to_string(), trigger: Trigger::Parent, ..parent.clone() })
+        });
+        misses.extend(children.collect::<Vec<_>>());
+        if misses.is_empty() {
+            return;
+        }
+        // A job whose schedule cannot be evaluated is unknown at every transfer of leadership.
+        let is_transfer = self.report.gaps.last().is_some_and(Gap::is_transfer);
+        let is_notable = |miss: &Miss| miss.runs > 0 || !is_transfer;
+        for miss in misses.iter_mut().filter(|miss| miss.is_unknown() && is_notable(miss)) {
+            miss.set_outcome(miss.outcome.clone(), now);
+        }
+        self.report.add(misses, now, |miss, is_new| {
+            if is_notable(miss) {
+                self.news.add_miss(miss, is_new, now);
+            }
+        });
+        self.is_changed = true;
+    }
+
     fn apply(&mut self, findings: Findings, jobs: &Jobs, observed: &Observed<'_>, now: Timestamp) {
         let Findings { marks, mut misses, next_due, unchecked_jobs } = findings;
         let enabled = || jobs.all().iter().filter(|job| !job.disabled);
-        let known_jobs = KnownJobs::new(enabled());
-        self.is_changed |=
-            !misses.is_empty() || marks != self.report.marks || self.report.known_jobs.is_outdated_by(&known_jobs);
+        let known_jobs =
+            KnownJobs::new(jobs.all().iter().filter(|job| !job.disabled || marks.contains_key(&*job.name)));
+        self.is_changed |= marks != self.report.marks || self.report.known_jobs.is_outdated_by(&known_jobs);
 
         for miss in misses.iter_mut().filter(|miss| !miss.is_unknown()) {
             if let Some(job) = jobs.get(&miss.job) {
@@ -224,13 +280,7 @@ impl Auditor {
                 miss.set_outcome(outcome.unwrap_or(Outcome::Lost), now);
             }
         }
-        let is_transfer = self.report.gaps.last().is_some_and(Gap::is_transfer);
-        self.report.add(misses, now, |miss, is_new| {
-            // A job whose schedule cannot be evaluated is unknown at every transfer of leadership.
-            if miss.runs > 0 || !is_transfer {
-                self.news.add_miss(miss, is_new, now);
-            }
-        });
+        self.add_misses(misses, jobs, now);
         self.report.checked_until = examined_until(&self.report, jobs);
         self.report.marks = marks;
         self.report.known_jobs = known_jobs;

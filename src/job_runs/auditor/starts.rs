@@ -1,7 +1,7 @@
 //! Starts the jobs that are waiting for catch-up.
 //!
 //! A job is started only after its claim has been stored, and only by the sidecar that stored it. The claim is given up
-//! only if dkron has answered, and shows no sign of a run. In any other case, a second start could repeat the run.
+//! only if dkron has answered, and nothing shows a run. In any other case, a second start could repeat the run.
 
 use std::collections::HashMap;
 
@@ -13,7 +13,7 @@ use super::{AuditError, Auditor, Environment, Observed};
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::Jobs;
-use crate::job_runs::catch_up::{CatchUp, Decision, first_start_since, outcome_without_execution};
+use crate::job_runs::catch_up::{CatchUp, Claim, Confirmation, Decision, RunAnswer};
 use crate::job_runs::history::History;
 use crate::job_runs::report::{Miss, Outcome};
 
@@ -23,18 +23,20 @@ const BATCH_SIZE: usize = 10;
 /// No more jobs are started while this many claims have no execution.
 const MAX_OPEN_CLAIMS: usize = 50;
 
-/// How long a claim may have no execution after dkron must have given up on reaching its node.
-const CLAIM_MARGIN: SignedDuration = SignedDuration::from_secs(20);
-
 /// How long to wait before a job is examined again that could not be started.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
 pub(super) struct Starts {
     /// This sidecar's requests to dkron that have not led to an execution yet, by job.
-    pub requests: HashMap<String, oneshot::Receiver<()>>,
+    pub requests: HashMap<String, Request>,
     /// When each job may be examined again.
     pub postponed: HashMap<String, Timestamp>,
     pub has_backlog: bool,
+}
+
+pub(super) struct Request {
+    receiver: oneshot::Receiver<RunAnswer>,
+    answer: Option<RunAnswer>,
 }
 
 /// The latest miss of a job whose catch-up is not finished.
@@ -54,7 +56,7 @@ impl Auditor {
         }
         let mut open_claims = 0;
         for claim in &claimed {
-            open_claims += usize::from(!self.confirm(env, claim, observed.dispatch_limit + CLAIM_MARGIN).await?);
+            open_claims += usize::from(!self.confirm(env, claim, observed.dispatch_limit).await?);
         }
         let mut batch = Vec::new();
         if let Some(jobs) = observed.jobs.filter(|_| open_claims < MAX_OPEN_CLAIMS && !observed.is_terminating) {
@@ -74,7 +76,7 @@ impl Auditor {
         }
         self.starts.has_backlog |= !batch.is_empty();
         for job in batch {
-            let request = env.request_run(&job);
+            let request = Request { receiver: env.request_run(&job), answer: None };
             self.starts.requests.insert(job, request);
         }
         Ok(())
@@ -96,27 +98,24 @@ impl Auditor {
         &mut self,
         env: &impl Environment,
         claim: &Pending,
-        timeout: SignedDuration,
+        dispatch_limit: SignedDuration,
     ) -> Result<bool, DkronError> {
         let Pending { miss: Miss { job, last_due, .. }, claimed_at: Some(at), .. } = claim else { return Ok(true) };
         let now = env.now();
-        // The message stays in the channel, in case one of the following requests fails.
-        let is_answered = self.starts.requests.get(job).is_some_and(|answer| !answer.is_empty());
-        let own = read_executions(env, job).await?;
-        let is_overdue = now.duration_since(*at) > timeout;
-        let outcome = match own.as_ref().map(|own| first_start_since(own.iter(), *at)) {
-            Some(Some(at)) => Outcome::CaughtUp { at },
-            _ if !is_answered && !is_overdue => return Ok(false),
-            // dkron deletes an ephemeral job after its run.
-            None if is_answered => Outcome::CaughtUp { at: *at },
-            _ => {
-                let history = History { own: own.unwrap_or_default(), ..History::default() };
-                let current = if_found(Dkron(env).job(job).await)?;
-                match outcome_without_execution(&claim.miss, *at, current.as_ref(), &history) {
-                    None if is_answered => return self.withdraw(env, job).await.map(|()| true),
-                    outcome => outcome.unwrap_or(Outcome::Unconfirmed { at: *at }),
-                }
-            }
+        let answer = self.starts.requests.get_mut(job).and_then(|request| {
+            request.answer = request.answer.or(request.receiver.try_recv().ok());
+            request.answer
+        });
+        let history = History { own: read_executions(env, job).await?.unwrap_or_default(), ..History::default() };
+        let has_execution = history.own.iter().any(|run| run.has_started() && run.dispatched_at() >= *at);
+        let current = if has_execution { None } else { if_found(Dkron(env).job(job).await)? };
+        let (name, logs) = (job, &self.logs);
+        let claim =
+            Claim { name, at: *at, answer, job: current.as_ref(), history: &history, logs, dispatch_limit, now };
+        let outcome = match claim.confirm() {
+            Confirmation::Open => return Ok(false),
+            Confirmation::Withdraw => return self.withdraw(env, job).await.map(|()| true),
+            Confirmation::Finish(outcome) => outcome,
         };
         self.starts.requests.remove(job);
         self.change(job, now, |old| matches!(old, Outcome::Claimed { .. }).then(|| outcome.clone()));
@@ -167,6 +166,11 @@ impl Auditor {
             match decision {
                 None => self.starts.has_backlog = true,
                 Some(Decision::Wait) => {}
+                Some(Decision::Extend(deadline)) => {
+                    self.change(&pending.miss.job, facts.now, |old| {
+                        old.deadline().map(|_| Outcome::Waiting { deadline })
+                    });
+                }
                 Some(Decision::Start) => batch.push(pending.miss.job),
                 Some(Decision::Finish(outcome)) => {
                     self.change(&pending.miss.job, facts.now, |old| old.deadline().map(|_| outcome.clone()));
@@ -178,6 +182,7 @@ impl Auditor {
     }
 
     fn describe<'a>(&'a self, pending: &'a Pending, job: Option<&'a Job>, facts: &Facts<'a>) -> CatchUp<'a> {
+        let logged_start = self.logs.node(&self.logs.leader).and_then(|log| log.scheduler_started_at);
         CatchUp {
             job,
             miss: &pending.miss,
@@ -186,6 +191,9 @@ impl Auditor {
             dispatched: facts.dispatched,
             unfinished: &facts.observed.unfinished,
             nodes: &self.report.nodes,
+            logs: &self.logs,
+            dispatch_limit: facts.observed.dispatch_limit,
+            scheduler_start: logged_start.or(self.report.gaps.last().map(|gap| gap.end)),
             zones: &facts.jobs.zones,
             now: facts.now,
         }

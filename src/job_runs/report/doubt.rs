@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Outcome;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Doubt {
@@ -12,7 +10,11 @@ pub enum Doubt {
     Restored,
     HistoryErased,
     HistoryNotRead,
+    ResultLost,
     JobWasNew,
+    JobNotSeen,
+    NotAttempted,
+    /// Only earlier releases have this doubt.
     TagsChanged,
     DkronDisagrees,
     ParentStuck,
@@ -23,27 +25,32 @@ pub enum Doubt {
     Other,
 }
 
-impl From<Doubt> for Outcome {
-    fn from(doubt: Doubt) -> Self {
-        let reason = match doubt {
-            Doubt::NoCause => "it has no execution, but nothing was seen that would have kept it from starting",
-            Doubt::DisksLost => {
+impl Doubt {
+    /// The doubts that only arise if the job's owner has changed it at about the due time. They fire no alert.
+    pub const FROM_EDITS: [Self; 3] = [Self::JobWasNew, Self::NotAttempted, Self::TagsChanged];
+
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::NoCause => "it has no execution, but nothing was seen that would have kept it from starting",
+            Self::DisksLost => {
                 "it was due just before the servers stopped, and the latest executions were lost with the disks or by \
                  restoring them"
             }
-            Doubt::Restored => "the cluster's records come from a backup, and do not show what has run since",
-            Doubt::HistoryErased => "the job's executions were erased, which may have included this run",
-            Doubt::HistoryNotRead => "too many jobs were due to read the executions of each",
-            Doubt::JobWasNew => "the job was created, enabled or rescheduled at about that time",
-            Doubt::TagsChanged => "the job's tags were changed at about that time",
-            Doubt::DkronDisagrees => "dkron did not expect to run the job at that time",
-            Doubt::ParentStuck => "dkron is stuck with an earlier child or a notification, and may still start the job",
-            Doubt::MayBeStale => {
+            Self::Restored => "the cluster's records come from a backup, and do not show what has run since",
+            Self::HistoryErased => "the job's executions were erased, which may have included this run",
+            Self::HistoryNotRead => "too many jobs were due to read the executions of each",
+            Self::JobWasNew => "the job was created, enabled or rescheduled at about that time",
+            Self::ResultLost => "a node received the run or its parent's run, but dkron has no result for it",
+            Self::JobNotSeen => "it was due without a scheduler, and nothing shows that the job existed then",
+            Self::NotAttempted => "dkron made no attempt, as happens if the job is disabled or replaced at that moment",
+            Self::TagsChanged => "the job's tags were changed at about that time",
+            Self::DkronDisagrees => "dkron did not expect to run the job at that time",
+            Self::ParentStuck => "dkron is stuck with an earlier child or a notification, and may still start the job",
+            Self::MayBeStale => {
                 "its attempt failed after over four hours, which may only mean that its result was lost"
             }
-            Doubt::EarlierRelease => "an earlier release of dkron-ha found the miss, and it cannot be verified",
-            Doubt::Other => "a later release of dkron-ha had a doubt about the run",
-        };
-        Self::Unknown { reason: reason.into() }
+            Self::EarlierRelease => "an earlier release of dkron-ha found the miss, and it cannot be verified",
+            Self::Other => "a later release of dkron-ha had a doubt about the run",
+        }
     }
 }

@@ -122,15 +122,11 @@ impl Gap {
         self.start < time && time <= self.end
     }
 
-    /// Whether no scheduler was running at `time`, unless the previous one went on without heartbeats.
+    /// Whether no scheduler was running at `time`. Unless the stop was seen, the previous one may have gone on without
+    /// heartbeats.
     pub fn was_idle_at(&self, time: Timestamp) -> bool {
-        self.stopped_by.max(self.start) < time && Some(time) <= self.idle_at
-    }
-
-    /// Whether a run that was due at `time` cannot have been started by the previous scheduler, nor by the next.
-    pub fn rules_out(&self, time: Timestamp) -> bool {
-        let is_before_next = Some(time) <= self.idle_at || time + DISPATCH_DELAY <= self.end;
-        self.was_stop_seen && self.contains(time) && self.stopped_by < time && is_before_next
+        let is_before_next = Some(time) <= self.idle_at || (self.was_stop_seen && time + DISPATCH_DELAY <= self.end);
+        self.stopped_by.max(self.start) < time && is_before_next
     }
 
     pub fn is_transfer(&self) -> bool {

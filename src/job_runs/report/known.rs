@@ -1,13 +1,11 @@
 //! The enabled jobs as the audit last saw them. dkron does not record when a job was created, changed or cleared, so that
 //! only shows in the difference between two job lists.
 
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-
 use serde::{Deserialize, Serialize};
 
 use crate::dkron::types::Job;
 
-/// The three lists have one entry for each job, in the same order.
+/// Both lists have one entry for each job, in the same order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KnownJobs {
@@ -17,9 +15,6 @@ pub struct KnownJobs {
     /// The numbers of [results](Job::results). The stored ones are lower bounds, and earlier releases store none.
     #[serde(rename = "knownResults")]
     results: Vec<u32>,
-    /// Hashes of the tags.
-    #[serde(skip)]
-    tags: Vec<u64>,
 }
 
 /// How a job differs from what was known about it.
@@ -27,7 +22,6 @@ pub struct KnownJobs {
 pub enum Change {
     /// It has been created, enabled or rescheduled.
     New,
-    Tags,
     /// Its counters have gone down, because it was cleared, created again or restored.
     LostResults,
 }
@@ -39,7 +33,6 @@ impl KnownJobs {
         Self {
             fingerprints: Some(jobs.iter().map(|job| job.fingerprint()).collect()),
             results: jobs.iter().map(|job| job.results()).collect(),
-            tags: jobs.iter().map(|job| hash_tags(job)).collect(),
         }
     }
 
@@ -50,8 +43,6 @@ impl KnownJobs {
             known.partition_point(|other| *other < fingerprint)..known.partition_point(|other| *other <= fingerprint);
         if same.is_empty() {
             Some(Change::New)
-        } else if self.tags.get(same.clone()).is_some_and(|tags| !tags.contains(&hash_tags(job))) {
-            Some(Change::Tags)
         } else {
             self.results.get(same)?.iter().all(|results| job.results() < *results).then_some(Change::LostResults)
         }
@@ -64,8 +55,4 @@ impl KnownJobs {
             || self.results.len() != later.results.len()
             || self.results.iter().zip(&later.results).any(has_changed)
     }
-}
-
-fn hash_tags(job: &Job) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(&job.tags)
 }

@@ -16,12 +16,18 @@ pub struct JobMark {
     /// When a new or changed job was first seen. It may not have existed at an earlier due time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_since: Option<Timestamp>,
+    /// Whether the job was in the first list after a gap. It then existed during the gap, because creating a job needs a leader.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub predates_gap: bool,
     /// When a period of an `@every` job began. The job is due at whole periods after it, so it only changes if the job
     /// starts at another time. It is stored because dkron's executions can be erased or lost.
     ///
     /// Earlier releases take `periodStart` for the latest period, and would report every run since as missed.
     #[serde(rename = "periodOrigin", alias = "periodStart", skip_serializing_if = "Option::is_none")]
     pub period_start: Option<Timestamp>,
+    /// When dkron's own timer for an `@every` job ends, if that is before the end of that period.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timer_ends_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doubt: Option<MarkedDoubt>,
     #[serde(skip_serializing_if = "Option::is_none")]

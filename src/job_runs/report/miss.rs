@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::JobStamp;
+use super::{Doubt, JobStamp};
 
 /// A job's misses with the same cause share an entry if they are at most this far apart.
 const MERGE_DISTANCE: SignedDuration = SignedDuration::from_hours(1);
@@ -21,7 +21,7 @@ pub struct Miss {
     pub at_least: bool,
     pub cause: Cause,
     pub outcome: Outcome,
-    /// When it last became clear that one of these runs stays lost.
+    /// When it last became clear that one of these runs stays lost or unknown, so that someone has to be alerted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_at: Option<Timestamp>,
     /// The job as it was when the miss was found, for as long as a catch-up is possible. Earlier releases store none.
@@ -53,6 +53,8 @@ pub enum Cause {
     Blocked,
     /// A new leader restarted the period of an `@every` job.
     PeriodRestarted,
+    /// dkron failed between the result of the parent and the start of this child, usually with a notification.
+    FollowUpFailed,
     #[serde(other)]
     Unknown,
 }
@@ -102,8 +104,15 @@ impl Cause {
             Self::NodeGone => "node was gone",
             Self::Blocked => "job was blocked",
             Self::PeriodRestarted => "period restarted",
+            Self::FollowUpFailed => "follow-up failed",
             Self::Unknown => "not known",
         }
+    }
+}
+
+impl From<Doubt> for Outcome {
+    fn from(doubt: Doubt) -> Self {
+        Self::Unknown { reason: doubt.text().into() }
     }
 }
 
@@ -125,6 +134,11 @@ impl Outcome {
     /// Whether the run has not taken place as far as anyone knows, and dkron-ha will not start it.
     pub fn is_lost(&self) -> bool {
         matches!(self, Self::Lost | Self::Expired | Self::Cancelled | Self::Unconfirmed { .. })
+    }
+
+    /// Whether the run is unknown because its owner changed the job at about that time.
+    pub fn follows_an_edit(&self) -> bool {
+        matches!(self, Self::Unknown { reason } if Doubt::FROM_EDITS.iter().any(|doubt| doubt.text() == reason))
     }
 
     /// The deadline of a catch-up that is still to be completed.
@@ -158,7 +172,9 @@ impl Miss {
     }
 
     pub fn set_outcome(&mut self, outcome: Outcome, now: Timestamp) {
-        self.lost_at = outcome.is_lost().then_some(now).or(self.lost_at);
+        let is_alarming =
+            outcome.is_lost() || (matches!(outcome, Outcome::Unknown { .. }) && !outcome.follows_an_edit());
+        self.lost_at = is_alarming.then_some(now).or(self.lost_at);
         self.stamp = outcome.deadline().and(self.stamp);
         self.outcome = outcome;
     }
@@ -169,7 +185,7 @@ impl Miss {
         self.trigger == later.trigger
             && self.cause == later.cause
             && (self.outcome == later.outcome || (is_waiting(self) && is_waiting(later)))
-            && later.first_due.duration_since(self.last_due) <= MERGE_DISTANCE
+            && later.first_due.duration_since(self.last_due).abs() <= MERGE_DISTANCE
     }
 
     pub(super) fn extend(&mut self, later: Self, now: Timestamp) {
@@ -178,7 +194,8 @@ impl Miss {
         let is_overdue = window.is_some_and(|window| now.duration_since(self.first_due) > window);
         self.lost_at = later.lost_at.or(is_overdue.then_some(now)).or(self.lost_at);
         self.runs = self.runs.saturating_add(later.runs);
-        self.last_due = later.last_due;
+        self.first_due = self.first_due.min(later.first_due);
+        self.last_due = self.last_due.max(later.last_due);
         self.at_least |= later.at_least;
         self.outcome = later.outcome;
         self.stamp = later.stamp;

@@ -33,14 +33,14 @@ pub use gap_log::{GapLog, GapSummary};
 pub use known::{Change, KnownJobs};
 pub use mark::{JobMark, JobStamp, NeverRuns};
 pub use miss::{Cause, Miss, Outcome, Trigger};
-pub use nodes::{CONNECT_TIMEOUT, NodeHistory};
+pub use nodes::{NodeHistory, Stay};
 pub use stored::{GAP_LOG_SUFFIX, Stored};
 
 /// The number of gaps whose misses are kept however old they are.
 const MAX_NOTABLE_GAPS: usize = 10;
 
 /// How long other misses are kept.
-const RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
+pub const RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// How long a gap without misses is kept after the end of the next one. It may still be the cause of an undecided run.
 const EMPTY_GAP_RETENTION: SignedDuration = SignedDuration::from_mins(15);
@@ -48,7 +48,7 @@ const EMPTY_GAP_RETENTION: SignedDuration = SignedDuration::from_mins(15);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Report {
-    /// When the audit began, or began again after a leader that did not audit. Only earlier releases read it.
+    /// When the audit began, or began again after a leader that did not audit.
     pub checked_since: Timestamp,
     /// Every run that was due until this time has an execution or is among `misses`, unless its job is in `marks`.
     pub checked_until: Timestamp,
@@ -114,7 +114,7 @@ impl Report {
         }
     }
 
-    /// Adds misses, each of which is later than all earlier ones of its job. Calls `on_added` for each with the entry
+    /// Adds misses. Calls `on_added` for each with the entry
     /// that holds it, and with whether that entry is new.
     pub fn add(&mut self, mut misses: Vec<Miss>, now: Timestamp, mut on_added: impl FnMut(&Miss, bool)) {
         misses.sort_by(|a, b| a.job.cmp(&b.job));
@@ -186,8 +186,12 @@ impl Report {
                 || kept.iter().any(|gap| is_caused_by(miss, gap))
         });
         self.gaps = kept;
-        let undecided = self.marks.values().filter_map(|mark| mark.checked_until);
-        self.nodes.prune(undecided.fold(self.checked_until, Timestamp::min));
+        self.nodes.prune(self.decided_until());
+    }
+
+    /// No run that was due until this time is undecided.
+    pub fn decided_until(&self) -> Timestamp {
+        self.marks.values().filter_map(|mark| mark.checked_until).fold(self.checked_until, Timestamp::min)
     }
 }
 

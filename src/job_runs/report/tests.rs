@@ -121,8 +121,7 @@ fn the_next_leader_knows_which_node_was_gone_and_which_job_has_lost_results() {
     let nodes = nodes(&[(48, "ab"), (53, "b")]);
     let mut report = Report { checked_until: at(49), known_jobs, nodes, ..Report::default() };
     let report = report.encode(at(60)).unwrap().decode().unwrap();
-    assert_eq!(report.nodes.explain(&daily(3), at(50)), Some(Cause::NodeGone));
-    assert!(!report.nodes.was_watching_at(at(50)));
+    assert_eq!(["a", "b"].map(|node| report.nodes.was_without(node, at(50))), [true, false]);
     let changes = [daily(4), daily(0), job("@hourly")].map(|job| report.known_jobs.find_change(&job));
     assert_eq!(changes, [None, Some(Change::LostResults), Some(Change::New)]);
 }

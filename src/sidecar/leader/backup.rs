@@ -161,10 +161,20 @@ impl<'a> Backup<'a> {
             name: owner.cluster.to_string(),
             id: id.to_string(),
             bootstrapped: !was_adopted,
+            predecessor_stopped_by: self.find_predecessor(&owner.cluster, id).await,
         };
         let outcome = self.synchronizer.sync(&environment, &cluster, jobs, config.timing.backup_interval).await;
         metrics.set_backup_size(self.synchronizer.compressed_bytes);
         outcome.map(Some)
+    }
+
+    /// Reads when the scheduler of an earlier cluster stopped, unless it is too late for a restore to need that.
+    async fn find_predecessor(&self, cluster: &str, id: &str) -> Option<Timestamp> {
+        if *self.is_restore_over.borrow() {
+            return None;
+        }
+        let heartbeat = self.context.read_heartbeat(cluster).await.ok()??;
+        (heartbeat.is_from_other_cluster(Some(id)) && !heartbeat.is_from_backup).then_some(heartbeat.stopped_by)
     }
 
     async fn report(&mut self, outcome: Outcome) {

@@ -5,17 +5,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use hyper::Method;
-use kube::Client;
+use k8s_openapi::api::coordination::v1::Lease;
 use kube::runtime::events::{Event, EventType};
+use kube::{Api, Client};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use crate::common::k8s::event_limiter::EventLimiter;
-use crate::common::names::path;
+use crate::common::k8s::request::within;
+use crate::common::names::{object, path};
 use crate::common::protocol::runs::RunActivity;
 use crate::dkron::direct::DkronApi;
 use crate::dkron::{Dkron, DkronError, escape_name};
 use crate::job_runs::catch_up::Window;
+use crate::job_runs::report::Heartbeat;
 use crate::job_runs::status::JobsStatus;
 use crate::sidecar::config::SidecarConfig;
 use crate::sidecar::metrics::Metrics;
@@ -79,6 +82,12 @@ impl Context {
             return Err(DkronError::Failed("this server is no longer running the scheduler".into()));
         }
         Ok(())
+    }
+
+    pub(super) async fn read_heartbeat(&self, cluster: &str) -> kube::Result<Option<Heartbeat>> {
+        let leases = Api::<Lease>::namespaced(self.client.clone(), &self.config.namespace);
+        let lease = within(self.config.timing.api_timeout, leases.get_opt(object::SCHEDULER_LEASE)).await?;
+        Ok(lease.and_then(|lease| Heartbeat::from_lease(&lease.metadata, cluster)))
     }
 
     /// The catch-up window of the jobs that have none of their own.

@@ -10,64 +10,99 @@ fn attempted() -> Job {
     Job { next: Some(at(DAY + 50)), ..at_50() }
 }
 
-fn healthy(job: Job, executions: impl IntoIterator<Item = Execution>) -> Case {
-    Case { nodes: nodes(&[(0, "ab"), (195, "ab")]), ..Case::new(job, executions) }
+/// All logs can be read, and have these lines.
+fn result(job: Job, lines: &[Logged]) -> String {
+    Case::new(job, []).logged("as", lines).result()
 }
 
-/// One of two nodes fails at about second 50.
-fn with_failed_node(job: Job, executions: impl IntoIterator<Item = Execution>) -> Case {
-    Case { nodes: nodes(&[(0, "ab"), (53, "ab"), (58, "Ab"), (195, "Ab")]), ..Case::new(job, executions) }
-}
-
-fn without_nodes(job: Job) -> Case {
-    Case { nodes: nodes(&[(0, ""), (195, "")]), ..Case::new(job, []) }
+/// The leader crashes after its heartbeat at `start`.
+fn crash(start: i64) -> Vec<Gap> {
+    vec![Gap { was_stop_seen: false, ..gap(start, 90) }]
 }
 
 #[test]
-fn a_result_shows_a_run_whose_execution_was_erased_with_another_job() {
-    let job = || Job { success_count: 1, last_success: Some(at(51)), ..attempted() };
-    assert_eq!([healthy(job(), []).result(), with_failed_node(job(), []).result()], ["", ""]);
-}
-
-#[test]
-fn a_job_that_was_cleared_or_created_again_has_missed_nothing_if_dkron_sent_its_run() {
-    assert_eq!(healthy(Job { has_status: true, ..attempted() }, []).result(), "");
-    assert_eq!(Case { change: Some(Change::LostResults), ..healthy(attempted(), []) }.result(), "");
-    assert_eq!(healthy(attempted(), []).result(), "");
-
-    assert_eq!(healthy(attempted(), [finished(-DAY, 1)]).result(), "1 50-50 NoCause", "nothing was erased");
-    assert_eq!(healthy(Job { next: Some(at(50)), ..at_50() }, []).result(), "1 50-50 NoCause", "it was not sent");
-    assert_eq!(Case { change: Some(Change::Tags), ..healthy(attempted(), []) }.result(), "1 50-50 TagsChanged");
-}
-
-#[test]
-fn an_erased_history_needs_a_cause_that_is_certain() {
-    let cleared = || Job { has_status: true, ..attempted() };
-    assert_eq!(with_failed_node(cleared(), [finished(-DAY, 1)]).result(), "1 50-50 NodeGone");
-    assert_eq!(with_failed_node(cleared(), []).result(), "1 50-50 HistoryErased");
-    let created_again = Case { change: Some(Change::LostResults), ..with_failed_node(attempted(), []) };
-    assert_eq!(created_again.result(), "1 50-50 HistoryErased");
-
-    assert_eq!(without_nodes(cleared()).result(), "1 50-50 NoNode");
-    let in_gap = |job, start| Case { gaps: vec![gap(start, 90)], ..Case::new(job, []) }.result();
-    assert_eq!([in_gap(cleared(), 10), in_gap(cleared(), 40)], ["1 50-50 NoScheduler", "1 50-50 HistoryErased"]);
-    assert_eq!(in_gap(Job { next: Some(at(50)), ..cleared() }, 40), "1 50-50 NoScheduler");
-    let gaps = vec![Gap { was_stop_seen: false, ..gap(10, 90) }];
+fn the_leader_logs_why_it_gave_up() {
     assert_eq!(
-        Case { gaps, ..Case::new(cleared(), []) }.result(),
-        "1 50-50 HistoryErased",
-        "only the heartbeats ended"
+        Case { until: 51, now: 54, ..Case::new(at_50(), []) }.logged("s", &[(50, NoNode)]).result(),
+        "1 50-50 NoNode"
+    );
+    assert_eq!(result(attempted(), &[(50, Sent), (97, Failed)]), "1 50-50 NodeGone");
+    assert_eq!(result(forbid("50 0 0 * * *"), &[(60, OverlapUnchecked)]), "1 50-50 NodeGone");
+    assert_eq!(result(forbid("50 0 0 * * *"), &[(50, Skipped)]), "");
+    assert_eq!(result(attempted(), &[(50, Sent)]), "1 50-50 NoCause", "it neither arrived nor failed");
+    assert_eq!(result(attempted(), &[(150, Sent), (151, Failed)]), "50?");
+}
+
+#[test]
+fn a_run_that_dkron_did_not_attempt_is_only_put_down_to_an_edit_once_and_if_the_log_works() {
+    assert_eq!(result(attempted(), &[(60, OverlapUnchecked)]), "1 50-50 NotAttempted");
+    assert_eq!(result(Job { next: Some(at(50 - DAY)), ..at_50() }, &[]), "1 50-50 NoCause");
+    assert_eq!(Case::new(attempted(), []).logged("a", &[]).result(), "1 50-50 NoCause");
+}
+
+#[test]
+fn a_run_whose_execution_was_erased_has_started_if_a_log_or_a_result_shows_it() {
+    let erased = |readable, lines| Case::new(attempted(), []).logged(readable, lines).result();
+    assert_eq!(erased("as", &[(50, Sent), (50, Received)]), "");
+    assert_eq!(erased("as", &[(50, Sent), (50, Received), (51, Failed)]), "", "the job was deleted during the run");
+    assert_eq!(erased("s", &[(50, Sent)]), "", "the node has left since");
+    let succeeded = Job { success_count: 1, last_success: Some(at(51)), ..attempted() };
+    assert_eq!(Case::new(succeeded, []).result(), "");
+}
+
+#[test]
+fn the_lines_of_an_execution_do_not_count_for_another_due_time() {
+    let late = Execution { started_at: at(45), ..finished(20, 30) };
+    let lines = [(20, Sent), (40, NoNode), (45, Received)];
+    let case = Case { until: 55, ..Case::new(job("20,40 * * * * *"), [late]) };
+    assert_eq!(case.logged("as", &lines).result(), "1 40-40 NoNode");
+}
+
+#[test]
+fn a_run_that_a_node_received_during_a_crash_is_unknown_until_its_result_arrives() {
+    let case = |now, start| Case { now, gaps: crash(start), ..Case::new(attempted(), []) };
+    let received = |now, start| case(now, start).logged("as", &[(52, Received)]).result();
+    assert_eq!([received(179, 45), received(180, 45), received(100, 55)], ["50?", "1 50-50 ResultLost", ""]);
+    assert_eq!(case(200, 55).logged("as", &[]).result(), "1 50-50 NoScheduler", "it was queued behind other runs");
+}
+
+#[test]
+fn an_erased_history_is_only_a_doubt_if_the_run_may_have_reached_a_node_without_a_log() {
+    let cleared = || Job { has_status: true, ..attempted() };
+    for job in [cleared, || Job { ephemeral: true, ..attempted() }] {
+        let result = |start, logs| Case { gaps: crash(start), ..Case::new(job(), []) }.logged(logs, &[]).result();
+        assert_eq!([result(40, "as"), result(10, "s")], ["1 50-50 NoScheduler"; 2]);
+        assert_eq!(result(40, "s"), "1 50-50 HistoryErased");
+    }
+    let intact = Case { gaps: crash(40), ..Case::new(cleared(), [finished(-DAY, 1)]) };
+    assert_eq!(intact.logged("s", &[]).result(), "1 50-50 NoScheduler");
+    let created_again =
+        |lines| Case { change: Some(Change::LostResults), ..Case::new(attempted(), []) }.logged("s", lines);
+    assert_eq!(created_again(&[(50, NoNode)]).result(), "1 50-50 NoNode");
+    assert_eq!(created_again(&[(50, Sent), (97, Failed)]).result(), "1 50-50 HistoryErased");
+}
+
+#[test]
+fn the_logs_outlast_the_disks() {
+    let gaps = || vec![Gap { is_history_lost: true, ..gap(45, 90) }];
+    let result = |logs| {
+        Case { gaps: gaps(), until: 60, ..Case::new(job("*/20 * * * * *"), []) }
+            .logged(logs, &[(20, Received)])
+            .result()
+    };
+    assert_eq!(
+        [result("as"), result("s")],
+        ["1 40-40 NoScheduler, 1 60-60 NoScheduler", "2 20-40 DisksLost, 1 60-60 DisksLost"]
     );
 }
 
 #[test]
-fn an_outage_is_certain_even_if_the_next_scheduler_started_at_once() {
+fn a_job_in_the_first_list_after_a_gap_has_existed_throughout_the_gap() {
     let result =
-        |gap| Case { gaps: vec![gap], change: Some(Change::LostResults), ..Case::new(attempted(), []) }.result();
-    let fast = || Gap { idle_at: None, ..gap(10, 90) };
-    assert_eq!(result(fast()), "1 50-50 NoScheduler");
-    assert_eq!(result(Gap { end: at(51), ..fast() }), "1 50-50 HistoryErased");
-    assert_eq!(result(Gap { was_stop_seen: false, is_history_lost: true, ..fast() }), "1 50-50 NoScheduler");
+        |now, gaps| Case { now, gaps, until: 88, change: Some(Change::New), ..Case::new(at_50(), []) }.result();
+    assert_eq!([result(92, crash(10)), result(107, crash(10))], ["1 50-50 NoScheduler", "1 50-50 JobWasNew"]);
+    assert_eq!(result(92, crash(40)), "1 50-50 JobWasNew", "the former leader may have created it after that time");
+    assert_eq!(result(92, vec![Gap { is_history_lost: true, ..gap(10, 90) }]), "1 50-50 JobWasNew");
 }
 
 #[test]
@@ -76,7 +111,7 @@ fn the_loss_of_the_disks_casts_no_doubt_on_a_run_that_was_due_after_it() {
         mark: JobMark { period_start: Some(at(-210)), ..JobMark::default() },
         change: Some(Change::LostResults),
         gaps: vec![Gap { is_history_lost, ..gap(20, 88) }],
-        ..Case::new(Job { next: Some(at(387)), ..job("@every 300s") }, [])
+        ..Case::new(Job { next: Some(at(387)), ..job("@every 300s") }, []).logged("s", &[])
     };
     assert_eq!([case(true).result(), case(false).result()], ["1 90-90 PeriodRestarted", "1 90-90 HistoryErased"]);
 }
@@ -110,7 +145,8 @@ fn the_period_of_an_every_job_outlasts_its_executions() {
 
 #[test]
 fn an_every_job_that_is_saved_again_has_missed_nothing_and_is_named_if_it_never_runs() {
-    let saved = |until| Case { until, now: until + 60, ..healthy(Job { next: Some(at(60)), ..job("@every 1m") }, []) };
+    let saved =
+        |until| Case { until, now: until + 60, ..Case::new(Job { next: Some(at(60)), ..job("@every 1m") }, []) };
     let finding = |case: Case| (case.result(), case.check().mark.never_runs);
     assert_eq!(finding(saved(100)), (String::new(), None));
     assert_eq!(finding(saved(125)), (String::new(), Some(NeverRuns::SavedTooOften)));
@@ -118,31 +154,36 @@ fn an_every_job_that_is_saved_again_has_missed_nothing_and_is_named_if_it_never_
     let later = || Case { mark: saved(125).check().mark, from: 125, ..saved(140) };
     assert_eq!(later().check().mark.never_runs, Some(NeverRuns::SavedTooOften));
     assert_eq!(Case { job: Job { next: Some(at(190)), ..job("@every 1m") }, ..later() }.check().mark.never_runs, None);
-    assert_eq!(Case { nodes: nodes(&[(0, ""), (150, "")]), ..saved(100) }.result(), "");
 }
 
 #[test]
 fn a_run_by_hand_does_not_hide_the_cause_of_an_every_jobs_next_run() {
     // dkron's own period ends at second 50, and the one that the run by hand has begun at second 90.
-    let job = Job { next: Some(at(350)), ..job("@every 5m") };
-    assert_eq!(with_failed_node(job, [finished(-210, 1)]).result(), "1 90-90 NodeGone");
+    let case = |next| Case::new(Job { next: Some(at(next)), ..job("@every 5m") }, [finished(-210, 1)]);
+    let by_hand = Job { last_success: Some(at(-209)), ..case(50).job };
+    let mark = Case { job: by_hand, from: -215, until: -200, now: -195, ..case(50) }.check().mark;
+    assert_eq!(Case { mark, ..case(350) }.logged("as", &[(50, NoNode)]).result(), "1 50-50 NoNode");
 }
 
 #[test]
 fn a_one_off_job_is_only_due_if_it_was_created_before_its_time() {
     let new =
-        |next| Case { change: Some(Change::New), ..without_nodes(Job { next, ..job(&format!("@at {}", at(50))) }) };
-    assert_eq!((&*new(Some(at(50))).result(), new(Some(at(50))).check().mark.never_runs), ("1 50-50 NoNode", None));
+        |next| Case { change: Some(Change::New), ..Case::new(Job { next, ..job(&format!("@at {}", at(50))) }, []) };
+    let in_time = new(Some(at(50))).logged("s", &[(50, NoNode)]);
+    assert_eq!((&*in_time.result(), in_time.check().mark.never_runs), ("1 50-50 NoNode", None));
     assert_eq!((&*new(None).result(), new(None).check().mark.never_runs), ("", Some(NeverRuns::CreatedTooLate)));
-    assert_eq!(Case { gaps: vec![gap(10, 90)], ..new(None) }.result(), "1 50-50 JobWasNew", "a replay resets `next`");
+    assert_eq!(Case { gaps: vec![gap(10, 90)], ..new(None) }.result(), "1 50-50 JobNotSeen", "a replay resets `next`");
 }
 
 #[test]
 fn a_due_time_that_dkrons_next_skips_is_not_missed() {
-    let before = |job| Case { until: 10, now: 15, ..healthy(job, []) }.check().mark;
+    let before = |job| Case { until: 10, now: 15, ..Case::new(job, []) }.check().mark;
     let mark = before(attempted());
-    assert_eq!(Case { mark, from: 10, ..healthy(attempted(), [finished(-DAY, 1)]) }.result(), "");
-    assert_eq!(Case { mark, from: 10, ..without_nodes(attempted()) }.result(), "1 50-50 DkronDisagrees");
+    assert_eq!(Case { mark, from: 10, ..Case::new(attempted(), [finished(-DAY, 1)]) }.result(), "");
+    assert_eq!(
+        Case { mark, from: 10, gaps: crash(20), ..Case::new(attempted(), []) }.result(),
+        "1 50-50 DkronDisagrees"
+    );
 
     let left_over = Job { next: Some(at(90 * DAY + 50)), ..at_50() };
     assert_eq!(before(left_over), JobMark::default(), "its `starts_at` has been removed");
@@ -153,41 +194,19 @@ fn a_due_time_that_dkrons_next_skips_is_not_missed() {
 }
 
 #[test]
-fn a_run_whose_timer_is_late_after_a_step_of_the_clock_is_left_to_dkron() {
-    assert_eq!(without_nodes(Job { next: Some(at(50)), ..at_50() }).result(), "1 50-50 NoCause");
-}
-
-#[test]
 fn a_run_is_undecided_for_as_long_as_dkron_may_retry_its_dispatch() {
-    let result = |now| Case { dispatch_limit: 179, now, ..with_failed_node(attempted(), []) }.result();
-    assert_eq!([result(228), result(229)], ["50?", "1 50-50 NodeGone"]);
-}
-
-#[test]
-fn a_node_whose_port_is_blocked_is_a_cause_although_serf_lists_it() {
-    let result = |second| {
-        let mut case = healthy(attempted(), []);
-        case.nodes.record_unreachable("a", at(second));
-        case.result()
+    let result = |now| {
+        Case { dispatch_limit: 179, now, ..Case::new(attempted(), []).logged("s", &[(50, Sent), (99, Failed)]) }
+            .result()
     };
-    assert_eq!([result(53), result(90)], ["1 50-50 NodeGone", ""]);
-}
-
-#[test]
-fn a_dead_server_is_the_cause_for_a_skipped_forbid_job_on_other_nodes() {
-    let result = |concurrency| {
-        let json =
-            serde_json::json!({"schedule": "50 0 0 * * *", "tags": {"pool": "workers"}, "concurrency": concurrency});
-        let job = Job { next: Some(at(50)), ..serde_json::from_value(json).unwrap() };
-        Case { nodes: nodes(&[(0, "as"), (53, "as"), (58, "aS")]), ..Case::new(job, []) }.result()
-    };
-    assert_eq!([result("forbid"), result("allow")], ["1 50-50 NodeGone", "1 50-50 NoCause"]);
+    assert_eq!([result(229), result(230)], ["50?", "1 50-50 NodeGone"]);
 }
 
 #[test]
 fn a_retry_is_not_started_for_the_nodes_that_succeeded_or_after_a_broken_stream() {
     let misses = |executions: &[Execution]| {
-        let case = with_failed_node(Job { retries: 1, ..job("@manually") }, executions.to_vec());
+        let case = Case::new(Job { retries: 1, ..job("@manually") }, executions.to_vec())
+            .logged("s", &[(51, Sent), (60, Skipped), (98, Failed)]);
         case.check().misses.iter().map(|miss| (miss.cause, miss.stamp.is_some())).collect::<Vec<_>>()
     };
     assert_eq!(misses(&[failed(40, 10)]), [(Cause::NodeGone, true)]);

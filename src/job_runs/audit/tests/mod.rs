@@ -3,18 +3,21 @@ mod evidence;
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::job_runs::report::{Change, Doubt, Outcome};
-use crate::job_runs::test_data::{MIDNIGHT, at, finished, job, nodes, running};
+use crate::common::protocol::run_log::LineKind::{Exited, Failed, NoNode, OverlapUnchecked, Received, Sent, Skipped};
+use crate::job_runs::report::{Cause, Change, Doubt, Outcome};
+use crate::job_runs::test_data::{Logged, MIDNIGHT, at, finished, job, logs, nodes, running};
 use crate::job_runs::zones::Zones;
 
-const DOUBTS: [Doubt; 10] = [
+const DOUBTS: [Doubt; 12] = [
     Doubt::NoCause,
     Doubt::DisksLost,
     Doubt::Restored,
     Doubt::HistoryErased,
     Doubt::HistoryNotRead,
     Doubt::JobWasNew,
-    Doubt::TagsChanged,
+    Doubt::JobNotSeen,
+    Doubt::NotAttempted,
+    Doubt::ResultLost,
     Doubt::DkronDisagrees,
     Doubt::ParentStuck,
     Doubt::MayBeStale,
@@ -35,7 +38,7 @@ struct Case {
     nodes: NodeHistory,
     dispatched: Vec<Execution>,
     unfinished: Unfinished,
-    backlog: Backlog,
+    logs: Logs,
     history: Option<History>,
 }
 
@@ -55,7 +58,7 @@ impl Case {
             nodes: NodeHistory::default(),
             dispatched: Vec::new(),
             unfinished: Unfinished::default(),
-            backlog: Backlog::default(),
+            logs: Logs::default(),
             history: Some(History { own: executions.into_iter().collect(), ..History::default() }),
         }
     }
@@ -69,6 +72,11 @@ impl Case {
             vec![Job { name: "parent".into(), last_success, dependent_jobs, ..job("@manually") }, child("first")];
         let parent = parent.iter().cloned().map(|run| of("parent", run)).collect();
         Self { relatives, history: Some(History { own, parent, ..History::default() }), ..Self::new(child("job"), []) }
+    }
+
+    /// Adds the leader `s` and the node `a`. Only the logs of `readable` can be read.
+    fn logged(self, readable: &str, lines: &[Logged]) -> Self {
+        Self { nodes: nodes(&[(-500, "as")]), logs: logs(readable, lines), ..self }
     }
 
     fn with_audit<V>(&self, use_audit: impl FnOnce(JobAudit<'_>) -> V) -> V {
@@ -85,7 +93,7 @@ impl Case {
             dispatched: &self.dispatched,
             dispatched_before: &[],
             unfinished: &self.unfinished,
-            backlog: self.backlog,
+            logs: &self.logs,
             dispatch_limit: SignedDuration::from_secs(self.dispatch_limit),
         };
         let previous = Previous { mark: self.mark, change: self.change, was_disabled: false };
@@ -152,44 +160,27 @@ fn names_the_runs_that_were_due_and_have_no_execution() {
 #[test]
 fn a_run_that_can_still_start_is_not_reported_and_a_late_one_is_not_missed() {
     assert_eq!(Case { now: 104, ..Case::new(at_50(), []) }.result(), "50?");
-    assert_eq!(Case { now: 105, ..Case::new(at_50(), []) }.result(), "1 50-50 NoCause");
+    assert_eq!(Case { now: 106, ..Case::new(at_50(), []) }.result(), "1 50-50 NoCause");
     assert_eq!(Case::new(at_50(), [finished(150, 1)]).result(), "");
     assert_eq!(Case { dispatched: vec![running(50)], ..Case::new(at_50(), []) }.result(), "");
 }
 
 #[test]
 fn a_failure_that_no_node_has_confirmed_is_no_start() {
-    assert_eq!(
-        Case::new(at_50(), [Execution { node_name: String::new(), ..failed(50, 1) }]).result(),
-        "1 50-50 NodeGone"
-    );
+    let case = || Case::new(at_50(), [Execution { node_name: String::new(), ..failed(50, 1) }]);
+    assert_eq!([case().result(), case().logged("s", &[(50, Sent)]).result()], ["1 50-50 NodeGone"; 2]);
 }
 
 #[test]
 fn a_run_in_a_gap_is_reported_at_once_unless_a_scheduler_may_have_dispatched_it() {
-    let result = |gap, now, nodes| Case { gaps: vec![gap], until: 55, now, nodes, ..Case::new(at_50(), []) }.result();
-    assert_eq!(result(gap(10, 52), 56, nodes(&[])), "1 50-50 NoScheduler");
-    assert_eq!(result(gap(40, 52), 56, nodes(&[])), "50?");
-    assert_eq!(result(gap(40, 52), 63, nodes(&[(52, "a"), (62, "a")])), "1 50-50 NoScheduler");
-    assert_eq!(result(gap(40, 52), 63, nodes(&[(52, "a"), (62, "A")])), "50?", "the node may come back");
-}
-
-#[test]
-fn waits_for_a_run_that_seems_to_have_had_no_node() {
-    // dkron may have chosen a node that was alive only between two reads, and may reach it now that it is back.
-    let reads = [(48, ""), (53, ""), (58, "a")];
-    let result = |now| Case { until: 55, now, nodes: nodes(&reads), ..Case::new(at_50(), []) }.result();
-    assert_eq!([result(63), result(104), result(106)], ["50?", "50?", "1 50-50 NoNode"]);
-}
-
-#[test]
-fn tells_a_missing_node_from_one_that_was_gone() {
-    let result = |reads| Case { nodes: nodes(reads), ..Case::new(at_50(), []) }.result();
-    assert_eq!(result(&[(48, "A"), (53, "A"), (58, "b")]), "1 50-50 NoNode");
-    assert_eq!(result(&[(48, "a"), (53, "")]), "1 50-50 NoNode");
-    assert_eq!(result(&[(48, "ab"), (53, "ab"), (58, "Ab")]), "1 50-50 NodeGone");
-    assert_eq!(result(&[(48, "ab"), (53, "b")]), "1 50-50 NodeGone");
-    assert_eq!(result(&[(48, "Ab"), (85, "Ab"), (90, "AB")]), "1 50-50 NoCause");
+    let case = |gap, now| Case { gaps: vec![gap], until: 55, now, ..Case::new(at_50(), []) };
+    assert_eq!(case(gap(10, 52), 56).logged("", &[]).result(), "1 50-50 NoScheduler");
+    assert_eq!(case(gap(40, 52), 56).logged("as", &[]).result(), "50?");
+    assert_eq!(case(gap(40, 52), 63).logged("as", &[]).result(), "1 50-50 NoScheduler");
+    assert_eq!(case(gap(40, 52), 63).logged("as", &[(50, Sent)]).result(), "50?", "the former leader is still trying");
+    assert_eq!(case(gap(40, 52), 63).logged("as", &[(50, Sent), (51, Exited)]).result(), "1 50-50 NoScheduler");
+    let unanswered = |now| case(gap(40, 52), now).logged("s", &[]).result();
+    assert_eq!([unanswered(104), unanswered(105)], ["50?", "1 50-50 NoScheduler"]);
 }
 
 #[test]
@@ -228,12 +219,9 @@ fn a_forbid_run_is_not_taken_for_lost_before_it_has_been_examined_or_because_of_
 
 #[test]
 fn the_last_of_thousands_of_runs_that_were_due_together_may_be_minutes_late() {
-    let mut backlog = Backlog::default();
-    let mut result = |due_jobs, now| {
-        backlog.update(due_jobs, at(now));
-        Case { now, backlog, ..Case::new(at_50(), []) }.result()
-    };
-    assert_eq!([result(5000, 60), result(100, 195), result(1, 270)], ["50?", "50?", "1 50-50 NoCause"]);
+    let others = || (0..5000).map(|number| Job { name: number.to_string().into(), ..at_50() }).collect();
+    let result = |now| Case { now, relatives: others(), ..Case::new(at_50(), []) }.result();
+    assert_eq!([result(250), result(260)], ["50?", "1 50-50 NoCause"]);
 }
 
 #[test]
@@ -332,6 +320,9 @@ fn a_due_time_before_a_job_was_first_seen_is_never_called_missed() {
     let result = |job, gaps| Case { mark, gaps, ..Case::new(job, []) }.result();
     assert_eq!(result(job("*/20 * * * * *"), vec![gap(10, 110)]), "2 80-100 NoScheduler");
     assert_eq!(result(at_50(), vec![gap(10, 110)]), "1 50-50 JobWasNew");
+    let seen_later = JobMark { known_since: Some(at(190)), ..mark };
+    let case = Case { mark: seen_later, gaps: vec![gap(10, 110)], ..Case::new(at_50(), []) };
+    assert_eq!(case.result(), "1 50-50 JobNotSeen");
     assert_eq!(result(at_50(), Vec::new()), "");
 }
 

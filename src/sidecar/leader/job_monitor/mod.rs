@@ -75,7 +75,7 @@ async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Rece
 /// Waits for dkron's scheduler to start, and backs up and monitors the jobs until it stops.
 async fn run_term(context: &Context, audit: &mut AuditLoop<'_>, pods: &Pods, is_leader: watch::Receiver<bool>) {
     let term = Term::new(wait_for_scheduler(context).await);
-    let unblocker = Unblocker::new(context, &pods.terminations);
+    let unblocker = Unblocker::new(context, &pods.terminations, term.start.elected_by);
     let backup = Backup::new(context, &term.is_restore_over);
     // The loops run concurrently, because a restore can take minutes and must not delay the heartbeats.
     tokio::select! {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -18,19 +18,20 @@ use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::{Api, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::common::k8s::error::root_cause;
 use crate::common::k8s::request::within;
-use crate::common::names::{injected, object};
+use crate::common::names::{injected, object, path};
+use crate::common::protocol::run_log::RunLogQuery;
 use crate::dkron::direct::DkronSession;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
-use crate::job_runs::auditor::{AuditError, Environment, Versioned};
+use crate::job_runs::auditor::{AuditError, Environment, LogAnswer, Versioned};
+use crate::job_runs::catch_up::RunAnswer;
 use crate::job_runs::report::{Heartbeat, Stored};
-use crate::sidecar::events;
 use crate::sidecar::leader::context::Context;
+use crate::sidecar::{events, wrapper_client};
 
 /// The timeout for reading or writing the Lease or the ConfigMap.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,8 +57,7 @@ impl<'a> Records<'a> {
     }
 
     pub async fn read_heartbeat(&self) -> Result<Option<Heartbeat>, AuditError> {
-        let lease = with_timeout(self.api::<Lease>().get_opt(object::SCHEDULER_LEASE)).await?;
-        Ok(lease.and_then(|lease| Heartbeat::from_lease(&lease.metadata, &self.cluster)))
+        with_timeout(self.context.read_heartbeat(&self.cluster)).await
     }
 
     pub async fn write_heartbeat(&self, heartbeat: &Heartbeat) -> Result<(), AuditError> {
@@ -115,12 +115,16 @@ impl Environment for Records<'_> {
         self.context.confirm_leadership().await
     }
 
-    async fn can_connect(&self, address: SocketAddr) -> bool {
-        let connect = timeout(self.context.config.timing.local_request_timeout, TcpStream::connect(address));
-        matches!(connect.await, Ok(Ok(_)))
+    async fn read_run_log(&self, ip: IpAddr, query: RunLogQuery) -> LogAnswer {
+        let path = format!("{}?{}", path::RUN_LOG, query.to_query());
+        match wrapper_client::request(&self.context.config, ip, Method::GET, &path).await {
+            Ok(response) if response.status == 200 => response.json().map_or(LogAnswer::Silent, LogAnswer::Page),
+            Err(error) if !error.is_refused() => LogAnswer::Silent,
+            _ => LogAnswer::Absent,
+        }
     }
 
-    fn request_run(&self, job: &str) -> oneshot::Receiver<()> {
+    fn request_run(&self, job: &str) -> oneshot::Receiver<RunAnswer> {
         let (mut answer, receiver) = oneshot::channel();
         let (api, job) = (self.context.config.dkron.clone(), job.to_owned());
         tokio::spawn(async move {
@@ -129,11 +133,17 @@ impl Environment for Records<'_> {
                 result = dkron.run_job(&job) => result,
                 _ = async { tokio::join!(answer.closed(), sleep(MIN_RUN_REQUEST_TIME)) } => return,
             };
-            if matches!(result, Ok(_) | Err(DkronError::Unreachable { .. })) {
-                let _ = answer.send(());
-            }
+            let _ = match result {
+                Ok(status) if status.is_success() => answer.send(RunAnswer::Dispatched),
+                Ok(_) | Err(DkronError::Unreachable { .. }) => answer.send(RunAnswer::Refused),
+                Err(_) => return,
+            };
         });
         receiver
+    }
+
+    fn namespace(&self) -> &str {
+        &self.context.config.namespace
     }
 
     fn now(&self) -> Timestamp {

@@ -1,5 +1,5 @@
-//! Finds the unfinished executions of jobs with `concurrency: forbid`, closes those whose run has provably ended, and
-//! reports the jobs that stay blocked.
+//! Finds the executions whose result was lost, and passes them to the audit. For a job with `concurrency: forbid`, it
+//! also closes those whose run has provably ended, and reports the jobs that stay blocked.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
@@ -41,6 +41,8 @@ const MAX_DESCENDANTS: usize = 1000;
 struct Unfinished {
     execution: Execution,
     is_shell_job: bool,
+    /// Whether dkron skips the job because of the execution. If not, it is only reported, and never closed.
+    is_blocking: bool,
     /// The job and its descendants.
     family: Vec<Box<str>>,
     /// The result of the previous check.
@@ -63,6 +65,10 @@ pub struct Unblocker<'a> {
     context: &'a Context,
     terminations: &'a watch::Sender<Terminations>,
     budget: Budget,
+    /// A run that was dispatched later can only lose its result together with its node.
+    elected_by: Timestamp,
+    /// See [`audit::Unfinished::lost`].
+    lost: BTreeMap<String, BTreeSet<Timestamp>>,
     /// When each job's executions were last read.
     last_read: HashMap<Box<str>, Timestamp>,
     /// The unfinished executions, by job name.
@@ -72,11 +78,13 @@ pub struct Unblocker<'a> {
 }
 
 impl<'a> Unblocker<'a> {
-    pub fn new(context: &'a Context, terminations: &'a watch::Sender<Terminations>) -> Self {
+    pub fn new(context: &'a Context, terminations: &'a watch::Sender<Terminations>, elected_by: Timestamp) -> Self {
         Self {
             context,
             terminations,
             budget: Budget::new(scan::BUDGET_SHARE, Timestamp::now()),
+            elected_by,
+            lost: BTreeMap::new(),
             last_read: HashMap::new(),
             unfinished: BTreeMap::new(),
             handled_request: None,
@@ -115,52 +123,60 @@ impl<'a> Unblocker<'a> {
     /// Reads the executions of the jobs that are most likely to have an unfinished one, as far as the budget allows.
     async fn search(&mut self, all_jobs: &Jobs) -> Result<(), DkronError> {
         let now = Timestamp::now();
-        let jobs: BTreeMap<&str, &Job> =
-            all_jobs.all().iter().filter(|job| job.can_be_blocked()).map(|job| (&*job.name, job)).collect();
-        self.last_read.retain(|name, _| jobs.contains_key(&**name));
-        self.unfinished.retain(|name, _| jobs.contains_key(&**name));
-        if jobs.is_empty() {
-            return Ok(());
-        }
-        let blocks_on_lost_results = self.context.dkron().own_tags().await?.blocks_on_lost_results();
+        let is_enabled = |name: &str| all_jobs.get(name).is_some_and(|job| !job.disabled);
+        self.last_read.retain(|name, _| is_enabled(name));
+        self.unfinished.retain(|name, _| is_enabled(name));
+        let members = all_jobs.nodes.iter().flat_map(|nodes| &nodes.local);
+        let failed: BTreeSet<_> = members.filter(|member| member.has_failed()).map(|member| &member.name).collect();
+        let mut blocks_on_lost_results = false;
         // A job that a server is waiting for needs no search: `/v1/busy` already shows its execution.
         let mut dispatched = BTreeMap::<_, Vec<_>>::new();
-        for execution in self.context.dkron().dispatched_executions().await? {
-            dispatched.entry(execution.job_name.clone()).or_default().push(execution);
+        if all_jobs.all().iter().any(Job::can_be_blocked) || !failed.is_empty() {
+            blocks_on_lost_results = self.context.dkron().own_tags().await?.blocks_on_lost_results();
+            for execution in self.context.dkron().dispatched_executions().await? {
+                dispatched.entry(execution.job_name.clone()).or_default().push(execution);
+            }
         }
         let mut queue = Vec::new();
-        for job in jobs.into_values() {
+        for job in all_jobs.all().iter().filter(|job| !job.disabled) {
             consume_budget().await;
             let last_read = self.last_read.get(&job.name).copied();
-            let priority = if let Some(executions) = dispatched.remove(&*job.name) {
-                self.track(job, all_jobs, executions);
+            let is_blocking = job.can_be_blocked() && blocks_on_lost_results;
+            let mut executions = dispatched.remove(&*job.name).unwrap_or_default();
+            executions.retain(|execution| job.can_be_blocked() || failed.contains(&execution.node_name));
+            let priority = if !executions.is_empty() {
+                self.track(job, all_jobs, executions, job.can_be_blocked());
                 // Once the run has left `/v1/busy`, the job is a suspect until it has a newer result.
                 self.last_read.remove(&job.name);
                 None
-            } else if !blocks_on_lost_results {
-                self.unfinished.remove(&*job.name);
-                None
             } else if self.unfinished.contains_key(&*job.name) {
                 Some(Priority::ResultMissing)
-            } else {
+            } else if is_blocking || last_read.is_none() {
                 scan::priority(job, last_read, now, &all_jobs.zones)
+            } else {
+                None
             };
-            queue.extend(priority.map(|priority| Candidate { priority, last_read, job }));
+            queue.extend(priority.map(|priority| Candidate { is_blocking, priority, last_read, job }));
         }
-        queue.sort_by_key(|candidate| (candidate.priority, candidate.last_read));
-        for Candidate { job, .. } in queue {
+        queue.sort_by_key(|candidate| (!candidate.is_blocking, candidate.priority, candidate.last_read));
+        for Candidate { job, is_blocking, .. } in queue {
             let read_at = Timestamp::now();
             if !self.budget.is_available(read_at) {
                 break;
             }
-            let executions = self.read_unfinished(&job.name).await?;
+            let mut executions = self.read_unfinished(&job.name).await?;
             self.budget.charge(Timestamp::now().duration_since(read_at));
-            if executions.is_empty() || self.unfinished.contains_key(&*job.name) {
+            executions.retain(|run| is_blocking || (run.dispatched_at() < self.elected_by && !self.is_lost(run)));
+            if executions.is_empty() || (is_blocking && self.unfinished.contains_key(&*job.name)) {
                 self.last_read.insert(job.name.clone(), read_at);
             }
-            self.track(job, all_jobs, executions);
+            self.track(job, all_jobs, executions, is_blocking);
         }
         Ok(())
+    }
+
+    fn is_lost(&self, execution: &Execution) -> bool {
+        self.lost.get(&execution.job_name).is_some_and(|times| times.contains(&execution.dispatched_at()))
     }
 
     async fn read_unfinished(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
@@ -169,14 +185,15 @@ impl<'a> Unblocker<'a> {
     }
 
     /// Replaces the job's unfinished executions, and keeps what is known about those that were already followed.
-    fn track(&mut self, job: &Job, jobs: &Jobs, executions: Vec<Execution>) {
+    fn track(&mut self, job: &Job, jobs: &Jobs, executions: Vec<Execution>, is_blocking: bool) {
         let mut known = self.unfinished.remove(&*job.name).unwrap_or_default();
         let is_shell_job = &*job.executor == "shell";
         let follow = |execution: Execution| match known.iter().position(|other| other.execution.is_same(&execution)) {
-            Some(index) => known.swap_remove(index),
+            Some(index) => Unfinished { is_blocking, ..known.swap_remove(index) },
             None => Unfinished {
                 execution,
                 is_shell_job,
+                is_blocking,
                 family: jobs
                     .descendants(&job.name, MAX_DESCENDANTS)
                     .into_iter()
@@ -206,10 +223,19 @@ impl<'a> Unblocker<'a> {
         for (job, entries) in std::mem::take(&mut self.unfinished) {
             let mut remaining = Vec::new();
             for mut entry in entries {
-                match self.advance(&mut entry, &mut check).await {
-                    Progress::Open => remaining.push(entry),
-                    Progress::LeftToDkron => {}
+                let progress = self.advance(&mut entry, &mut check).await;
+                let is_given_up = entry.is_overdue || matches!(progress, Progress::Closed | Progress::Lost);
+                // A stuck notification follows a result that has been stored.
+                if is_given_up
+                    && !self.is_lost(&entry.execution)
+                    && (progress == Progress::Closed || self.is_unfinished(&entry.execution).await == Ok(true))
+                {
+                    self.lost.entry(job.clone()).or_default().insert(entry.execution.dispatched_at());
+                }
+                match progress {
+                    Progress::Open if entry.is_blocking || !entry.is_overdue => remaining.push(entry),
                     Progress::Closed => unblocked.push(job.clone()),
+                    _ => {}
                 }
             }
             if !remaining.is_empty() {
@@ -235,6 +261,7 @@ impl<'a> Unblocker<'a> {
             // Act only on the second observation. A single one can miss a process that is just handing over to its
             // child, or come just before the real result.
             Verdict::Ended(_) if verdict != previous => entry.obstacle.take(),
+            Verdict::Ended(_) if !entry.is_blocking => return Progress::Lost,
             Verdict::Ended(_) if self.is_manual() => obstacle(BlockCause::Manual),
             Verdict::Ended(proof) => match self.close_if_unfinished(&entry.execution, proof).await {
                 Ok(progress) => return progress,
@@ -321,6 +348,7 @@ impl<'a> Unblocker<'a> {
                 }
             }
             if !requested.is_empty() {
+                self.lost.entry(job.clone()).or_default().extend(requested.iter().map(Execution::dispatched_at));
                 self.unfinished.remove(job);
                 self.announce_unblocked(std::slice::from_ref(job), "an operator asked for it").await;
             }
@@ -354,7 +382,7 @@ impl<'a> Unblocker<'a> {
         let is_overdue = |entry: &&Unfinished| {
             let is_dispatched =
                 matches!(entry.verdict, Verdict::Unproven(BlockCause::StillDispatched | BlockCause::NotificationStuck));
-            entry.is_overdue && (entry.execution.finished_at.is_none() || is_dispatched)
+            entry.is_blocking && entry.is_overdue && (entry.execution.finished_at.is_none() || is_dispatched)
         };
         let blocked: Vec<_> =
             self.unfinished.values().filter_map(|entries| entries.iter().find(is_overdue)?.to_blocked_job()).collect();
@@ -368,6 +396,7 @@ impl<'a> Unblocker<'a> {
         let now = Timestamp::now();
         found.send_modify(|found| {
             found.running = running;
+            found.lost.clone_from(&self.lost);
             found.blocked = blocked.iter().map(|job| job.job.clone()).collect();
             found.last_seen.retain(|_, seen| now.duration_since(*seen) < LAST_SEEN_RETENTION);
             found.last_seen.extend(self.unfinished.keys().map(|job| (job.clone(), now)));
@@ -387,6 +416,7 @@ impl<'a> Unblocker<'a> {
 }
 
 struct Candidate<'a> {
+    is_blocking: bool,
     priority: Priority,
     last_read: Option<Timestamp>,
     job: &'a Job,
@@ -400,10 +430,13 @@ struct Check {
     unreachable: BTreeSet<String>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Open,
     /// dkron has recorded the run's real result, or is waiting for it.
     LeftToDkron,
+    /// The run has ended, and its execution blocks nothing.
+    Lost,
     Closed,
 }
 

@@ -41,7 +41,7 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 49] = [
+pub const SLOW: [(&str, Scenario); 58] = [
     ("sizing::small_outputs", sizing::small_outputs),
     ("sizing::medium_outputs", sizing::medium_outputs),
     ("sizing::large_outputs", sizing::large_outputs),
@@ -50,6 +50,15 @@ pub const SLOW: [(&str, Scenario); 49] = [
     ("job_recovery::audit::edited_jobs", job_recovery::audit::edited_jobs),
     ("job_recovery::audit::random_operator", job_recovery::audit::random_operator),
     ("job_recovery::audit::restored_namespace", job_recovery::audit::restored_namespace),
+    ("job_recovery::audit::crash_in_a_burst", job_recovery::audit::crash_in_a_burst),
+    ("job_recovery::audit::leader_replaced_in_a_period", job_recovery::audit::leader_replaced_in_a_period),
+    ("job_recovery::audit::one_offs_without_a_volume", job_recovery::audit::one_offs_without_a_volume),
+    ("job_recovery::audit::node_without_grpc", job_recovery::audit::node_without_grpc),
+    ("job_recovery::audit::one_offs_saved_again", job_recovery::audit::one_offs_saved_again),
+    ("job_recovery::audit::failed_notification", job_recovery::audit::failed_notification),
+    ("job_recovery::audit::edited_without_a_node", job_recovery::audit::edited_without_a_node),
+    ("job_recovery::audit::lost_result", job_recovery::audit::lost_result),
+    ("job_recovery::audit::created_before_a_power_loss", job_recovery::audit::created_before_a_power_loss),
     ("findings::jobs::stuck_start_notification", findings::jobs::stuck_start_notification),
     ("findings::jobs::stuck_notification", findings::jobs::stuck_notification),
     ("findings::jobs::without_a_node", findings::jobs::without_a_node),

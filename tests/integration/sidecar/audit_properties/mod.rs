@@ -1,6 +1,6 @@
 //! Runs the real auditor against a model of dkron and the API server, through seeded random failures: changes of leader
-//! after which the old sidecar goes on, write conflicts, lost requests and responses, API server outages, and erased
-//! histories.
+//! after which the old sidecar goes on, write conflicts, lost requests and responses, API server outages, erased
+//! histories, and crashes between the start of a run and its record.
 //!
 //! No due time may be started twice, and none may be dropped silently.
 
@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::sync::Mutex;
 use std::task::{Context, Waker};
 
+use dkron_ha::common::protocol::run_log::job_key;
 use dkron_ha::job_runs::report::{Miss, Outcome};
 
 use crate::backup_properties::{lock, number_from_env};
@@ -45,7 +46,7 @@ fn find_violation(world: &mut World) -> Option<String> {
     for job in &world.jobs {
         let outcomes: Vec<_> =
             report.misses.iter().filter(|miss| miss.job == job.name).map(|miss| &miss.outcome).collect();
-        let is_cleared = job.executions.iter().any(|execution| execution.remains == Remains::Status);
+        let is_cleared = job.executions.iter().any(|execution| execution.remains <= Remains::Status);
         let situation = match (job.scheduled_starts, job.requested_starts, &outcomes[..]) {
             (1, 0, []) => continue,
             (0, 0, [Outcome::Lost]) if !job.has_catch_up => Situation::Lost,
@@ -53,9 +54,18 @@ fn find_violation(world: &mut World) -> Option<String> {
             (0, 0, [Outcome::Unconfirmed { .. }]) if job.has_catch_up => Situation::Unconfirmed,
             (0, 1, [Outcome::Unconfirmed { .. }]) if is_cleared => Situation::Unconfirmed,
             (0, 0, [Outcome::Unknown { .. }]) => Situation::Unknown,
-            (1, 0, [Outcome::Unknown { .. }]) if is_cleared => continue,
-            _ => return Some(format!("{job:?} has the outcomes {outcomes:?}")),
+            (1, 0, [Outcome::Unknown { .. }]) if is_cleared => Situation::Unknown,
+            _ => {
+                let key = job_key(&job.name);
+                let lines: Vec<_> =
+                    world.leader_logs.iter().flatten().chain(&world.node_log).filter(|line| line.job == key).collect();
+                return Some(format!("{job:?} has the outcomes {outcomes:?}, with {lines:?} and {:?}", report.gaps));
+            }
         };
+        let is_alerted = report.misses.iter().any(|miss| miss.job == job.name && miss.lost_at.is_some());
+        if job.scheduled_starts + job.requested_starts == 0 && !is_alerted {
+            return Some(format!("{job:?} never started, and fires no alert: {outcomes:?}"));
+        }
         world.situations.insert(situation);
     }
     None
@@ -85,7 +95,7 @@ async fn no_due_time_is_started_twice_or_dropped_silently() {
 
 #[tokio::test]
 async fn the_test_detects_a_broken_assumption() {
-    for defect in [Defect::FormerLeaderCanWrite, Defect::AnswerComesBeforeTheStart, Defect::ErasureLeavesNoSign] {
+    for defect in [Defect::FormerLeaderCanWrite, Defect::AnswerComesBeforeTheStart, Defect::LogLacksRuns] {
         let detect = async { (0..200).any(|seed| find_violation(&mut run(seed, Some(defect))).is_some()) };
         assert!(tokio::task::unconstrained(detect).await, "{defect:?}");
     }

@@ -1,16 +1,18 @@
 //! Runs the auditor of one leader, and answers its requests from the [`World`].
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::task::Poll;
 
 use axum::body::Body;
 use axum::http::{Method, Response};
+use dkron_ha::common::protocol::run_log::{LineKind, RunLog, RunLogQuery};
 use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_runs::Jobs;
 use dkron_ha::job_runs::audit::Unfinished;
-use dkron_ha::job_runs::auditor::{AuditError, Auditor, Environment, Observed, Versioned};
+use dkron_ha::job_runs::auditor::{AuditError, Auditor, Environment, LogAnswer, Observed, Versioned};
+use dkron_ha::job_runs::catch_up::RunAnswer;
 use dkron_ha::job_runs::report::{Heartbeat, SchedulerStart};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -119,7 +121,12 @@ impl<'a> Sidecar<'a> {
     /// Lets the rest of the world go on before a request arrives.
     async fn wait_for_turn(&self) -> MutexGuard<'a, World> {
         let mut has_waited = false;
-        poll_fn(|_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+        poll_fn(|context| {
+            // Concurrent requests are only polled again once they have been woken.
+            context.waker().wake_by_ref();
+            if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
         lock(self.world)
     }
 
@@ -148,7 +155,7 @@ impl DkronTransport for Sidecar<'_> {
             "/v1" => json!({"tags": {}}),
             "/v1/members" => {
                 let status = if world.now < world.no_node_until { 3 } else { 1 };
-                json!([{"Name": "a", "Status": status, "Tags": {"rpc_addr": "127.0.0.1:6868"}}])
+                json!([{"Name": "a", "Status": status, "Tags": {"rpc_addr": "127.0.0.2:6868"}}])
             }
             _ if path.contains("/executions") => self.executions(job(), Remains::Everything).map(execution).collect(),
             _ => self.describe(job()),
@@ -187,13 +194,32 @@ impl Environment for Sidecar<'_> {
         Err(DkronError::Failed("this server is no longer the leader".into()))
     }
 
-    async fn can_connect(&self, _: SocketAddr) -> bool {
-        let world = lock(self.world);
-        world.now >= world.unreachable_until
+    async fn read_run_log(&self, ip: IpAddr, RunLogQuery { after, max_age }: RunLogQuery) -> LogAnswer {
+        let mut world = self.wait_for_turn().await;
+        if world.fails(10) {
+            return LogAnswer::Silent;
+        }
+        let is_own = ip == IpAddr::from([127, 0, 0, 1]);
+        let (node, log) = if is_own { ("leader", &world.leader_logs[self.term]) } else { ("a", &world.node_log) };
+        let now = world.now.as_microsecond();
+        let since = after.max(now - max_age * 1_000_000);
+        LogAnswer::Page(RunLog {
+            node: Some(node.into()),
+            now,
+            since,
+            until: now,
+            recognized: vec![LineKind::SchedulerStarting, LineKind::Sent, LineKind::Received],
+            lines: log.iter().filter(|line| line.at > since).copied().collect(),
+            ..RunLog::default()
+        })
+    }
+
+    fn namespace(&self) -> &'static str {
+        "jobs"
     }
 
     /// A former leader forwards the request to its successor.
-    fn request_run(&self, name: &str) -> oneshot::Receiver<()> {
+    fn request_run(&self, name: &str) -> oneshot::Receiver<RunAnswer> {
         let mut world = lock(self.world);
         let (answer, receiver) = oneshot::channel();
         let job = world.jobs.iter().position(|job| job.name == name).expect("a known job");

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use dkron_ha::common::protocol::run_log::{LineKind, LogLine, NO_JOB, job_key};
+use dkron_ha::job_runs::catch_up::RunAnswer;
 use dkron_ha::job_runs::report::{Heartbeat, SchedulerStart, Stored};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
@@ -21,8 +23,8 @@ pub enum Defect {
     /// A former leader believes that it still leads, and its writes never conflict.
     FormerLeaderCanWrite,
     AnswerComesBeforeTheStart,
-    /// Erasing a history leaves no sign that the job has run.
-    ErasureLeavesNoSign,
+    /// The node's log lacks its runs, although it claims to be complete.
+    LogLacksRuns,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +34,7 @@ pub enum Situation {
     Unconfirmed,
     Unknown,
     ErasedRun,
+    UnrecordedRun,
     LateStart,
     AnsweredWithoutStart,
     Conflict,
@@ -41,12 +44,13 @@ pub enum Situation {
 }
 
 impl Situation {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Lost,
         Self::CaughtUp,
         Self::Unconfirmed,
         Self::Unknown,
         Self::ErasedRun,
+        Self::UnrecordedRun,
         Self::LateStart,
         Self::AnsweredWithoutStart,
         Self::Conflict,
@@ -80,6 +84,7 @@ pub struct Execution {
 /// What dkron still shows of an execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Remains {
+    /// The job has been created again, or the leader crashed before it had stored the execution.
     Nothing,
     /// The job's history has been cleared.
     Status,
@@ -95,7 +100,7 @@ struct Dispatch {
     ends_at: Timestamp,
     is_requested: bool,
     succeeds: bool,
-    answer: Option<oneshot::Sender<()>>,
+    answer: Option<oneshot::Sender<RunAnswer>>,
 }
 
 pub struct World {
@@ -111,8 +116,10 @@ pub struct World {
     /// When the current leader's scheduler starts, if it has not yet.
     scheduler_starts_at: Option<Timestamp>,
     pub no_node_until: Timestamp,
-    /// Until then, a node that Serf lists as alive accepts no connection.
-    pub unreachable_until: Timestamp,
+    /// The log of the only node, `a`.
+    pub node_log: Vec<LogLine>,
+    /// The log of each term's leader.
+    pub leader_logs: Vec<Vec<LogLine>>,
     pub api_down_until: Timestamp,
     pub config_map: Stored,
     pub version: u64,
@@ -141,7 +148,8 @@ impl World {
             elected_at: BEGINNING,
             scheduler_starts_at: Some(BEGINNING),
             no_node_until: BEGINNING,
-            unreachable_until: BEGINNING,
+            node_log: Vec::new(),
+            leader_logs: vec![Vec::new()],
             api_down_until: BEGINNING,
             config_map: Stored::default(),
             version: 0,
@@ -170,10 +178,7 @@ impl World {
     pub fn advance(&mut self) -> Option<SchedulerStart> {
         self.now += TICK;
         if self.fails(120) {
-            self.term += 1;
-            self.dispatches.clear();
-            self.elected_at = self.in_seconds(0..4);
-            self.scheduler_starts_at = Some(self.in_seconds(4..20));
+            self.change_leader();
         }
         if self.fails(300) {
             self.no_node_until = self.in_seconds(5..40);
@@ -195,6 +200,7 @@ impl World {
         }
         self.finish_dispatches();
         self.scheduler_starts_at.take_if(|start| *start <= now)?;
+        self.log(LineKind::SchedulerStarting, None);
         Some(SchedulerStart {
             elected_by: self.elected_at,
             idle_at: Some(now - TICK),
@@ -203,12 +209,25 @@ impl World {
         })
     }
 
+    /// The old leader's container is gone, with its log.
+    fn change_leader(&mut self) {
+        self.term += 1;
+        self.leader_logs.push(Vec::new());
+        self.dispatches.clear();
+        self.elected_at = self.in_seconds(0..4);
+        self.scheduler_starts_at = Some(self.in_seconds(4..20));
+    }
+
+    fn log(&mut self, kind: LineKind, job: Option<usize>) {
+        let job = job.map_or(NO_JOB, |job| job_key(&self.jobs[job].name));
+        let log = if kind == LineKind::Received { &mut self.node_log } else { &mut self.leader_logs[self.term] };
+        if kind != LineKind::Received || self.defect != Some(Defect::LogLacksRuns) {
+            log.push(LogLine { at: self.now.as_microsecond(), kind, job });
+        }
+    }
+
     fn erase_history(&mut self) {
-        let remains = match self.defect {
-            Some(Defect::ErasureLeavesNoSign) => Remains::Nothing,
-            _ if self.random.bool() => Remains::Status,
-            _ => Remains::Counters,
-        };
+        let remains = [Remains::Nothing, Remains::Status, Remains::Counters][self.random.usize(..3)];
         let job = self.random.usize(..self.jobs.len());
         for execution in &mut self.jobs[job].executions {
             execution.remains = execution.remains.min(remains);
@@ -217,7 +236,7 @@ impl World {
     }
 
     /// Begins to send a run to its node, for the scheduler or for a request whose `answer` is awaited.
-    pub fn dispatch(&mut self, job: usize, mut answer: Option<oneshot::Sender<()>>) {
+    pub fn dispatch(&mut self, job: usize, mut answer: Option<oneshot::Sender<RunAnswer>>) {
         let is_requested = answer.is_some();
         let has_node = self.now >= self.no_node_until;
         let succeeds = has_node && !self.fails(4);
@@ -226,9 +245,12 @@ impl World {
             (true, true) if self.fails(4) => self.in_seconds(1..48),
             _ => self.now,
         };
-        self.unreachable_until = self.unreachable_until.max(ends_at);
+        if has_node || !is_requested {
+            self.log(if has_node { LineKind::Sent } else { LineKind::NoNode }, Some(job));
+        }
         if self.defect == Some(Defect::AnswerComesBeforeTheStart) {
-            answer.take().map(|answer| answer.send(()));
+            answer.take().map(|answer| answer.send(RunAnswer::Dispatched));
+            self.log(LineKind::Failed, Some(job));
         }
         let answer = answer.filter(|_| !self.fails(5));
         self.dispatches.push(Dispatch { job, began_at: self.now, ends_at, is_requested, succeeds, answer });
@@ -236,19 +258,31 @@ impl World {
 
     fn finish_dispatches(&mut self) {
         let now = self.now;
-        for dispatch in self.dispatches.extract_if(.., |dispatch| dispatch.ends_at <= now) {
-            let job = &mut self.jobs[dispatch.job];
-            if dispatch.succeeds {
+        let ended: Vec<_> = self.dispatches.extract_if(.., |dispatch| dispatch.ends_at <= now).collect();
+        for dispatch in ended {
+            let has_failed = !dispatch.succeeds && now > dispatch.began_at;
+            let is_cut_off = dispatch.succeeds && self.fails(25);
+            if has_failed {
+                self.log(LineKind::Failed, Some(dispatch.job));
+            } else if dispatch.succeeds {
+                self.log(LineKind::Received, Some(dispatch.job));
+                let remains = if is_cut_off { Remains::Nothing } else { Remains::Everything };
+                let job = &mut self.jobs[dispatch.job];
                 job.executions.push(Execution {
                     dispatched_at: dispatch.began_at,
                     stored_at: now,
                     term: self.term,
-                    remains: Remains::Everything,
+                    remains,
                 });
                 *if dispatch.is_requested { &mut job.requested_starts } else { &mut job.scheduled_starts } += 1;
                 self.situations.extend((now > dispatch.began_at + TICK * 60).then_some(Situation::LateStart));
             }
-            if dispatch.answer.is_some_and(|answer| answer.send(()).is_ok()) && !dispatch.succeeds {
+            if is_cut_off {
+                self.situations.insert(Situation::UnrecordedRun);
+                return self.change_leader();
+            }
+            let result = if has_failed || dispatch.succeeds { RunAnswer::Dispatched } else { RunAnswer::Refused };
+            if dispatch.answer.is_some_and(|answer| answer.send(result).is_ok()) && !dispatch.succeeds {
                 self.situations.insert(Situation::AnsweredWithoutStart);
             }
         }

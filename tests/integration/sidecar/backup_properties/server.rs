@@ -63,7 +63,13 @@ impl<'a> Server<'a> {
     /// Runs rounds of the automatic backup until it is cancelled.
     pub async fn run_sidecar(self) {
         let id = lock(self.world).disks.cluster_id.clone();
-        let cluster = ClusterIdentity { namespace: "jobs".into(), name: "dkron".into(), id, bootstrapped: true };
+        let cluster = ClusterIdentity {
+            namespace: "jobs".into(),
+            name: "dkron".into(),
+            id,
+            bootstrapped: true,
+            predecessor_stopped_by: None,
+        };
         let mut synchronizer = Synchronizer::default();
         loop {
             let round =

@@ -1,5 +1,6 @@
 //! The disruptions of `docs/guarantees.md`, for three servers with volumes and two agents.
 
+use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
@@ -36,6 +37,14 @@ pub enum Fault {
     AllServersDown,
     DisksLost,
     ApiServerDown,
+}
+
+/// A fault, and when it happened. The times are Unix times.
+#[derive(Debug)]
+pub struct Disruption {
+    pub fault: Fault,
+    pub until_recovery: Range<Duration>,
+    pub crashed_at: Option<Duration>,
 }
 
 impl Fault {

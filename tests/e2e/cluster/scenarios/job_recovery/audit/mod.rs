@@ -1,9 +1,13 @@
 //! Tests that every due run starts or is reported, and that jobs which ask for catch-up are started late.
 
+mod bursts;
+mod children;
+mod deployments;
 mod edits;
 mod faults;
 mod job_api;
 mod operator;
+mod outages;
 mod periods;
 mod random_edits;
 pub mod reports;
@@ -11,6 +15,7 @@ mod restores;
 mod single_server;
 mod trial;
 mod unreachable;
+mod unstarted;
 
 use std::thread;
 use std::time::Duration;
@@ -39,11 +44,15 @@ use faults::{Fault, wait_for_recovery};
 use reports::Missed;
 use trial::{DailyJob, Trial};
 
+pub use bursts::crash_in_a_burst;
+pub use children::{failed_notification, lost_result};
+pub use deployments::{edited_without_a_node, one_offs_saved_again};
 pub use edits::edited_jobs;
-pub use periods::{every_without_volumes, saved_again};
+pub use outages::{created_before_a_power_loss, one_offs_without_a_volume};
+pub use periods::{every_without_volumes, leader_replaced_in_a_period, saved_again};
 pub use random_edits::{random_operator, random_operator_and_faults};
 pub use restores::{restored_namespace, restored_volume};
-pub use unreachable::unreachable_node;
+pub use unreachable::{node_without_grpc, unreachable_node};
 
 /// The time that the leader's sidecar needs to see a new job. An earlier miss is only reported as unknown.
 const NEW_JOB_DELAY: u64 = 40;

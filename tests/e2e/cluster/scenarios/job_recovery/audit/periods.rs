@@ -3,18 +3,24 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use serde_json::json;
 use test_support::report::Row;
 use test_support::wait::{pause, wait_until};
+use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::ledger::Ledger;
 use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
 use crate::ledger::{MANIFEST_WITH_VOLUMES, manifest_without_volumes};
+use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
 use crate::scenarios::job_recovery::{sleep_until, wait_for_backup};
-use crate::scenarios::seconds;
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 
+use super::job_api::JobApi;
 use super::reports::{JobList, Missed, Status};
 use super::single_server::{POLL_INTERVAL, SingleServer, await_checks, in_seconds};
+use super::start_with_catch_up;
 
 /// dkron begins a period at a whole second, and a run needs a moment to reach the ledger.
 pub const TOLERANCE: Duration = seconds(5);
@@ -60,6 +66,28 @@ pub fn saved_again(cluster: &Cluster) -> Result<()> {
             .check(warned == ["looped"], &format!("DKHA-619 names {warned:?}")))
     })?
     .finish()
+}
+
+/// The new leader's timer ends soon after the period, so a catch-up would come just before dkron's own run.
+pub fn leader_replaced_in_a_period(cluster: &Cluster) -> Result<()> {
+    const PERIOD: Duration = seconds(100);
+    let servers = start_with_catch_up(cluster)?;
+    let ledger = Ledger::start(CONTROL_PLANE_IP)?;
+    let mut job = Job::new("sweep", Schedule::At(0), 0, &Tag::agent()).definition(ledger.address);
+    job["schedule"] = json!(format!("@every {}s", PERIOD.as_secs()));
+    let api = JobApi { server: servers.leader_address()?, timeout: seconds(30) };
+    api.save(&job)?;
+    let first = wait_until("the first run", 2 * PERIOD, || Ok(ledger.runs().first().map(|run| run.started)))?;
+    sleep_until(first + seconds(56))?;
+    servers.replace(&servers.leader()?, &[], STARTUP_TIMEOUT)?;
+    sleep_until(first + PERIOD + seconds(85))?;
+    let starts: Vec<_> = ledger.runs().iter().map(|run| run.started.saturating_sub(first)).collect();
+    let is_spaced = starts.windows(2).all(|pair| pair[1] >= pair[0] + PERIOD / 2);
+    Row::new(cluster, "the leader is replaced after 56 s of `@every 100s`", "no two starts within half a period")
+        .measure("starts", format!("{starts:.0?}"))
+        .check(starts.len() >= 2, "the job did not run again")
+        .check(is_spaced, "the job started twice within half a period")
+        .finish()
 }
 
 /// The executions are lost with the pod, and the backup has an older result, so only dkron-ha knows the last start.

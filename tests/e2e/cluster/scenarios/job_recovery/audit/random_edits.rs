@@ -21,11 +21,11 @@ use crate::scenarios::job_recovery::{events, run_cli, runs_of};
 use crate::scenarios::{is_full_run, nodes, repetitions, seconds};
 use crate::servers::Servers;
 
-use super::faults::{Fault, wait_for_recovery};
+use super::faults::{Disruption, Fault, wait_for_recovery};
 use super::operator::{Action, Log, Operator, Profile};
-use super::reports::{DECISION_DELAY, Miss, Missed, Time};
+use super::reports::{DECISION_DELAY, Miss, Missed, Time, is_alerting, last_alert};
 use super::single_server::{POLL_INTERVAL, SingleServer};
-use super::trial::CRASH_WINDOW;
+use super::unstarted::{MAX_DELIVERY_DELAY, find_unstarted};
 use super::{NEW_JOB_DELAY, first_seed, start_with_catch_up};
 
 /// How far back the explanation of a wrong report or a duplicate goes.
@@ -33,9 +33,6 @@ const CONTEXT: Duration = seconds(90);
 
 /// How many wrong reports are printed with the operator's actions.
 const MAX_EXPLAINED: usize = 10;
-
-/// dkron tries for this long to deliver a run, so a request by hand can explain a start that much later.
-const MAX_DELIVERY_DELAY: Duration = seconds(47);
 
 /// Without a fault, dkron-ha must start nothing and report nothing as lost. A full run uses three seeds at once.
 pub fn random_operator(cluster: &Cluster) -> Result<()> {
@@ -70,20 +67,21 @@ fn operate_without_faults(server: &SingleServer<'_>, seed: u64) -> Result<()> {
     })?;
 
     let (unknown, wrong): (Vec<_>, Vec<_>) = misses.iter().partition(|miss| miss.outcome.state == "unknown");
-    for miss in wrong.iter().take(MAX_EXPLAINED) {
+    for miss in wrong.iter().chain(unknown.iter().filter(|miss| miss.lost_at.is_some())).take(MAX_EXPLAINED) {
         let actions = log.describe(&miss.job, &(miss.first_due.0.saturating_sub(CONTEXT)..miss.last_due.0 + CONTEXT));
         print!("    seed {seed} wrongly listed {miss:?}\n{actions}");
     }
     let scenario = format!("a random operator and no fault, with the seed {seed}");
     let actions: Vec<_> = all_actions().map(|action| (action, log.count_successes(action))).collect();
     let catch_up_events = events(servers, "RunCaughtUp")?.len();
-    Row::new(servers.cluster, &scenario, "no run is started or reported as lost")
+    Row::new(servers.cluster, &scenario, "no run is started or reported as lost; no alert fires")
         .measure("due times that dkron ran", due_times)
         .measure("actions", format!("{actions:?}"))
         .measure("unknown runs", format!("{:?}", count_runs(unknown, |miss| &miss.outcome.reason)))
         .check(due_times >= min_due_times, &format!("there were fewer than {min_due_times} due times"))
         .check(unused_actions(&log).is_empty(), &format!("{:?} never succeeded", unused_actions(&log)))
         .check(wrong.is_empty(), &format!("runs by outcome: {:?}", count_runs(wrong, |miss| &miss.outcome.state)))
+        .check(!is_alerting(servers)?, "the alert about runs fires")
         .check(catch_up_events == 0, &format!("{catch_up_events} Events report a catch-up"))
         .finish()
 }
@@ -116,15 +114,8 @@ fn count_runs<'m>(
     counts
 }
 
-/// A fault, and when it happened. The times are Unix times.
-#[derive(Debug)]
-struct Disruption {
-    fault: Fault,
-    until_recovery: Range<Duration>,
-    crashed_at: Option<Duration>,
-}
-
-/// While every kind of fault occurs, catch-up must repeat no run, unless a crash came between its start and its record.
+/// While every kind of fault occurs, each due run must start or be listed, and catch-up must repeat none. The jobs run on
+/// agents, and no fault kills an agent together with the leader. The agents are also replaced during every other fault.
 pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
     nodes::ensure_three_nodes(cluster)?;
     let servers = start_with_catch_up(cluster)?;
@@ -139,13 +130,11 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
     })?;
 
     let catch_ups = latest_miss_of_each_catch_up(&misses);
-    let (mut cut_off, mut duplicated) = (Vec::new(), Vec::new());
+    let mut duplicated = Vec::new();
     for (&(job, Time(caught_up_at)), miss) in &catch_ups {
         let due = miss.last_due.0;
         let Some(start) = find_earlier_start(&ledger, &log, job, due..caught_up_at) else { continue };
-        let mut crashes = disruptions.iter().filter_map(|disruption| disruption.crashed_at);
-        let was_cut_off = crashes.any(|crash| (due..start + CRASH_WINDOW).contains(&crash));
-        if was_cut_off { &mut cut_off } else { &mut duplicated }.push(job);
+        duplicated.push(job);
         let around = due.saturating_sub(CONTEXT)..caught_up_at;
         print!("    started at {start:.1?}, and again for {miss:?}\n{}", log.describe(job, &around));
         for Disruption { fault, until_recovery, crashed_at } in &disruptions {
@@ -154,14 +143,26 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
             }
         }
     }
-    let unknown = misses.iter().filter(|miss| miss.outcome.state == "unknown");
+    let unknown = || misses.iter().filter(|miss| miss.outcome.state == "unknown");
+    let (due_times, unknown_runs) = (count_due_times(&ledger, &log), unknown().map(|miss| miss.runs).sum::<usize>());
+    let alerted_at = last_alert(&servers)?;
+    let never_started = find_unstarted(&ledger, &log, &disruptions);
+    let silent: Vec<_> = never_started.iter().filter(|run| !run.is_covered_by(&misses, alerted_at)).collect();
+    for run in silent.iter().take(MAX_EXPLAINED) {
+        let listed: Vec<_> = misses.iter().filter(|miss| miss.job == run.job).collect();
+        let actions = log.describe(&run.job, &(run.due.saturating_sub(CONTEXT)..run.due + CONTEXT));
+        print!("    {run:?} never started, and the job is listed as {listed:?}\n{actions}");
+    }
     let scenario = format!("a random operator and every kind of fault, with the seed {seed}");
-    Row::new(cluster, &scenario, "no catch-up repeats a run, apart from the crash window")
-        .measure("due times that ran", count_due_times(&ledger, &log))
+    Row::new(cluster, &scenario, "each run starts, or is listed and alerted; none is repeated; <= 1% are unknown")
+        .measure("due times that ran", due_times)
+        .measure("due times that never started", never_started.len())
         .measure("catch-ups", catch_ups.len())
         .measure("runs by outcome", format!("{:?}", count_runs(&misses, |miss| &miss.outcome.state)))
-        .measure("unknown runs", format!("{:?}", count_runs(unknown, |miss| &miss.outcome.reason)))
-        .measure("cut off by a crash between start and record", format!("{cut_off:?}"))
+        .measure("unknown runs", format!("{:?}", count_runs(unknown(), |miss| &miss.outcome.reason)))
+        .check(!never_started.is_empty(), "the faults cost no run")
+        .check(silent.is_empty(), &format!("{} runs neither started nor were reported", silent.len()))
+        .check(unknown_runs * 100 <= due_times, &format!("{unknown_runs} runs are unknown"))
         .check(!catch_ups.is_empty(), "no job was caught up")
         .check(unused_actions(&log).is_empty(), &format!("{:?} never succeeded", unused_actions(&log)))
         .check(duplicated.is_empty(), &format!("catch-up repeated a run of {duplicated:?}"))
@@ -178,15 +179,21 @@ fn cause_faults(servers: &Servers<'_>, seed: u64) -> Result<Vec<Disruption>> {
         let backup = run_cli(servers, &["jobs", "export", "--copy"])?.json().unwrap_or_default();
         Ok(backup.get(0).map(drop))
     })?;
-    let cause = |fault: Fault| {
+    let cause = |(index, fault): (usize, Fault)| {
         pause(Duration::from_millis(random.u64(5_000..30_000)))?;
         let began_at = unix_time();
+        // These faults act on one particular agent, or on the API server that a rollout needs.
+        let allows_rollout =
+            !matches!(fault, Fault::AgentKilled | Fault::AgentLost | Fault::AgentDeployment | Fault::ApiServerDown);
+        if allows_rollout && index.is_multiple_of(2) {
+            servers.run_kubectl(&["rollout", "restart", "deployment/dkron-agent"])?;
+        }
         let crashed_at = fault.cause(servers).with_context(|| format!("causing {fault:?}"))?;
         wait_for_recovery(servers).with_context(|| format!("recovering from {fault:?}"))?;
         println!("    {fault:?} from {} to {}", began_at.as_secs(), unix_time().as_secs());
         Ok(Disruption { fault, until_recovery: began_at..unix_time(), crashed_at })
     };
-    faults.into_iter().map(cause).collect()
+    faults.into_iter().enumerate().map(cause).collect()
 }
 
 /// One start catches up all of a job's misses. The keys are the job and the time of that start.

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use dkron_ha::common::names::port::SIDECAR;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
+use test_support::http;
 
 use crate::scenarios::job_recovery::{parse_time, run_cli};
-use crate::scenarios::seconds;
+use crate::scenarios::jobs::wait_for_leader;
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 
 /// A round of the audit that comes this long after a due time decides it, even if the run is a retry.
@@ -41,6 +44,8 @@ pub struct Miss {
     pub last_due: Time,
     pub cause: String,
     pub outcome: Outcome,
+    /// When the entry last made the alert fire.
+    pub lost_at: Option<Time>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -153,6 +158,17 @@ impl Status {
         jobs.sort_unstable();
         jobs
     }
+}
+
+/// When the leader last found a lost or unknown run, as Unix time. `DkronRunsMissed` fires for an hour after that.
+pub fn last_alert(servers: &Servers<'_>) -> Result<Duration> {
+    let metrics = http::get((wait_for_leader(servers)?, SIDECAR), "/metrics", STARTUP_TIMEOUT)?.body;
+    let value = metrics.lines().find_map(|line| line.strip_prefix("dkron_ha_label_lost_runs_timestamp_seconds "));
+    Ok(seconds(value.context("the metric of lost runs is missing")?.parse()?))
+}
+
+pub fn is_alerting(servers: &Servers<'_>) -> Result<bool> {
+    Ok(!last_alert(servers)?.is_zero())
 }
 
 fn read<T: DeserializeOwned>(servers: &Servers<'_>, arguments: &[&str]) -> Result<T> {

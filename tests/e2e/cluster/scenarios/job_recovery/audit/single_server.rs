@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use test_support::pod_client;
@@ -120,6 +120,15 @@ fn poll_until<T>(timeout: Duration, mut read: impl FnMut() -> Result<T>, is_met:
         Err(error) if error.is::<TimedOut>() => read(),
         result => result,
     }
+}
+
+/// Adds flags to the servers of a manifest.
+pub fn with_flags(manifest: &str, flags: &[&str]) -> Result<String> {
+    ensure!(manifest.contains("--server,"), "the manifest has no list of flags");
+    Ok(manifest.replace(
+        "--server,",
+        &format!("--server, {},", flags.iter().map(|flag| format!("{flag:?}")).collect::<Vec<_>>().join(", ")),
+    ))
 }
 
 /// The Unix second that is this many seconds from now.

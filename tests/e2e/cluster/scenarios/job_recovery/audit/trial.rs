@@ -26,7 +26,7 @@ use super::reports::{Miss, Missed};
 const REPORT_LIMIT: Duration = seconds(120);
 
 /// A run that was due this shortly before a crash may have been cut off between its start and its record.
-pub const CRASH_WINDOW: Duration = Duration::from_millis(1500);
+const CRASH_WINDOW: Duration = Duration::from_millis(1500);
 
 pub struct DailyJob {
     pub name: String,

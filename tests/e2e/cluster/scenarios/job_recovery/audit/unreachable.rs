@@ -1,4 +1,4 @@
-//! Tests a miss that Serf does not explain: the node is alive, but the leader cannot send it the run.
+//! Tests the misses that Serf does not explain: the node is alive, but the leader cannot send it the run.
 
 use anyhow::{Context, Result};
 use serde_json::json;
@@ -15,15 +15,22 @@ use super::single_server::{SingleServer, daily, in_seconds, on_an_agent};
 
 /// Drops the packets to the only agent's gRPC port, as a network policy that forgets this port does.
 pub fn unreachable_node(cluster: &Cluster) -> Result<()> {
+    check_broken_port(cluster, "a live agent's gRPC port cannot be reached", "INPUT -p tcp --dport 6868 -j DROP")
+}
+
+/// Lets another program accept the connections, as a proxy with a broken configuration does.
+pub fn node_without_grpc(cluster: &Cluster) -> Result<()> {
+    let rule = "PREROUTING -t nat -p tcp --dport 6868 -j REDIRECT --to-ports 8947";
+    check_broken_port(cluster, "a live agent's port accepts connections, but gRPC fails", rule)
+}
+
+fn check_broken_port(cluster: &Cluster, scenario: &str, rule: &str) -> Result<()> {
     const JOB: &str = "export";
     let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
     let servers = &server.servers;
     server.start_agents(1)?;
     let agent = servers.find_dkron_process(&servers.list_agents()?.pop().context("no agent")?)?;
-    let change_rule = |command| {
-        servers
-            .run_shell(&format!("nsenter --target {agent} --net iptables {command} INPUT -p tcp --dport 6868 -j DROP"))
-    };
+    let change_rule = |command| servers.run_shell(&format!("nsenter --target {agent} --net iptables {command} {rule}"));
     change_rule("--append")?;
     let due = in_seconds(NEW_JOB_DELAY);
     server.save_with(JOB, &daily(due), &json!({"tags": on_an_agent()}))?;
@@ -37,7 +44,7 @@ pub fn unreachable_node(cluster: &Cluster) -> Result<()> {
     let missed =
         server.await_report(|missed| missed.outcomes(JOB) == ["caughtUp"] && !server.starts(JOB).is_empty())?;
     let starts = server.starts(JOB).len();
-    Row::new(cluster, "a live agent's gRPC port cannot be reached", "the cause is `nodeGone`; caught up afterwards")
+    Row::new(cluster, scenario, "the cause is `nodeGone`; caught up afterwards")
         .measure("causes", format!("{causes:?}"))
         .check(starts_while_blocked == 0, "the job ran although the port was blocked")
         .check(causes == ["nodeGone"], "the miss has the wrong cause")

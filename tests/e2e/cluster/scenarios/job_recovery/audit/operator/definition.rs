@@ -76,6 +76,16 @@ impl Timing {
         }
     }
 
+    /// Whether the job with this name is due at this Unix second. Only fixed due times count.
+    pub fn is_due(self, name: &str, second: u64) -> bool {
+        match self {
+            Self::Cron { period, offset } => Schedule::Every { period, offset }.is_due(second),
+            Self::Hashed => second % 60 == name.bytes().map(u64::from).sum::<u64>() % 60,
+            Self::Descriptor("@minutely") => second.is_multiple_of(60),
+            _ => self.only_due_time() == Some(second),
+        }
+    }
+
     /// The shortest time between two due times, if the job can be due repeatedly during a scenario.
     pub fn period(self) -> Option<u64> {
         match self {

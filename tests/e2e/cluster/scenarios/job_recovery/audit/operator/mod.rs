@@ -23,8 +23,7 @@ use crate::servers::{Servers, is_leader};
 
 use super::job_api::JobApi;
 use definition::{Definition, Timing, name};
-use log::Entry;
-pub use log::Log;
+pub use log::{Entry, Log};
 
 /// A job counts as being around its due time for this many seconds before and after it.
 const NEAR_SECONDS: u64 = 3;

@@ -1,0 +1,116 @@
+//! Matches a job's executions and log lines with its due times.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::JobAudit;
+use super::due::{Due, Start};
+use crate::common::protocol::run_log::LineKind;
+use crate::dkron::types::Execution;
+use crate::job_runs::history::History;
+use crate::job_runs::logs::Line;
+use crate::job_runs::report::{DISPATCH_DELAY, Trigger};
+
+/// How long a child's due time stays undecided while a later run of its parent may have been credited with its run.
+pub(super) const MAX_AMBIGUITY: SignedDuration = SignedDuration::from_mins(5);
+
+impl<'a> JobAudit<'a> {
+    /// Returns the lines about the job, without those that belong to an execution. A run that a node has received keeps
+    /// only that line.
+    pub(super) fn unmatched_lines(&self, history: Option<&History>) -> Vec<&'a Line> {
+        // Another job's undecided run can keep hours of lines.
+        let horizon = self.checked_until() - self.audit.dispatch_limit;
+        let all = self.audit.logs.about(&self.job.name);
+        let mut lines: Vec<_> = all[all.partition_point(|line| line.at < horizon)..].iter().collect();
+        let stored = history.map_or(&[][..], |history| &history.own);
+        let unstored = self.dispatched(&self.job.name).filter(|run| !stored.iter().any(|other| other.is_same(run)));
+        let mut executions: Vec<_> = stored.iter().chain(unstored).filter(|run| run.has_started()).collect();
+        executions.sort_by_key(|run| run.started_at);
+        for run in executions.into_iter().rev() {
+            let from = if run.attempt > 1 { run.started_at - DISPATCH_DELAY } else { run.dispatched_at() };
+            let during = from..=from.max(run.started_at) + DISPATCH_DELAY;
+            for kind in [LineKind::Sent, LineKind::Received] {
+                let is_on_its_node = |line: &Line| kind == LineKind::Sent || *line.node == *run.node_name;
+                let is_its_line = |line: &&Line| line.kind == kind && during.contains(&line.at) && is_on_its_node(line);
+                lines.iter().position(is_its_line).map(|index| lines.remove(index));
+            }
+        }
+        for received in lines.clone().into_iter().filter(|line| line.kind == LineKind::Received) {
+            // Two nodes' times can be out of order by the latency of a request.
+            let earlier = &lines[..lines.partition_point(|line| line.at <= received.at + DISPATCH_DELAY / 4)];
+            let mut recent = earlier.iter().rev().take_while(|line| received.at <= line.at + self.audit.dispatch_limit);
+            if let Some(distance) = recent.position(|line| line.kind == LineKind::Sent) {
+                lines.remove(earlier.len() - 1 - distance);
+            }
+        }
+        lines
+    }
+
+    /// Sets [`Due::start`].
+    pub(super) fn match_starts(&self, due_times: &mut [Due<'_>], history: Option<&History>, lines: &[&Line]) {
+        let next_due = self.due_after_round(due_times, history);
+        let is_in_round = |start: &Timestamp| next_due.is_none_or(|due| *start < due);
+        match history {
+            Some(history) => self.match_executions(due_times, history, is_in_round),
+            None if self.has_latest_result(due_times) => due_times[0].start = Start::Recorded,
+            None => {}
+        }
+        for at in lines.iter().filter(|line| line.kind == LineKind::Received).map(|line| line.at).filter(is_in_round) {
+            let latest = due_times.iter_mut().rfind(|due| due.earliest_dispatch() <= at);
+            if let Some(due) = latest.filter(|due| due.start == Start::None) {
+                due.start = Start::Received(at);
+            }
+        }
+    }
+
+    fn match_executions(&self, due_times: &mut [Due<'_>], history: &History, is_in_round: impl Fn(&Timestamp) -> bool) {
+        // A run is in `/v1/busy` before its execution is stored.
+        let executions = || history.own.iter().chain(self.dispatched(&self.job.name));
+        let is_retried =
+            |failed: &Execution| executions().any(|other| other.is_same_run(failed) && other.attempt > failed.attempt);
+        for due in due_times.iter_mut().filter(|due| due.trigger == Trigger::Retry && due.after.is_some_and(is_retried))
+        {
+            due.start = Start::Recorded;
+        }
+
+        // Each start counts for the latest due time before it that has no run yet. It can be very late: a dkron that was
+        // frozen starts each overdue job once.
+        let starts = executions().filter(|run| run.has_started()).map(Execution::dispatched_at);
+        let starts: BTreeSet<_> = starts.chain(history.erased_results(self.job)).collect();
+        let mut credited_chains = 0;
+        for start in starts.into_iter().filter(is_in_round) {
+            let is_candidate = |due: &&mut Due<'_>| {
+                due.start == Start::None && due.trigger != Trigger::Retry && due.earliest_dispatch() <= start
+            };
+            if let Some(due) = due_times.iter_mut().rfind(is_candidate) {
+                due.start = Start::Recorded;
+                credited_chains += usize::from(self.is_in_progress(due));
+            }
+        }
+        // Children start one after the other. If several runs of the parent are working through theirs, a start may have
+        // been credited to a later one that has yet to reach this child.
+        let owns_a_start = |due: &&mut Due<'_>| {
+            (due.start, due.trigger) == (Start::None, Trigger::Parent)
+                && self.audit.now.duration_since(due.at) > MAX_AMBIGUITY
+                && !self.is_in_progress(due)
+        };
+        due_times.iter_mut().filter(owns_a_start).take(credited_chains).for_each(|due| due.start = Start::Recorded);
+    }
+
+    /// The first due time that a later round examines. A start after it belongs to that round.
+    fn due_after_round(&self, due_times: &[Due<'_>], history: Option<&History>) -> Option<Timestamp> {
+        let until = self.audit.until;
+        let mut of_parent = history.iter().flat_map(|history| &history.parent);
+        let has_later_success = of_parent.any(|run| run.success && run.ended_at() > Some(until));
+        let last_scheduled = due_times.iter().rfind(|due| due.trigger == Trigger::Schedule);
+        last_scheduled.and_then(|due| self.schedule.next_after(due.at)).or(has_later_success.then_some(until))
+    }
+
+    /// Whether there is only one due time, and the job list or `/v1/busy` shows its run.
+    pub(super) fn has_latest_result(&self, due_times: &[Due<'_>]) -> bool {
+        let [due] = due_times else { return false };
+        self.job.last_success >= Some(due.at)
+            || self.dispatched(&self.job.name).any(|execution| execution.dispatched_at() >= due.at)
+    }
+}

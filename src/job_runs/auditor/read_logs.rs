@@ -1,0 +1,86 @@
+//! Reads from the wrapper of every node what its dkron has logged about runs.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use futures_util::{StreamExt as _, stream};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::{Auditor, Environment, LogAnswer, Observed};
+use crate::common::protocol::run_log::{PAGE_SIZE, RunLog, RunLogQuery};
+
+const CONCURRENT_NODES: usize = 16;
+
+/// The most pages that are read from one node in one step.
+const MAX_PAGES: usize = 50;
+
+/// How long a line is kept after the runs of its time have been decided, and dkron must have given up on them.
+const RETENTION: SignedDuration = SignedDuration::from_secs(30);
+
+/// A wrapper that has a further page.
+struct Source {
+    /// `None` for this pod, until its wrapper has answered.
+    node: Option<String>,
+    ip: IpAddr,
+    is_server: bool,
+}
+
+impl Auditor {
+    /// A node that has left the member list is asked too, because a leader that has just started may not know it yet.
+    pub(super) async fn read_logs(&mut self, env: &impl Environment, observed: &Observed<'_>) {
+        let horizon = self.report.decided_until() - observed.dispatch_limit - RETENTION;
+        let own = Source { node: None, ip: Ipv4Addr::LOCALHOST.into(), is_server: true };
+        self.read_pages(env, vec![own], horizon).await;
+        let stays = self.report.nodes.latest_since(horizon).into_values();
+        let others = stays.filter(|stay| stay.node != self.logs.leader).filter_map(|stay| {
+            let (node, is_server) = (Some(stay.node.clone()), stay.tags.is_server());
+            Some(Source { node, ip: stay.tags.rpc_address()?.ip(), is_server })
+        });
+        self.read_pages(env, others.collect(), horizon).await;
+        let known = self.report.nodes.latest_since(horizon);
+        self.logs.finish(horizon, |node| known.contains_key(node));
+
+        // The sidecar's polls often miss the short time between an election and the start of the scheduler.
+        let started_at = self.logs.node(&self.logs.leader).and_then(|log| log.scheduler_started_at);
+        if let Some(gap) = self.report.gaps.last_mut().filter(|gap| gap.idle_at.is_none()) {
+            gap.idle_at = started_at.filter(|time| gap.contains(*time));
+            self.is_changed |= gap.idle_at.is_some();
+        }
+    }
+
+    async fn read_pages(&mut self, env: &impl Environment, mut sources: Vec<Source>, horizon: Timestamp) {
+        for _page in 0..MAX_PAGES {
+            let max_age = env.now().duration_since(horizon).as_secs();
+            let query = |source: Source| {
+                let log = self.logs.node(source.node.as_deref().unwrap_or(&self.logs.leader));
+                (RunLogQuery { after: log.map_or(0, |log| log.position), max_age }, source)
+            };
+            let queries: Vec<_> = sources.drain(..).map(query).collect();
+            let ask =
+                async |(query, source): (_, Source)| (env.read_run_log(source.ip, query).await, env.now(), source);
+            let mut answers = stream::iter(queries).map(ask).buffer_unordered(CONCURRENT_NODES);
+            while let Some((answer, now, source)) = answers.next().await {
+                if let (LogAnswer::Page(page), None) = (&answer, &source.node) {
+                    self.logs.leader = page.node.as_deref().unwrap_or_default().into();
+                }
+                let node = source.node.clone().unwrap_or_else(|| self.logs.leader.clone());
+                match answer {
+                    LogAnswer::Page(page) if source.is_author_of(&page, env.namespace()) => {
+                        self.logs.add(&node, &page, now);
+                        sources.extend((page.lines.len() == PAGE_SIZE).then_some(source));
+                    }
+                    LogAnswer::Page(_) | LogAnswer::Absent => self.logs.add_absent(&node),
+                    LogAnswer::Silent => {}
+                }
+            }
+        }
+    }
+}
+
+impl Source {
+    /// The address of a node that is gone may belong to another pod by now, even to a server of the same name.
+    fn is_author_of(&self, page: &RunLog, namespace: &str) -> bool {
+        let Some(node) = &self.node else { return true };
+        let is_local = *page.namespace == *namespace;
+        page.node.as_deref().map_or(is_local, |name| name == node && (is_local || !self.is_server))
+    }
+}

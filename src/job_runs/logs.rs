@@ -1,0 +1,172 @@
+//! What dkron has logged about runs, as the wrappers of all nodes report it. Times are on the sidecar's clock. Does no
+//! I/O.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::common::protocol::run_log::{LineKind, NO_JOB, RunLog, job_key};
+use crate::dkron::types::Execution;
+
+/// The limit on the lines of all nodes together, which bounds the sidecar's memory.
+const MAX_LINES: usize = 100_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Line {
+    job: u64,
+    pub at: Timestamp,
+    pub kind: LineKind,
+    pub node: Arc<str>,
+}
+
+#[derive(Debug, Default)]
+pub struct Logs {
+    /// Sorted by job, and then by time.
+    lines: Vec<Line>,
+    nodes: BTreeMap<Arc<str>, NodeLog>,
+    /// The node on which this sidecar runs.
+    pub leader: String,
+}
+
+/// How much is known of one node's log.
+#[derive(Debug, Default)]
+pub struct NodeLog {
+    /// Where the next read continues, on the node's clock.
+    pub position: i64,
+    /// No line between these two times is missing.
+    since: Timestamp,
+    until: Timestamp,
+    pub scheduler_started_at: Option<Timestamp>,
+    recognized: Vec<LineKind>,
+    /// The kinds of lines that dkron must have written, because there are executions.
+    expected: Vec<LineKind>,
+    /// Whether the last answer was that there is no record, as from an uninjected node or an earlier release.
+    pub is_absent: bool,
+}
+
+/// What has become of a run that a server has begun to send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dispatch {
+    InProgress,
+    Failed,
+    /// The server has exited, or its log ends, before it could have given up.
+    Interrupted,
+    /// The server would have logged a failure by now.
+    Delivered,
+}
+
+impl NodeLog {
+    /// Whether a line of this kind would have been noticed at any time from `from` to `to`.
+    pub fn covers(&self, kind: LineKind, from: Timestamp, to: Timestamp) -> bool {
+        self.since <= from && self.reaches(to) && self.recognized.contains(&kind) && !self.lacks_lines()
+    }
+
+    pub fn reaches(&self, time: Timestamp) -> bool {
+        time <= self.until
+    }
+
+    fn lacks_lines(&self) -> bool {
+        self.expected.iter().any(|kind| !self.recognized.contains(kind))
+    }
+}
+
+impl Logs {
+    /// Adds a page that arrived at `now`. Its times become a little later than they were, but never earlier.
+    pub fn add(&mut self, node: &str, page: &RunLog, now: Timestamp) {
+        let convert = |time: i64| {
+            let age = SignedDuration::from_micros(page.now.saturating_sub(time).max(0));
+            now.checked_sub(age).unwrap_or(Timestamp::UNIX_EPOCH)
+        };
+        let node = Arc::<str>::from(node);
+        let log = self.nodes.entry(Arc::clone(&node)).or_default();
+        if page.since != log.position {
+            log.since = convert(page.since);
+        }
+        // A container that has restarted may have another dkron.
+        if log.recognized.len() > page.recognized.len() {
+            log.expected.clear();
+        }
+        (log.position, log.until, log.is_absent) = (page.until, convert(page.until), false);
+        log.scheduler_started_at = page.scheduler_started_at.map(convert);
+        log.recognized.clone_from(&page.recognized);
+        for line in &page.lines {
+            self.lines.push(Line { job: line.job, at: convert(line.at), kind: line.kind, node: Arc::clone(&node) });
+        }
+        if self.lines.len() > MAX_LINES {
+            let oldest_kept = self.lines.select_nth_unstable_by_key(MAX_LINES / 4, |line| line.at).1.at;
+            self.forget_until(oldest_kept);
+        }
+    }
+
+    pub fn add_absent(&mut self, node: &str) {
+        let log = self.nodes.entry(node.into()).or_default();
+        log.is_absent = true;
+        log.expected.clear();
+    }
+
+    /// Forgets what is older than `horizon`. Call this after adding pages, and before any query.
+    pub fn finish(&mut self, horizon: Timestamp, is_known_node: impl Fn(&str) -> bool) {
+        self.forget_until(horizon);
+        self.nodes.retain(|node, _| **node == *self.leader || is_known_node(node));
+        self.lines.sort_unstable_by_key(|line| (line.job, line.at));
+    }
+
+    fn forget_until(&mut self, time: Timestamp) {
+        self.lines.retain(|line| line.at > time);
+        self.nodes.values_mut().for_each(|log| log.since = log.since.max(time));
+    }
+
+    pub fn node(&self, name: &str) -> Option<&NodeLog> {
+        self.nodes.get(name)
+    }
+
+    /// The lines about a job, oldest first.
+    pub fn about(&self, job: &str) -> &[Line] {
+        self.with_key(job_key(job))
+    }
+
+    /// The lines of one kind that name no job.
+    pub fn unnamed(&self, kind: LineKind) -> impl Iterator<Item = &Line> {
+        self.with_key(NO_JOB).iter().filter(move |line| line.kind == kind)
+    }
+
+    fn with_key(&self, key: u64) -> &[Line] {
+        let start = self.lines.partition_point(|line| line.job < key);
+        &self.lines[start..self.lines.partition_point(|line| line.job <= key)]
+    }
+
+    /// `sent` begins the dispatch, and its server gives up by `deadline`. A line has no execution ID, so the failure of
+    /// another run of the job counts too.
+    pub fn dispatch(&self, sent: &Line, deadline: Timestamp, now: Timestamp) -> Dispatch {
+        let follows = |line: &Line| line.node == sent.node && line.at >= sent.at;
+        if self.with_key(sent.job).iter().any(|line| line.kind == LineKind::Failed && follows(line)) {
+            Dispatch::Failed
+        } else if self.unnamed(LineKind::Exited).any(follows) {
+            Dispatch::Interrupted
+        } else if now < deadline {
+            Dispatch::InProgress
+        } else if self.node(&sent.node).is_some_and(|log| log.reaches(deadline)) {
+            Dispatch::Delivered
+        } else {
+            Dispatch::Interrupted
+        }
+    }
+
+    /// Takes note of the lines that an execution implies.
+    pub fn expect_lines_of(&mut self, execution: &Execution, is_from_this_leader: bool) {
+        let sender = is_from_this_leader.then_some((&*self.leader, LineKind::Sent));
+        for (node, kind) in sender.into_iter().chain([(&*execution.node_name, LineKind::Received)]) {
+            let Some(log) = self.nodes.get_mut(node).filter(|log| !log.is_absent) else { continue };
+            let is_covered = log.since < execution.dispatched_at() && Some(log.until) > execution.ended_at();
+            if is_covered && execution.ended_at().is_some() && !log.expected.contains(&kind) {
+                log.expected.push(kind);
+            }
+        }
+    }
+
+    /// The nodes whose dkron has handled runs without logging them in a way that the wrapper recognizes.
+    pub fn unrecognized(&self) -> impl Iterator<Item = &str> {
+        self.nodes.iter().filter(|(_, log)| log.lacks_lines()).map(|(node, _)| &**node)
+    }
+}

@@ -1,0 +1,91 @@
+//! Derives from the operator's log and the ledger which due runs never started, without asking dkron or dkron-ha.
+//!
+//! Only the jobs with fixed due times count, and only while the operator has left them alone. The due times of `@every`
+//! jobs and of children depend on other runs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use test_support::workload::ledger::Ledger;
+
+use crate::scenarios::job_recovery::runs_of;
+use crate::scenarios::seconds;
+
+use super::faults::{Disruption, Fault};
+use super::operator::{Action, Entry, Log};
+use super::reports::Miss;
+
+/// The audit needs up to this long to see a job.
+const SIGHTING_DELAY: Duration = seconds(20);
+
+/// A run that the audit has not decided is no longer reported once its job is deleted, disabled or rescheduled.
+const DECISION_TIME: Duration = seconds(100);
+
+/// dkron tries for this long to deliver a run. A late run of a frequent job cannot be told from the next one.
+pub const MAX_DELIVERY_DELAY: Duration = seconds(47);
+
+/// The backup can be this much older than the loss of the disks.
+const BACKUP_AGE: Duration = seconds(90);
+
+#[derive(Debug)]
+pub struct Unstarted {
+    pub job: String,
+    /// As Unix time.
+    pub due: Duration,
+}
+
+impl Unstarted {
+    /// Whether the run is listed, and the job has been started since or the alert has fired.
+    pub fn is_covered_by(&self, misses: &[Miss], alerted_at: Duration) -> bool {
+        let lists_it = |miss: &&Miss| miss.job == self.job && (miss.first_due.0..=miss.last_due.0).contains(&self.due);
+        misses.iter().filter(lists_it).any(|miss| match &*miss.outcome.state {
+            "caughtUp" | "superseded" => true,
+            _ => miss.lost_at.is_some_and(|time| time.0.as_secs() <= alerted_at.as_secs()),
+        })
+    }
+}
+
+pub fn find_unstarted(ledger: &Ledger, log: &Log, disruptions: &[Disruption]) -> Vec<Unstarted> {
+    let end = log.0.last().map_or(Duration::ZERO, |entry| entry.at);
+    let mut edits = BTreeMap::<_, Vec<&Entry>>::new();
+    // These actions change no due time.
+    for entry in log.0.iter().filter(|entry| !matches!(entry.action, Action::Run | Action::ClearHistory)) {
+        edits.entry(&entry.job).or_default().push(entry);
+    }
+    let mut unstarted = Vec::new();
+    for (job, edits) in edits {
+        let starts: Vec<_> = runs_of(ledger, job).into_iter().map(|run| run.started).collect();
+        for (index, edit) in edits.iter().enumerate() {
+            // A request that failed may have been carried out, and the loss of the disks undoes the latest edits.
+            let is_certain = edit.error.is_none() && edits[..index].last().is_none_or(|before| before.error.is_none());
+            let Some(definition) = edit.definition.filter(|definition| is_certain && !definition.disabled) else {
+                continue;
+            };
+            let is_change = |later: &&&Entry| {
+                later.error.is_some() || !matches!(later.action, Action::SaveUnchanged | Action::Recreate)
+            };
+            let changed_at = edits[index + 1..].iter().find(is_change).map_or(Duration::MAX, |later| later.at);
+            let next_edit = edits.get(index + 1).map_or(end, |next| next.at.saturating_sub(seconds(1)));
+            let is_undone = |due| {
+                let mut losses = disruptions.iter().filter(|disruption| disruption.fault == Fault::DisksLost);
+                losses.any(|loss| {
+                    loss.until_recovery.start < due + DECISION_TIME
+                        && (loss.until_recovery.start..loss.until_recovery.end + BACKUP_AGE)
+                            .contains(&(edit.at + BACKUP_AGE))
+                })
+            };
+            for second in (edit.at + SIGHTING_DELAY).as_secs()..next_edit.as_secs() {
+                let due = seconds(second);
+                let mut faults = disruptions.iter().map(|disruption| &disruption.until_recovery);
+                let healthy_at = faults.find(|fault| fault.contains(&due)).map_or(due, |fault| fault.end);
+                if !definition.timing.is_due(job, second) || changed_at < healthy_at + DECISION_TIME || is_undone(due) {
+                    continue;
+                }
+                if !starts.iter().any(|start| (due..due + MAX_DELIVERY_DELAY).contains(start)) {
+                    unstarted.push(Unstarted { job: job.clone(), due });
+                }
+            }
+        }
+    }
+    unstarted
+}

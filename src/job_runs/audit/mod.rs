@@ -147,13 +147,13 @@ impl<'a> JobAudit<'a> {
         let mut misses = Vec::new();
         let mut undecided = None;
         let mut postponed = None;
-        for due in &due_times {
-            let span = self.span_of(due);
+        for (index, due) in due_times.iter().enumerate() {
+            let span = self.span_of(due, &due_times[index + 1..]);
             let lines = &lines[lines.partition_point(|line| line.at < span.start)..];
             let lines = &lines[..lines.partition_point(|line| line.at < span.end)];
             let obstacle = history.and_then(|history| self.find_obstacle(due, history));
             let miss = |cause| Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, cause) };
-            match rule::judge(&Run { job: self, due, history, lines, obstacle }) {
+            match rule::judge(&Run { job: self, due, history, span, lines, obstacle }) {
                 Verdict::Undecided => {
                     // The job list shows only the latest result, so earlier runs may have been due as well.
                     let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
@@ -216,9 +216,11 @@ impl<'a> JobAudit<'a> {
         }
     }
 
-    /// The time in which an attempt to start the job belongs to this due time.
-    fn span_of(&self, due: &Due<'_>) -> Range<Timestamp> {
-        let next = self.schedule.next_after(due.at).filter(|_| due.trigger == Trigger::Schedule);
+    /// The time from a due time to the next. A child or a retry can start arbitrarily late.
+    fn span_of(&self, due: &Due<'_>, later: &[Due<'_>]) -> Range<Timestamp> {
+        let listed = later.iter().find(|later| later.trigger == Trigger::Schedule).map(|later| later.at);
+        let next = listed.into_iter().chain(self.schedule.next_after(due.at)).min();
+        let next = next.filter(|_| due.trigger == Trigger::Schedule);
         due.earliest_dispatch()..next.unwrap_or(Timestamp::MAX)
     }
 

@@ -8,6 +8,8 @@
 //! started. The second has none, but the agent has logged that it received it: it has probably started, and is unknown
 //! unless its result arrives. The agent's log lacks the third, so that run was missed.
 
+use std::ops::Range;
+
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::dispatch_limit::CONNECT_TIMEOUT;
@@ -60,7 +62,9 @@ pub(super) struct Run<'a> {
     pub due: &'a Due<'a>,
     /// `None` if the executions have not been read.
     pub history: Option<&'a History>,
-    /// The lines about the job from this due time to the next, except those of its executions.
+    /// The time in which an attempt to start the job belongs to this due time.
+    pub span: Range<Timestamp>,
+    /// The lines about the job in that time, except those of its executions.
     pub lines: &'a [&'a Line],
     pub obstacle: Option<Obstacle>,
 }
@@ -277,9 +281,10 @@ impl Run<'_> {
         self.due.trigger != Trigger::Retry && self.has_line(LineKind::Skipped)
     }
 
-    /// A failure alone is no attempt, because it can be the end of an earlier run.
+    /// A failure or an arrival alone is no attempt, because it can belong to another run.
     fn was_attempted(&self) -> bool {
-        self.due.start != Start::None || self.lines.iter().any(|line| line.kind != LineKind::Failed)
+        self.due.start != Start::None
+            || self.lines.iter().any(|line| !matches!(line.kind, LineKind::Failed | LineKind::Received))
     }
 
     fn was_never_sent(&self) -> bool {
@@ -296,7 +301,7 @@ impl Run<'_> {
     }
 
     fn was_refused(&self) -> bool {
-        self.history.is_some_and(|history| history.has_refusal(self.job.span_of(self.due)))
+        self.history.is_some_and(|history| history.has_refusal(self.span.clone()))
     }
 
     /// The nodes to which dkron may have sent the run.

@@ -166,6 +166,14 @@ fn a_run_by_hand_does_not_hide_the_cause_of_an_every_jobs_next_run() {
 }
 
 #[test]
+fn a_timer_that_a_save_has_moved_is_not_blamed_for_the_lines_of_the_next_run() {
+    let mark = JobMark { period_start: Some(at(-240)), timer_ends_at: Some(at(50)), ..JobMark::default() };
+    let case = || Case { mark, ..Case::new(Job { next: Some(at(360)), ..job("@every 5m") }, []) };
+    assert_eq!(case().logged("as", &[(60, Sent), (60, Received)]).result(), "");
+    assert_eq!(case().logged("as", &[(60, NoNode)]).result(), "1 60-60 NoNode");
+}
+
+#[test]
 fn a_one_off_job_is_only_due_if_it_was_created_before_its_time() {
     let new =
         |next| Case { change: Some(Change::New), ..Case::new(Job { next, ..job(&format!("@at {}", at(50))) }, []) };

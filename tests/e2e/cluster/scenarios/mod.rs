@@ -148,7 +148,7 @@ pub const MULTI_NODE: [(&str, Scenario); 11] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 42] = [
+pub const EXCLUSIVE: [(&str, Scenario); 43] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
@@ -190,6 +190,7 @@ pub const EXCLUSIVE: [(&str, Scenario); 42] = [
     ("upgrade::mixed_wrappers_and_sidecars", upgrade::mixed_wrappers_and_sidecars),
     ("upgrade::from_the_previous_release", upgrade::from_the_previous_release),
     ("upgrade::from_the_previous_release_with_reports", upgrade::from_the_previous_release_with_reports),
+    ("upgrade::from_the_previous_release_with_faults", upgrade::from_the_previous_release_with_faults),
     ("upgrade::uninstall_leaves_nothing", upgrade::uninstall_leaves_nothing),
 ];
 

@@ -23,7 +23,7 @@ use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
 pub use previous_release::from_the_previous_release;
-pub use reports::from_the_previous_release_with_reports;
+pub use reports::{from_the_previous_release_with_faults, from_the_previous_release_with_reports};
 
 /// Upgrading dkron-ha must not replace any dkron pod. A pod that is created afterwards is injected with the new
 /// dkron-ha release, and must join the servers that still run the old release.

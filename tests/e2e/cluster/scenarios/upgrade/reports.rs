@@ -1,4 +1,4 @@
-//! Upgrades from the previous release, downgrades, and upgrades again, with an outage under each release.
+//! Tests the audit of runs across an upgrade from the previous release, and across a downgrade.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
-use crate::scenarios::job_recovery::{scale, sleep_until, stop_all_servers, wait_for_heartbeat};
+use crate::scenarios::job_recovery::{audit, scale, sleep_until, stop_all_servers, wait_for_heartbeat};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::{Servers, job_names};
 
@@ -55,6 +55,14 @@ pub fn from_the_previous_release_with_reports(cluster: &Cluster) -> Result<()> {
             .check(started == ["first", "upgraded", "downgraded", "last"], "the wrong jobs were started")
             .check(kept == jobs, "a job is gone")
             .finish()
+    })
+}
+
+/// While only some pods have been replaced, each run must start once or be reported.
+pub fn from_the_previous_release_with_faults(cluster: &Cluster) -> Result<()> {
+    with_previous_release(cluster, |cluster, previous| {
+        previous.install(cluster)?;
+        audit::mixed_releases(cluster, || Release::current(cluster).install(cluster))
     })
 }
 

@@ -63,7 +63,7 @@ fn interrupt_burst(server: &SingleServer<'_>, names: &[String]) -> Result<Missed
     ensure!(in_seconds(0) < due, "the jobs were only complete after they were due");
     let dkron = server.servers.find_dkron_process(&server.servers.get("dkron-0")?)?.parse()?;
     let started = || server.ledger.runs().iter().filter(|run| run.started >= seconds(due)).count();
-    wait_until("the burst to begin", STARTUP_TIMEOUT, || Ok((started() > 0).then_some(())))?;
+    wait_until("a part of the burst", STARTUP_TIMEOUT, || Ok((started() >= JOBS / 4).then_some(())))?;
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(dkron), nix::sys::signal::SIGKILL).context("killing dkron")?;
 
     let is_decided = |missed: &Missed| {

@@ -142,6 +142,26 @@ pub fn two_faults(cluster: &Cluster) -> Result<()> {
     trial.check(row).finish()
 }
 
+/// Starts a cluster with the installed release, and calls `upgrade`. The leader and the agents then stay old, and the
+/// followers are new, so that the new release has to continue the audit without any record of the earlier runs.
+pub fn mixed_releases(cluster: &Cluster, upgrade: impl FnOnce() -> Result<()>) -> Result<()> {
+    let servers = start(cluster, MANIFEST_WITH_VOLUMES)?;
+    upgrade()?;
+    for follower in servers.list()?.iter().filter(|server| !server.has_leader_label) {
+        servers.replace(follower, &[], STARTUP_TIMEOUT)?;
+    }
+    let mut trial = Trial::new(&servers)?;
+    let first_due = add_mixed_jobs(&mut trial, 180)?;
+    trial.observe(|trial| {
+        sleep_until(first_due)?;
+        let faults = [Fault::LeaderKilled, Fault::NoAgents, Fault::LeaderKilled, Fault::LeaderKilled];
+        faults.into_iter().try_for_each(|fault| cause(trial, &servers, fault))
+    })?;
+    let is_repeated = trial.jobs.iter().any(|job| trial.starts(job).len() > 1);
+    let row = Row::new(cluster, "faults in a set with pods of two releases", GUARANTEE);
+    trial.check(row.check(!is_repeated, "a run was repeated")).finish()
+}
+
 /// Measures how long after the return of the scheduler, or of an agent, the missed jobs have been started.
 pub fn catch_up_delay(cluster: &Cluster) -> Result<()> {
     let servers = start(cluster, MANIFEST_WITH_VOLUMES)?;

@@ -35,7 +35,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use futures_util::FutureExt as _;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
@@ -71,7 +72,8 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
     tasks.spawn(stateful_set::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshot_tx));
     tasks.spawn(events::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone()));
     let context = leader::Context::new(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone(), status);
-    tasks.spawn(leader::run(context, is_leader_tx.subscribe()));
+    let (monitoring, is_monitoring) = oneshot::channel::<()>();
+    tasks.spawn(leader::run(context, is_leader_tx.subscribe()).map(|()| drop(monitoring)));
     if config.dkron.needs_proxy() {
         tasks.spawn(api_proxy::serve(config.clone(), snapshots.clone()));
     }
@@ -100,7 +102,10 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
         // label `"true"`.
         labels.reconcile(is_leader, snapshot.as_ref()).await;
     }
-    labels.reset_on_shutdown().await;
+    // dkron is gone. A last heartbeat tells the next leader that no run can have started since.
+    is_leader_tx.send_replace(false);
+    drop(is_leader_tx);
+    let _ = tokio::join!(labels.reset_on_shutdown(), timeout(config.timing.label_reset_timeout, is_monitoring));
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Audit, JobAudit};
 use crate::dkron::types::Job;
-use crate::job_runs::report::{Change, Doubt, Gap, JobMark, NeverRuns};
+use crate::job_runs::report::{Change, Doubt, Gap, JobMark, NeverRuns, ResultBeforeGap};
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::zones::LOCAL;
 
@@ -31,6 +31,9 @@ impl JobAudit<'_> {
             Some(Change::LostResults) if !has_lost_disks() => self.mark.add_doubt(Doubt::HistoryErased, now),
             Some(Change::LostResults) | None => {}
         }
+        let ended_at = self.job.last_result();
+        let gap = gaps.last().filter(|gap| self.checked_until() < gap.end && ended_at <= Some(gap.end));
+        self.mark.before_gap = self.mark.before_gap.or(gap.map(|gap| ResultBeforeGap { ended_at, gap_end: gap.end }));
         if let Some(next) = self.later_next() {
             self.mark.add_doubt(Doubt::DkronDisagrees, next);
         }

@@ -186,6 +186,7 @@ impl<'a> JobAudit<'a> {
                 .timer_ends_at
                 .filter(|end| *end > checked_until)
                 .or(self.earlier_timer(period_start)),
+            before_gap: self.mark.before_gap.filter(|result| behind.is_some_and(|time| time < result.gap_end)),
             doubt: self.mark.doubt.filter(|doubt| doubt.until > checked_until),
             never_runs: self.find_never_runs(postponed),
         };

@@ -20,7 +20,7 @@ use crate::common::protocol::run_log::LineKind;
 use crate::dkron::types::Execution;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::{Dispatch, Line};
-use crate::job_runs::report::{Cause, DISPATCH_DELAY, Doubt, Gap, NeverRuns, Stay, Trigger};
+use crate::job_runs::report::{Cause, DISPATCH_DELAY, Doubt, Gap, NeverRuns, ResultBeforeGap, Stay, Trigger};
 
 /// If a new job is due again within this time, a due time before it was first seen is not worth an entry.
 const FREQUENT_PERIOD: SignedDuration = SignedDuration::from_mins(10);
@@ -178,10 +178,13 @@ impl Run<'_> {
         }
     }
 
-    /// Whether nothing prevented the run, and both its execution and its node's log may be gone.
+    /// Whether the scheduler was at work after the due time, and both the execution and the node's log may be gone.
     fn has_started_without_a_trace(&self, cause: Cause) -> bool {
         let was_delivered = self.has_dispatch(Dispatch::Delivered) && !self.has_older_execution();
-        cause == Cause::Unknown && (was_delivered || self.has_erased_result()) && !self.are_logs_complete()
+        let has_outlived_run =
+            cause == Cause::NoScheduler && self.result_before_gap().is_some() && !self.was_attempted();
+        let was_unhindered = cause == Cause::Unknown || has_outlived_run;
+        was_unhindered && (was_delivered || self.has_erased_result()) && !self.are_logs_complete()
     }
 
     /// Finds a change of the job that explains why dkron made no attempt.
@@ -212,7 +215,9 @@ impl Run<'_> {
         Some(match (trigger, mark.doubt_at(at)) {
             _ if audit.restored_at.is_some_and(|time| at.duration_since(time) <= depends_on) => Doubt::Restored,
             // Without the executions, nothing shows that a `forbid` job was still running.
-            _ if has_lost_disks && (job.forbids_overlap() || !is_disproved()) => Doubt::DisksLost,
+            _ if has_lost_disks && ((job.forbids_overlap() && self.gap().is_none()) || !is_disproved()) => {
+                Doubt::DisksLost
+            }
             _ if start != Start::None => Doubt::ResultLost,
             _ if self.is_unread() => Doubt::HistoryNotRead,
             (Trigger::Parent, _) if self.job.is_in_progress(self.due) => Doubt::ParentStuck,
@@ -329,9 +334,14 @@ impl Run<'_> {
         self.history.is_some_and(|history| history.reaches_back_to(self.due.at))
     }
 
+    fn result_before_gap(&self) -> Option<ResultBeforeGap> {
+        self.job.mark.before_gap.filter(|result| self.due.at <= result.gap_end)
+    }
+
+    /// Whether the job has had a result that can be this run's, and whose execution is gone.
     fn has_erased_result(&self) -> bool {
         let job = self.job.job;
-        job.last_result() > Some(self.due.at)
+        self.result_before_gap().map_or(job.last_result(), |result| result.ended_at) > Some(self.due.at)
             && self.history.is_none_or(|history| history.is_erased_since(self.due.at, job))
     }
 

@@ -29,9 +29,20 @@ pub struct JobMark {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timer_ends_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub before_gap: Option<ResultBeforeGap>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub doubt: Option<MarkedDoubt>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub never_runs: Option<NeverRuns>,
+}
+
+/// The last result that a job had at the end of a gap. It is kept while earlier runs are undecided, because the next run
+/// overwrites it, and the executions may have been erased.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ResultBeforeGap {
+    pub ended_at: Option<Timestamp>,
+    pub gap_end: Timestamp,
 }
 
 /// A doubt about all of a job's due times before `until`.

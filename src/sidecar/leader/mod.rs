@@ -18,12 +18,17 @@ use tokio::sync::watch;
 
 pub use context::Context;
 
-/// Runs forever.
+/// Runs until `is_leader` is closed, and the end of the last term has been recorded.
 pub async fn run(context: Context, is_leader: watch::Receiver<bool>) {
     let pods = job_monitor::Pods::default();
-    tokio::join!(
-        pods.watch(&context),
-        announcements::run(&context, &pods, is_leader.clone()),
-        job_monitor::run(&context, &pods, is_leader),
-    );
+    let tasks = async {
+        tokio::join!(
+            announcements::run(&context, &pods, is_leader.clone()),
+            job_monitor::run(&context, &pods, is_leader.clone())
+        )
+    };
+    tokio::select! {
+        () = pods.watch(&context) => {}
+        _ = tasks => {}
+    }
 }

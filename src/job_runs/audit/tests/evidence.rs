@@ -83,6 +83,19 @@ fn an_erased_history_is_only_a_doubt_if_the_run_may_have_reached_a_node_without_
 }
 
 #[test]
+fn the_last_result_before_a_gap_divides_the_runs_of_an_erased_history() {
+    let ticks =
+        |success_count, last| Job { success_count, last_success: Some(at(last)), ..job("40,50,0,10 * * * * *") };
+    let case = |job, own: Option<Execution>, now| {
+        Case { from: 35, until: 79, now, gaps: crash(55), ..Case::new(job, own) }.logged("s", &[])
+    };
+    let mark = case(ticks(9, 51), None, 91).check().mark;
+    let later = || case(ticks(10, 161), Some(finished(160, 0)), 200);
+    assert_eq!(Case { mark, ..later() }.result(), "2 60-70 NoScheduler");
+    assert_eq!(later().result(), "2 40-50 HistoryErased, 2 60-70 HistoryErased");
+}
+
+#[test]
 fn the_logs_outlast_the_disks() {
     let gaps = || vec![Gap { is_history_lost: true, ..gap(45, 90) }];
     let result = |logs| {

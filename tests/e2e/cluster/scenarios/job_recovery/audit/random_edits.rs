@@ -145,6 +145,9 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
     }
     let unknown = || misses.iter().filter(|miss| miss.outcome.state == "unknown");
     let (due_times, unknown_runs) = (count_due_times(&ledger, &log), unknown().map(|miss| miss.runs).sum::<usize>());
+    for Miss { job, runs, first_due, cause, outcome, .. } in unknown() {
+        println!("    unknown: {runs} of {job} from {}, {cause}: {:.40}", first_due.0.as_secs(), outcome.reason);
+    }
     let alerted_at = last_alert(&servers)?;
     let never_started = find_unstarted(&ledger, &log, &disruptions);
     let silent: Vec<_> = never_started.iter().filter(|run| !run.is_covered_by(&misses, alerted_at)).collect();

@@ -21,7 +21,7 @@ const SIGHTING_DELAY: Duration = seconds(20);
 /// A run that the audit has not decided is no longer reported once its job is deleted, disabled or rescheduled.
 const DECISION_TIME: Duration = seconds(100);
 
-/// dkron tries for this long to deliver a run. A late run of a frequent job cannot be told from the next one.
+/// dkron tries for this long to deliver a run.
 pub const MAX_DELIVERY_DELAY: Duration = seconds(47);
 
 /// The backup can be this much older than the loss of the disks.
@@ -56,9 +56,11 @@ pub fn find_unstarted(ledger: &Ledger, log: &Log, disruptions: &[Disruption]) ->
     for (job, edits) in edits {
         let starts: Vec<_> = runs_of(ledger, job).into_iter().map(|run| run.started).collect();
         for (index, edit) in edits.iter().enumerate() {
-            // A request that failed may have been carried out, and the loss of the disks undoes the latest edits.
-            let is_certain = edit.error.is_none() && edits[..index].last().is_none_or(|before| before.error.is_none());
-            let Some(definition) = edit.definition.filter(|definition| is_certain && !definition.disabled) else {
+            // A request that failed may have been carried out, and a toggle does not say what the job is.
+            let is_certain = edit.error.is_none() && edit.action != Action::EnableByToggle;
+            let Some(definition) =
+                edit.definition.filter(|definition| is_certain && definition.starts_at_each_due_time())
+            else {
                 continue;
             };
             let is_change = |later: &&&Entry| {
@@ -81,11 +83,19 @@ pub fn find_unstarted(ledger: &Ledger, log: &Log, disruptions: &[Disruption]) ->
                 if !definition.timing.is_due(job, second) || changed_at < healthy_at + DECISION_TIME || is_undone(due) {
                     continue;
                 }
-                if !starts.iter().any(|start| (due..due + MAX_DELIVERY_DELAY).contains(start)) {
+                if !has_started(&starts, due, definition.timing.period().map(seconds)) {
                     unstarted.push(Unstarted { job: job.clone(), due });
                 }
             }
         }
     }
     unstarted
+}
+
+/// The late run of a frequent job shows as a second start in a later period.
+fn has_started(starts: &[Duration], due: Duration, period: Option<Duration>) -> bool {
+    let count = |from: Duration, length| starts.iter().filter(|start| (from..from + length).contains(start)).count();
+    let Some(period) = period else { return count(due, MAX_DELIVERY_DELAY) > 0 };
+    let mut later = (1..).map(|index| due + period * index).take_while(|from| *from < due + MAX_DELIVERY_DELAY);
+    count(due, period) > 0 || later.any(|from| count(from, period) > 1)
 }

@@ -133,6 +133,13 @@ impl Definition {
         Self { timing, disabled: false, forbid: one_in(3), ephemeral, needs_retry: one_in(8) }
     }
 
+    /// Whether each due time has to show as one start in the ledger. A frequent job may be skipped or retried instead,
+    /// and an ephemeral one is gone after its first run.
+    pub fn starts_at_each_due_time(self) -> bool {
+        let is_irregular = self.forbid || self.needs_retry || self.ephemeral;
+        !self.disabled && (self.timing.only_due_time().is_some() || !is_irregular)
+    }
+
     /// The body for `POST /v1/jobs`.
     pub fn to_json(self, number: usize, target: &Tag, ledger: SocketAddr) -> Value {
         let mut job = Job::new(&name(number), Schedule::At(0), 0, target).over_http();

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use fastrand::Rng;
 use serde_json::{Value, json};
 use test_support::pod_client;
@@ -141,7 +141,13 @@ impl<'a> Operator<'a> {
     fn act(&mut self, action: Action) {
         let at = unix_time();
         let (numbers, result) = if action == Action::Restore {
-            (self.export.1.keys().copied().collect(), self.restore())
+            let (known, unknown): (Vec<_>, Vec<_>) =
+                self.export.1.keys().partition(|number| self.is_exported(**number));
+            let result = self.restore();
+            for number in unknown {
+                self.record(at, action, number, &Err(anyhow!("the export lacks this definition")));
+            }
+            (known, result)
         } else {
             let Some(number) = self.choose_job(action) else { return };
             (vec![number], self.change(number, action))
@@ -205,6 +211,18 @@ impl<'a> Operator<'a> {
         self.api.delete(&name(number))?;
         self.jobs.remove(&number);
         Ok(())
+    }
+
+    /// A job may have deleted itself, and the loss of the disks may have undone an edit.
+    fn is_exported(&self, number: usize) -> bool {
+        let expected = self.export.1[&number].to_json(number, &self.profile.target, self.ledger);
+        let fields = ["name", "schedule", "disabled", "ephemeral", "concurrency", "retries"];
+        self.export
+            .0
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(|job| fields.iter().all(|field| job[field] == expected[field]))
     }
 
     fn restore(&mut self) -> Result<()> {

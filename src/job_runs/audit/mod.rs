@@ -163,7 +163,7 @@ impl<'a> JobAudit<'a> {
                 Verdict::Started | Verdict::NotDue => {}
                 Verdict::Postponed => postponed = Some(due.at),
                 Verdict::Unknown(cause, doubt) => {
-                    self.add(&mut misses, due, Miss { outcome: doubt.into(), ..miss(cause) })
+                    self.add(&mut misses, due, Miss { outcome: doubt.into(), ..miss(cause) });
                 }
                 Verdict::Missed(cause) => {
                     let stamp = (!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job));

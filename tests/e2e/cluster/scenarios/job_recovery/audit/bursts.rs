@@ -18,6 +18,9 @@ use super::single_server::{SingleServer, in_seconds};
 
 const JOBS: usize = 200;
 
+/// A run's result gives it an execution after all, so it must come later than a wrong catch-up would.
+const RUN_SECONDS: u64 = 40;
+
 /// Runs that have reached the agent have no execution yet, and must not be started again.
 pub fn crash_in_a_burst(cluster: &Cluster) -> Result<()> {
     // With less CPU, the burst lasts long enough to be interrupted.
@@ -54,9 +57,9 @@ pub fn crash_in_a_burst(cluster: &Cluster) -> Result<()> {
 
 /// Returns the report once every run has been decided.
 fn interrupt_burst(server: &SingleServer<'_>, names: &[String]) -> Result<Missed> {
-    let (api, due) = (server.api()?, in_seconds(30));
+    let (api, due) = (server.api()?, in_seconds(20));
     for name in names {
-        let mut job = Job::new(name, Schedule::At(due), 20, &Tag::agent()).definition(server.ledger.address);
+        let mut job = Job::new(name, Schedule::At(due), RUN_SECONDS, &Tag::agent()).definition(server.ledger.address);
         job["concurrency"] = json!("allow");
         api.save(&job)?;
     }

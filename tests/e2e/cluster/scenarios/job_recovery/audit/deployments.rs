@@ -22,23 +22,21 @@ pub fn one_offs_saved_again(cluster: &Cluster) -> Result<()> {
     let first_due = in_seconds(25);
     let jobs: Vec<_> = (0..16).map(|number| (format!("mail-{number:02}"), first_due + number)).collect();
     let fields = json!({"tags": on_an_agent(), "ephemeral": true});
-    let save_all = || jobs.iter().try_for_each(|(name, due)| server.save_with(name, &once(*due), &fields));
-    save_all()?;
+    let save = |(name, due): &(String, u64)| server.save_with(name, &once(*due), &fields);
+    jobs.iter().try_for_each(save)?;
     sleep_until(seconds(first_due + 1))?;
     server.servers.run_kubectl(&["rollout", "restart", "deployment/dkron-agent"])?;
-    for second in [9, 17] {
-        sleep_until(seconds(first_due + second))?;
-        save_all()?;
+    // Each job comes back soon after its run, so that the audit rarely sees it missing.
+    for job in &jobs {
+        sleep_until(seconds(job.1 + 2))?;
+        save(job)?;
     }
     server.wait_for_audit(seconds(first_due + 16) + DECISION_DELAY)?;
     let missed = Missed::read(&server.servers)?;
     let starts: Vec<_> = jobs.iter().map(|(name, _)| server.starts(name).len()).collect();
-    // A save in the very moment of the due time removes the job from dkron's scheduler.
-    let is_right =
-        |(name, _): &(String, u64)| server.starts(name).len() + usize::from(missed.outcomes(name) == ["unknown"]) == 1;
     Row::new(cluster, "one-off jobs are saved again while the agents are replaced", "each runs once")
         .measure("starts", format!("{starts:?}"))
-        .check(jobs.iter().all(is_right), &format!("listed {:?}", missed.misses))
+        .check(starts.iter().all(|count| *count == 1), &format!("listed {:?}", missed.misses))
         .finish()
 }
 

@@ -94,7 +94,8 @@ pub fn find_unstarted(ledger: &Ledger, log: &Log, disruptions: &[Disruption]) ->
 
 /// The late run of a frequent job shows as a second start in a later period.
 fn has_started(starts: &[Duration], due: Duration, period: Option<Duration>) -> bool {
-    let count = |from: Duration, length| starts.iter().filter(|start| (from..from + length).contains(start)).count();
+    let count =
+        |from: Duration, length: Duration| starts.iter().filter(|start| (from..from + length).contains(*start)).count();
     let Some(period) = period else { return count(due, MAX_DELIVERY_DELAY) > 0 };
     let mut later = (1..).map(|index| due + period * index).take_while(|from| *from < due + MAX_DELIVERY_DELAY);
     count(due, period) > 0 || later.any(|from| count(from, period) > 1)

@@ -32,7 +32,7 @@ fn stored() -> Stored {
     Stored::from_keys(fixture::<ConfigMap>("config-map.json").binary_data.expect("data"), "dkron")
 }
 
-fn json(compressed: Option<&[u8]>) -> Value {
+pub fn json(compressed: Option<&[u8]>) -> Value {
     serde_json::from_reader(GzDecoder::new(compressed.expect("a key"))).expect("JSON")
 }
 

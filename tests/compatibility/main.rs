@@ -8,6 +8,7 @@
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
 mod catch_up;
+mod evidence;
 mod first_release;
 mod job_restore;
 mod missed_runs;

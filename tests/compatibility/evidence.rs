@@ -1,0 +1,42 @@
+//! Checks that the Leases and the ConfigMaps that commit 2c341dd wrote open completely.
+
+use std::path::Path;
+
+use dkron_ha::job_runs::report::{Heartbeat, Stored};
+use json_patch::PatchOperation;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::ConfigMap;
+use serde::de::DeserializeOwned;
+
+use crate::catch_up::json;
+use crate::read;
+
+fn fixtures<T: DeserializeOwned>(file: &str) -> Vec<T> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/releases/2c341dd").join(file);
+    let all: Vec<T> = serde_json::from_str(&read(path)).expect("valid JSON");
+    assert!(!all.is_empty());
+    all
+}
+
+#[test]
+fn each_heartbeat_is_read_and_written_without_a_change() {
+    for Lease { metadata, .. } in fixtures("leases.json") {
+        let heartbeat = Heartbeat::from_lease(&metadata, "dkron").expect("a heartbeat");
+        let original = &metadata.annotations.expect("annotations")[&Heartbeat::key("dkron")];
+        assert_eq!(&serde_json::to_string(&heartbeat).expect("JSON"), original);
+    }
+}
+
+/// That release noted for 15 minutes which gRPC ports it could not reach. Nothing uses that any more.
+#[test]
+fn each_report_keeps_every_value_but_the_probes_of_ports() {
+    for ConfigMap { binary_data, .. } in fixtures("config-maps.json") {
+        let stored = Stored::from_keys(binary_data.expect("data"), "dkron");
+        let mut report = stored.decode().expect("readable");
+        let written = report.encode(report.checked_until).expect("small enough");
+        assert_eq!(json(written.gap_log.as_deref()), json(stored.gap_log.as_deref()));
+        let differences = json_patch::diff(&json(stored.report.as_deref()), &json(written.report.as_deref())).0;
+        let is_probe = |operation: &PatchOperation| operation.path().as_str().ends_with("/unreachable");
+        assert!(differences.iter().all(is_probe), "{differences:?}");
+    }
+}

@@ -99,6 +99,10 @@ impl Context {
         self.snapshots.borrow().as_ref().is_some_and(|pod| pod.is_terminating)
     }
 
+    pub(super) async fn wait_until_terminating(&self) {
+        let _ = self.snapshots.clone().wait_for(|pod| pod.as_ref().is_some_and(|pod| pod.is_terminating)).await;
+    }
+
     /// Asks the wrapper at `ip` what could be a run of `job`. Returns `None` if it does not say.
     pub(super) async fn run_activity(&self, ip: IpAddr, job: &str) -> Option<RunActivity> {
         let path = format!("{}{}", path::RUNS, escape_name(job));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::backup::Backup;
 use super::context::Context;
@@ -81,8 +81,17 @@ impl<'a> JobReader<'a> {
                 delay = self.run_round(&mut backup) => delay,
                 _ = is_leader.wait_for(|is_leader| !*is_leader) => continue,
             };
-            sleep(delay).await;
+            self.pause(delay).await;
         }
+    }
+
+    /// A terminating leader reads more often. The executions and the logs may be lost together with its pod, and each
+    /// run that has not been audited by then would be unknown.
+    async fn pause(&self, delay: Duration) {
+        let timing = self.context.config.timing;
+        let optional = timing.job_poll_interval.min(delay).saturating_sub(timing.retry_delay);
+        sleep(delay.saturating_sub(optional)).await;
+        let _ = timeout(optional, self.context.wait_until_terminating()).await;
     }
 
     /// Returns the delay before the next round.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use dkron_ha::dkron::types;
 use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
+use dkron_ha::sidecar::Timing;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use test_support::job_api::Job;
@@ -39,11 +40,15 @@ struct Fixture {
 
 impl Fixture {
     async fn start(jobs: BTreeMap<String, Job>, executions: Value) -> Self {
+        Self::start_with_timing(jobs, executions, fast_timing()).await
+    }
+
+    async fn start_with_timing(jobs: BTreeMap<String, Job>, executions: Value, timing: Timing) -> Self {
         let dkron = FakeDkron { scheduler: Scheduler::Stopped, executions, ..FakeDkron::with_jobs("first", jobs) };
         let (dkron, port) = serve(dkron).await;
         let address = (Ipv4Addr::LOCALHOST, port).into();
         let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.1", true)]).await;
-        let sidecar = TestSidecar::start(address, address, kubernetes.address, fast_timing()).await;
+        let sidecar = TestSidecar::start(address, address, kubernetes.address, timing).await;
         Self { kubernetes, dkron, sidecar }
     }
 
@@ -100,6 +105,19 @@ impl Fixture {
         let heartbeat: Value = serde_json::from_str(text.as_str().expect("an annotation")).expect("JSON");
         serde_json::from_value(heartbeat["runningAt"].clone()).expect("a time")
     }
+}
+
+#[tokio::test]
+async fn a_terminating_leader_audits_its_last_runs_without_waiting_for_the_next_job_list() {
+    let timing = Timing { job_poll_interval: Duration::from_hours(1), ..fast_timing() };
+    let jobs = parse_jobs([json!({"name": "bill", "schedule": "@daily"})]);
+    let fixture = Fixture::start_with_timing(jobs, json!([]), timing).await;
+    fixture.dkron().scheduler = Scheduler::Started;
+    fixture.wait_for_status(|status| status.count == Some(1) && status.audit.is_some()).await;
+
+    let now = Timestamp::now();
+    fixture.kubernetes.update(|state| state.pods[0]["metadata"]["deletionTimestamp"] = json!(format!("{now:.0}")));
+    fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.checked_until > now)).await;
 }
 
 #[tokio::test]

@@ -120,7 +120,6 @@ async fn follow_scheduler(context: &Context, term: &Term, mut is_leader: watch::
     let timing = context.config.timing;
     // This uses the monotonic clock, as dkron's timers do. A step of the wall clock delays its runs, but loses none.
     let mut expected_by: Option<Instant> = None;
-    let mut snapshots = context.snapshots.clone();
     loop {
         let (at, asked_at) = (Timestamp::now(), Instant::now());
         let jobs = u32::try_from(term.jobs.count()).unwrap_or(0);
@@ -139,7 +138,7 @@ async fn follow_scheduler(context: &Context, term: &Term, mut is_leader: watch::
         sleep(timing.leader_poll_interval).await;
         tokio::select! {
             () = sleep(interval) => {}
-            _ = snapshots.wait_for(|snapshot| snapshot.as_ref().is_some_and(|pod| pod.is_terminating)) => {}
+            () = context.wait_until_terminating() => {}
             _ = is_leader.wait_for(|is_leader| !*is_leader) => {}
         }
     }

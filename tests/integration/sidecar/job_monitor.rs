@@ -40,15 +40,15 @@ struct Fixture {
 
 impl Fixture {
     async fn start(jobs: BTreeMap<String, Job>, executions: Value) -> Self {
-        Self::start_with_timing(jobs, executions, fast_timing()).await
+        Self::start_with_timing(jobs, executions, &fast_timing()).await
     }
 
-    async fn start_with_timing(jobs: BTreeMap<String, Job>, executions: Value, timing: Timing) -> Self {
+    async fn start_with_timing(jobs: BTreeMap<String, Job>, executions: Value, timing: &Timing) -> Self {
         let dkron = FakeDkron { scheduler: Scheduler::Stopped, executions, ..FakeDkron::with_jobs("first", jobs) };
         let (dkron, port) = serve(dkron).await;
         let address = (Ipv4Addr::LOCALHOST, port).into();
         let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.1", true)]).await;
-        let sidecar = TestSidecar::start(address, address, kubernetes.address, timing).await;
+        let sidecar = TestSidecar::start(address, address, kubernetes.address, *timing).await;
         Self { kubernetes, dkron, sidecar }
     }
 
@@ -111,7 +111,7 @@ impl Fixture {
 async fn a_terminating_leader_audits_its_last_runs_without_waiting_for_the_next_job_list() {
     let timing = Timing { job_poll_interval: Duration::from_hours(1), ..fast_timing() };
     let jobs = parse_jobs([json!({"name": "bill", "schedule": "@daily"})]);
-    let fixture = Fixture::start_with_timing(jobs, json!([]), timing).await;
+    let fixture = Fixture::start_with_timing(jobs, json!([]), &timing).await;
     fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.count == Some(1) && status.audit.is_some()).await;
 

@@ -1,10 +1,12 @@
 //! What dkron has logged about runs, as the wrappers of all nodes report it. Times are on the sidecar's clock. Does no
 //! I/O.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use crate::common::protocol::run_log::{LineKind, NO_JOB, RunLog, job_key};
 use crate::dkron::types::Execution;
@@ -12,7 +14,10 @@ use crate::dkron::types::Execution;
 /// The limit on the lines of all nodes together, which bounds the sidecar's memory.
 const MAX_LINES: usize = 100_000;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The limit on the lines that a leader leaves for the next one.
+const MAX_HANDED_OVER: usize = 2000;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
     job: u64,
     pub at: Timestamp,
@@ -72,6 +77,19 @@ impl NodeLog {
 }
 
 impl Logs {
+    /// Begins with the lines that the previous leader has left. They show what happened, but not that nothing else did.
+    pub fn inherit(mut lines: Vec<Line>) -> Self {
+        lines.sort_unstable_by_key(|line| (line.job, line.at));
+        Self { lines, ..Self::default() }
+    }
+
+    /// Returns the latest lines, or none if no line names a job.
+    pub fn into_latest(mut self) -> Vec<Line> {
+        self.lines.sort_unstable_by_key(|line| Reverse(line.at));
+        self.lines.truncate(if self.lines.iter().any(|line| line.job != NO_JOB) { MAX_HANDED_OVER } else { 0 });
+        self.lines
+    }
+
     /// Adds a page that arrived at `now`. Its times become a little later than they were, but never earlier.
     pub fn add(&mut self, node: &str, page: &RunLog, now: Timestamp) {
         let convert = |time: i64| {
@@ -82,6 +100,10 @@ impl Logs {
         let log = self.nodes.entry(Arc::clone(&node)).or_default();
         if page.since != log.position {
             log.since = convert(page.since);
+        }
+        if log.position == 0 {
+            // The node still has these lines itself.
+            self.lines.retain(|inherited| inherited.node != node || inherited.at <= log.since);
         }
         // A container that has restarted may have another dkron.
         if log.recognized.len() > page.recognized.len() {

@@ -7,7 +7,7 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `read_logs` | reads what the nodes have logged about runs |
+//! | `read_logs` | reads what the nodes have logged about runs, and leaves it for the next leader |
 //! | `round` | checks every job of a new job list |
 //! | `starts` | claims, starts and confirms catch-ups |
 //! | `news` | what still has to be announced in Events |
@@ -150,12 +150,12 @@ impl Auditor {
         Ok(Self {
             stored_mark: stored.report.is_some().then_some(report.checked_until),
             rounds: round::Rounds::new(Budget::new(BUDGET_SHARE, env.now()), start.started_by, latest_result),
+            logs: Logs::inherit(std::mem::take(&mut report.lines)),
             report,
             is_changed: true,
             stored: stored.report,
             attempted: None,
             retries_broken_streams: true,
-            logs: Logs::default(),
             starts: starts::Starts { requests: HashMap::new(), postponed: HashMap::new(), has_backlog: false },
             news: News::default(),
         })
@@ -188,7 +188,7 @@ impl Auditor {
         // A node takes its log with it when it leaves, so the logs are read between two job lists too.
         let has_read_logs = is_run_due || is_waiting || !self.rounds.has_begun || self.logs.unrecognized().count() > 0;
         if has_read_logs {
-            self.read_logs(env, observed).await;
+            self.read_logs(env, observed.dispatch_limit).await;
         }
         self.report_lost_results(observed, env.now());
         match new_list {

@@ -1,12 +1,14 @@
-//! Reads from the wrapper of every node what its dkron has logged about runs.
+//! Reads from the wrapper of every node what its dkron has logged about runs, and leaves those lines for the next
+//! leader.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::{Auditor, Environment, LogAnswer, Observed};
+use super::{AuditError, Auditor, Environment, LogAnswer, Versioned};
 use crate::common::protocol::run_log::{PAGE_SIZE, RunLog, RunLogQuery};
+use crate::job_runs::report::Report;
 
 const CONCURRENT_NODES: usize = 16;
 
@@ -25,9 +27,29 @@ struct Source {
 }
 
 impl Auditor {
+    /// Adds the latest lines to the stored report after the scheduler has stopped. A node takes its log with it, and may
+    /// be gone before the next leader can ask. This server is no longer the leader, so it changes nothing else.
+    ///
+    /// # Errors
+    /// Fails if a request fails.
+    pub async fn hand_over(mut self, env: &impl Environment, dispatch_limit: SignedDuration) -> Result<(), AuditError> {
+        self.read_logs(env, dispatch_limit).await;
+        let lines = self.logs.into_latest();
+        if lines.is_empty() {
+            return Ok(());
+        }
+        let Versioned { version, data } = env.read_report().await?;
+        if data.report.is_none() || data.report != self.stored {
+            return Err(AuditError::Outdated);
+        }
+        let data = data.decode().and_then(|report| Report { lines, ..report }.encode(env.now()));
+        env.write_report(Versioned { version, data: data.map_err(|error| AuditError::Refused(error.to_string()))? })
+            .await
+    }
+
     /// A node that has left the member list is asked too, because a leader that has just started may not know it yet.
-    pub(super) async fn read_logs(&mut self, env: &impl Environment, observed: &Observed<'_>) {
-        let horizon = self.report.decided_until() - observed.dispatch_limit - RETENTION;
+    pub(super) async fn read_logs(&mut self, env: &impl Environment, dispatch_limit: SignedDuration) {
+        let horizon = self.report.decided_until() - dispatch_limit - RETENTION;
         let own = Source { node: None, ip: Ipv4Addr::LOCALHOST.into(), is_server: true };
         self.read_pages(env, vec![own], horizon).await;
         let stays = self.report.nodes.latest_since(horizon).into_values();

@@ -103,7 +103,7 @@ impl Auditor {
         let due_jobs = self.find_due_jobs(jobs, &self.facts(jobs, observed, env.now()), &mut findings).await;
         if !due_jobs.is_empty() {
             if !has_read_logs {
-                self.read_logs(env, observed).await;
+                self.read_logs(env, observed.dispatch_limit).await;
             }
             self.check_due_jobs(env, jobs, observed, due_jobs, &mut findings).await?;
         }

@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::logs::Line;
 pub use doubt::Doubt;
 pub use gap::{DISPATCH_DELAY, Gap, Heartbeat, Progress, SchedulerStart};
 pub use gap_log::{GapLog, GapSummary};
@@ -66,6 +67,9 @@ pub struct Report {
     /// Until this time, a scheduler may have started runs that neither dkron nor this report knows about.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Timestamp>,
+    /// The log lines that a leader has left for the next one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lines: Vec<Line>,
 }
 
 impl Report {

@@ -79,7 +79,8 @@ impl Report {
             if report.len() <= MAX_COMPRESSED_BYTES && u64::from(json_bytes) < MAX_JSON_BYTES {
                 return Ok(Stored { report: Some(report), gap_log: Some(compress(&self.gap_log())?) });
             }
-            if self.drop_misses(self.misses.len().div_ceil(4)) == 0 && !self.drop_observations() {
+            let had_lines = !std::mem::take(&mut self.lines).is_empty();
+            if !had_lines && self.drop_misses(self.misses.len().div_ceil(4)) == 0 && !self.drop_observations() {
                 return Err(io::Error::other("too many jobs have undecided runs to store the report"));
             }
         }

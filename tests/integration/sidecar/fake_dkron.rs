@@ -8,6 +8,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use dkron_ha::common::protocol::run_log::LogLine;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use test_support::job_api::{Job, JobApi};
@@ -43,6 +44,8 @@ pub struct FakeDkron {
     pub started: Vec<String>,
     /// The job processes that the wrapper reports, or `None` if it does not answer.
     pub processes: Option<Value>,
+    /// The wrapper's record of dkron's log, or `None` if it has none.
+    pub run_log: Option<Vec<LogLine>>,
 }
 
 impl FakeDkron {
@@ -61,6 +64,7 @@ impl FakeDkron {
             executions: json!([]),
             started: Vec::new(),
             processes: Some(json!([])),
+            run_log: None,
         }
     }
 
@@ -95,6 +99,10 @@ impl FakeDkron {
             ["v1", "state"] => json!({
                 "namespace": "jobs", "cluster": "dkron", "pod": "dkron-0", "formed": true,
                 "owner": {"namespace": "jobs", "cluster": "dkron", "setUid": "set-1", "founding": self.cluster_id},
+            }),
+            ["v1", "run-log"] if self.run_log.is_some() => json!({
+                "namespace": "jobs", "node": "dkron-0", "now": now * 1000, "since": 1, "until": now * 1000,
+                "lines": self.run_log,
             }),
             ["v1", "zones", ""] => json!({"file": null}),
             ["v1", "runs", ..] if self.processes.is_some() => json!({

@@ -6,7 +6,9 @@ use std::net::Ipv4Addr;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
+use dkron_ha::common::protocol::run_log::{LineKind, LogLine, job_key};
 use dkron_ha::dkron::types;
+use dkron_ha::job_runs::report::Stored;
 use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
 use dkron_ha::sidecar::Timing;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -100,6 +102,12 @@ impl Fixture {
         state.events.iter().filter(|event| event["reason"] == reason).map(|event| event["note"].to_string()).collect()
     }
 
+    fn stored_lines(&self) -> usize {
+        let keys = self.kubernetes.state().applied[CONFIG_MAP]["binaryData"].clone();
+        let stored = Stored::from_keys(serde_json::from_value(keys).expect("binary data"), "dkron");
+        stored.decode().expect("a report").lines.len()
+    }
+
     fn heartbeat_time(&self) -> Timestamp {
         let text = self.kubernetes.state().applied[LEASE]["metadata"]["annotations"][HEARTBEAT].clone();
         let heartbeat: Value = serde_json::from_str(text.as_str().expect("an annotation")).expect("JSON");
@@ -118,6 +126,29 @@ async fn a_terminating_leader_audits_its_last_runs_without_waiting_for_the_next_
     let now = Timestamp::now();
     fixture.kubernetes.update(|state| state.pods[0]["metadata"]["deletionTimestamp"] = json!(format!("{now:.0}")));
     fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.checked_until > now)).await;
+}
+
+#[tokio::test]
+async fn the_next_leader_does_not_repeat_a_run_that_only_a_log_which_is_gone_has_shown() {
+    let fixture = Fixture::start(BTreeMap::new(), json!([])).await;
+    fixture.dkron().scheduler = Scheduler::Started;
+    wait_until("a heartbeat", || fixture.kubernetes.state().applied.contains_key(LEASE)).await;
+    let due = Timestamp::from_second(Timestamp::now().as_second() + 2).expect("a time");
+    let metadata = json!({"dkron-ha.io/catch-up": "2h"});
+    let job = |name| json!({"name": name, "schedule": format!("@at {due}"), "next": due, "metadata": metadata});
+    fixture.dkron().api.jobs = parse_jobs([job("bill"), job("unsent")]);
+    wait_until("the due time", || Timestamp::now() > due).await;
+
+    let line = LogLine { at: due.as_microsecond() + 9000, kind: LineKind::Received, job: job_key("bill") };
+    fixture.dkron().run_log = Some(vec![line]);
+    fixture.dkron().scheduler = Scheduler::Stopped;
+    wait_until("the lines in the report", || fixture.stored_lines() > 0).await;
+    fixture.dkron().run_log = None;
+    fixture.dkron().scheduler = Scheduler::Started;
+    wait_until("the catch-up of the other job", || !fixture.dkron().started.is_empty()).await;
+    wait_until("the Event of the catch-up", || !fixture.notes("RunCaughtUp").is_empty()).await;
+    assert_eq!(fixture.dkron().started, ["unsent"]);
+    assert_eq!(fixture.stored_lines(), 0);
 }
 
 #[tokio::test]

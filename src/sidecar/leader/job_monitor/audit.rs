@@ -31,6 +31,12 @@ pub struct AuditLoop<'a> {
     context: &'a Context,
     /// Set once the gap before this scheduler has been recorded. A heartbeat would otherwise hide that gap.
     heartbeats: Option<Heartbeats<'a>>,
+    opened: Option<Opened>,
+}
+
+struct Opened {
+    auditor: Auditor,
+    dispatch_limit: SignedDuration,
 }
 
 struct Heartbeats<'a> {
@@ -43,7 +49,7 @@ struct Heartbeats<'a> {
 
 impl<'a> AuditLoop<'a> {
     pub fn new(context: &'a Context) -> Self {
-        Self { context, heartbeats: None }
+        Self { context, heartbeats: None, opened: None }
     }
 
     /// Audits the runs, and writes heartbeats, forever.
@@ -67,15 +73,19 @@ impl<'a> AuditLoop<'a> {
             let heartbeats = self.heartbeats.insert(Heartbeats { records, interval, started_by, sighting, progress });
             heartbeats.run(&heartbeat_error_tx).await;
         };
-        tokio::join!(steps.run(&progress_tx), heartbeats);
+        tokio::join!(steps.run(&mut self.opened, &progress_tx), heartbeats);
     }
 
-    /// Writes a last heartbeat after the scheduler has stopped, which makes the start of the next gap precise.
-    pub async fn record_stop(&mut self) {
-        if let Some(heartbeats) = &self.heartbeats {
-            heartbeats
-                .write(Heartbeat { stopped_by: Timestamp::now(), has_stopped: true, ..heartbeats.latest() })
-                .await;
+    /// Writes a last heartbeat after the scheduler has stopped, which makes the start of the next gap precise. Then
+    /// leaves the nodes' log lines for the next leader.
+    pub async fn record_stop(self) {
+        let Some(heartbeats) = &self.heartbeats else { return };
+        heartbeats.write(Heartbeat { stopped_by: Timestamp::now(), has_stopped: true, ..heartbeats.latest() }).await;
+        if let Some(Opened { auditor, dispatch_limit }) = self.opened {
+            // After this time, the next leader opens the report.
+            let limit = self.context.config.timing.audit_interval;
+            let result = timeout(limit, auditor.hand_over(&heartbeats.records, dispatch_limit)).await;
+            tracing::debug!(?result, "tried to leave the log lines for the next leader");
         }
     }
 }
@@ -120,16 +130,21 @@ struct Steps<'a> {
 
 impl Steps<'_> {
     /// Sends the audit's part of the heartbeat to `progress`, beginning when heartbeats may be written.
-    async fn run(&mut self, progress: &watch::Sender<Progress>) {
+    async fn run(&mut self, opened: &mut Option<Opened>, progress: &watch::Sender<Progress>) {
         loop {
-            let Err(error) = self.audit(progress).await;
+            let Err(error) = self.audit(opened, progress).await;
+            *opened = None;
             self.record_result(Some(&error));
             sleep(self.context.config.timing.audit_interval).await;
         }
     }
 
     /// Opens the stored report, and runs steps until someone else changes it.
-    async fn audit(&mut self, progress: &watch::Sender<Progress>) -> Result<Infallible, AuditError> {
+    async fn audit(
+        &mut self,
+        opened: &mut Option<Opened>,
+        progress: &watch::Sender<Progress>,
+    ) -> Result<Infallible, AuditError> {
         let timing = self.context.config.timing;
         let mut start = self.term.start;
         let records = Records::find(self.context).await?;
@@ -142,7 +157,8 @@ impl Steps<'_> {
             let _ = self.term.is_restore_over.subscribe().wait_for(|is_over| *is_over).await;
             start = SchedulerStart { started_by: Timestamp::now(), is_history_lost: true, ..start };
         }
-        let mut auditor = Auditor::open(&records, start, heartbeat.as_ref()).await?;
+        let auditor = Auditor::open(&records, start, heartbeat.as_ref()).await?;
+        let auditor = &mut opened.insert(Opened { auditor, dispatch_limit }).auditor;
         loop {
             let jobs = self.term.jobs.newer_than(start.started_by);
             let read_at = jobs.as_ref().map_or(start.started_by, |jobs| jobs.read_at);
@@ -154,11 +170,11 @@ impl Steps<'_> {
             }
             self.record_result(result.as_ref().err());
             let status = auditor.status(Timestamp::now());
-            self.publish_status(&mut auditor, status.clone());
+            self.publish_status(auditor, status.clone());
             // A refusal, for example by a quota, must not hold back the Events or the heartbeat.
             if auditor.is_stored() || matches!(result, Err(AuditError::Refused(_))) {
                 progress.send_replace(auditor.progress());
-                self.announce(&mut auditor, &status).await;
+                self.announce(auditor, &status).await;
             }
             sleep(timing.retry_delay).await;
             if !auditor.is_catching_up() {

@@ -23,6 +23,8 @@ use crate::backup_properties::lock;
 
 const LIST_INTERVAL: SignedDuration = SignedDuration::from_secs(15);
 
+const DISPATCH_LIMIT: SignedDuration = SignedDuration::from_secs(55);
+
 /// After its term, a server is cut off from the others. It still has its executions, and still reaches the API server.
 pub struct Sidecar<'a> {
     world: &'a Mutex<World>,
@@ -57,6 +59,9 @@ impl<'a> Sidecar<'a> {
                 _ => self.write_heartbeat(auditor.as_ref(), last_seen).await,
             }
         }
+        if let Some(auditor) = auditor {
+            let _ = auditor.hand_over(&self, DISPATCH_LIMIT).await;
+        }
     }
 
     async fn step(&self, auditor: &mut Option<Auditor>, start: SchedulerStart, jobs: &Jobs) -> Result<(), AuditError> {
@@ -73,7 +78,7 @@ impl<'a> Sidecar<'a> {
                 &Observed {
                     jobs: Some(jobs),
                     unfinished,
-                    dispatch_limit: SignedDuration::from_secs(55),
+                    dispatch_limit: DISPATCH_LIMIT,
                     default_window: None,
                     is_terminating: false,
                 },

@@ -17,21 +17,23 @@ use super::single_server::{SingleServer, daily, in_seconds, on_an_agent, once, w
 
 /// A one-off job that has run and deleted itself comes back without a trace of that run, and its agent is gone.
 pub fn one_offs_saved_again(cluster: &Cluster) -> Result<()> {
+    /// A job is due in each of these seconds. They must include the moment at which an agent leaves.
+    const SPAN: u64 = 45;
     let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
     server.start_agents(2)?;
     let first_due = in_seconds(25);
-    let jobs: Vec<_> = (0..16).map(|number| (format!("mail-{number:02}"), first_due + number)).collect();
+    let jobs: Vec<_> = (0..SPAN).map(|number| (format!("mail-{number:02}"), first_due + number)).collect();
     let fields = json!({"tags": on_an_agent(), "ephemeral": true});
     let save = |(name, due): &(String, u64)| server.save_with(name, &once(*due), &fields);
     jobs.iter().try_for_each(save)?;
     sleep_until(seconds(first_due + 1))?;
     server.servers.run_kubectl(&["rollout", "restart", "deployment/dkron-agent"])?;
-    // Each job comes back soon after its run, so that the audit rarely sees it missing.
+    // Each job comes back right after its run, so that the audit rarely sees it missing.
     for job in &jobs {
-        sleep_until(seconds(job.1 + 2))?;
+        sleep_until(seconds(job.1 + 1))?;
         save(job)?;
     }
-    server.wait_for_audit(seconds(first_due + 16) + DECISION_DELAY)?;
+    server.wait_for_audit(seconds(first_due + SPAN) + DECISION_DELAY)?;
     let missed = Missed::read(&server.servers)?;
     let starts: Vec<_> = jobs.iter().map(|(name, _)| server.starts(name).len()).collect();
     Row::new(cluster, "one-off jobs are saved again while the agents are replaced", "each runs once")

@@ -24,6 +24,9 @@ const DECISION_TIME: Duration = seconds(100);
 /// dkron tries for this long to deliver a run.
 pub const MAX_DELIVERY_DELAY: Duration = seconds(47);
 
+/// A run by hand can be unfinished for this long, so that dkron rightly skips a `forbid` job.
+const RUN_TIME: Duration = seconds(5);
+
 /// The backup can be this much older than the loss of the disks.
 const BACKUP_AGE: Duration = seconds(90);
 
@@ -48,7 +51,7 @@ impl Unstarted {
 pub fn find_unstarted(ledger: &Ledger, log: &Log, disruptions: &[Disruption]) -> Vec<Unstarted> {
     let end = log.0.last().map_or(Duration::ZERO, |entry| entry.at);
     let mut edits = BTreeMap::<_, Vec<&Entry>>::new();
-    // These actions change no due time.
+    // These actions do not change the job.
     for entry in log.0.iter().filter(|entry| !matches!(entry.action, Action::Run | Action::ClearHistory)) {
         edits.entry(&entry.job).or_default().push(entry);
     }
@@ -83,7 +86,11 @@ pub fn find_unstarted(ledger: &Ledger, log: &Log, disruptions: &[Disruption]) ->
                 if !definition.timing.is_due(job, second) || changed_at < healthy_at + DECISION_TIME || is_undone(due) {
                     continue;
                 }
-                if !has_started(&starts, due, definition.timing.period().map(seconds)) {
+                // A run by hand deletes an ephemeral job.
+                let by_hand_since = |time| log.count_manual_runs(job, &(time..due)) > 0;
+                let is_displaced = (definition.ephemeral && by_hand_since(edit.at))
+                    || (definition.forbid && by_hand_since(due.saturating_sub(RUN_TIME)));
+                if !is_displaced && !has_started(&starts, due, definition.timing.period().map(seconds)) {
                     unstarted.push(Unstarted { job: job.clone(), due });
                 }
             }

@@ -121,8 +121,8 @@ impl Timing {
 pub struct Definition {
     pub timing: Timing,
     pub disabled: bool,
-    forbid: bool,
-    ephemeral: bool,
+    pub forbid: bool,
+    pub ephemeral: bool,
     needs_retry: bool,
 }
 

@@ -61,6 +61,7 @@ pub fn logs(nodes: &str, lines: &[Logged]) -> Logs {
     let now = at(100_000);
     let mut logs = Logs::default();
     logs.leader = "s".into();
+    let sent = lines.iter().find(|(_, kind)| *kind == LineKind::Sent);
     for node in nodes.chars() {
         let own = lines.iter().filter(|(_, kind)| node == if *kind == LineKind::Received { 'a' } else { 's' });
         let line = |&(second, kind): &Logged| {
@@ -73,6 +74,7 @@ pub fn logs(nodes: &str, lines: &[Logged]) -> Logs {
         };
         let (until, lines) = (now.as_microsecond(), own.map(line).collect());
         let recognized = vec![LineKind::Received, LineKind::SchedulerStarting];
+        let recognized = recognized.into_iter().chain(sent.map(|_| LineKind::Sent)).collect();
         logs.add(
             &node.to_string(),
             &RunLog { now: until, since: 1, until, recognized, lines, ..RunLog::default() },

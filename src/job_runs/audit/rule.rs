@@ -131,7 +131,10 @@ impl Run<'_> {
             // Before it sends the run of a `forbid` job, a scheduler may be waiting for a dead server.
             is_within(turn, CONNECT_TIMEOUT + DISPATCH_DELAY)
         } else {
-            is_within(turn, dispatch_limit + DELAY_PER_JOB * i32::try_from(jobs.all().len()).unwrap_or(i32::MAX))
+            // Only a write to Raft comes before the line about a scheduled run, unless the job forbids overlapping runs.
+            let is_prompt = self.due.trigger == Trigger::Schedule && !self.job.job.forbids_overlap();
+            let limit = if is_prompt && self.was_passed_over() { CONNECT_TIMEOUT } else { dispatch_limit };
+            is_within(turn, limit + DELAY_PER_JOB * i32::try_from(jobs.all().len()).unwrap_or(i32::MAX))
         }
     }
 
@@ -208,7 +211,9 @@ impl Run<'_> {
         // An `@every` job is due because of the start before it, which may be a forgotten one.
         let depends_on = self.job.period().filter(|_| trigger == Trigger::Schedule).unwrap_or_default();
         let has_lost_disks = audit.gaps.iter().any(|gap| gap.is_history_lost && at <= gap.stopped_by);
-        let is_disproved = || start == Start::None && (self.was_never_sent() || self.are_logs_complete());
+        let is_unsent = || !self.has_line(LineKind::Sent) && self.leader_would_have_logged(LineKind::Sent);
+        let is_disproved =
+            || start == Start::None && (self.was_never_sent() || is_unsent() || self.are_logs_complete());
         // dkron's `next` moves on with every attempt, so an older one means that it has ignored the job before.
         let is_ignored = trigger == Trigger::Schedule && job.next.is_some_and(|next| next < at);
         let may_be_stale = |failed: &Execution| at.duration_since(failed.started_at) >= STALE_AGE;
@@ -297,12 +302,16 @@ impl Run<'_> {
             && (self.has_line(LineKind::NoNode) || self.has_line(LineKind::NotCommitted) || self.idle_gap().is_some())
     }
 
-    /// Whether this leader was in charge of the run, would have logged an attempt, and has not.
     fn was_passed_over(&self) -> bool {
+        !self.was_attempted() && self.leader_would_have_logged(LineKind::SchedulerStarting)
+    }
+
+    /// Whether this leader was in charge of the run, and its log is complete and known to have lines of this kind.
+    fn leader_would_have_logged(&self, kind: LineKind) -> bool {
         let logs = self.audit().logs;
         let began_at = self.due.after.map_or(self.due.at, Execution::dispatched_at);
         let log = logs.node(&logs.leader).filter(|_| self.job.scheduler_start() < Some(began_at));
-        !self.was_attempted() && log.is_some_and(|log| log.covers(LineKind::SchedulerStarting, self.due.at, self.end()))
+        log.is_some_and(|log| log.covers(kind, self.due.at, self.end()))
     }
 
     fn was_refused(&self) -> bool {

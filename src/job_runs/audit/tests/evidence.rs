@@ -130,6 +130,24 @@ fn the_loss_of_the_disks_casts_no_doubt_on_a_run_that_was_due_after_it() {
 }
 
 #[test]
+fn a_run_that_this_leader_has_not_sent_cannot_have_reached_a_node_without_a_log() {
+    let result = |lines| {
+        let mark = JobMark { period_start: Some(at(-210)), ..JobMark::default() };
+        let case = Case::new(Job { next: Some(at(387)), ..job("@every 300s") }, []).logged("s", lines);
+        Case { mark, change: Some(Change::LostResults), gaps: vec![gap(20, 88)], ..case }.result()
+    };
+    assert_eq!(result(&[(-210, Sent)]), "1 90-90 PeriodRestarted");
+    assert_eq!(result(&[]), "1 90-90 HistoryErased", "nothing shows that this dkron logs its dispatches");
+}
+
+#[test]
+fn a_run_without_an_attempt_is_decided_soon_unless_dkron_may_be_waiting_for_a_server() {
+    let result = |job, logs| Case { until: 60, now: 63, ..Case::new(job, []) }.logged(logs, &[]).result();
+    assert_eq!(result(attempted(), "as"), "1 50-50 NotAttempted");
+    assert_eq!([result(attempted(), "a"), result(forbid("50 0 0 * * *"), "as")], ["50?"; 2]);
+}
+
+#[test]
 fn a_run_that_was_due_after_a_backup_is_unknown() {
     let restored = |job| Case { restored_at: Some(at(85)), gaps: vec![gap(10, 90)], ..Case::new(job, []) };
     assert_eq!(restored(job("*/30 * * * * *")).result(), "2 30-60 Restored, 1 90-90 NoScheduler");

@@ -343,8 +343,10 @@ impl Run<'_> {
         self.history.is_some_and(|history| history.reaches_back_to(self.due.at))
     }
 
+    /// The job's last result under the scheduler that was in charge of this run. A later scheduler's says nothing about it.
     fn result_before_gap(&self) -> Option<ResultBeforeGap> {
-        self.job.mark.before_gap.filter(|result| self.due.at <= result.gap_end)
+        let next_gap = self.audit().gaps.iter().find(|gap| self.due.at <= gap.end)?;
+        self.job.mark.before_gap.filter(|result| result.gap_end == next_gap.end)
     }
 
     /// Whether the job has had a result that can be this run's, and whose execution is gone.
@@ -358,10 +360,13 @@ impl Run<'_> {
     fn may_have_lost_execution(&self, cause: Cause) -> bool {
         let JobAudit { job, mark, .. } = self.job;
         let was_cleared = job.results() > 0 && job.last_result().is_none();
-        let may_have_deleted_itself = job.ephemeral && cause == Cause::NoScheduler;
+        // A job that was deleted and created again looks as if it had never run. That is the likelier explanation if the
+        // job deletes itself, or if its scheduler only stopped some time after the run was due.
+        let had_scheduler = self.due.trigger == Trigger::Schedule && self.gap().is_none();
+        let may_be_recreated = cause == Cause::NoScheduler && (job.ephemeral || had_scheduler);
         self.has_erased_result()
             || mark.doubt_at(self.due.at) == Some(Doubt::HistoryErased)
-            || (!self.has_older_execution() && (was_cleared || may_have_deleted_itself))
+            || (!self.has_older_execution() && (was_cleared || may_be_recreated))
     }
 
     /// Whether the job may have been created or enabled after the due time. That cannot happen without a leader.

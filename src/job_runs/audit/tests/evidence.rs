@@ -96,6 +96,20 @@ fn the_last_result_before_a_gap_divides_the_runs_of_an_erased_history() {
 }
 
 #[test]
+fn a_result_under_a_later_scheduler_does_not_show_that_a_run_has_started() {
+    let erased = Job { success_count: 9, last_success: Some(at(141)), ..job("50 * * * * *") };
+    let gaps = [crash(45), vec![gap(145, 160)]].concat();
+    assert_eq!(Case { gaps, ..Case::new(erased, []) }.logged("s", &[]).result(), "1 50-50 HistoryErased");
+}
+
+#[test]
+fn a_job_that_may_have_been_recreated_after_its_first_run_is_not_started_for_a_later_crash() {
+    let result =
+        |own: Option<Execution>| Case { gaps: crash(70), ..Case::new(attempted(), own) }.logged("s", &[]).result();
+    assert_eq!([result(None), result(Some(finished(-DAY, 1)))], ["1 50-50 HistoryErased", "1 50-50 NoScheduler"]);
+}
+
+#[test]
 fn the_logs_outlast_the_disks() {
     let gaps = || vec![Gap { is_history_lost: true, ..gap(45, 90) }];
     let result = |logs| {

@@ -90,6 +90,12 @@ jobs:
             --certificate-identity "https://github.com/$GITHUB_REPOSITORY/.github/workflows/release.yml@refs/tags/$GITHUB_REF_NAME")
           cosign verify-blob "${signer[@]}" --bundle SHA256SUMS.sigstore.json SHA256SUMS
           cosign verify "${signer[@]}" "$(cat image.txt)"
+      - name: Create the GitHub release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --title "dkron-ha ${GITHUB_REF_NAME#v}" --notes-file dist/NOTES.md dist/*
+      # This comes last, because it needs a second repository, and the release has the chart as a file anyway.
       - name: Push the chart
         env:
           REGISTRY_USERNAME: ${{ secrets.REGISTRY_USERNAME }}
@@ -97,8 +103,3 @@ jobs:
         run: |
           printenv REGISTRY_PASSWORD | helm registry login --username "$REGISTRY_USERNAME" --password-stdin "${DKRON_HA_RELEASE_IMAGE%%/*}"
           helm push "dist/dkron-ha-${GITHUB_REF_NAME#v}.tgz" "oci://${DKRON_HA_RELEASE_IMAGE%/*}/charts"
-      - name: Create the GitHub release
-        env:
-          GH_TOKEN: ${{ github.token }}
-          GH_REPO: ${{ github.repository }}
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --title "dkron-ha ${GITHUB_REF_NAME#v}" --notes-file dist/NOTES.md dist/*

@@ -4,8 +4,9 @@
 //! here takes only the memory of its largest object.
 
 use std::io;
+use std::time::Duration;
 
-use futures_util::AsyncBufReadExt as _;
+use futures_util::{AsyncBufReadExt as _, TryFutureExt as _};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
 use kube::api::ListParams;
 use kube::core::Request;
@@ -14,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::request::within;
 use crate::common::json_array::{ArrayError, JsonArray};
 
 /// The [`Measured::bytes`] above which only the metadata and the status of an object are parsed.
@@ -25,6 +27,9 @@ const ENTRY_BYTES: usize = 1 << 10;
 
 /// The number of objects in a page. Pages limit the memory that the API server needs for a response.
 const PAGE_SIZE: u32 = 200;
+
+/// The API server ends a list request after 60 s, so a connection that is silent for this long is lost.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(65);
 
 const ITEMS_START: &[u8] = br#""items":["#;
 
@@ -60,10 +65,23 @@ pub(super) fn parse<K: DeserializeOwned>(json: &RawValue) -> kube::Result<Measur
 /// Calls `visit` with each object that `selection` selects. Returns the `resourceVersion` of the list.
 ///
 /// # Errors
-/// Fails if a request fails, if its response is not a complete list, or if `visit` fails.
+/// Fails if a request fails or goes silent, if its response is not a complete list, or if `visit` fails.
 pub async fn for_each<K, E>(
     api: &Api<K>,
     selection: &ListParams,
+    visit: impl FnMut(Measured<K>) -> Result<(), E>,
+) -> Result<String, E>
+where
+    K: Resource + Clone + DeserializeOwned,
+    E: From<kube::Error>,
+{
+    read_pages(api, selection, SILENCE_TIMEOUT, visit).await
+}
+
+async fn read_pages<K, E>(
+    api: &Api<K>,
+    selection: &ListParams,
+    silence_timeout: Duration,
     mut visit: impl FnMut(Measured<K>) -> Result<(), E>,
 ) -> Result<String, E>
 where
@@ -71,14 +89,17 @@ where
     E: From<kube::Error>,
 {
     let collection = Request::new(api.resource_url());
+    let client = api.clone().into_client();
     let mut params = selection.clone().limit(PAGE_SIZE);
     loop {
         let request = if K::metadata_api() { collection.list_metadata(&params) } else { collection.list(&params) };
         let request = request.map_err(kube::Error::BuildRequest)?;
-        let mut response = api.clone().into_client().request_stream(request).await?;
+        let mut response = within(silence_timeout, client.request_stream(request)).await?;
         let mut page = Page::default();
         loop {
-            let chunk = response.fill_buf().await.map_err(|error| kube::Error::Service(error.into()))?;
+            let chunk =
+                within(silence_timeout, response.fill_buf().map_err(|error| kube::Error::Service(error.into())))
+                    .await?;
             let length = chunk.len();
             if length == 0 {
                 break;
@@ -145,7 +166,13 @@ impl Page {
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+
+    use axum::body::Body;
+    use futures_util::{StreamExt as _, stream};
+    use hyper::Response;
     use k8s_openapi::api::core::v1::Pod;
+    use kube::Client;
     use serde_json::json;
     use serde_json::value::to_raw_value;
 
@@ -163,6 +190,17 @@ mod tests {
         }
         words.extend(page.finish().ok()?.resource_version);
         Some(words.join(" "))
+    }
+
+    #[tokio::test]
+    async fn fails_if_the_response_goes_silent() {
+        let start = || stream::iter([io::Result::Ok(r#"{"items":["#)]);
+        let respond =
+            move |_| ready(io::Result::Ok(Response::new(Body::from_stream(start().chain(stream::pending())))));
+        let pods = Api::<Pod>::all(Client::new(tower::service_fn(respond), "default"));
+        let result =
+            read_pages(&pods, &ListParams::default(), Duration::from_millis(50), |_| kube::Result::Ok(())).await;
+        assert!(result.is_err_and(|error: kube::Error| error.to_string().contains("no answer")));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use kube::{Api, Resource};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::error::describe;
 use super::list::{self, Measured};
@@ -26,6 +26,9 @@ const REQUEST_SECONDS: u32 = 290;
 
 /// A watch request that is still open after this time has lost its connection.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(REQUEST_SECONDS as u64 + 5);
+
+/// A proxy, or an API server that is shutting down, can end every watch at once without an error.
+const MIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The status of a watch whose `resourceVersion` is too old. The objects must then be listed again.
 const GONE: u16 = 410;
@@ -64,7 +67,12 @@ where
         let result = match &mut version {
             None => list_all(&api, &selection, &mut on_event).await.map(|listed| version = Some(listed)),
             Some(version) => {
-                timeout(REQUEST_TIMEOUT, follow(&api, &selection, version, &mut on_event)).await.unwrap_or(Ok(()))
+                let earliest_reconnect = Instant::now() + MIN_REQUEST_INTERVAL;
+                let result = timeout(REQUEST_TIMEOUT, follow(&api, &selection, version, &mut on_event)).await;
+                if matches!(result, Ok(Ok(()))) {
+                    sleep_until(earliest_reconnect).await;
+                }
+                result.unwrap_or(Ok(()))
             }
         };
         if version != version_before {
@@ -167,8 +175,32 @@ fn from_json<'a, T: Deserialize<'a>>(text: &'a str) -> kube::Result<T> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::future::ready;
+
+    use axum::body::Body;
+    use hyper::Response;
+    use k8s_openapi::api::core::v1::Pod;
+    use kube::Client;
+    use tokio::sync::mpsc;
 
     use super::*;
+
+    #[tokio::test]
+    async fn pauses_after_a_watch_that_ends_at_once() {
+        const LIST: &str = r#"{"metadata":{"resourceVersion":"7"},"items":[]}"#;
+        let (watches, mut received) = mpsc::unbounded_channel();
+        let api_server = tower::service_fn(move |request: hyper::Request<_>| {
+            let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
+            let _ = is_watch.then(|| watches.send(()));
+            ready(io::Result::Ok(Response::new(if is_watch { Body::empty() } else { LIST.into() })))
+        });
+        let started = Instant::now();
+        tokio::spawn(watch_forever(Api::<Pod>::all(Client::new(api_server, "default")), ListParams::default(), |_| {}));
+        for _ in 0..3 {
+            received.recv().await.expect("a request");
+        }
+        assert!(started.elapsed() >= 2 * MIN_REQUEST_INTERVAL);
+    }
 
     #[test]
     fn backoff_grows_with_jitter_up_to_three_seconds() {

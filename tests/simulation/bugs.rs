@@ -209,6 +209,7 @@ fn fake_empty_peer(world: &World, slot: Slot, pod: &Name) -> WrapperState {
         pod: pod.clone(),
         node: pod.clone(),
         ip: None,
+        ports: None,
         phase: Phase::Waiting,
         disk: DiskState::Empty,
         owner: None,

@@ -12,6 +12,7 @@ use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde::Serialize;
 
 use super::marker::{self, MarkerError};
+use super::raft_configuration;
 use crate::common::atomic_file::{self, WriteMode};
 use crate::common::protocol::state::{DiskState, RaftServer};
 use crate::wrapper::state_machine::{Marker, VolumeFault};
@@ -159,6 +160,16 @@ impl DataDir {
         let lacks_space = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < MIN_FREE_BYTES;
         let lacks_inodes = volume.f_files > 0 && volume.f_ffree == 0;
         (lacks_space || lacks_inodes).then_some(VolumeFault::Full)
+    }
+
+    /// The Raft configuration with which dkron would start, if it can be read. It cannot with another storage engine.
+    pub fn raft_configuration(&self) -> Option<Vec<RaftServer>> {
+        let snapshots = self.snapshots().ok()?.into_iter().map(|name| self.raft_dir().join(SNAPSHOTS_DIR).join(name));
+        raft_configuration::read(&self.raft_dir().join("raft.db"), snapshots)
+    }
+
+    pub fn has_peers_json(&self) -> bool {
+        self.raft_dir().join(PEERS_FILE).exists()
     }
 
     /// Writes `peers.json`, so that Raft uses `servers` as its configuration at the next start.

@@ -4,10 +4,13 @@
 //! | --- | --- |
 //! | `data_dir` | detects Raft state, moves it aside, or overrides its configuration |
 //! | `marker` | reads and writes the marker file |
+//! | `raft_configuration`, `bolt` | read the Raft configuration from dkron's own files |
 //! | `watch` | notices new snapshots, and a full or read-only volume |
 
+mod bolt;
 mod data_dir;
 pub mod marker;
+mod raft_configuration;
 pub mod search;
 pub mod watch;
 

@@ -15,12 +15,12 @@ pub mod survey;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use super::dkron::local::LocalDkron;
 use super::http_server::shared_status::SharedStatus;
-use super::state_machine::{Input, PeerName, PollIntervals};
+use super::state_machine::{AddressPoll, Input, PeerName, PollIntervals};
 use super::sys::threads;
 use crate::common::names::path;
 use crate::common::protocol::state::Name;
@@ -126,6 +126,19 @@ impl Poller {
             until_next = until_next.min(schedule.start_if_due(intervals.peers, poll, on_result));
         }
         until_next
+    }
+
+    /// Asks what runs at each of these addresses, and waits for the answers. That takes under a second for an address that
+    /// no pod has.
+    pub fn poll_addresses(&self, ips: Vec<IpAddr>) -> Vec<AddressPoll> {
+        let (sender, polls) = mpsc::channel();
+        for ip in ips {
+            let (sender, ports) = (sender.clone(), self.ports);
+            let poll = move || peer::poll_address(ip, false, ports, path::STATE, None);
+            PollSchedule::default().start(poll, move |result| drop(sender.send(result)));
+        }
+        drop(sender);
+        polls.into_iter().collect()
     }
 
     /// Polls all peers and the local dkron immediately. It does not wait for polls in flight, which may be stuck at an

@@ -60,7 +60,13 @@ fn is_expected_peer(observation: &AddressPoll, pod: &Name) -> bool {
     }
 }
 
-fn poll_address(ip: IpAddr, from_dns: bool, ports: Ports, state_path: &str, proxy: Option<&ApiProxy>) -> AddressPoll {
+pub fn poll_address(
+    ip: IpAddr,
+    from_dns: bool,
+    ports: Ports,
+    state_path: &str,
+    proxy: Option<&ApiProxy>,
+) -> AddressPoll {
     let deadline = Instant::now() + ADDRESS_TIMEOUT;
     let wrapper = http::classify(fetch_state(SocketAddr::new(ip, ports.wrapper), state_path, deadline));
     let dkron = match wrapper {

@@ -1,7 +1,7 @@
 //! The main loop for a dkron server. It feeds events to the state machine, and carries out the resulting actions.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use time::OffsetDateTime;
 
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
+use super::foreign_addresses;
 use super::launcher::Launcher;
 use super::requests::Requests;
 use crate::common::clock;
@@ -219,9 +220,7 @@ impl<'a> Supervisor<'a> {
             Action::TransferLeadership(target) => self.requests.transfer_leadership(target),
             Action::Leave => self.requests.leave(),
             Action::ListRuns { led_until } => self.requests.list_runs(led_until),
-            Action::CompareJobs(leader) => {
-                self.requests.compare_jobs(SocketAddr::new(leader, self.context.http_port()));
-            }
+            Action::CompareJobs(leader) => self.requests.compare_jobs(leader),
             Action::Probe => self.requests.probe(self.child),
             Action::WriteMarker(marker) => {
                 if let Some(data_dir) = &self.data_dir
@@ -286,8 +285,13 @@ impl<'a> Supervisor<'a> {
     }
 
     fn start_dkron(&mut self, launch: &Launch) -> Result<(), FatalError> {
+        let mut has_new_addresses = false;
         let prepared = match (&self.data_dir, &launch.disk) {
-            (None, _) | (_, DiskPreparation::Keep) => Ok(()),
+            (None, _) => Ok(()),
+            (Some(data_dir), DiskPreparation::Keep) => {
+                let replaced = foreign_addresses::replace(data_dir, &self.state_machine, &self.poller);
+                replaced.map(|is_replaced| has_new_addresses = is_replaced)
+            }
             (Some(data_dir), DiskPreparation::MoveAside) => data_dir.move_raft_state_aside(),
             (Some(data_dir), DiskPreparation::Quarantine) => data_dir.quarantine_raft_state(),
             (Some(data_dir), DiskPreparation::WritePeersJson(servers)) => data_dir.write_peers_json(servers),
@@ -306,7 +310,7 @@ impl<'a> Supervisor<'a> {
         if std::mem::take(&mut self.needs_version_check) {
             self.requests.detect_version(self.dkron_executable());
         }
-        Ok(())
+        if has_new_addresses { self.step(Input::AddressesReplaced) } else { Ok(()) }
     }
 
     fn dkron_executable(&self) -> Option<PathBuf> {

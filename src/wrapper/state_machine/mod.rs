@@ -27,6 +27,7 @@
 //! | `quorum` | whether the cluster can spare this server, or needs its vote |
 //! | `raft` | reading the Raft configuration, saving it in the marker file, and removing servers from it |
 //! | `recovery` | replacing a Raft configuration that can never reach quorum again |
+//! | `foreign_addresses` | replacing stored Raft addresses that belong to another cluster |
 //! | `reset` | discarding Raft state that is corrupt, or that may contain deleted jobs |
 //! | `reason` | the messages for logs and Events |
 //! | `times` | the timeouts and intervals, and the reasons for their values |
@@ -42,6 +43,7 @@
 mod action;
 mod cluster_view;
 mod drain;
+mod foreign_addresses;
 mod full_stop;
 mod input;
 mod liveness;
@@ -211,6 +213,7 @@ impl StateMachine {
             Input::DkronVersion(major_version) => self.view.local.dkron_version = major_version,
             Input::DkronExited(code) => self.on_dkron_exited(code),
             Input::StateCorrupt(error) => self.on_state_corrupt(error),
+            Input::AddressesReplaced => self.dkron.catch_up.is_first_snapshot_harmless = true,
             Input::SnapshotSaved => self.on_snapshot_saved(),
             Input::VolumeUnusable(fault) => self.log(Reason::VolumeUnusable(fault)),
             Input::VolumeRecovered => self.dkron.catch_up.observe(true, self.view.now.at),
@@ -289,6 +292,7 @@ impl StateMachine {
             pod: local.pod.clone(),
             node: local.node.clone(),
             ip: local.ip,
+            ports: Some(view.ports_of(&local.node)),
             phase: self.phase(),
             disk: view.disk,
             owner: has_raft_state.then(|| view.marker.owner.clone()),

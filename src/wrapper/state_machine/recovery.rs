@@ -71,10 +71,8 @@ impl ClusterView {
     pub fn recovery_configuration(&self) -> Vec<RaftServer> {
         let peer_configurations: Vec<_> =
             self.peers().filter(|peer| peer.has_raft_state()).filter_map(Peer::raft_configuration).collect();
-        let with_current_address = |server: &RaftServer| match self.current_ip(&server.id) {
-            Some(ip) => {
-                RaftServer { address: SocketAddr::new(ip, self.local.rpc_port).to_string().into(), ..server.clone() }
-            }
+        let with_current_address = |server: &RaftServer| match self.current_address(&server.id) {
+            Some(address) => RaftServer { address: address.to_string().into(), ..server.clone() },
             None => server.clone(),
         };
         self.survivors(&self.marker.members)

@@ -4,6 +4,8 @@
 //! server already votes. If it became the leader, no job would start until it had finished. dkron does not show its
 //! applied index, so the wrapper compares the server's jobs with the leader's.
 
+use std::net::SocketAddr;
+
 use super::action::Action;
 use super::input::{JobTotals, Outcome};
 use super::reason::Reason;
@@ -82,7 +84,8 @@ impl StateMachine {
         } else if let Some(leader) = self.view.leader_address().filter(|_| now >= replay.next_request) {
             replay.requested = now;
             replay.next_request = now + times::JOB_LIST_TIMEOUT * 2;
-            self.actions.push(Action::CompareJobs(leader.ip()));
+            let port = self.view.leader().map_or(0, |leader| self.view.ports_of(&leader.name).http);
+            self.actions.push(Action::CompareJobs(SocketAddr::new(leader.ip(), port)));
         }
     }
 }

@@ -258,6 +258,6 @@ impl ClusterView {
         followers.sort_by_key(|peer| {
             (self.is_stopping(peer), !is_replaced(peer), Reverse(replay_time(peer)), ordinal(&peer.name.pod))
         });
-        followers.iter().filter_map(|peer| Some(SocketAddr::new(peer.ip()?, self.local.rpc_port))).collect()
+        followers.iter().filter_map(|peer| self.current_address(peer.node())).collect()
     }
 }

@@ -24,6 +24,7 @@ pub fn snapshot() -> Snapshot {
             pod: "a-0".into(),
             node: "the \"first\" \\ of\nall".into(),
             ip: Some([10, 0, 0, 2].into()),
+            ports: None,
             phase: Phase::Serving,
             disk: DiskState::HasRaftState,
             owner: None,

@@ -18,7 +18,9 @@ use std::net::{IpAddr, SocketAddr};
 use super::input::{DkronVersion, DkronView, LocalServer, Marker};
 use crate::common::moment::{ConditionTimer, Moment, Now};
 use crate::common::protocol::desired::DesiredState;
-use crate::common::protocol::state::{DiskOwner, DiskState, Leader, Name, RaftServer, SerfMember, contains_server};
+use crate::common::protocol::state::{
+    DiskOwner, DiskState, DkronPorts, Leader, Name, RaftServer, SerfMember, contains_server,
+};
 
 use peer::set_name;
 pub use peer::{Peer, ordinal};
@@ -222,6 +224,17 @@ impl ClusterView {
     /// answered the latest poll.
     pub fn current_ip(&self, node: &Name) -> Option<IpAddr> {
         if *node == self.local.node { self.local.ip } else { self.peer(node)?.ip() }
+    }
+
+    /// The ports of the server named `node`. A peer that does not report them is assumed to have those of this server.
+    pub fn ports_of(&self, node: &Name) -> DkronPorts {
+        let reported = self.peer(node).and_then(|peer| peer.state()?.ports);
+        reported.unwrap_or(DkronPorts { http: self.local.http_port, rpc: self.local.rpc_port })
+    }
+
+    /// The gRPC and Raft address of the server named `node`, at its [current IP](Self::current_ip).
+    pub fn current_address(&self, node: &Name) -> Option<SocketAddr> {
+        Some(SocketAddr::new(self.current_ip(node)?, self.ports_of(node).rpc))
     }
 
     /// Whether the leader's Raft configuration lists this server.

@@ -1,6 +1,9 @@
 //! Tests how a leader that is stopping transfers Raft leadership to a follower.
 
+use std::net::SocketAddr;
+
 use super::harness::{Harness, after_sigterm, healthy_peer, remote_run, rpc_address};
+use crate::common::protocol::state::DkronPorts;
 use crate::wrapper::state_machine::*;
 
 const ALL: [u32; 3] = [0, 1, 2];
@@ -161,4 +164,12 @@ fn a_rejected_transfer_goes_to_the_next_follower() {
         harness.send(Input::TransferRequested(rpc_address(target), Err("raft closed the connection".into())));
     }
     assert_eq!(harness.take_actions(), [], "a leader does not ask itself");
+}
+
+#[test]
+fn the_transfer_goes_to_the_port_that_the_follower_reports() {
+    let mut harness = with_logs_applied([Some(true), Some(true)]);
+    harness.peers.get_mut(&2).expect("a peer").ports = Some(DkronPorts { http: 8090, rpc: 6870 });
+    let target = SocketAddr::new(rpc_address(2).ip(), 6870);
+    assert_eq!(after_sigterm(harness, 750).take_actions(), [Action::TransferLeadership(target)]);
 }

@@ -1,5 +1,6 @@
 # The cluster-wide permissions of the webhook and the controller. SECURITY.md explains each of them.
-# The admission policies dkron-ha-controller and dkron-ha-jobs restrict the writes. Never install this role without them.
+# The admission policies dkron-ha-controller, dkron-ha-deletions and dkron-ha-jobs restrict the writes. Never install
+# this role without them.
 #
 # The first two rules are for the webhook. It watches StatefulSets to find dkron clusters, and reads its webhook
 # configuration to check that the API server trusts its certificate. With the built-in CA, it also patches caBundle

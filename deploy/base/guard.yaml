@@ -19,7 +19,13 @@ spec:
     kind: ServiceAccount
   matchConstraints:
     matchPolicy: Equivalent
-    namespaceSelector: {}
+    # No pod is injected in kube-system, and some platforms warn about a policy that applies there.
+    namespaceSelector:
+      matchExpressions:
+      - key: kubernetes.io/metadata.name
+        operator: NotIn
+        values:
+        - kube-system
     objectSelector: {}
     resourceRules:
     - apiGroups:

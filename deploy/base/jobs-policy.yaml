@@ -29,20 +29,26 @@ spec:
       - CREATE
       scope: Namespaced
   matchConditions:
-  # The ServiceAccount dkron-ha of the installation, in whichever namespace that is. It may read its webhook
-  # configuration, which a tenant's account of that name may not, and may not delete it, which an installer's may.
   - name: dkron-ha.io/own-account
+    expression: request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith(':dkron-ha')
+  variables:
+  # Whether this is the ServiceAccount dkron-ha of the installation, in whichever namespace that is. It may read its
+  # webhook configuration, which a tenant's account of that name may not, and may not delete it, which an installer's may.
+  # A check that RBAC denies goes on to the platform's authorization webhook, which can be slow. So each validation uses
+  # this variable last, and it is only evaluated for a request that would otherwise be refused.
+  - name: isDkronHa
     expression: >-
-      request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith(':dkron-ha') &&
       authorizer.group('admissionregistration.k8s.io').resource('mutatingwebhookconfigurations').name('dkron-ha').check('get').allowed() &&
       !authorizer.group('admissionregistration.k8s.io').resource('mutatingwebhookconfigurations').name('dkron-ha').check('delete').allowed()
-  variables:
   - name: inOwnNamespace
     expression: request.userInfo.username == 'system:serviceaccount:' + request.namespace + ':dkron-ha'
   validations:
-  - expression: variables.inOwnNamespace || (object.metadata.name == 'dkron-ha-jobs' && object.type == 'dkron-ha.io/jobs' && !has(object.data))
+  - expression: >-
+      variables.inOwnNamespace || (object.metadata.name == 'dkron-ha-jobs' && object.type == 'dkron-ha.io/jobs' && !has(object.data)) ||
+      !variables.isDkronHa
     message: dkron-ha may only create an empty Secret named dkron-ha-jobs with the type dkron-ha.io/jobs
     reason: Forbidden
-  - expression: "!variables.inOwnNamespace || (object.metadata.name == 'dkron-ha-ca' && object.type == 'Opaque')"
+  - expression: >-
+      !variables.inOwnNamespace || (object.metadata.name == 'dkron-ha-ca' && object.type == 'Opaque') || !variables.isDkronHa
     message: in its own namespace, dkron-ha may only create the Secret dkron-ha-ca with the type Opaque
     reason: Forbidden

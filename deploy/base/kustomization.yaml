@@ -17,6 +17,8 @@ resources:
 - poddisruptionbudget.yaml
 - validatingadmissionpolicy.yaml
 - validatingadmissionpolicybinding.yaml
+- deletions-policy.yaml
+- deletions-policybinding.yaml
 - controller-policy.yaml
 - controller-policybinding.yaml
 - jobs-policy.yaml

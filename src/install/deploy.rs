@@ -58,6 +58,8 @@ const WEBHOOK_AND_POLICIES: &[Template] = templates!(
         "poddisruptionbudget",
         "validatingadmissionpolicy",
         "validatingadmissionpolicybinding",
+        "deletions-policy",
+        "deletions-policybinding",
         "controller-policy",
         "controller-policybinding",
         "jobs-policy",

@@ -151,7 +151,11 @@ impl<'a> LeaderLabels<'a> {
     }
 }
 
-/// Merges `metadata` into a pod's metadata. The API server responds with only the metadata, not the whole pod.
+/// Merges `metadata` into a pod's metadata.
+///
+/// The patch goes to the subresource `status`. A platform's mutating webhook can add its own labels to a patch of the pod
+/// itself, and the policy `dkron-ha-server` would then refuse it. An earlier release's role does not allow that
+/// subresource, and a user's own role may not either.
 pub(super) async fn patch_metadata(
     pods: &Api<Pod>,
     pod: &str,
@@ -160,8 +164,13 @@ pub(super) async fn patch_metadata(
 ) -> Result<(), PatchError> {
     let params = PatchParams { field_manager: Some(injected::SIDECAR_CONTAINER.into()), ..PatchParams::default() };
     let patch = Patch::Merge(json!({ "metadata": metadata }));
-    match timeout(limit, pods.patch_metadata(pod, &params, &patch)).await {
-        Ok(response) => response.map(drop).map_err(PatchError::Failed),
-        Err(_) => Err(PatchError::TimedOut(limit)),
-    }
+    let request = async {
+        match pods.patch_status(pod, &params, &patch).await {
+            Err(kube::Error::Api(status)) if status.code == 403 => {
+                pods.patch_metadata(pod, &params, &patch).await.map(drop)
+            }
+            result => result.map(drop),
+        }
+    };
+    timeout(limit, request).await.map_err(|_| PatchError::TimedOut(limit))?.map_err(PatchError::Failed)
 }

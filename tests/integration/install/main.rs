@@ -76,6 +76,8 @@ fn objects_are_listed_in_apply_order() {
             "poddisruptionbudget",
             "validatingadmissionpolicy",
             "validatingadmissionpolicybinding",
+            "deletions-policy",
+            "deletions-policybinding",
             "controller-policy",
             "controller-policybinding",
             "jobs-policy",

@@ -228,6 +228,7 @@ fn route(state: &mut ClusterState, method: &Method, path: &str, query: &str, bod
         return Some(list_object("StatefulSetList", std::slice::from_ref(&state.stateful_set)));
     }
     let Some((_, pod_name)) = path.split_once("/pods/") else { return Some(list_pods(state, query)) };
+    let pod_name = pod_name.trim_end_matches("/status");
     let pod = state.pods.iter_mut().find(|pod| pod["metadata"]["name"] == pod_name)?;
     if method == Method::PATCH {
         json_patch::merge(pod, &parse_body());

@@ -1,5 +1,6 @@
 # Restricts the webhook and the controller to the objects that they create, in the shapes in which they create them. This
-# needs a policy, because RBAC cannot look at an object. It applies to no other user.
+# needs a policy, because RBAC cannot look at an object. It applies to no other user. The policy dkron-ha-deletions
+# restricts their deletions.
 #
 # The policy leaves labels, annotations and other fields that grant nothing unchecked on our own objects, because the
 # mutating webhooks of many platforms add them before it is evaluated.
@@ -28,7 +29,6 @@ spec:
       operations:
       - CREATE
       - UPDATE
-      - DELETE
       scope: Namespaced
     - apiGroups:
       - policy
@@ -39,7 +39,6 @@ spec:
       operations:
       - CREATE
       - UPDATE
-      - DELETE
       scope: Namespaced
     - apiGroups:
       - rbac.authorization.k8s.io
@@ -50,16 +49,6 @@ spec:
       operations:
       - CREATE
       - UPDATE
-      - DELETE
-      scope: Namespaced
-    - apiGroups:
-      - ""
-      apiVersions:
-      - "*"
-      resources:
-      - pods
-      operations:
-      - DELETE
       scope: Namespaced
     - apiGroups:
       - apps
@@ -99,21 +88,21 @@ spec:
       - UPDATE
       scope: Cluster
   matchConditions:
-  # The ServiceAccount dkron-ha of the installation, in whichever namespace that is. It may read its webhook
-  # configuration, which a tenant's account of that name may not, and may not delete it, which an installer's may.
   - name: dkron-ha.io/own-account
+    expression: request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith(':dkron-ha')
+  variables:
+  # Whether this is the ServiceAccount dkron-ha of the installation, in whichever namespace that is. It may read its
+  # webhook configuration, which a tenant's account of that name may not, and may not delete it, which an installer's may.
+  # A check that RBAC denies goes on to the platform's authorization webhook, which can be slow. So each validation uses
+  # this variable last, and it is only evaluated for a request that would otherwise be refused.
+  - name: isDkronHa
     expression: >-
-      request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith(':dkron-ha') &&
       authorizer.group('admissionregistration.k8s.io').resource('mutatingwebhookconfigurations').name('dkron-ha').check('get').allowed() &&
       !authorizer.group('admissionregistration.k8s.io').resource('mutatingwebhookconfigurations').name('dkron-ha').check('delete').allowed()
-  variables:
   - name: resource
     expression: request.resource.resource
   - name: isManagedKind
     expression: variables.resource in ['serviceaccounts', 'services', 'poddisruptionbudgets', 'rolebindings']
-  # The resource whose new state must have the controller's shape. A deletion has none.
-  - name: written
-    expression: "request.operation == 'DELETE' ? '' : variables.resource"
   - name: oldLabels
     expression: oldObject.metadata.?labels.orValue({})
   - name: annotations
@@ -124,61 +113,78 @@ spec:
     expression: >-
       object.metadata.?labels.orValue({}) == variables.oldLabels && object.metadata.?finalizers == oldObject.metadata.?finalizers &&
       object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences
-  - name: isInjectedServer
-    expression: variables.oldLabels[?'dkron-ha.io/injected'].orValue('') == 'true' && 'dkron-ha.io/server-of' in variables.oldLabels
-  # The first leader-last rollout of a StatefulSet replaces the pods that it had before it was injected. A policy cannot
-  # read that StatefulSet, so it recognises such a pod by its dkron image or command.
-  - name: awaitsInjection
+  - name: isManaged
+    expression: object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'dkron-ha-controller'
+  - name: wasManaged
+    expression: oldObject != null && variables.oldLabels[?'app.kubernetes.io/managed-by'].orValue('') == 'dkron-ha-controller'
+  # Whether a user has applied a Service or a budget with kubectl's client-side apply, which makes it theirs.
+  - name: wasApplied
+    expression: oldObject != null && 'kubectl.kubernetes.io/last-applied-configuration' in variables.oldAnnotations
+  - name: isServiceOrBudget
+    expression: variables.resource in ['services', 'poddisruptionbudgets']
+  # The controller hands a Service or a budget over to a user by removing its label. It may also remove ports, and its
+  # own labels from the selector of a Service, where a client-side apply leaves them.
+  - name: isRelease
     expression: >-
-      namespaceObject.metadata.?labels[?'dkron-ha.io/injection'].orValue('') == 'enabled' &&
-      !('dkron-ha.io/injected' in variables.oldLabels) && variables.oldLabels[?'dkron-ha.io/inject'].orValue('') != 'false' &&
-      oldObject.spec.containers.exists(c, c.?image.orValue('').matches(r'(^|/)dkron(-pro)?([:@][^/]*)?$') ||
-      (c.?command.orValue([]) + c.?args.orValue([])).join(' ').matches(r'(^|[\s/])dkron\s+agent(\s|$)'))
+      variables.isServiceOrBudget && variables.wasManaged && !variables.isManaged &&
+      [object.spec, oldObject.spec].all(s, s.all(k, k in ['ports', 'selector'] ||
+      (k in object.spec && k in oldObject.spec && object.spec[k] == oldObject.spec[k]))) &&
+      object.spec.?ports.orValue([]).all(port, port in oldObject.spec.ports) &&
+      (object.spec.?selector == oldObject.spec.?selector || (variables.wasApplied && variables.resource == 'services' &&
+      has(object.spec.selector) && object.spec.selector.all(k, object.spec.selector[?k] == oldObject.spec.selector[?k]) &&
+      oldObject.spec.selector.all(k, k in object.spec.selector || k.startsWith('dkron-ha.io/'))))
+  # The resource whose new state must have the controller's shape.
+  - name: written
+    expression: "variables.isRelease ? '' : variables.resource"
   validations:
   - expression: >-
-      !variables.isManagedKind || [object, oldObject].all(o, o == null ||
-      o.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'dkron-ha-controller')
+      !variables.isManagedKind || variables.isRelease || (variables.isManaged && (oldObject == null || variables.wasManaged)) || !variables.isDkronHa
     message: dkron-ha may only write objects with the label app.kubernetes.io/managed-by=dkron-ha-controller
     reason: Forbidden
   - expression: >-
+      !variables.isServiceOrBudget || variables.isRelease ||
+      !(variables.wasApplied || 'kubectl.kubernetes.io/last-applied-configuration' in variables.annotations) || !variables.isDkronHa
+    message: dkron-ha may only release a Service or a PodDisruptionBudget that a user has applied
+    reason: Forbidden
+  - expression: >-
       !variables.isManagedKind ||
-      !(request.namespace in ['kube-system', 'kube-public', 'kube-node-lease', request.userInfo.username.split(':')[2]])
+      !(request.namespace in ['kube-system', 'kube-public', 'kube-node-lease', request.userInfo.username.split(':')[2]]) || !variables.isDkronHa
     message: dkron-ha may not write to its own namespace or to those of Kubernetes
     reason: Forbidden
-  - expression: variables.written != 'serviceaccounts' || object.metadata.name in ['dkron-ha-server', 'dkron-ha-agent']
+  - expression: >-
+      variables.written != 'serviceaccounts' || object.metadata.name in ['dkron-ha-server', 'dkron-ha-agent'] || !variables.isDkronHa
     message: dkron-ha may only write the ServiceAccounts dkron-ha-server and dkron-ha-agent
     reason: Forbidden
   - expression: >-
       variables.written != 'rolebindings' || (object.roleRef.kind == 'ClusterRole' && object.roleRef.name == object.metadata.name &&
       object.roleRef.name in ['dkron-ha-server', 'dkron-ha-server-no-patch', 'dkron-ha-agent', 'dkron-ha-jobs'] &&
-      object.?subjects.orValue([]).all(s, s.kind == 'ServiceAccount' && s.?namespace.orValue(request.namespace) == request.namespace))
+      object.?subjects.orValue([]).all(s, s.kind == 'ServiceAccount' && s.?namespace.orValue(request.namespace) == request.namespace)) ||
+      !variables.isDkronHa
     message: dkron-ha may only bind its own roles, and only to ServiceAccounts of the same namespace
     reason: Forbidden
   # An external address that a user has added to one of these Services may stay.
   - expression: >-
       variables.written != 'services' || (object.spec.type == 'ClusterIP' &&
       object.spec.?externalIPs.orValue([]).all(ip, oldObject != null && ip in oldObject.spec.?externalIPs.orValue([])) &&
-      ['dkron-ha.io/server-of', 'dkron-ha.io/leader'].exists(label, label in object.spec.?selector.orValue({})))
+      ['dkron-ha.io/server-of', 'dkron-ha.io/leader'].exists(label, label in object.spec.?selector.orValue({}))) || !variables.isDkronHa
     message: the Services of dkron-ha must select dkron servers, and have no external address
     reason: Forbidden
-  - expression: variables.written != 'poddisruptionbudgets' || object.spec.?selector.?matchLabels[?'dkron-ha.io/server-of'].hasValue()
-    message: the PodDisruptionBudgets of dkron-ha must select dkron servers
-    reason: Forbidden
   - expression: >-
-      variables.resource != 'pods' || ((variables.isInjectedServer || variables.awaitsInjection) &&
-      oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.kind == 'StatefulSet' && o.?controller.orValue(false)))
-    message: dkron-ha may only delete the dkron servers of a StatefulSet
+      variables.written != 'poddisruptionbudgets' || object.spec.?selector.?matchLabels[?'dkron-ha.io/server-of'].hasValue() || !variables.isDkronHa
+    message: the PodDisruptionBudgets of dkron-ha must select dkron servers
     reason: Forbidden
   - expression: >-
       variables.resource != 'statefulsets' || (variables.oldLabels[?'dkron-ha.io/injected'].orValue('') == 'true' &&
       variables.keepsLabelsAndOwners && object.status == oldObject.status && [variables.annotations, variables.oldAnnotations].all(m,
-      m.all(k, k == 'dkron-ha.io/rollout-status' || variables.annotations[?k] == variables.oldAnnotations[?k])))
+      m.all(k, k == 'dkron-ha.io/rollout-status' || variables.annotations[?k] == variables.oldAnnotations[?k]))) || !variables.isDkronHa
     message: dkron-ha may only change the annotation dkron-ha.io/rollout-status of an injected StatefulSet
     reason: Forbidden
-  - expression: variables.resource != 'events' || object.?reportingController.orValue('') == 'dkron-ha.io/controller'
+  - expression: >-
+      variables.resource != 'events' || object.?reportingController.orValue('') == 'dkron-ha.io/controller' || !variables.isDkronHa
     message: dkron-ha may only write Events that name it as their reportingController
     reason: Forbidden
-  - expression: variables.resource != 'leases' || object.metadata.name == 'dkron-ha'
+  - expression: >-
+      variables.resource != 'leases' || object.metadata.name == 'dkron-ha' || !variables.isDkronHa
     message: dkron-ha may only create the Lease dkron-ha
     reason: Forbidden
   - expression: >-
@@ -187,6 +193,6 @@ spec:
       object.?webhooks.orValue([]).map(w, w.name) == oldObject.?webhooks.orValue([]).map(w, w.name) &&
       object.?webhooks.orValue([]).all(new, oldObject.webhooks.all(old, old.name != new.name || (
       [new, old].all(w, w.all(k, k == 'clientConfig' || (k in new && k in old && new[k] == old[k]))) &&
-      new.clientConfig.?url == old.clientConfig.?url && new.clientConfig.?service == old.clientConfig.?service))))
+      new.clientConfig.?url == old.clientConfig.?url && new.clientConfig.?service == old.clientConfig.?service)))) || !variables.isDkronHa
     message: dkron-ha may only change the caBundle of its webhooks
     reason: Forbidden

@@ -17,6 +17,14 @@ rules:
   - list
   - watch
   - patch
+# The sidecar sets its label through this subresource, which the mutating webhooks of a platform leave alone. They would
+# add their own labels to a patch of the pod, and the policy would refuse those.
+- apiGroups:
+  - ""
+  resources:
+  - pods/status
+  verbs:
+  - patch
 - apiGroups:
   - apps
   resources:

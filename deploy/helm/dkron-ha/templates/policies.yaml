@@ -2,6 +2,10 @@
 ---
 {{ include "dkron-ha.object" (list . "validatingadmissionpolicybinding") }}
 ---
+{{ include "dkron-ha.object" (list . "deletions-policy") }}
+---
+{{ include "dkron-ha.object" (list . "deletions-policybinding") }}
+---
 {{ include "dkron-ha.object" (list . "controller-policy") }}
 ---
 {{ include "dkron-ha.object" (list . "controller-policybinding") }}

@@ -8,7 +8,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
-use kube::Client;
+use kube::{Api, Client};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -16,9 +16,11 @@ use super::api_client::{ApiError, POD_TIMEOUT, PodProxy};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::path;
-use crate::controller::observed::find_by_name;
+use crate::controller::cluster::find_clusters;
+use crate::controller::observed::{ObservedState, find_by_name};
+use crate::controller::services::find_other_owner;
 use crate::dkron::Dkron;
-use crate::health::{self, Cluster, JobsReport, PodSummary, Replicas, Wrappers};
+use crate::health::{self, Cluster, JobsReport, PodSummary, Replicas, SharedService, Wrappers};
 use crate::job_runs::status::JobsStatus;
 
 /// How long to wait before observing a cluster once more, if it [may be changing](Cluster::may_be_changing).
@@ -50,6 +52,7 @@ pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[State
         name: name.into(),
         replicas: find_by_name(sets, name).map(Replicas::of),
         servers: health::observe_servers(&wrappers, name, &summaries).await,
+        shared_service: find_shared_service(client, namespace, name, sets).await,
         ..Cluster::default()
     };
     let leaders: Vec<_> = cluster.leaders().map(|server| server.pod.name.clone()).collect();
@@ -68,6 +71,23 @@ pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[State
     let survey = cluster.jobs_status().and_then(|status| status.survey.as_ref());
     cluster.agents = health::observe_agents(&wrappers, name, &summaries, survey).await;
     Cluster { now: Timestamp::now(), ..cluster }
+}
+
+async fn find_shared_service(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    sets: &[StatefulSet],
+) -> Option<SharedService> {
+    let clusters = find_clusters(&ObservedState { sets: sets.to_vec(), ..ObservedState::default() });
+    let cluster = clusters.iter().find(|cluster| cluster.name == name)?;
+    let name = cluster.service_name.clone();
+    clusters.iter().find(|other| other.service_name == name && other.name != cluster.name)?;
+    // If the Service cannot be read, the clusters' ages decide.
+    let service =
+        timeout(POD_TIMEOUT, Api::namespaced(client.clone(), namespace).get(&name)).await.ok().and_then(Result::ok);
+    let owner = find_other_owner(&name, cluster, &clusters, service.as_slice())?;
+    Some(SharedService { name, owner: owner.name.clone() })
 }
 
 /// Asks the sidecar in the leader's pod whether jobs are running.
@@ -117,8 +137,6 @@ mod tests {
     use super::*;
     use crate::cli::api_client::parse_items;
     use crate::common::names::label;
-    use crate::controller::cluster::find_clusters;
-    use crate::controller::observed::ObservedState;
 
     #[test]
     fn shows_other_clusters_than_those_that_the_controller_creates_objects_for() {

@@ -101,6 +101,7 @@ codes! {
     BACKUP_READABLE_BY_JOBS = 125, "jobs can read the job backup with the token of the pod's ServiceAccount";
     API_ON_LOOPBACK = 126, "dkron's API only listens on a loopback address";
     DATA_NOT_ON_VOLUME = 127, "dkron's data directory is not on the pod's persistent volume";
+    SERVICE_SHARED = 128, "another cluster already uses the StatefulSet's Service";
 
     PATCH_DOES_NOT_APPLY = 201, "the generated patch does not apply to the object";
 

@@ -39,9 +39,17 @@ impl Executor {
     /// Attempts every write of the plan, even after one has failed. The outcome names one failure.
     pub async fn execute(&self, namespace: &str, plan: &Plan) -> Outcome {
         let mut result = Ok(());
-        for desired in &plan.apply {
-            result = result.and(self.apply(namespace, desired).await);
+        for patch in &plan.release {
+            result = result.and(self.release(namespace, patch).await);
         }
+        let mut applied = Ok(());
+        for desired in &plan.apply {
+            applied = applied.and(self.apply(namespace, desired).await);
+        }
+        for object in plan.superseded.iter().filter(|_| applied.is_ok()) {
+            result = result.and(self.delete(namespace, object).await);
+        }
+        result = applied.and(result);
         let secret_result = match &plan.backup_secret {
             Some(secret) => self.create_if_missing(namespace, secret).await,
             None => Ok(()),
@@ -74,6 +82,17 @@ impl Executor {
         let result =
             self.api_for(namespace, desired).patch(object_name(desired), &params, &Patch::Apply(desired)).await;
         result.map(drop).map_err(|error| failed_to("apply", desired, &error))
+    }
+
+    /// If the object has changed since it was read, the watch reports that, and the next reconcile releases it.
+    async fn release(&self, namespace: &str, patch: &Value) -> Result<(), Failure> {
+        let (name, kind) = (object_name(patch), &patch["kind"]);
+        match self.api_for(namespace, patch).patch(name, &PatchParams::default(), &Patch::Merge(patch)).await {
+            Ok(_) => tracing::info!(namespace, %kind, name, "released an object that a user has applied"),
+            Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => {}
+            Err(error) => return Err(failed_to("release", patch, &error)),
+        }
+        Ok(())
     }
 
     /// Creates an object unless it exists, without needing permission to read it.

@@ -7,9 +7,15 @@ use serde_json::{Value, json};
 use super::cluster::{Cluster, Labels};
 use crate::common::names::label;
 
+/// The name of a cluster's budget. Up to 0.4.0 it was the cluster's own name, which a team would choose for theirs. No
+/// cluster's name has a dot, so this is never the old name of another cluster's budget.
+pub fn name(cluster: &str) -> String {
+    format!("{cluster}.dkron-ha")
+}
+
 /// A PodDisruptionBudget that allows one server to be unavailable. A server that is not ready can always be evicted.
 pub fn desired_budget(namespace: &str, cluster: &Cluster) -> Value {
-    let mut budget = cluster.new_object("policy/v1", "PodDisruptionBudget", namespace, &cluster.name);
+    let mut budget = cluster.new_object("policy/v1", "PodDisruptionBudget", namespace, &name(&cluster.name));
     budget["spec"] = json!({
         "selector": { "matchLabels": { (label::SERVER_OF): cluster.name } },
         "unhealthyPodEvictionPolicy": "AlwaysAllow",

@@ -1,10 +1,10 @@
 //! Finds the dkron clusters in a namespace.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference, Time};
 use kube::core::{Selector, SelectorExt as _};
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
@@ -24,7 +24,11 @@ pub struct Cluster {
     pub name: String,
     /// The name of the headless Service that gives the servers their DNS names.
     pub service_name: String,
+    /// The leader's ports. The servers' ports differ during a rollout that changes them.
     pub ports: ServerPorts,
+    /// The ports of all servers.
+    pub all_ports: BTreeSet<ServerPorts>,
+    pub created_at: Option<Time>,
     /// The labels of the server pods.
     pub pod_labels: Labels,
     /// The owner of the objects that the controller creates for the cluster, so that they are garbage collected with
@@ -36,8 +40,8 @@ pub struct Cluster {
     pub bare_pod_count: Option<u32>,
 }
 
-/// The ports on which a cluster's servers listen, as far as the webhook could see them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The ports on which a server listens, as far as the webhook could see them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServerPorts {
     pub http: u16,
     pub rpc: u16,
@@ -47,11 +51,9 @@ pub struct ServerPorts {
 
 impl ServerPorts {
     /// The webhook records a port in the pods only if it is not the default.
-    fn find(observed: &ObservedState, cluster: &str) -> Self {
-        let is_server = |pod: &&Pod| pod.metadata.server_of() == Some(cluster);
-        let servers = || observed.pods.iter().filter(is_server);
-        let from_env = |variable| servers().find_map(|pod| pod.custom_port(variable));
-        let serf = servers().find_map(|pod| pod.metadata.annotation(annotation::JOIN_PORT)?.parse().ok());
+    fn of(pod: Option<&Pod>) -> Self {
+        let from_env = |variable| pod?.custom_port(variable);
+        let serf = pod.and_then(|pod| pod.metadata.annotation(annotation::JOIN_PORT)?.parse().ok());
         Self {
             http: from_env(env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP),
             rpc: from_env(env::DKRON_RPC_PORT).unwrap_or(port::DKRON_RPC),
@@ -59,6 +61,20 @@ impl ServerPorts {
             wrapper: from_env(env::WRAPPER_PORT).unwrap_or(port::WRAPPER),
         }
     }
+
+    /// A former leader can keep its label for a moment, so the newest of the labelled pods counts.
+    fn of_leader(observed: &ObservedState, cluster: &str) -> Self {
+        let rank = |pod: &&Pod| (pod.metadata.label(label::LEADER) == Some("true"), pod.creation_timestamp());
+        Self::of(servers(observed, cluster).max_by_key(rank))
+    }
+
+    fn of_all(observed: &ObservedState, cluster: &str) -> BTreeSet<Self> {
+        servers(observed, cluster).map(Some).map(Self::of).chain([Self::of_leader(observed, cluster)]).collect()
+    }
+}
+
+fn servers<'a>(observed: &'a ObservedState, cluster: &'a str) -> impl Iterator<Item = &'a Pod> {
+    observed.pods.iter().filter(move |pod| pod.metadata.server_of() == Some(cluster))
 }
 
 impl Cluster {
@@ -87,7 +103,9 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
             name: name.to_owned(),
             service_name: headless_service_name(set).to_owned(),
             pod_labels: template.labels.clone().unwrap_or_default(),
-            ports: ServerPorts::find(observed, name),
+            ports: ServerPorts::of_leader(observed, name),
+            all_ports: ServerPorts::of_all(observed, name),
+            created_at: set.creation_timestamp(),
             owner: set.owner_ref(&()),
             event_target: set.object_ref(&()),
             bare_pod_count: None,
@@ -98,7 +116,9 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
         let Some(name) = pod.metadata.server_of().map(str::to_owned) else { continue };
         let subdomain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).filter(|name| !name.is_empty());
         let cluster = by_name.entry(name.clone()).or_insert_with(|| Cluster {
-            ports: ServerPorts::find(observed, &name),
+            ports: ServerPorts::of_leader(observed, &name),
+            all_ports: ServerPorts::of_all(observed, &name),
+            created_at: pod.creation_timestamp(),
             service_name: subdomain.unwrap_or_else(|| name.clone()),
             name,
             pod_labels: pod.labels().clone(),

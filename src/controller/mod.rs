@@ -11,7 +11,8 @@
 //! No decision depends on an earlier reconcile, so a new controller continues where the previous one stopped.
 //!
 //! The controller labels what it manages with `app.kubernetes.io/managed-by`. If a user has created an object with the
-//! same name and without that label, the controller leaves it alone.
+//! same name and without that label, the controller leaves it alone. It also gives up a Service or a budget that a user
+//! applies later.
 //!
 //! | module | responsibility | I/O |
 //! | --- | --- | --- |
@@ -28,6 +29,7 @@
 //! | `own_rights` | whether a user's own ServiceAccount may patch pods without dkron-ha | no |
 //! | [`services`] | a cluster's Services, and checks of a user's own headless Service | no |
 //! | [`budget`] | a cluster's PodDisruptionBudget | no |
+//! | `takeover` | hands a Service or a budget over to the user who has applied it | no |
 //! | `backup_access` | which `ServiceAccount`s may access the job backup | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
@@ -54,6 +56,7 @@ mod queue;
 mod read;
 mod reader;
 mod run;
+mod takeover;
 mod watches;
 
 pub use act::api_resource;

@@ -9,6 +9,7 @@ use k8s_openapi::api::rbac::v1::RoleBinding;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
 
+use super::takeover::is_taken_over;
 use crate::common::k8s::metadata::MetadataExt;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{label, object};
@@ -37,7 +38,7 @@ pub struct ObservedState {
     pub other_pods: Vec<Pod>,
     /// The managed Services, and those of users that have the name of one that a cluster needs.
     pub services: Vec<Service>,
-    /// The managed `PodDisruptionBudget`s, and those of users that have a cluster's name or select its pods.
+    /// The managed `PodDisruptionBudget`s, and those of users that have the name of one or select a cluster's pods.
     pub budgets: Vec<PodDisruptionBudget>,
     /// The managed `RoleBinding`s, those of users that have one of their names, and one for the account `default`.
     pub role_bindings: Vec<RoleBinding>,
@@ -69,8 +70,13 @@ pub fn find_by_name<'a, K: Resource>(objects: &'a [K], name: &str) -> Option<&'a
 }
 
 /// Whether an object has the controller's `app.kubernetes.io/managed-by` label.
-pub fn is_managed(resource: &impl Resource) -> bool {
+pub fn has_managed_label(resource: &impl Resource) -> bool {
     resource.labels().get(label::MANAGED_BY).is_some_and(|manager| manager == object::CONTROLLER)
+}
+
+/// Whether the controller has created an object, and no user has taken it over.
+pub fn is_managed(resource: &impl Resource<DynamicType = ()>) -> bool {
+    has_managed_label(resource) && !is_taken_over(resource)
 }
 
 /// The ServiceAccount that a StatefulSet's pod template names.

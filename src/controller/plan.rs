@@ -12,7 +12,7 @@ use super::cluster::{Cluster, find_clusters, headless_service_name};
 use super::diff::is_up_to_date;
 use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, template_account};
 use super::rollout::Replacement;
-use super::{accounts, backup_access, budget, services};
+use super::{accounts, backup_access, budget, services, takeover};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -22,8 +22,12 @@ use crate::install;
 /// The changes that one reconcile makes. They are executed in the order of the fields.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
+    /// Merge patches that hand objects over to the users who have applied them.
+    pub release: Vec<Value>,
     /// The desired state of objects that are missing or out of date, for server-side apply.
     pub apply: Vec<Value>,
+    /// Objects to delete only if every apply has succeeded, because one of those replaces them.
+    pub superseded: Vec<Value>,
     /// The Secret for the job backup, to be created unless it exists. The controller has no permission to read Secrets,
     /// so planning cannot tell whether it does.
     pub backup_secret: Option<Value>,
@@ -76,13 +80,16 @@ impl PlannedEvent {
 /// `dkron-ha.io/injection=enabled` nor any injected workloads, unless a remaining StatefulSet still uses them.
 pub fn plan(observed: &ObservedState) -> Plan {
     let mut plan = Plan::default();
+    plan.release.extend(observed.services.iter().filter_map(takeover::release_service));
+    plan.release.extend(observed.budgets.iter().filter_map(takeover::release));
     if !observed.opted_in && !observed.has_injected_workloads() {
         plan.clean_up(observed);
         return plan;
     }
     plan.ensure_accounts(observed);
-    for cluster in &find_clusters(observed) {
-        plan.ensure_cluster_objects(observed, cluster);
+    let clusters = find_clusters(observed);
+    for cluster in &clusters {
+        plan.ensure_cluster_objects(observed, cluster, &clusters);
     }
     plan.ensure_backup_access(observed);
     for set in &observed.sets {
@@ -102,7 +109,11 @@ impl Plan {
     /// controller. `existing` lists the namespace's objects of the same kind as `desired`.
     ///
     /// If the object does not exist yet, returns its kind and name for the `Created` Event.
-    fn ensure<K: Resource + Serialize>(&mut self, existing: &[K], mut desired: Value) -> Option<String> {
+    fn ensure<K: Resource<DynamicType = ()> + Serialize>(
+        &mut self,
+        existing: &[K],
+        mut desired: Value,
+    ) -> Option<String> {
         let kind = desired["kind"].as_str()?;
         let name = desired["metadata"]["name"].as_str()?;
         let current = find_by_name(existing, name);
@@ -118,7 +129,10 @@ impl Plan {
     }
 
     /// Plans to delete those of `objects` that the controller manages.
-    fn delete_managed<'a, K: Resource + Serialize + 'a>(&mut self, objects: impl IntoIterator<Item = &'a K>) {
+    fn delete_managed<'a, K: Resource<DynamicType = ()> + Serialize + 'a>(
+        &mut self,
+        objects: impl IntoIterator<Item = &'a K>,
+    ) {
         self.delete.extend(objects.into_iter().filter(|object| is_managed(*object)).map(to_json));
     }
 
@@ -153,15 +167,30 @@ impl Plan {
 
     /// Plans a cluster's Services and PodDisruptionBudget, and one Event that lists those of them that did not exist
     /// before.
-    fn ensure_cluster_objects(&mut self, observed: &ObservedState, cluster: &Cluster) {
+    fn ensure_cluster_objects(&mut self, observed: &ObservedState, cluster: &Cluster, clusters: &[Cluster]) {
         let mut created = Vec::new();
-        created.extend(self.ensure_headless_service(observed, cluster));
-        created.extend(self.ensure(&observed.services, services::leader_service(&observed.namespace, cluster)));
+        if self.claim_service(observed, &cluster.service_name, cluster, clusters) {
+            created.extend(self.ensure_headless_service(observed, cluster));
+        }
+        let leader_name = services::leader_service_name(&cluster.name);
+        if leader_name != cluster.service_name && self.claim_service(observed, &leader_name, cluster, clusters) {
+            created.extend(self.ensure(&observed.services, services::leader_service(&observed.namespace, cluster)));
+        }
         created.extend(self.ensure_budget(observed, cluster));
         if !created.is_empty() {
             let note = format!("created {}", created.join(", "));
             self.events.push(PlannedEvent::normal(cluster.event_target.clone(), "Created", note));
         }
+    }
+
+    /// Returns whether the Service `name` is this cluster's, and plans a warning if it is not.
+    fn claim_service(&mut self, observed: &ObservedState, name: &str, cluster: &Cluster, clusters: &[Cluster]) -> bool {
+        let Some(owner) = services::find_other_owner(name, cluster, clusters, &observed.services) else { return true };
+        let detail = format!("the Service {name} belongs to the cluster {}; each cluster needs its own", owner.name);
+        let note = JobError::new(diagnostics::SERVICE_SHARED, detail).to_string();
+        let warning = PlannedEvent::warning(cluster.event_target.clone(), "ServiceShared", note);
+        self.events.push(PlannedEvent { related: Some(owner.event_target.clone()), ..warning });
+        false
     }
 
     /// Plans to apply the cluster's headless Service. If a user has created a Service with that name, it is never
@@ -183,13 +212,20 @@ impl Plan {
     /// Plans a cluster's PodDisruptionBudget. If another budget selects the same pods, the controller's budget is
     /// deleted instead, because Kubernetes refuses to evict a pod that two budgets select.
     fn ensure_budget(&mut self, observed: &ObservedState, cluster: &Cluster) -> Option<String> {
-        let managed = find_by_name(&observed.budgets, &cluster.name).filter(|budget| is_managed(*budget));
-        let mut others = observed.budgets.iter().filter(|budget| Some(*budget) != managed);
+        let managed = |name: &str| find_by_name(&observed.budgets, name).filter(|budget| is_managed(*budget));
+        let (current, with_old_name) = (managed(&budget::name(&cluster.name)), managed(&cluster.name));
+        let mut others = observed.budgets.iter().filter(|budget| ![current, with_old_name].contains(&Some(*budget)));
         if others.any(|other| budget::selects(other, &cluster.pod_labels)) {
-            self.delete_managed(managed);
+            self.delete_managed(current.into_iter().chain(with_old_name));
             return None;
         }
-        self.ensure(&observed.budgets, budget::desired_budget(&observed.namespace, cluster))
+        let created = self.ensure(&observed.budgets, budget::desired_budget(&observed.namespace, cluster));
+        if created.is_some() {
+            self.superseded.extend(with_old_name.map(to_json));
+        } else {
+            self.delete_managed(current.and(with_old_name));
+        }
+        created
     }
 
     /// Plans the Secret that stores the job backup, and the `RoleBinding` that grants access to that Secret. The

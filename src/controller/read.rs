@@ -15,7 +15,7 @@ use kube::core::Selector;
 use kube::{Api, Client, ResourceExt as _};
 
 use super::cluster::{find_clusters, headless_service_name};
-use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, template_account};
+use super::observed::{ObservedState, UninjectedSet, find_by_name, has_managed_label, is_managed, template_account};
 use super::own_rights::{self, Grant};
 use super::reader::{ReadError, Reader, named};
 use super::rollout::is_leader_last;
@@ -140,13 +140,14 @@ async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedSt
     }
     let mut covered = BTreeSet::new();
     let is_needed = |other: &PodDisruptionBudget| {
-        if is_managed(other) {
+        if has_managed_label(other) {
             return true;
         }
         let covered_before = covered.len();
         let selected = clusters.iter().filter(|cluster| budget::selects(other, &cluster.pod_labels));
         covered.extend(selected.map(|cluster| &cluster.name));
-        covered.len() > covered_before || clusters.iter().any(|cluster| cluster.name == other.metadata.name())
+        covered.len() > covered_before
+            || clusters.iter().any(|cluster| budget::name(&cluster.name) == other.metadata.name())
     };
     observed.budgets = reader.list(&ListParams::default(), is_needed).await?;
     Ok(())

@@ -7,7 +7,7 @@ use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
 use super::failure::Failure;
-use super::observed::find_by_name;
+use super::observed::{find_by_name, has_managed_label};
 use crate::common::k8s::list::{self, MAX_OBJECT_BYTES, Measured};
 
 /// The limit for all objects that one reconcile keeps. An object that was too large to be parsed completely exceeds it
@@ -75,7 +75,10 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<K>, ReadError> {
         let mut kept = Vec::new();
         let keep_if_needed = |Measured::<K> { mut object, bytes }| {
-            object.meta_mut().managed_fields = None;
+            // On the controller's own objects, they show whether a user has taken one over.
+            if !has_managed_label(&object) {
+                object.meta_mut().managed_fields = None;
+            }
             if is_needed(&object) {
                 self.kept_bytes += bytes;
                 kept.push(object);

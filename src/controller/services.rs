@@ -1,11 +1,33 @@
-//! Builds the headless Service and the leader Service of a dkron cluster, and checks a user's own headless Service.
-//! Does no I/O.
+//! Builds the headless Service and the leader Service of a dkron cluster, decides which cluster has a name that several
+//! need, and checks a user's own headless Service. Does no I/O.
+
+use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::Service;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, ServerPorts};
+use super::observed::find_by_name;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{label, port};
+
+/// The ports of the headless Service. The leader Service has the first two.
+pub const PORT_NAMES: [&str; 5] = ["http", "rpc", "tcp-serf", "udp-serf", "tcp-wrapper"];
+
+/// Returns another cluster that has the Service `name`, which `cluster` needs too. A Service stays with the cluster for
+/// which it was created. Otherwise the oldest cluster has it.
+pub fn find_other_owner<'a>(
+    name: &str,
+    cluster: &Cluster,
+    clusters: &'a [Cluster],
+    services: &[Service],
+) -> Option<&'a Cluster> {
+    let created_for = find_by_name(services, name).and_then(|service| service.metadata.label(label::CLUSTER));
+    let claimants =
+        clusters.iter().filter(|other| other.service_name == name || leader_service_name(&other.name) == name);
+    let owner = claimants.min_by_key(|other| (Some(&*other.name) != created_for, &other.created_at, &other.name));
+    owner.filter(|owner| owner.name != cluster.name)
+}
 
 /// The name of the Service that routes to a cluster's Raft leader.
 pub fn leader_service_name(cluster: &str) -> String {
@@ -20,7 +42,7 @@ pub fn headless_service(namespace: &str, cluster: &Cluster) -> Value {
         "clusterIP": "None",
         "publishNotReadyAddresses": true,
         "selector": { (label::SERVER_OF): cluster.name },
-        "ports": headless_ports(cluster.ports),
+        "ports": headless_ports(&cluster.all_ports),
     });
     service
 }
@@ -42,14 +64,17 @@ pub fn leader_service(namespace: &str, cluster: &Cluster) -> Value {
 }
 
 /// A headless Service translates no port. A service mesh only routes traffic between the pods on the ports that it lists.
-fn headless_ports(ServerPorts { http, rpc, serf, wrapper }: ServerPorts) -> [Value; 5] {
-    [
-        service_port("http", http, http, "TCP"),
-        service_port("rpc", rpc, rpc, "TCP"),
-        service_port("tcp-serf", serf, serf, "TCP"),
-        service_port("udp-serf", serf, serf, "UDP"),
-        service_port("tcp-wrapper", wrapper, wrapper, "TCP"),
-    ]
+fn headless_ports(all_ports: &BTreeSet<ServerPorts>) -> Vec<Value> {
+    let mut listed = BTreeSet::new();
+    let mut ports = Vec::new();
+    for (index, &ServerPorts { http, rpc, serf, wrapper }) in all_ports.iter().enumerate() {
+        for (name, port) in PORT_NAMES.into_iter().zip([http, rpc, serf, serf, wrapper]) {
+            let protocol = if name.starts_with("udp") { "UDP" } else { "TCP" };
+            let name = if index == 0 { name.to_owned() } else { format!("{name}-{port}") };
+            ports.extend(listed.insert((port, protocol)).then(|| service_port(&name, port, port, protocol)));
+        }
+    }
+    ports
 }
 
 /// Clients always use dkron's default ports, whichever the servers listen on.

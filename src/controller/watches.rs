@@ -1,4 +1,4 @@
-//! Watches the namespaces, and the metadata of the objects in them that concern dkron-ha. A change to any of them
+//! Watches the namespaces, and the objects in them that concern dkron-ha. A change to any of them
 //! queues its namespace.
 
 use std::cmp::Reverse;
@@ -15,6 +15,7 @@ use kube::runtime::watcher::Event;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use tokio::sync::Notify;
 
+use super::observed::has_managed_label;
 use super::queue::{Priority, Queue};
 use crate::common::clock;
 use crate::common::k8s::cache::Cache;
@@ -66,7 +67,7 @@ impl Watches {
             self.watch_objects::<ServiceAccount>(client, &managed),
             self.watch_objects::<RoleBinding>(client, &managed),
             self.watch_objects::<Service>(client, &managed),
-            self.watch_objects::<PodDisruptionBudget>(client, &managed),
+            watch_forever(Api::all(client.clone()), ListParams::default(), |event| self.on_budget_event(event)),
         );
     }
 
@@ -108,12 +109,30 @@ impl Watches {
     where
         K: Resource<DynamicType = ()> + Clone,
     {
-        let on_event = |event: &Event<PartialObjectMeta<K>>| match event {
+        let on_event = |event: &Event<PartialObjectMeta<K>>| self.on_object_event(event);
+        watch_forever(Api::all(client.clone()), ListParams::default().labels(labels), on_event).await;
+    }
+
+    fn on_object_event(&self, event: &Event<impl Resource>) {
+        match event {
             Event::Init | Event::InitDone => {}
             Event::InitApply(object) => self.track(object, Priority::Listed(Reverse(resource_version(object)))),
             Event::Apply(object) | Event::Delete(object) => self.track(object, Priority::Urgent),
-        };
-        watch_forever(Api::all(client.clone()), ListParams::default().labels(labels), on_event).await;
+        }
+    }
+
+    /// The users' budgets are watched too, because no pod can be evicted while both theirs and ours select it.
+    fn on_budget_event(&self, event: &Event<PodDisruptionBudget>) {
+        let (Event::InitApply(budget) | Event::Apply(budget) | Event::Delete(budget)) = event else { return };
+        // Most events only report a new status.
+        let has_new_spec =
+            budget.status.as_ref().and_then(|status| status.observed_generation) != budget.metadata.generation;
+        if has_managed_label(budget) {
+            self.on_object_event(event);
+        } else if has_new_spec || matches!(event, Event::Delete(_)) {
+            let namespace = self.namespace_to_reconcile(budget.metadata.namespace.as_deref().unwrap_or_default());
+            namespace.inspect(|namespace| self.request(&namespace.name, Priority::Urgent));
+        }
     }
 
     fn track(&self, object: &impl Resource, priority: Priority) {

@@ -22,7 +22,16 @@ pub struct Cluster {
     pub jobs: JobsReport,
     /// The end of the output of some failing jobs, by name. Only the CLI reads it, because it may contain secrets.
     pub last_errors: BTreeMap<String, String>,
+    /// Only the CLI can read Services. The controller writes the Event about it.
+    pub shared_service: Option<SharedService>,
     pub now: Timestamp,
+}
+
+/// The StatefulSet's `serviceName`, if that Service belongs to another cluster.
+#[derive(Debug)]
+pub struct SharedService {
+    pub name: String,
+    pub owner: String,
 }
 
 /// The number of a StatefulSet's pods, whether or not they are injected.

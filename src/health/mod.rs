@@ -21,7 +21,7 @@ mod servers;
 #[cfg(test)]
 mod tests;
 
-pub use cluster::{Agent, Cluster, JobsReport, Replicas, Server};
+pub use cluster::{Agent, Cluster, JobsReport, Replicas, Server, SharedService};
 pub use finding::{Finding, Severity};
 pub use observe::{Wrappers, observe_agents, observe_servers};
 pub use pod::PodSummary;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::SignedDuration;
 
-use super::cluster::{Cluster, Server};
+use super::cluster::{Cluster, Server, SharedService};
 use super::finding::Finding;
 use super::finding::Severity::{Error, Unknown, Warning};
 use crate::common::diagnostics::{
-    API_ON_LOOPBACK, DATA_NOT_ON_VOLUME, NO_SCHEDULER, RUNS_NOT_CHECKED, SCALED_TO_ZERO, SETTINGS_DIFFER,
-    SEVERAL_LEADERS,
+    API_ON_LOOPBACK, DATA_NOT_ON_VOLUME, NO_SCHEDULER, RUNS_NOT_CHECKED, SCALED_TO_ZERO, SERVICE_SHARED,
+    SETTINGS_DIFFER, SEVERAL_LEADERS,
 };
 use crate::common::names::label;
 use crate::common::protocol::diagnosis::DkronSettings;
@@ -90,6 +90,11 @@ pub(super) fn check_settings(cluster: &Cluster) -> Vec<Finding> {
         let problem = format!("the jobs of {affected} are not stored on the persistent volume at {volume}");
         let fix = format!("set --data-dir={volume}");
         findings.push(Finding::new(Warning, DATA_NOT_ON_VOLUME, problem, fix).about(affected));
+    }
+    if let Some(SharedService { name, owner }) = &cluster.shared_service {
+        let problem = format!("the Service {name} belongs to the cluster {owner}, so agents that join it end up there");
+        let fix = format!("create the StatefulSet {} again with a serviceName of its own", cluster.name);
+        findings.push(Finding::new(Warning, SERVICE_SHARED, problem, fix));
     }
     findings
 }

@@ -305,6 +305,18 @@ impl SetInjection<'_, '_> {
         self.edit.merge_map(&template_metadata.annotations, &path, "annotations", &annotations);
     }
 
+    fn find_shared_service(&self) -> Option<Warning> {
+        let Object { metadata, spec, .. } = self.request.object;
+        let named = spec.service_name.non_empty_string();
+        let service = named.as_deref().or(self.workload.options.service.as_deref()).unwrap_or(&metadata.name);
+        let KnownClusters::Found(known) = self.engine.clusters.lookup(self.request.namespace, None) else {
+            return None;
+        };
+        let other = known.iter().find(|other| other.service == service && other.name != *metadata.name)?;
+        let text = format!("choose another serviceName; agents that join {service} reach the cluster {}", other.name);
+        Some(Warning::new(diagnostics::SERVICE_SHARED, text))
+    }
+
     /// Assigns the ServiceAccount, writes or preserves the annotation `dkron-ha.io/status`, and returns the verdict.
     /// Only the first injection produces warnings, except that every update warns about dkron's settings and about a
     /// missing job backup.
@@ -331,6 +343,7 @@ impl SetInjection<'_, '_> {
             let is_update = self.injected_template.is_some();
             let is_reported = |token: &SharedToken| !was_injected || (is_update && *token != SharedToken::Allowed);
             warnings.extend(shared_token.filter(is_reported).map(SharedToken::warning));
+            warnings.extend(self.find_shared_service().filter(|_| !is_update));
             if !was_injected || is_update {
                 warnings.extend(self.workload.setting_warnings());
             }

@@ -191,9 +191,13 @@ impl NamespaceSnapshot<'_> {
     /// and the one that routes to the Raft leader. Also checks that the headless Service is configured correctly.
     fn check_services(&self, observed: &ObservedState) -> Findings {
         let mut faults = Vec::new();
-        for cluster in find_clusters(observed) {
+        let clusters = find_clusters(observed);
+        for cluster in &clusters {
             for name in [&cluster.service_name, &services::leader_service_name(&cluster.name)] {
-                match find_by_name(self.services.as_ref()?, name) {
+                let existing = self.services.as_ref()?;
+                match find_by_name(existing, name) {
+                    // The cluster's own findings say so.
+                    Some(_) if services::find_other_owner(name, cluster, &clusters, existing).is_some() => {}
                     None => {
                         let fix = "make sure that the dkron-ha controller is running, or create the Service yourself";
                         faults.push(Fault::new(
@@ -204,7 +208,7 @@ impl NamespaceSnapshot<'_> {
                     }
                     Some(service) if *name == cluster.service_name => {
                         let fix = format!("kubectl -n {} edit service {name}", self.name);
-                        for problem in services::find_problems(service, &cluster) {
+                        for problem in services::find_problems(service, cluster) {
                             faults.push(Fault::new(
                                 diagnostics::SERVICE_MISCONFIGURED,
                                 format!("Service {name}: {problem}"),

@@ -1,5 +1,7 @@
 //! Tests of the changes that the controller plans for a namespace. Rollouts have their own tests.
 
+mod at_rest;
+
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -104,7 +106,7 @@ fn ignores_a_namespace_that_is_not_opted_in() {
 #[test]
 fn creates_services_and_a_budget_owned_by_the_stateful_set() {
     let plan = plan(&namespace_with_servers());
-    let cluster_objects = ["Service/peers", "Service/dkron-leader", "PodDisruptionBudget/dkron"];
+    let cluster_objects = ["Service/peers", "Service/dkron-leader", "PodDisruptionBudget/dkron.dkron-ha"];
     assert_eq!(applied(&plan), [&ACCOUNT_OBJECTS[..], &cluster_objects].concat());
     for object in cluster_objects {
         let (kind, name) = object.split_once('/').unwrap();
@@ -118,7 +120,7 @@ fn creates_services_and_a_budget_owned_by_the_stateful_set() {
     let leader = &expect_applied(&plan, "Service", "dkron-leader")["spec"];
     assert_eq!(leader["selector"], json!({ (label::CLUSTER): "dkron", (label::LEADER): "true" }));
     assert_eq!(leader["publishNotReadyAddresses"], true, "the leader Service must ignore readiness");
-    let note = "created Service peers, Service dkron-leader, PodDisruptionBudget dkron";
+    let note = "created Service peers, Service dkron-leader, PodDisruptionBudget dkron.dkron-ha";
     let events: Vec<_> = plan.events.iter().map(|event| (event.reason, event.is_warning, &*event.note)).collect();
     assert_eq!(events, [("Created", false, note)]);
 }
@@ -127,7 +129,7 @@ fn creates_services_and_a_budget_owned_by_the_stateful_set() {
 fn updates_existing_objects_without_a_created_event() {
     let mut observed = namespace_with_servers();
     observed.services = vec![managed_object("peers", &json!({})), managed_object("dkron-leader", &json!({}))];
-    observed.budgets = vec![managed_object("dkron", &json!({}))];
+    observed.budgets = vec![managed_object("dkron.dkron-ha", &json!({}))];
     let plan = plan(&observed);
     assert_eq!(applied(&plan).len(), 7);
     assert!(plan.events.is_empty(), "{plan:?}");
@@ -192,7 +194,7 @@ fn leaves_user_objects_alone() {
     observed.services = vec![user_object("peers", &headless), user_object("dkron-leader", &json!({}))];
     observed.service_accounts = vec![user_object(object::SERVER_ACCOUNT, &Value::Null)];
     let plan = plan(&observed);
-    assert_eq!(applied(&plan), [&ACCOUNT_OBJECTS[1..], &["PodDisruptionBudget/dkron"]].concat());
+    assert_eq!(applied(&plan), [&ACCOUNT_OBJECTS[1..], &["PodDisruptionBudget/dkron.dkron-ha"]].concat());
     assert!(plan.events.iter().all(|event| !event.is_warning), "{plan:?}");
 }
 
@@ -218,15 +220,15 @@ fn deletes_the_managed_budget_when_a_user_budget_selects_the_servers() {
         |name: &str, selector: &Value| -> PodDisruptionBudget { user_object(name, &json!({ "selector": selector })) };
     let mut observed = namespace_with_servers();
     observed.budgets = vec![user_budget("unrelated", &json!({ "matchLabels": { "app": "other" } }))];
-    expect_applied(&plan(&observed), "PodDisruptionBudget", "dkron");
+    expect_applied(&plan(&observed), "PodDisruptionBudget", "dkron.dkron-ha");
 
     let any_app = json!({ "matchExpressions": [{ "key": "app", "operator": "Exists" }] });
     observed.budgets.push(user_budget("overlapping", &any_app));
     let servers = json!({ "matchLabels": { (label::SERVER_OF): "dkron" } });
-    observed.budgets.push(managed_object("dkron", &json!({ "selector": servers })));
+    observed.budgets.push(managed_object("dkron.dkron-ha", &json!({ "selector": servers })));
     let plan = plan(&observed);
     assert!(!applied(&plan).iter().any(|name| name.starts_with("PodDisruptionBudget")), "{plan:?}");
-    assert_eq!(deleted(&plan), ["PodDisruptionBudget/dkron"]);
+    assert_eq!(deleted(&plan), ["PodDisruptionBudget/dkron.dkron-ha"]);
 }
 
 #[test]
@@ -236,7 +238,7 @@ fn creates_objects_without_an_owner_for_bare_servers() {
     let plan = plan(&observed);
     assert!(expect_applied(&plan, "Service", "solo")["metadata"].get("ownerReferences").is_none());
     expect_applied(&plan, "Service", "solo-leader");
-    expect_applied(&plan, "PodDisruptionBudget", "solo");
+    expect_applied(&plan, "PodDisruptionBudget", "solo.dkron-ha");
     assert_eq!(plan.events[0].regarding.kind.as_deref(), Some("Pod"));
 }
 
@@ -246,7 +248,7 @@ fn creates_objects_without_an_owner_for_bare_servers() {
 fn uses_min_available_in_the_budget_of_bare_servers() {
     let budget_spec = |pods: &[Value]| {
         let observed = ObservedState { pods: pods.iter().cloned().map(from_json).collect(), ..empty_namespace(true) };
-        expect_applied(&plan(&observed), "PodDisruptionBudget", "solo")["spec"].clone()
+        expect_applied(&plan(&observed), "PodDisruptionBudget", "solo.dkron-ha")["spec"].clone()
     };
     let server = |ordinal: u32| {
         let mut pod = bare_server(object::SERVER_ACCOUNT);
@@ -336,4 +338,67 @@ fn the_services_target_the_ports_that_the_servers_use() {
     };
     assert_eq!(ports("solo-leader"), ["8080:9080", "6868:6969"]);
     assert_eq!(ports("solo"), ["9080:9080", "6969:6969", "7946:7946", "7946:7946", "8947:8947"]);
+}
+
+#[test]
+fn the_leader_service_follows_the_leaders_ports_and_the_headless_one_lists_all() {
+    let ports = |leader: usize, service| -> Vec<String> {
+        let mut pods = [bare_server(object::SERVER_ACCOUNT), bare_server(object::SERVER_ACCOUNT)];
+        pods[1]["spec"]["containers"] =
+            json!([{"name": "dkron", "env": [{"name": "DKRON_HA_DKRON_PORT", "value": "8090"}]}]);
+        pods[leader]["metadata"]["labels"][label::LEADER] = json!("true");
+        let plan = plan(&ObservedState { pods: pods.map(from_json).into(), ..empty_namespace(true) });
+        let ports = expect_applied(&plan, "Service", service)["spec"]["ports"].as_array().unwrap().iter();
+        ports.map(|port| format!("{}:{}", port["name"].as_str().unwrap(), port["targetPort"])).collect()
+    };
+    assert_eq!(ports(0, "solo-leader"), ["http:8080", "rpc:6868"]);
+    assert_eq!(ports(1, "solo-leader"), ["http:8090", "rpc:6868"]);
+    assert_eq!(
+        ports(1, "solo"),
+        ["http:8080", "rpc:6868", "tcp-serf:8946", "udp-serf:8946", "tcp-wrapper:8947", "http-8090:8090"]
+    );
+}
+
+#[test]
+fn the_budget_of_an_earlier_release_is_only_deleted_once_its_successor_exists() {
+    let servers = json!({ "selector": { "matchLabels": { (label::SERVER_OF): "dkron" } } });
+    let mut observed = ObservedState { budgets: vec![managed_object("dkron", &servers)], ..namespace_with_servers() };
+    let first = plan(&observed);
+    assert!(first.delete.is_empty() && kind_and_name(&first.superseded[0]) == "PodDisruptionBudget/dkron", "{first:?}");
+    store(&mut observed, first.apply);
+    assert_eq!(deleted(&plan(&observed)), ["PodDisruptionBudget/dkron"]);
+}
+
+#[test]
+fn a_shared_service_stays_with_its_cluster_and_the_other_gets_a_warning() {
+    let mut observed = namespace_with_servers();
+    let objects = plan(&observed).apply;
+    store(&mut observed, objects);
+    let copy = to_json(&observed.sets[0]).to_string().replace(r#""dkron""#, r#""blue""#);
+    observed.sets.push(serde_json::from_str(&copy).unwrap());
+    let plan = plan(&observed);
+    assert_eq!(applied(&plan), ["Service/blue-leader", "PodDisruptionBudget/blue.dkron-ha"]);
+    let warnings = plan.events.iter().filter(|event| event.is_warning);
+    let warnings: Vec<_> = warnings.map(|event| (event.reason, event.regarding.name.as_deref())).collect();
+    assert_eq!(warnings, [("ServiceShared", Some("blue"))]);
+}
+
+#[test]
+fn releases_a_service_that_a_user_has_applied_without_breaking_it() {
+    let spec_after_release = |manifest: Value, merged: Value| {
+        let mut service = expect_applied(&plan(&namespace_with_servers()), "Service", "peers").clone();
+        let annotations = json!({ "kubectl.kubernetes.io/last-applied-configuration": manifest.to_string() });
+        json_patch::merge(&mut service, &json!({ "metadata": { "annotations": annotations }, "spec": merged }));
+        let plan = plan(&ObservedState { services: vec![from_json(service.clone())], ..namespace_with_servers() });
+        assert!(!applied(&plan).contains(&"Service/peers".into()));
+        json_patch::merge(&mut service, plan.release.first()?);
+        assert_eq!([&service["metadata"]["labels"], &service["metadata"]["ownerReferences"]], [&json!({}), &json!([])]);
+        Some((service["spec"]["selector"].clone(), service["spec"]["ports"].as_array()?.len()))
+    };
+    let manifest = || json!({ "spec": { "selector": { "app": "x" }, "ports": [{ "port": 8080 }] } });
+    assert_eq!(spec_after_release(manifest(), json!({ "selector": { "app": "x" } })), Some((json!({ "app": "x" }), 1)));
+    let reverted = spec_after_release(manifest(), json!({}));
+    assert_eq!(reverted, Some((json!({ (label::SERVER_OF): "dkron" }), 1)), "it must still select the servers");
+    let with_our_label = json!({ "metadata": { "labels": { (label::MANAGED_BY): object::CONTROLLER } } });
+    assert_eq!(spec_after_release(with_our_label, json!({})), None);
 }

@@ -84,8 +84,12 @@ impl Cluster {
     /// Helm, connected to the second control plane, on which dkron-ha is not installed. If Helm was not built,
     /// [`crate::main`] skips the scenarios that test the chart.
     pub fn helm(&self) -> Result<Helm> {
+        self.helm_for(self.bare_control_plane()?.kubectl())
+    }
+
+    pub fn helm_for(&self, kubectl: &Kubectl) -> Result<Helm> {
         let program = Assets::in_directory(&self.assets_dir)?.helm.context("helm is not in KUBE_ASSETS")?;
-        Ok(Helm::new(program, self.bare_control_plane()?.kubectl()))
+        Ok(Helm::new(program, kubectl))
     }
 
     /// The directory with the Kubernetes programs.

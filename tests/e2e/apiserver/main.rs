@@ -74,7 +74,7 @@ fn main() -> ExitCode {
     };
     let has_helm = assets_dir.join("helm").is_file();
     if !has_helm && !arguments.list {
-        println!("SKIPPED: chart scenarios: helm is not in KUBE_ASSETS");
+        println!("SKIPPED: chart scenarios and own_objects::win_with_helm: helm is not in KUBE_ASSETS");
     }
     let can_upgrade = has_helm && scenarios::previous_release::is_available();
     if !can_upgrade && !arguments.list {
@@ -86,7 +86,8 @@ fn main() -> ExitCode {
         let suite = Arc::clone(&suite);
         Trial::test(name, move || suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
             .with_ignored_flag(
-                (name.starts_with("chart::") && !has_helm) || (name.starts_with("previous_release::") && !can_upgrade),
+                ((name.starts_with("chart::") || name.ends_with("with_helm")) && !has_helm)
+                    || (name.starts_with("previous_release::") && !can_upgrade),
             )
     };
     let trials = scenarios::ALL.iter().map(trial).chain([benchmark]);

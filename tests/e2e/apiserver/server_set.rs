@@ -33,6 +33,8 @@ pub const SERVER_COUNT: usize = 3;
 /// The StatefulSet, with the local processes and mocks that take the place of its containers.
 pub struct ServerSet<'c> {
     cluster: &'c Cluster,
+    /// The servers' ServiceAccount.
+    account: &'static str,
     pub namespace: Namespace,
     /// Every sidecar reaches the API server through this proxy.
     pub proxy: FaultProxy,
@@ -72,8 +74,21 @@ impl<'c> ServerSet<'c> {
     /// Applies the StatefulSet in a new namespace, waits for its pods, and starts their sidecars. There is no leader
     /// yet, so this returns once every pod's leader label is `false`.
     pub fn start(cluster: &'c Cluster, namespace_prefix: &str) -> Result<Self> {
+        Self::start_with_account(cluster, namespace_prefix, SERVER_ACCOUNT)
+    }
+
+    pub fn start_with_account(cluster: &'c Cluster, namespace_prefix: &str, account: &'static str) -> Result<Self> {
         let namespace = cluster.new_opted_in_namespace(namespace_prefix)?;
-        namespace.apply(SERVERS)?;
+        let mut manifest = SERVERS.to_owned();
+        if account != SERVER_ACCOUNT {
+            namespace.run(&["create", "serviceaccount", account])?;
+            let (role, subject) =
+                (format!("--clusterrole={SERVER_ACCOUNT}"), format!("--serviceaccount={}:{account}", namespace.name));
+            namespace.run(&["create", "rolebinding", account, &role, &subject])?;
+            manifest = manifest
+                .replace("      containers:", &format!("      serviceAccountName: {account}\n      containers:"));
+        }
+        namespace.apply(&manifest)?;
         namespace.wait_for_pods("dkron", SERVER_COUNT)?;
         let config = namespace.kubectl.config()?;
         let url = config["clusters"][0]["cluster"]["server"].as_str().context("the kubeconfig has no server")?;
@@ -83,7 +98,8 @@ impl<'c> ServerSet<'c> {
         let leader = Arc::default();
         let members =
             (0..SERVER_COUNT).map(|ordinal| start_mocks(&namespace.name, ordinal, &leader)).collect::<Result<_>>()?;
-        let mut servers = Self { cluster, namespace, proxy: FaultProxy::start(api_server)?, labels, members, leader };
+        let mut servers =
+            Self { cluster, account, namespace, proxy: FaultProxy::start(api_server)?, labels, members, leader };
         for ordinal in 0..SERVER_COUNT {
             servers.start_sidecar(ordinal)?;
         }
@@ -128,7 +144,7 @@ impl<'c> ServerSet<'c> {
 
     /// Writes a new token for the servers' ServiceAccount into `directory`. `flags` go to `kubectl create token`.
     pub fn write_token(&self, directory: &Path, flags: &[&str]) -> Result<()> {
-        let arguments = [&["create", "token", SERVER_ACCOUNT, "--duration=1h"], flags].concat();
+        let arguments = [&["create", "token", self.account, "--duration=1h"], flags].concat();
         let token = self.namespace.run(&arguments)?.stdout;
         // Replace the file atomically, as the kubelet does, so that the sidecar never reads a partial token.
         let temp_file = directory.join("token.new");

@@ -27,6 +27,7 @@ mod report;
 mod scenarios;
 mod servers;
 mod shell;
+mod snapshot;
 mod suite;
 
 use std::process::ExitCode;
@@ -170,6 +171,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         "idle::cpu",
         "job_recovery::benchmark",
         "jobs::survives_a_slow_log_replay",
+        "neighbours::copy_of_production",
         "sizing::",
     ]
     .into_iter()

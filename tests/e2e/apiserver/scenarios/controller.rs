@@ -26,7 +26,7 @@ const NAMESPACE_OBJECTS: [(&str, &str); 4] = [
 
 /// The kind and name of each object that the controller creates for the StatefulSet in [`SERVERS`].
 const STATEFUL_SET_OBJECTS: [(&str, &str); 3] =
-    [("service", "dkron-peers"), ("service", "dkron-leader"), ("poddisruptionbudget", "dkron")];
+    [("service", "dkron-peers"), ("service", "dkron-leader"), ("poddisruptionbudget", "dkron.dkron-ha")];
 
 /// How long to wait before concluding that the controller will not act. It normally acts in less than a second.
 pub const QUIET_PERIOD: Duration = Duration::from_secs(3);
@@ -149,7 +149,7 @@ pub fn does_not_modify_user_objects(cluster: &Cluster) -> Result<()> {
     }
     ensure!(namespace.get("service", "dkron-peers")? == service_before, "the user's Service was changed");
     ensure!(
-        namespace.kubectl.find("poddisruptionbudget", &namespace.name, "dkron")?.is_none(),
+        namespace.kubectl.find("poddisruptionbudget", &namespace.name, "dkron.dkron-ha")?.is_none(),
         "the controller created a second PodDisruptionBudget for the same pods"
     );
     Ok(())
@@ -249,7 +249,7 @@ fn managed_objects() -> impl Iterator<Item = (&'static str, &'static str)> {
     NAMESPACE_OBJECTS.into_iter().chain(STATEFUL_SET_OBJECTS)
 }
 
-fn wait_for_all_managed(namespace: &Namespace) -> Result<()> {
+pub fn wait_for_all_managed(namespace: &Namespace) -> Result<()> {
     managed_objects().try_for_each(|(kind, name)| wait_for_managed(namespace, kind, name))
 }
 

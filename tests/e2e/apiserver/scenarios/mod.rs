@@ -24,6 +24,7 @@ mod metadata_updates;
 mod normalize;
 mod opt_in;
 mod opt_out;
+mod own_objects;
 mod permissions;
 pub mod previous_release;
 mod reapply;
@@ -85,6 +86,8 @@ scenarios! {
     rights::own_account_gains_only_the_label_and_annotation,
     rights::own_account_keeps_the_rights_from_its_owner,
     rights::policies_do_not_affect_other_users,
+    rights::pod_that_outlives_its_namespace_can_be_deleted,
+    rights::allowed_writes_cause_no_further_authorization,
     job_backup::only_sidecars_can_read_the_backup,
     job_backup::controller_cannot_create_other_secrets,
     stateful_set::injects_a_plain_set_and_its_pods,
@@ -97,6 +100,11 @@ scenarios! {
     controller::cleans_up_after_opt_out,
     controller::only_one_replica_holds_the_lease,
     controller::warns_once_about_a_set_created_before_opt_in,
+    own_objects::win_with_client_side_apply,
+    own_objects::win_with_server_side_apply,
+    own_objects::win_with_helm,
+    own_objects::budget_of_an_earlier_release_is_renamed,
+    own_objects::shared_service_stays_with_the_first_cluster,
     failing_namespace::is_logged_once_counted_and_retried,
     crowded::memory_does_not_depend_on_foreign_objects,
     crowded::namespace_over_the_limit_fails_alone_with_an_event,
@@ -140,6 +148,7 @@ scenarios! {
     corpus::webhook_and_inject_command_agree,
     sidecar::repairs_the_label_after_edits_pod_recreation_and_token_rotation,
     sidecar::clears_the_stale_label_of_a_killed_leader,
+    sidecar::labels_the_leader_despite_a_webhook_that_labels_pods,
     sidecar::desired_json_tracks_the_stateful_set,
     sidecar::handles_leader_changes_outages_idling_and_events,
     built_in_ca::replicas_that_start_together_share_one_ca,

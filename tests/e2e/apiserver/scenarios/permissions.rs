@@ -11,7 +11,9 @@ use dkron_ha::common::names::{annotation, injected, label, path};
 use test_support::kubernetes::command::Output;
 use test_support::wait::wait_until;
 
+use super::rights::{Verdict, client_of, dry_run};
 use super::samples::{SERVERS, server_pod};
+use crate::api::ApiRequest;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::find_named;
 use crate::namespace::Namespace;
@@ -48,6 +50,7 @@ pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) 
     let server = user_name(&namespace.name, SERVER_ACCOUNT);
     let server_rules = [
         on_all("pods", "get list watch patch"),
+        on_all("pods/status", "patch"),
         on_all("statefulsets.apps", "get list watch"),
         on_named("secrets", &[JOB_BACKUP_SECRET], "get update"),
         on_named("configmaps", &[MISSED_RUNS_CONFIG_MAP], "get create patch"),
@@ -142,6 +145,17 @@ pub fn sidecar_may_change_only_its_label_and_annotation(cluster: &Cluster) -> Re
         );
     }
     let set_leader_label = metadata_patch("labels", label::LEADER, "\"true\"");
+    let patch_status = |patch: &str| {
+        let path = format!("/api/v1/namespaces/{}/pods/x-0/status", namespace.name);
+        dry_run(
+            &client_of(cluster.kubectl(), &namespace.name, SERVER_ACCOUNT)?,
+            &ApiRequest::merge_patch(path, serde_json::from_str(patch)?),
+        )
+    };
+    ensure!(patch_status(&set_leader_label)? == Verdict::Allowed, "the label cannot be set through the status");
+    for patch in [r#"{"status":{"phase":"Failed"}}"#, r#"{"metadata":{"labels":{"app":"other"}}}"#] {
+        ensure!(patch_status(patch)? != Verdict::Allowed, "the patch {patch} of the status is allowed");
+    }
     let error = patch_pod_as(&namespace, AGENT_ACCOUNT, &set_leader_label, &[])?.expect_failure()?;
     ensure!(error.contains("Forbidden"), "the agent's patch failed, but not for lack of permission: {error}");
     // The admission policy that limits the sidecar's pod patches does not restrict other users.

@@ -6,6 +6,7 @@ pub mod config;
 mod machine;
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -117,6 +118,13 @@ impl Node {
     pub fn recover(&self, control_plane: &ControlPlane) -> Result<()> {
         let has_power = self.powered().is_some();
         if has_power { self.reconnect() } else { self.restore_power(control_plane) }
+    }
+
+    /// Makes the next pod on this node get `address`, if that is free.
+    pub fn offer_address(&self, address: Ipv4Addr) -> Result<()> {
+        let previous = Ipv4Addr::from_bits(address.to_bits() - 1);
+        fs::write(self.disk.join("addresses/tier/last_reserved_ip.0"), previous.to_string())
+            .context("steering host-local")
     }
 
     /// Partitions the node from the other nodes and the control plane.

@@ -15,11 +15,13 @@ mod job_recovery;
 mod job_runs;
 mod jobs;
 mod loaded_cluster;
+mod neighbours;
 mod nodes;
 mod on_call;
 mod outage;
 mod plain;
 mod policies;
+mod ports;
 mod pro;
 mod probes;
 mod production;
@@ -148,7 +150,7 @@ pub const MULTI_NODE: [(&str, Scenario); 11] = [
 
 /// Scenarios that run one at a time, because they have tight time limits or disrupt what other scenarios need. The
 /// order matters: the last one uninstalls dkron-ha.
-pub const EXCLUSIVE: [(&str, Scenario); 43] = [
+pub const EXCLUSIVE: [(&str, Scenario); 47] = [
     ("quick_start::works_as_written", quick_start::works_as_written),
     ("adoption::opts_in_a_stalled_cluster", adoption::opts_in_a_stalled_cluster),
     ("restart::recovers_from_pod_deletion", restart::recovers_from_pod_deletion),
@@ -158,6 +160,10 @@ pub const EXCLUSIVE: [(&str, Scenario); 43] = [
     ("job_runs::long_run_on_a_follower", job_runs::long_run_on_a_follower),
     ("job_runs::run_longer_than_the_grace_period", job_runs::run_longer_than_the_grace_period),
     ("job_runs::rolling_restarts_with_a_history", job_runs::rolling_restarts_with_a_history),
+    ("neighbours::copy_of_production", neighbours::copy_of_production),
+    ("neighbours::reused_address", neighbours::reused_address),
+    ("neighbours::shared_service", neighbours::shared_service),
+    ("ports::change_in_a_rollout", ports::change_in_a_rollout),
     ("stops::node_shutdown", stops::node_shutdown),
     ("stops::leader_crash", stops::leader_crash),
     ("stops::loss_window", stops::loss_window),

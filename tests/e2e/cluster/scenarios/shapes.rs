@@ -53,7 +53,7 @@ pub fn bare_pods(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "bare", &format!("{BARE_POD_CLAIMS}---\n{BARE_PODS}"))?;
     check_startup(&servers, "bare pods, in one file with their namespace")?;
     wait_until("the PodDisruptionBudget to allow one eviction", seconds(30), || {
-        let budget = servers.kubectl.get_json("poddisruptionbudget", &servers.namespace, "dkron")?;
+        let budget = servers.kubectl.get_json("poddisruptionbudget", &servers.namespace, "dkron.dkron-ha")?;
         Ok((budget["status"]["disruptionsAllowed"] == 1).then_some(()))
     })
 }

@@ -19,9 +19,9 @@ use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::dedicated_cluster::DedicatedCluster;
 
 pub use foreign_objects::ForeignObject;
-pub use others::policies_do_not_affect_other_users;
+pub use others::{pod_that_outlives_its_namespace_can_be_deleted, policies_do_not_affect_other_users};
 pub use own_account::{own_account_gains_only_the_label_and_annotation, own_account_keeps_the_rights_from_its_owner};
-pub use shapes::controller_writes_only_the_shapes_that_it_creates;
+pub use shapes::{allowed_writes_cause_no_further_authorization, controller_writes_only_the_shapes_that_it_creates};
 pub use writes::every_write_to_a_foreign_object_is_refused_or_documented;
 
 /// The namespace of an application that has nothing to do with dkron.
@@ -39,7 +39,7 @@ fn start_default_installation(shared: &Cluster, name: &str) -> Result<DedicatedC
 }
 
 /// A client with a real token of a ServiceAccount.
-fn client_of(admin: &Kubectl, namespace: &str, account: &str) -> Result<ApiClient> {
+pub fn client_of(admin: &Kubectl, namespace: &str, account: &str) -> Result<ApiClient> {
     let token = admin.run(&["create", "token", account, "-n", namespace], None)?.ok()?.stdout;
     ApiClient::for_user_of(&admin.with_token(&token)?)
 }
@@ -49,7 +49,7 @@ fn controller_client(admin: &Kubectl) -> Result<ApiClient> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Verdict {
+pub enum Verdict {
     Allowed,
     /// An admission policy of dkron-ha has refused the request with this message.
     Refused(String),
@@ -57,7 +57,7 @@ enum Verdict {
 
 /// Sends `request` as a dry run. Repeats it while RBAC forbids it, because a new binding takes a moment to apply. Any
 /// other failure is an error, so that neither a malformed request nor an error in a policy counts as a refusal.
-fn dry_run(client: &ApiClient, request: &ApiRequest) -> Result<Verdict> {
+pub fn dry_run(client: &ApiClient, request: &ApiRequest) -> Result<Verdict> {
     let separator = if request.path.contains('?') { '&' } else { '?' };
     let request = ApiRequest { path: format!("{}{separator}dryRun=All", request.path), ..request.clone() };
     let mut message = String::new();

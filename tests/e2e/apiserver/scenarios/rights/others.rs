@@ -2,8 +2,10 @@
 
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
+use serde_json::json;
 use test_support::wait::wait_until;
 
+use crate::api::{ApiClient, ApiRequest};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::scenarios::controller::new_controller_managed_namespace;
 use crate::scenarios::permissions::user_name;
@@ -61,4 +63,28 @@ pub fn policies_do_not_affect_other_users(cluster: &Cluster) -> Result<()> {
     namespace.apply(SERVERS)?;
     namespace.wait_for_pods("dkron", 3)?;
     namespace.delete()
+}
+
+/// Removing the finalizer is the usual cure for a namespace that is stuck. Its remaining pods must not become immortal.
+pub fn pod_that_outlives_its_namespace_can_be_deleted(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.new_namespace("orphan", &[])?;
+    let name = &namespace.name;
+    // Without a kubelet, a pod on a node stays until its deletion is forced.
+    namespace.apply(
+        &web_pod("web").replace("spec:\n", "spec:\n  nodeName: gone\n  terminationGracePeriodSeconds: 3600\n"),
+    )?;
+    namespace.run(&["delete", "namespace", name, "--wait=false"])?;
+    let finalized =
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}, "spec": {"finalizers": []}});
+    let finalize = ["replace", "--raw", &format!("/api/v1/namespaces/{name}/finalize"), "-f", "-"];
+    namespace.kubectl.run(&finalize, Some(&finalized.to_string()))?.ok()?;
+    // Admission reads namespaces from a cache. Once it refuses to create an object, that cache has dropped the namespace.
+    wait_until("the namespace to be gone", CONTROLLER_TIMEOUT, || {
+        let output = namespace.kubectl.run(&["create", "configmap", "probe", "--dry-run=server"], None)?;
+        Ok(output.stderr.contains("not found").then_some(()))
+    })?;
+    let path = format!("/api/v1/namespaces/{name}/pods/web?gracePeriodSeconds=0");
+    let response = ApiClient::for_user_of(cluster.kubectl())?.call(&ApiRequest::delete(path))?;
+    ensure!(response.is_success(), "the pod cannot be deleted: {}", response.message());
+    Ok(())
 }

@@ -30,11 +30,15 @@ pub fn own_account_gains_only_the_label_and_annotation(cluster: &Cluster) -> Res
     let formed = json!({"metadata": {"annotations": {(annotation::FORMED): "true"}}});
     fixture.ensure_always_allowed(&fixture.patch("dkron-0", leader_label()))?;
     fixture.ensure_always_allowed(&fixture.patch("dkron-0", formed))?;
+    fixture.ensure_always_allowed(&fixture.patch("dkron-0/status", leader_label()))?;
     let other_label = json!({"metadata": {"labels": {"app": "other"}}});
     for request in [
         fixture.change_image("neighbour"),
         fixture.change_image("dkron-0"),
         fixture.patch("neighbour", leader_label()),
+        fixture.patch("neighbour/status", leader_label()),
+        fixture.patch("dkron-0/status", json!({"status": {"phase": "Failed"}})),
+        fixture.patch("dkron-0/status", other_label.clone()),
         fixture.patch("dkron-0", other_label),
     ] {
         ensure!(dry_run(&fixture.client, &request)? != Verdict::Allowed, "allowed: {request:?}");

@@ -19,8 +19,8 @@ struct Fixture<'a> {
     controller: ApiClient,
 }
 
-/// Each rule of the policies `dkron-ha-controller` and `dkron-ha-jobs` allows the controller's own write, and refuses
-/// its variations.
+/// Each rule of the policies `dkron-ha-controller`, `dkron-ha-deletions` and `dkron-ha-jobs` allows the controller's own
+/// write, and refuses its variations.
 pub fn controller_writes_only_the_shapes_that_it_creates(shared: &Cluster) -> Result<()> {
     let cluster = start_default_installation(shared, "shapes")?;
     let kubectl = cluster.control_plane.kubectl();
@@ -28,7 +28,11 @@ pub fn controller_writes_only_the_shapes_that_it_creates(shared: &Cluster) -> Re
     for resource in ["services", "secrets"] {
         wait_until_refused(&fixture.controller, &create(&ForeignObject::new("", resource, SHOP, "foreign")?))?;
     }
+    let foreign = ForeignObject::new("", "services", SHOP, "foreign")?;
+    fixture.store(&foreign)?;
+    wait_until_refused(&fixture.controller, &ApiRequest::delete(foreign.path()))?;
     fixture.try_role_bindings()?;
+    fixture.try_releases()?;
     fixture.try_services()?;
     fixture.try_other_created_objects()?;
     fixture.try_webhook_configuration()?;
@@ -36,6 +40,33 @@ pub fn controller_writes_only_the_shapes_that_it_creates(shared: &Cluster) -> Re
     kubectl.run(&["delete", "mutatingwebhookconfiguration", INSTALLATION], None)?.ok()?;
     fixture.try_stateful_set_status()?;
     fixture.try_pod_deletions()
+}
+
+/// A check that RBAC denies goes on to a platform's authorization webhook, so each write would wait for that.
+pub fn allowed_writes_cause_no_further_authorization(shared: &Cluster) -> Result<()> {
+    const WRITES: u32 = 100;
+    let cluster = start_default_installation(shared, "authorization")?;
+    let kubectl = cluster.control_plane.kubectl();
+    let fixture = Fixture { admin: &cluster.api, controller: controller_client(kubectl)? };
+    wait_until_refused(&fixture.controller, &create(&ForeignObject::new("", "services", SHOP, "foreign")?))?;
+    let count_decisions = || {
+        let metrics = kubectl.run(&["get", "--raw", "/metrics"], None)?.ok()?.stdout;
+        let of_rbac =
+            |line: &&str| line.starts_with("apiserver_authorization_decisions_total") && line.contains("RBAC");
+        anyhow::Ok(
+            metrics
+                .lines()
+                .filter(of_rbac)
+                .filter_map(|line| line.rsplit(' ').next()?.parse::<u32>().ok())
+                .sum::<u32>(),
+        )
+    };
+    let before = count_decisions()?;
+    let write = create(&managed("", "serviceaccounts", SHOP, SERVER_ACCOUNT)?);
+    (0..WRITES).try_for_each(|_| fixture.allows(&write))?;
+    let decisions = count_decisions()? - before;
+    ensure!((WRITES..2 * WRITES).contains(&decisions), "{WRITES} writes caused {decisions} decisions of RBAC");
+    Ok(())
 }
 
 fn managed(group: &str, resource: &str, namespace: &str, name: &str) -> Result<ForeignObject> {
@@ -118,6 +149,38 @@ impl Fixture<'_> {
         self.store(&users)?;
         let take_over = managed("", "services", SHOP, "shop")?.with(&json!({"spec": service.body["spec"]}));
         self.refuses(&ApiRequest::merge_patch(users.path(), take_over.body), "with the label")
+    }
+
+    /// Giving a Service up must not be a way to point it at another application.
+    fn try_releases(&self) -> Result<()> {
+        let selector = json!({"spec": {"selector": {"app": "shop", (label::SERVER_OF): "cron"}}});
+        let last_applied = json!({"metadata": {"annotations": {(annotation::LAST_APPLIED): "{}"}}});
+        let own = managed("", "services", SHOP, "not-applied")?.with(&selector);
+        let applied = managed("", "services", SHOP, "applied")?.with(&selector).with(&last_applied);
+        self.refuses(&create(&applied), "may only release")?;
+        [&own, &applied].into_iter().try_for_each(|service| self.store(service))?;
+        let release = |service: &ForeignObject, spec: Value| {
+            ApiRequest::merge_patch(
+                service.path(),
+                json!({"metadata": {"labels": {(label::MANAGED_BY): null}}, "spec": spec}),
+            )
+        };
+        let without_our_label = json!({"selector": {(label::SERVER_OF): null}});
+        self.allows(&release(&own, json!({})))?;
+        self.allows(&release(&applied, without_our_label.clone()))?;
+        self.refuses(
+            &ApiRequest::merge_patch(applied.path(), json!({"spec": {"selector": {"app": "x"}}})),
+            "may only release",
+        )?;
+        let others = [
+            release(&own, without_our_label),
+            release(&applied, json!({"selector": {"app": "x"}})),
+            release(&applied, json!({"selector": {"app": null}})),
+            release(&applied, json!({"selector": null})),
+            release(&applied, json!({"type": "NodePort"})),
+            release(&applied, json!({"ports": [{"port": 81}]})),
+        ];
+        others.iter().try_for_each(|request| self.refuses(request, "with the label"))
     }
 
     fn try_other_created_objects(&self) -> Result<()> {
@@ -207,6 +270,8 @@ impl Fixture<'_> {
             deletion("agent", "StatefulSet", json!({(label::INJECTED): "true"}), dkron)?,
             deletion("opted-out", "StatefulSet", json!({(label::INJECT): "false"}), dkron)?,
             deletion("database", "StatefulSet", json!({}), shop)?,
+            // An expression that cost too much would fail, and the policy would then allow the deletion.
+            deletion("long-image", "StatefulSet", json!({}), &"x".repeat(1_000_000))?,
         ];
 
         let opt_in = json!({"metadata": {"labels": {(label::INJECTION): label::INJECTION_ENABLED}}});

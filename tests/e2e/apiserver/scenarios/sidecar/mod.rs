@@ -5,6 +5,7 @@ mod desired_state;
 mod events;
 mod idle;
 mod label_repair;
+mod label_rule;
 mod leader_changes;
 mod outage;
 mod stale_label;
@@ -18,6 +19,7 @@ use crate::cluster::Cluster;
 
 pub use desired_state::desired_json_tracks_the_stateful_set;
 pub use label_repair::repairs_the_label_after_edits_pod_recreation_and_token_rotation;
+pub use label_rule::labels_the_leader_despite_a_webhook_that_labels_pods;
 pub use stale_label::clears_the_stale_label_of_a_killed_leader;
 
 /// Runs the sidecar scenarios for leader changes, an API server outage, idle resource use and Events. They run

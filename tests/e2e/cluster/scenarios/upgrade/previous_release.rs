@@ -124,7 +124,7 @@ impl<'c> Sets<'c> {
         Ok(Self { rolled, ticks, restored })
     }
 
-    /// Installs a release, which must replace no pod and change no job. Returns a new row for the results table.
+    /// Installs a release, which must replace no pod, change no job and leave one budget. Returns a new row.
     fn install(&self, release: &Release, scenario: &str) -> Result<Row> {
         let cluster = self.rolled.servers.cluster;
         let uids = || anyhow::Ok([pod_uids(&self.rolled.servers)?, pod_uids(&self.restored.servers)?]);
@@ -133,6 +133,11 @@ impl<'c> Sets<'c> {
         release.install(cluster)?;
         let install_time = started_at.elapsed();
         ensure!(uids()? == original_uids, "installing {} replaced dkron pods", release.image);
+        let servers = &self.rolled.servers;
+        wait_until("one budget, which does not have the name of the StatefulSet", seconds(60), || {
+            let budgets = servers.kubectl.list_json("poddisruptionbudgets", &servers.namespace)?;
+            Ok(matches!(&budgets[..], [budget] if budget["metadata"]["name"] != "dkron").then_some(()))
+        })?;
         check_jobs_and_backup(&self.rolled)?;
         check_jobs_and_backup(&self.restored)?;
         let expected =

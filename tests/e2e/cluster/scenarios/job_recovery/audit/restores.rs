@@ -13,12 +13,11 @@ use crate::report::RowExt as _;
 use crate::scenarios::job_recovery::{scale, stop_all_servers};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
+use crate::snapshot::Snapshot;
 
 use super::periods::TOLERANCE;
 use super::reports::{DECISION_DELAY, Missed};
 use super::single_server::{SingleServer, daily, in_seconds};
-
-const CLAIM: &str = "data-dkron-0";
 
 /// Restores the namespace's objects and its volume, as Velero does.
 pub fn restored_namespace(cluster: &Cluster) -> Result<()> {
@@ -30,7 +29,7 @@ pub fn restored_namespace(cluster: &Cluster) -> Result<()> {
     server.save_with("digest", &daily(due), &json!({"metadata": {"dkron-ha.io/catch-up": "0"}}))?;
     server.wait_for_audit(unix_time())?;
     let objects = export_objects(servers)?;
-    let snapshot = Snapshot::take(servers)?;
+    let snapshot = Snapshot::take(servers, 0, "snapshot")?;
     ensure!(unix_time() < seconds(due), "the backup was only complete after the jobs were due");
     JOBS.into_iter().try_for_each(|job| server.wait_for_successes(job, 1, due))?;
 
@@ -68,7 +67,7 @@ pub fn restored_volume(cluster: &Cluster) -> Result<()> {
     server.save("audited", &daily(due))?;
     server.save("just-ran", &daily(last_due))?;
     server.wait_for_audit(unix_time())?;
-    let snapshot = Snapshot::take(servers)?;
+    let snapshot = Snapshot::take(servers, 0, "snapshot")?;
     ensure!(unix_time() < seconds(due), "the snapshot was only complete after the jobs were due");
     server.wait_for_successes("periodic", 2, due)?;
     server.wait_for_successes("audited", 1, due)?;
@@ -123,43 +122,4 @@ fn recreate_namespace(servers: &Servers<'_>) -> Result<()> {
     })?;
     let manifest = Cluster::namespace_manifest(namespace, &[(INJECTION, INJECTION_ENABLED)]);
     servers.kubectl.apply(&manifest.to_string(), &[])?.ok().map(drop)
-}
-
-/// A copy of the server's volume, taken while dkron is idle.
-struct Snapshot {
-    /// The `spec` of the original persistent volume.
-    spec: Value,
-    original: String,
-    copy: String,
-}
-
-impl Snapshot {
-    fn take(servers: &Servers<'_>) -> Result<Self> {
-        let claim = servers.kubectl.get_json("persistentvolumeclaim", &servers.namespace, CLAIM)?;
-        let name = claim["spec"]["volumeName"].as_str().context("the claim has no volume")?;
-        let spec = servers.kubectl.get_json("persistentvolume", "", name)?["spec"].take();
-        let original = spec["local"]["path"].as_str().context("the volume has no path")?.to_owned();
-        let copy = format!("{original}.snapshot");
-        servers.run_shell(&format!("cp -a '{original}' '{copy}'"))?;
-        Ok(Self { spec, original, copy })
-    }
-
-    /// Overwrites the original volume. The server must be stopped.
-    fn put_back(&self, servers: &Servers<'_>) -> Result<()> {
-        let Self { original, copy, .. } = self;
-        servers.run_shell(&format!("find '{original}' -mindepth 1 -delete; cp -a '{copy}/.' '{original}'")).map(drop)
-    }
-
-    /// Returns a persistent volume with the copy, and the server's claim for it.
-    fn as_new_volume(&self, namespace: &str) -> [Value; 2] {
-        let name = format!("snapshot-of-{namespace}");
-        let mut spec = self.spec.clone();
-        spec["local"]["path"] = json!(self.copy);
-        spec["claimRef"] = json!({"namespace": namespace, "name": CLAIM});
-        let claim = json!({"accessModes": spec["accessModes"], "resources": {"requests": spec["capacity"]}, "volumeName": name});
-        [
-            json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec}),
-            json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": CLAIM}, "spec": claim}),
-        ]
-    }
 }

@@ -4,7 +4,7 @@
 //! with a later term. That address belongs to another cluster if the volume is a copy, or if Kubernetes has given it to
 //! another pod. The wrapper then replaces the addresses through `raft/peers.json`, and keeps the members.
 //!
-//! It does not do that at every start, because `peers.json` also makes dkron apply the entries that were never committed.
+//! It does that only if it must, because `peers.json` also makes dkron take its uncommitted entries for committed ones.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -20,13 +20,14 @@ impl StateMachine {
     }
 
     /// The IP addresses at which this server would dial the others, and that are not known to be this cluster's.
+    /// There are none while the cluster has a leader, whose configuration replaces this server's when it joins.
     pub fn unverified_addresses(&self, members: &[RaftServer]) -> Vec<IpAddr> {
         let view = &self.view;
         let is_own = |ip| {
             let has_it = |peer: &Peer| [peer.ip(), view.pod_ip(&peer.name.pod)].contains(&Some(ip));
             view.local.ip == Some(ip) || view.peers().any(has_it)
         };
-        let others = members.iter().filter(|member| member.id != view.local.node);
+        let others = members.iter().filter(|member| member.id != view.local.node && view.leader().is_none());
         let addresses = others.filter_map(|member| member.address.parse::<SocketAddr>().ok());
         addresses.filter(|address| address.port() != 0).map(|address| address.ip()).filter(|ip| !is_own(*ip)).collect()
     }

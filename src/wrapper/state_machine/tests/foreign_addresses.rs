@@ -22,6 +22,7 @@ fn keeps_the_members_and_gives_an_absent_one_an_address_that_nothing_has() {
     assert_eq!(addresses, [rpc_address(0).to_string(), rpc_address(1).to_string(), "127.0.0.3:0".into()]);
     assert!(replaced.iter().map(|member| &member.id).eq(marker.members.iter().map(|member| &member.id)));
     assert!(machine.unverified_addresses(&replaced).is_empty());
+    assert!(Harness::in_cluster(0, 1, &ALL).machine.unverified_addresses(&marker.members).is_empty());
 }
 
 #[test]

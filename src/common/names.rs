@@ -14,6 +14,9 @@ pub const RESTORE_MARK_KEY: &str = "dkron-ha.io/restore";
 /// Linux refuses to start a program with a longer argument or environment variable.
 pub const MAX_ARG_BYTES: usize = 128 * 1024;
 
+/// The ports of the headless Service. The leader Service has the first two.
+pub const SERVICE_PORT_NAMES: [&str; 5] = ["http", "rpc", "tcp-serf", "udp-serf", "tcp-wrapper"];
+
 /// Label keys and values.
 pub mod label {
     /// Enables injection for a namespace if its value is [`INJECTION_ENABLED`].

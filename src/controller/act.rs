@@ -116,9 +116,12 @@ impl Executor {
     async fn delete(&self, namespace: &str, object: &Value) -> Result<(), Failure> {
         let name = object_name(object);
         let kind = &object["kind"];
-        match self.api_for(namespace, object).delete(name, &DeleteParams::default()).await {
+        // A user may have taken the object over since it was read. The watch then reports that change.
+        let resource_version = object["metadata"]["resourceVersion"].as_str().map(str::to_owned);
+        let params = DeleteParams::default().preconditions(Preconditions { resource_version, uid: None });
+        match self.api_for(namespace, object).delete(name, &params).await {
             Ok(_) => tracing::info!(namespace, %kind, name, "deleted an object that is no longer needed"),
-            Err(kube::Error::Api(status)) if status.code == 404 => {}
+            Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => {}
             Err(error) => return Err(failed_to("delete", object, &error)),
         }
         Ok(())

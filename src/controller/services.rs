@@ -9,10 +9,7 @@ use serde_json::{Value, json};
 use super::cluster::{Cluster, ServerPorts};
 use super::observed::find_by_name;
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::names::{label, port};
-
-/// The ports of the headless Service. The leader Service has the first two.
-pub const PORT_NAMES: [&str; 5] = ["http", "rpc", "tcp-serf", "udp-serf", "tcp-wrapper"];
+use crate::common::names::{SERVICE_PORT_NAMES, label, port};
 
 /// Returns another cluster that has the Service `name`, which `cluster` needs too. A Service stays with the cluster for
 /// which it was created. Otherwise the oldest cluster has it.
@@ -68,7 +65,7 @@ fn headless_ports(all_ports: &BTreeSet<ServerPorts>) -> Vec<Value> {
     let mut listed = BTreeSet::new();
     let mut ports = Vec::new();
     for (index, &ServerPorts { http, rpc, serf, wrapper }) in all_ports.iter().enumerate() {
-        for (name, port) in PORT_NAMES.into_iter().zip([http, rpc, serf, serf, wrapper]) {
+        for (name, port) in SERVICE_PORT_NAMES.into_iter().zip([http, rpc, serf, serf, wrapper]) {
             let protocol = if name.starts_with("udp") { "UDP" } else { "TCP" };
             let name = if index == 0 { name.to_owned() } else { format!("{name}-{port}") };
             ports.extend(listed.insert((port, protocol)).then(|| service_port(&name, port, port, protocol)));

@@ -6,15 +6,13 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta, OwnerReference};
 use kube::Resource;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::services::PORT_NAMES;
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::names::{annotation, label, object};
+use crate::common::names::{SERVICE_PORT_NAMES, annotation, label, object};
 
 /// The parts of a user's manifest that overlap with what the controller sets.
 #[derive(Default, Deserialize)]
@@ -27,14 +25,14 @@ struct Manifest {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ManifestMetadata {
-    labels: BTreeMap<String, IgnoredAny>,
+    labels: BTreeMap<String, Value>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ManifestSpec {
     /// `None` if the apply has replaced the selector, as a server-side apply does.
-    selector: Option<BTreeMap<String, IgnoredAny>>,
+    selector: Option<BTreeMap<String, Value>>,
     ports: Vec<PortKey>,
 }
 
@@ -52,7 +50,7 @@ impl Manifest {
         }
         let fields = metadata.managed_fields.iter().flatten().find_map(applied_fields)?;
         let keys = |pointer| fields.pointer(pointer).and_then(Value::as_object).into_iter().flat_map(|map| map.keys());
-        let labels = keys("/f:metadata/f:labels").filter_map(|key| Some((key.strip_prefix("f:")?.into(), IgnoredAny)));
+        let labels = keys("/f:metadata/f:labels").filter_map(|key| Some((key.strip_prefix("f:")?.into(), Value::Null)));
         let ports = keys("/f:spec/f:ports").filter_map(|key| serde_json::from_str(key.strip_prefix("k:")?).ok());
         let spec = ManifestSpec { selector: None, ports: ports.collect() };
         Some(Self { metadata: ManifestMetadata { labels: labels.collect() }, spec })
@@ -82,7 +80,7 @@ pub fn is_taken_over<K: Resource<DynamicType = ()>>(resource: &K) -> bool {
 
 /// Returns a merge patch that removes the controller's marks from an object that a user has applied, if it still has them.
 ///
-/// An object keeps them if the user's manifest has the controller's label too. A GitOps tool would put that back for ever.
+/// An object keeps them if the user's manifest has the controller's label too. The next sync would put that back.
 pub fn release<K: Resource<DynamicType = ()>>(resource: &K) -> Option<Value> {
     let metadata = resource.meta();
     let manifest = Manifest::applied_to(metadata)?;
@@ -92,7 +90,9 @@ pub fn release<K: Resource<DynamicType = ()>>(resource: &K) -> Option<Value> {
         return None;
     }
     let owners = metadata.owner_references.iter().flatten();
-    let other_owners: Vec<_> = owners.filter(|owner| Some(&*owner.name) != metadata.label(label::CLUSTER)).collect();
+    let is_ours =
+        |owner: &OwnerReference| owner.kind == "StatefulSet" && Some(&*owner.name) == metadata.label(label::CLUSTER);
+    let other_owners: Vec<_> = owners.filter(|owner| !is_ours(owner)).collect();
     Some(json!({
         "apiVersion": K::api_version(&()),
         "kind": K::kind(&()),
@@ -112,9 +112,12 @@ pub fn release_service(service: &Service) -> Option<Value> {
     let mut patch = release(service)?;
     let (manifest, spec) = (Manifest::applied_to(&service.metadata)?, service.spec.as_ref()?);
     let ports = || spec.ports.iter().flatten();
-    let is_ours = |name: &str| PORT_NAMES.iter().any(|ours| name.starts_with(ours));
+    let is_ours = |port: &ServicePort| {
+        let name = port.name.as_deref().unwrap_or_default();
+        SERVICE_PORT_NAMES.contains(&name.strip_suffix(&format!("-{}", port.port)).unwrap_or(name))
+    };
     if ports().any(|port| manifest.lists(port)) {
-        let is_kept = |port: &&ServicePort| manifest.lists(port) || !port.name.as_deref().is_some_and(is_ours);
+        let is_kept = |port: &&ServicePort| manifest.lists(port) || !is_ours(port);
         patch["spec"]["ports"] = json!(ports().filter(is_kept).collect::<Vec<_>>());
     }
     let keys = || spec.selector.iter().flat_map(BTreeMap::keys);

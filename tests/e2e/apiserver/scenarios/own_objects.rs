@@ -91,8 +91,11 @@ pub fn win_with_helm(cluster: &Cluster) -> Result<()> {
     write("templates/budget.yaml", &budget)?;
     run(&["install"])?;
 
-    write("templates/service.yaml", &service())?;
-    namespace.apply(&run(&["template", "--show-only=templates/service.yaml"])?.stdout)?;
+    let mut labelled = service();
+    labelled["metadata"]["labels"] = json!({(MANAGED_BY): "Helm", "app": "dkron"});
+    write("templates/service.yaml", &labelled)?;
+    let rendered = run(&["template", "--show-only=templates/service.yaml"])?.stdout;
+    namespace.apply(&rendered.lines().filter(|line| !line.contains(MANAGED_BY)).collect::<Vec<_>>().join("\n"))?;
     wait_for_release(&namespace)?;
     run(&["upgrade", "--take-ownership"])?;
     ensure_kept(&namespace, &budget)

@@ -45,6 +45,8 @@ fn with_certificate_files_the_webhook_loses_the_rights_of_its_ca() {
 fn the_role_without_patch_differs_from_the_server_role_in_nothing_else() {
     let mut expected = cluster_role_rules(object::SERVER_ACCOUNT);
     expected[0]["verbs"].as_array_mut().expect("the verbs for pods").retain(|verb| verb != "patch");
+    let status_rule = expected.as_array_mut().expect("the rules").remove(1);
+    assert_eq!(status_rule["resources"], json!(["pods/status"]));
     assert_eq!(cluster_role_rules(object::SERVER_ROLE_WITHOUT_PATCH), expected);
 }
 

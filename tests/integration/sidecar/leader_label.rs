@@ -30,7 +30,7 @@ async fn sends_a_merge_patch_of_one_label_to_its_own_pod() {
     assert_eq!(request.method, "PATCH");
     assert_eq!(request.content_type, "application/merge-patch+json");
     let (path, query) = request.uri.split_once('?').expect("a query string");
-    assert_eq!(path, "/api/v1/namespaces/jobs/pods/dkron-0");
+    assert_eq!(path, "/api/v1/namespaces/jobs/pods/dkron-0/status");
     assert!(query.contains("fieldManager=dkron-ha-label-updater"), "{query}");
     let body: Value = serde_json::from_slice(&request.body).expect("a JSON patch body");
     assert_eq!(body, json!({ "metadata": { "labels": { "dkron-ha.io/leader": "true" } } }));

@@ -155,7 +155,7 @@ async fn handle_request(State(state): State<SharedState>, request: Request) -> R
 /// the body of `/v1/isleader`.
 fn api_server_body(status: u16) -> String {
     let body = if status < 300 {
-        json!({ "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": { "name": "dkron-0" } })
+        json!({ "kind": "Pod", "apiVersion": "v1", "metadata": { "name": "dkron-0" } })
     } else {
         json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",

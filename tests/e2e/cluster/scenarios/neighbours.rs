@@ -6,6 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::diagnostics::SERVICE_SHARED;
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
+use dkron_ha::common::names::port::DKRON_RPC;
+use dkron_ha::wrapper::dkron::log_position;
 use serde_json::json;
 use test_support::pod_client;
 use test_support::report::Row;
@@ -13,10 +15,9 @@ use test_support::wait::wait_until;
 use test_support::workload::jobs::{self, Tag};
 
 use crate::cluster::Cluster;
-use crate::leader_watcher::LeaderWatcher;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::report::RowExt as _;
-use crate::servers::{Servers, job_names};
+use crate::servers::{REQUEST_TIMEOUT, Server, Servers, job_names};
 use crate::snapshot::Snapshot;
 
 use super::job_recovery::{run_cli, scale, stop_all_servers};
@@ -41,6 +42,15 @@ fn ensure_jobs(servers: &Servers<'_>, expected: &[&str]) -> Result<()> {
     Ok(())
 }
 
+/// Unlike the leader's name, the term also shows an election that the same server has won again.
+fn raft_terms(servers: &Servers<'_>) -> Result<Vec<u64>> {
+    let read = |server: &Server| {
+        let address = server.address.context("a server has no address")?;
+        Ok(log_position::read((address, DKRON_RPC).into(), REQUEST_TIMEOUT)?.term)
+    };
+    servers.list()?.iter().map(read).collect()
+}
+
 /// Staging is made from production's volumes, as `docs/recovery.md` describes, and only two of its servers start.
 pub fn copy_of_production(cluster: &Cluster) -> Result<()> {
     let production = Servers::apply(cluster, "production", MANIFEST_WITH_VOLUMES)?;
@@ -53,7 +63,7 @@ pub fn copy_of_production(cluster: &Cluster) -> Result<()> {
     };
     let snapshots = (0..replicas.len()).map(take).collect::<Result<Vec<Vec<_>>>>()?;
     let mut workload = production.start_workload(vec![jobs::tick("tick", &Tag::server())])?;
-    let watcher = LeaderWatcher::via_service(&production)?;
+    let first_terms = raft_terms(&production)?;
 
     for (replicas, snapshots) in replicas.iter().zip(&snapshots) {
         let staging = start_copy(cluster, snapshots, *replicas)?;
@@ -64,13 +74,13 @@ pub fn copy_of_production(cluster: &Cluster) -> Result<()> {
         ensure_jobs(&production, &["invoices", "tick"])?;
         stop_all_servers(&staging)?;
     }
-    let (elections, runs) = (watcher.finish()?.leader_changes(), workload.report()?);
+    let (terms, runs) = (raft_terms(&production)?, workload.report()?);
     production.replace(&production.leader()?, &[], STARTUP_TIMEOUT)?;
     ensure_jobs(&production, &["invoices", "tick"])?;
     let scenario = format!("copies of production start with two servers, and with these replicas: {replicas:?}");
     Row::new(cluster, &scenario, "production has no election, no foreign job and no missed run")
         .jobs_undisturbed(&runs)
-        .check(elections == 0, &format!("production's leader changed {elections} times"))
+        .check(terms == first_terms, &format!("production's Raft terms went from {first_terms:?} to {terms:?}"))
         .finish()
 }
 

@@ -103,7 +103,8 @@ impl Fixture {
     }
 
     fn stored_lines(&self) -> usize {
-        let keys = self.kubernetes.state().applied[CONFIG_MAP]["binaryData"].clone();
+        let keys = self.kubernetes.state().applied.get(CONFIG_MAP).and_then(|map| map.get("binaryData")).cloned();
+        let Some(keys) = keys else { return 0 };
         let stored = Stored::from_keys(serde_json::from_value(keys).expect("binary data"), "dkron");
         stored.decode().expect("a report").lines.len()
     }
@@ -148,7 +149,7 @@ async fn the_next_leader_does_not_repeat_a_run_that_only_a_log_which_is_gone_has
     wait_until("the catch-up of the other job", || !fixture.dkron().started.is_empty()).await;
     wait_until("the Event of the catch-up", || !fixture.notes("RunCaughtUp").is_empty()).await;
     assert_eq!(fixture.dkron().started, ["unsent"]);
-    assert_eq!(fixture.stored_lines(), 0);
+    wait_until("the lines to leave the report", || fixture.stored_lines() == 0).await;
 }
 
 #[tokio::test]

@@ -1,9 +1,9 @@
 # Restricts the controller to deleting the objects that it has created, and the dkron servers of a leader-last rollout.
 # It applies to no other user.
 #
-# The API server reads the namespace of every request that a policy's rules match, whoever has sent it. That fails for a
-# pod that has outlived its namespace, and nothing could delete such a pod. With a namespace selector and the
-# failurePolicy Ignore, the API server skips this policy instead.
+# For every request that matches a policy's rules, from any user, the API server reads the request's namespace. If that
+# namespace no longer exists, the read fails, so a pod that is left in it could never be deleted. With a namespace
+# selector and the failurePolicy Ignore, the API server skips this policy instead.
 #
 # Ignore also admits a request for which an expression fails, so no expression here may be able to. They treat every field
 # as optional, and limit the size of what they search, because an expression that costs too much fails too.

@@ -343,7 +343,9 @@ impl SetInjection<'_, '_> {
             let is_update = self.injected_template.is_some();
             let is_reported = |token: &SharedToken| !was_injected || (is_update && *token != SharedToken::Allowed);
             warnings.extend(shared_token.filter(is_reported).map(SharedToken::warning));
-            warnings.extend(self.find_shared_service().filter(|_| !is_update));
+            if !is_update {
+                warnings.extend(self.find_shared_service());
+            }
             if !was_injected || is_update {
                 warnings.extend(self.workload.setting_warnings());
             }

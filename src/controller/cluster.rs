@@ -64,7 +64,7 @@ impl ServerPorts {
 
     /// A former leader can keep its label for a moment, so the newest of the labelled pods counts.
     fn of_leader(observed: &ObservedState, cluster: &str) -> Self {
-        let rank = |pod: &&Pod| (pod.metadata.label(label::LEADER) == Some("true"), pod.creation_timestamp());
+        let rank = |pod: &&Pod| (pod.metadata.is_leader(), pod.creation_timestamp());
         Self::of(servers(observed, cluster).max_by_key(rank))
     }
 

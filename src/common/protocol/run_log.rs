@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::state::Name;
+use crate::common::hash::fnv1a;
 
 /// The most lines in one response.
 pub const PAGE_SIZE: usize = 1000;
@@ -64,7 +65,7 @@ pub enum LineKind {
 
 /// The FNV-1a hash of a job's name. It keeps a line small however long the name is.
 pub fn job_key(name: &str) -> u64 {
-    name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+    fnv1a(name.as_bytes())
 }
 
 /// Selects the lines after the time `after` that are at most `max_age` seconds old.

@@ -9,6 +9,8 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use crate::common::hash::fnv1a;
+
 const MAGIC: u32 = 0xED0C_DAED;
 const BRANCH_PAGE: u16 = 1;
 const LEAF_PAGE: u16 = 2;
@@ -39,9 +41,7 @@ impl Meta {
         let mut page = [0; UNIT + 64];
         file.read_exact_at(&mut page, offset).ok()?;
         let meta = &page[UNIT..];
-        let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-        let is_valid =
-            u32_at(meta, 0)? == MAGIC && meta[..56].iter().fold(0xcbf2_9ce4_8422_2325, fnv) == u64_at(meta, 56)?;
+        let is_valid = u32_at(meta, 0)? == MAGIC && fnv1a(&meta[..56]) == u64_at(meta, 56)?;
         is_valid.then_some(Self {
             page_size: u32_at(meta, 8)?.into(),
             root: u64_at(meta, 16)?,

@@ -134,8 +134,9 @@ impl Poller {
         let (sender, polls) = mpsc::channel();
         for ip in ips {
             let (sender, ports) = (sender.clone(), self.ports);
-            let poll = move || peer::poll_address(ip, false, ports, path::STATE, None);
-            PollSchedule::default().start(poll, move |result| drop(sender.send(result)));
+            let poll = move || drop(sender.send(peer::poll_address(ip, false, ports, path::STATE, None)));
+            // If the thread cannot be spawned, this address is skipped.
+            drop(threads::run_task(Box::new(poll)));
         }
         drop(sender);
         polls.into_iter().collect()

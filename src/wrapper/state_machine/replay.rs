@@ -4,8 +4,6 @@
 //! server already votes. If it became the leader, no job would start until it had finished. dkron does not show its
 //! applied index, so the wrapper compares the server's jobs with the leader's.
 
-use std::net::SocketAddr;
-
 use super::action::Action;
 use super::input::{JobTotals, Outcome};
 use super::reason::Reason;
@@ -81,11 +79,10 @@ impl StateMachine {
         } else if now.since(*replay.began.get_or_insert(now)) >= times::LOG_REPLAY_TIMEOUT {
             replay.stage = ReplayStage::Unknown;
             self.log(Reason::LogReplayTimedOut);
-        } else if let Some(leader) = self.view.leader_address().filter(|_| now >= replay.next_request) {
+        } else if let Some(leader) = self.view.leader_http_address().filter(|_| now >= replay.next_request) {
             replay.requested = now;
             replay.next_request = now + times::JOB_LIST_TIMEOUT * 2;
-            let port = self.view.leader().map_or(0, |leader| self.view.ports_of(&leader.name).http);
-            self.actions.push(Action::CompareJobs(SocketAddr::new(leader.ip(), port)));
+            self.actions.push(Action::CompareJobs(leader));
         }
     }
 }

@@ -205,6 +205,11 @@ impl ClusterView {
         (verified_ip == Some(address.ip())).then_some(address)
     }
 
+    /// The leader's HTTP address, at the IP of its [verified RPC address](Self::leader_address).
+    pub fn leader_http_address(&self) -> Option<SocketAddr> {
+        Some(SocketAddr::new(self.leader_address()?.ip(), self.ports_of(&self.leader()?.name).http))
+    }
+
     /// Whether the local dkron itself knows a leader. [`Self::leader`] also considers what the peers report.
     pub fn local_knows_leader(&self) -> bool {
         self.local_dkron.as_ref().is_some_and(|dkron| dkron.leader.is_some())

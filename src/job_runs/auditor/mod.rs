@@ -202,13 +202,18 @@ impl Auditor {
         self.is_changed |= self.report.nodes.record(&nodes.local, at);
     }
 
+    /// Reads the stored report. Fails if someone else has changed it.
+    async fn read_own_report(&self, env: &impl Environment) -> Result<Versioned, AuditError> {
+        let current = env.read_report().await?;
+        let report = &current.data.report;
+        let is_own = *report == self.stored || (report.is_some() && *report == self.attempted);
+        if is_own { Ok(current) } else { Err(AuditError::Outdated) }
+    }
+
     /// Writes the report if it has changed.
     async fn store(&mut self, env: &impl Environment) -> Result<(), AuditError> {
         if self.is_changed {
-            let Versioned { version, data } = env.read_report().await?;
-            if data.report != self.stored && (data.report.is_none() || data.report != self.attempted) {
-                return Err(AuditError::Outdated);
-            }
+            let Versioned { version, data } = self.read_own_report(env).await?;
             self.stored = data.report;
             // Confirm leadership after reading the ConfigMap. A successor has then either not written yet, or it makes
             // this write fail. So a former leader, whose executions are outdated, cannot report or claim a run.

@@ -8,6 +8,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{AuditError, Auditor, Environment, LogAnswer, Versioned};
 use crate::common::protocol::run_log::{PAGE_SIZE, RunLog, RunLogQuery};
+use crate::job_runs::logs::Line;
 use crate::job_runs::report::Report;
 
 const CONCURRENT_NODES: usize = 16;
@@ -34,12 +35,20 @@ impl Auditor {
     /// Fails if a request fails.
     pub async fn hand_over(mut self, env: &impl Environment, dispatch_limit: SignedDuration) -> Result<(), AuditError> {
         self.read_logs(env, dispatch_limit).await;
-        let lines = self.logs.into_latest();
+        let lines = std::mem::take(&mut self.logs).into_latest();
         if lines.is_empty() {
             return Ok(());
         }
-        let Versioned { version, data } = env.read_report().await?;
-        if data.report.is_none() || data.report != self.stored {
+        // The write can conflict with that of the cancelled step, or with another cluster's.
+        match self.add_to_stored_report(env, lines.clone()).await {
+            Err(AuditError::Unavailable(_)) => self.add_to_stored_report(env, lines).await,
+            result => result,
+        }
+    }
+
+    async fn add_to_stored_report(&self, env: &impl Environment, lines: Vec<Line>) -> Result<(), AuditError> {
+        let Versioned { version, data } = self.read_own_report(env).await?;
+        if data.report.is_none() {
             return Err(AuditError::Outdated);
         }
         let data = data.decode().and_then(|report| Report { lines, ..report }.encode(env.now()));

@@ -31,6 +31,8 @@ pub struct ClusterState {
     pub applied: BTreeMap<String, Value>,
     /// A write to this path fails with HTTP 403.
     pub forbidden_write: Option<&'static str>,
+    /// The next write to this path fails with a conflict.
+    pub conflicting_write: Option<&'static str>,
     /// While this is set, every request except a watch hangs.
     pub is_unresponsive: bool,
     /// The next request for an Event fails with this status.
@@ -95,6 +97,7 @@ impl FakeKubernetes {
             secret_writes_left: None,
             applied: BTreeMap::new(),
             forbidden_write: None,
+            conflicting_write: None,
             is_unresponsive: false,
             next_event_failure: None,
             request_count: 0,
@@ -147,6 +150,9 @@ async fn handle_request(State(shared): State<Shared>, request: Request) -> Respo
         }
         if head.method != Method::GET && state.forbidden_write == Some(head.uri.path()) {
             return failure(StatusCode::FORBIDDEN);
+        }
+        if head.method != Method::GET && state.conflicting_write.take_if(|path| *path == head.uri.path()).is_some() {
+            return failure(StatusCode::CONFLICT);
         }
         if head.uri.path().ends_with(SECRET_PATH)
             && let Some(refusal) = refuse_secret_request(&mut state, &head.method)

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use crate::fake_dkron::{FakeDkron, Scheduler, SharedDkron, parse_jobs, serve};
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::get;
-use crate::sidecar::{TestSidecar, fast_timing};
+use crate::sidecar::{TestSidecar, fast_timing, patient_timing};
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/jobs/leases/dkron-ha-scheduler";
 const CONFIG_MAP: &str = "/api/v1/namespaces/jobs/configmaps/dkron-ha-missed-runs";
@@ -131,7 +131,9 @@ async fn a_terminating_leader_audits_its_last_runs_without_waiting_for_the_next_
 
 #[tokio::test]
 async fn the_next_leader_does_not_repeat_a_run_that_only_a_log_which_is_gone_has_shown() {
-    let fixture = Fixture::start(BTreeMap::new(), json!([])).await;
+    // A former leader has one audit interval in which to store the lines.
+    let timing = Timing { audit_interval: Timing::default().audit_interval, ..patient_timing() };
+    let fixture = Fixture::start_with_timing(BTreeMap::new(), json!([]), &timing).await;
     fixture.dkron().scheduler = Scheduler::Started;
     wait_until("a heartbeat", || fixture.kubernetes.state().applied.contains_key(LEASE)).await;
     let due = Timestamp::from_second(Timestamp::now().as_second() + 2).expect("a time");
@@ -142,6 +144,7 @@ async fn the_next_leader_does_not_repeat_a_run_that_only_a_log_which_is_gone_has
 
     let line = LogLine { at: due.as_microsecond() + 9000, kind: LineKind::Received, job: job_key("bill") };
     fixture.dkron().run_log = Some(vec![line]);
+    fixture.kubernetes.state().conflicting_write = Some(CONFIG_MAP);
     fixture.dkron().scheduler = Scheduler::Stopped;
     wait_until("the lines in the report", || fixture.stored_lines() > 0).await;
     fixture.dkron().run_log = None;

@@ -8,7 +8,7 @@ use tokio::net::TcpSocket;
 use tokio::time::sleep;
 
 use crate::mock_server::{ACCEPT_PATCH, Behaviour, FOLLOWER, LEADER, MockServer};
-use crate::sidecar::{TestSidecar, fast_timing};
+use crate::sidecar::{TestSidecar, fast_timing, patient_timing};
 
 #[tokio::test]
 async fn labels_a_follower_only_once() {
@@ -35,6 +35,20 @@ async fn sends_a_merge_patch_of_one_label_to_its_own_pod() {
     let body: Value = serde_json::from_slice(&request.body).expect("a JSON patch body");
     assert_eq!(body, json!({ "metadata": { "labels": { "dkron-ha.io/leader": "true" } } }));
     assert_eq!(dkron.requests()[0].uri, "/v1/isleader");
+    sidecar.stop().await;
+}
+
+#[tokio::test]
+async fn patches_the_pod_itself_if_its_role_does_not_allow_the_status() {
+    let dkron = MockServer::start(LEADER).await;
+    let api_server = MockServer::start(Behaviour::Respond(403, "")).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, patient_timing()).await;
+    api_server.wait_for_requests(2).await;
+    let requests = api_server.requests();
+    let paths: Vec<_> = requests[..2].iter().filter_map(|request| request.uri.split('?').next()).collect();
+    assert_eq!(paths, ["/api/v1/namespaces/jobs/pods/dkron-0/status", "/api/v1/namespaces/jobs/pods/dkron-0"]);
+    assert_eq!(requests[0].body, requests[1].body);
+    api_server.set_behaviour(ACCEPT_PATCH);
     sidecar.stop().await;
 }
 

@@ -12,7 +12,7 @@ use crate::scenarios::job_recovery::runs_of;
 use crate::scenarios::seconds;
 
 use super::faults::{Disruption, Fault};
-use super::operator::{Action, Entry, Log};
+use super::operator::{Action, BYSTANDER, Entry, Log};
 use super::reports::Miss;
 
 /// The audit needs up to this long to see a job.
@@ -73,11 +73,13 @@ pub fn find_unstarted(ledger: &Ledger, log: &Log, disruptions: &[Disruption]) ->
             let next_edit = edits.get(index + 1).map_or(end, |next| next.at.saturating_sub(seconds(1)));
             let is_undone = |due| {
                 let mut losses = disruptions.iter().filter(|disruption| disruption.fault == Fault::DisksLost);
-                losses.any(|loss| {
-                    loss.until_recovery.start < due + DECISION_TIME
-                        && (loss.until_recovery.start..loss.until_recovery.end + BACKUP_AGE)
-                            .contains(&(edit.at + BACKUP_AGE))
-                })
+                // The faults begin after the first backup, which has the bystander.
+                job != BYSTANDER
+                    && losses.any(|loss| {
+                        loss.until_recovery.start < due + DECISION_TIME
+                            && (loss.until_recovery.start..loss.until_recovery.end + BACKUP_AGE)
+                                .contains(&(edit.at + BACKUP_AGE))
+                    })
             };
             for second in (edit.at + SIGHTING_DELAY).as_secs()..next_edit.as_secs() {
                 let due = seconds(second);

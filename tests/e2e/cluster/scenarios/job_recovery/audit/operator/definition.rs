@@ -123,7 +123,7 @@ pub struct Definition {
     pub disabled: bool,
     pub forbid: bool,
     pub ephemeral: bool,
-    needs_retry: bool,
+    pub needs_retry: bool,
 }
 
 impl Definition {

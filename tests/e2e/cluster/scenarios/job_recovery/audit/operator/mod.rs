@@ -28,6 +28,10 @@ pub use log::{Entry, Log};
 /// A job counts as being around its due time for this many seconds before and after it.
 const NEAR_SECONDS: u64 = 3;
 
+/// The operator creates this job first, and never touches it again. It is due every ten seconds and has no catch-up, so
+/// every outage costs it a run that must be reported, whatever the seed does to the other jobs.
+pub const BYSTANDER: &str = "job-0";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Create,
@@ -108,14 +112,32 @@ impl<'a> Operator<'a> {
         let probe = json!({"name": "probe", "schedule": "@after 2020-01-01T00:00:00Z <PT1S", "disabled": true});
         let has_after = api.save(&probe).and_then(|()| api.delete("probe")).is_ok();
         let mut operator = Self { servers, api, ledger, profile, random, jobs, export, has_after, log };
+        operator.create_bystander()?;
         for number in 1..=operator.profile.job_count {
             let (at, job) = (unix_time(), operator.random_job(number));
             pod_client::jobs::send(api.server, &job.to_json(number, &operator.profile.target, ledger))?;
             operator.jobs.insert(number, job);
             operator.record(at, Action::Create, number, &Ok(()));
         }
-        operator.export = (api.export()?, operator.jobs.clone());
+        operator.export = (operator.export_own_jobs()?, operator.jobs.clone());
         Ok(operator)
+    }
+
+    fn create_bystander(&mut self) -> Result<()> {
+        let timing = Timing::Cron { period: 10, offset: 0 };
+        let job = Definition { timing, disabled: false, forbid: false, ephemeral: false, needs_retry: false };
+        let mut json = job.to_json(0, &self.profile.target, self.ledger);
+        json["metadata"]["dkron-ha.io/catch-up"] = json!("0");
+        let at = unix_time();
+        pod_client::jobs::send(self.api.server, &json)?;
+        let entry = Entry { at, action: Action::Create, job: BYSTANDER.into(), definition: Some(job), error: None };
+        self.log.0.push(entry);
+        Ok(())
+    }
+
+    fn export_own_jobs(&self) -> Result<Value> {
+        let export = self.api.export().context("exporting")?;
+        Ok(export.as_array().into_iter().flatten().filter(|job| job["name"] != BYSTANDER).cloned().collect())
     }
 
     /// Acts until `is_done`. A request that fails is only logged: dkron refuses some, and a fault interrupts others.
@@ -226,7 +248,7 @@ impl<'a> Operator<'a> {
     }
 
     fn restore(&mut self) -> Result<()> {
-        let next = (self.api.export().context("exporting")?, self.jobs.clone());
+        let next = (self.export_own_jobs()?, self.jobs.clone());
         let (export, jobs) = std::mem::replace(&mut self.export, next);
         self.api.restore(&export)?;
         self.jobs.extend(jobs);

@@ -9,7 +9,7 @@ use dkron_ha::common::names::object::CONTROLLER;
 use serde_json::{Value, json};
 use test_support::wait::wait_until;
 
-use super::controller::{QUIET_PERIOD, new_controller_managed_namespace, wait_for_all_managed};
+use super::controller::{QUIET_PERIOD, new_controller_managed_namespace};
 use super::samples::{SERVERS, servers_with_name};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::ensure_json_eq;
@@ -17,10 +17,14 @@ use crate::namespace::Namespace;
 
 const SERVICE: &str = "dkron-peers";
 
+/// Accepts a budget of any name, so that a wrong name shows in the user's own command.
 fn start(cluster: &Cluster) -> Result<Namespace> {
     let namespace = new_controller_managed_namespace(cluster, "own-objects")?;
     namespace.apply(SERVERS)?;
-    wait_for_all_managed(&namespace)?;
+    wait_until("the controller to create the Service and a budget", CONTROLLER_TIMEOUT, || {
+        let budgets = namespace.kubectl.list_json("poddisruptionbudgets", &namespace.name)?;
+        Ok(namespace.kubectl.find("service", &namespace.name, SERVICE)?.filter(|_| !budgets.is_empty()))
+    })?;
     Ok(namespace)
 }
 

@@ -34,7 +34,7 @@ pub use dispatch_limit::{CONNECT_TIMEOUT, dispatch_limit};
 use super::Jobs;
 use super::history::History;
 use super::logs::Logs;
-use super::report::{DISPATCH_DELAY, Gap, JobMark, JobStamp, Miss, NodeHistory, Trigger};
+use super::report::{DISPATCH_DELAY, Gap, HeldBack, JobMark, JobStamp, Miss, NodeHistory, Trigger};
 use super::schedule::Schedule;
 use crate::dkron::types::{Execution, Job};
 use due::Due;
@@ -147,6 +147,7 @@ impl<'a> JobAudit<'a> {
         let mut misses = Vec::new();
         let mut undecided = None;
         let mut postponed = None;
+        let mut held_back = None;
         for (index, due) in due_times.iter().enumerate() {
             let span = self.span_of(due, &due_times[index + 1..]);
             let lines = &lines[lines.partition_point(|line| line.at < span.start)..];
@@ -154,11 +155,17 @@ impl<'a> JobAudit<'a> {
             let obstacle = history.and_then(|history| self.find_obstacle(due, history));
             let miss = |cause| Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, cause) };
             match rule::judge(&Run { job: self, due, history, span, lines, obstacle }) {
+                verdict if undecided.is_some() => {
+                    let Some(cause) = verdict.fault() else { continue };
+                    let Due { at, trigger, .. } = *due;
+                    let held =
+                        held_back.get_or_insert(HeldBack { runs: 0, first_due: at, last_due: at, trigger, cause });
+                    (held.runs, held.last_due) = (held.runs + 1, at);
+                }
                 Verdict::Undecided => {
                     // The job list shows only the latest result, so earlier runs may have been due as well.
                     let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
                     undecided = Some(if is_exact { due.at } else { self.checked_until() });
-                    break;
                 }
                 Verdict::Started | Verdict::NotDue => {}
                 Verdict::Postponed => postponed = Some(due.at),
@@ -178,6 +185,11 @@ impl<'a> JobAudit<'a> {
         let period_start = self.period().map(|period| self.marked_period_start(period, history, checked_until));
         let mark = JobMark {
             checked_until: behind,
+            held_back: self
+                .mark
+                .held_back
+                .filter(|held| history.is_none() && held.first_due > checked_until)
+                .or(held_back),
             known_since,
             predates_gap: self.mark.predates_gap && known_since.is_some(),
             period_start,

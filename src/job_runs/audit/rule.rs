@@ -56,6 +56,19 @@ pub(super) enum Verdict {
     Missed(Cause),
 }
 
+impl Verdict {
+    /// The fault that has kept the run from starting, or may have.
+    pub fn fault(self) -> Option<Cause> {
+        match self {
+            Self::Missed(cause) => Some(cause),
+            Self::Unknown(cause, doubt) if cause != Cause::Unknown && !Doubt::FROM_EDITS.contains(&doubt) => {
+                Some(cause)
+            }
+            _ => None,
+        }
+    }
+}
+
 /// One due time, and everything that was observed about it.
 pub(super) struct Run<'a> {
     pub job: &'a JobAudit<'a>,

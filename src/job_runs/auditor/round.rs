@@ -209,6 +209,9 @@ impl Auditor {
                 history = read_history(env, jobs, job, self.retries_broken_streams).await?;
                 budget.charge(env.now().duration_since(started));
                 if history.is_none() {
+                    // The job has just been deleted. The next round settles its mark.
+                    let mark = self.report.marks.get(&*job.name);
+                    findings.marks.extend(mark.map(|mark| (job.name.to_string(), *mark)));
                     continue;
                 }
             }
@@ -266,6 +269,15 @@ impl Auditor {
         self.is_changed = true;
     }
 
+    /// The runs that were held back for the jobs that have since been deleted, disabled or rescheduled.
+    fn left_undecided(&self, jobs: &Jobs) -> impl Iterator<Item = Miss> {
+        let is_unchanged =
+            |job: &Job| (!job.disabled || self.is_held(job)) && self.previous(job).change != Some(Change::New);
+        self.report.marks.iter().filter_map(move |(job, mark)| {
+            mark.held_back.filter(|_| !jobs.get(job).is_some_and(is_unchanged)).map(|held| held.into_miss(job))
+        })
+    }
+
     fn apply(&mut self, findings: Findings, jobs: &Jobs, observed: &Observed<'_>, now: Timestamp) {
         let Findings { marks, mut misses, next_due, unchecked_jobs } = findings;
         let enabled = || jobs.all().iter().filter(|job| !job.disabled);
@@ -280,6 +292,7 @@ impl Auditor {
                 miss.set_outcome(outcome.unwrap_or(Outcome::Lost), now);
             }
         }
+        misses.extend(self.left_undecided(jobs));
         self.add_misses(misses, jobs, now);
         self.report.checked_until = examined_until(&self.report, jobs);
         self.report.marks = marks;

@@ -19,6 +19,7 @@ pub enum Doubt {
     DkronDisagrees,
     ParentStuck,
     MayBeStale,
+    LeftUndecided,
     EarlierRelease,
     /// A doubt that this release does not know.
     #[serde(other)]
@@ -49,6 +50,7 @@ impl Doubt {
             Self::MayBeStale => {
                 "its attempt failed after over four hours, which may only mean that its result was lost"
             }
+            Self::LeftUndecided => "it seemed missed, but the job was changed or deleted before that was certain",
             Self::EarlierRelease => "an earlier release of dkron-ha found the miss, and it cannot be verified",
             Self::Other => "a later release of dkron-ha had a doubt about the run",
         }

@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::Doubt;
+use super::{Cause, Doubt, Miss, Trigger};
 use crate::dkron::types::Job;
 
 /// How far one job has been checked.
@@ -13,6 +13,8 @@ pub struct JobMark {
     /// Set while a later run is undecided, so that the job is behind the report's own mark.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checked_until: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_back: Option<HeldBack>,
     /// When a new or changed job was first seen. It may not have existed at an earlier due time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_since: Option<Timestamp>,
@@ -34,6 +36,26 @@ pub struct JobMark {
     pub doubt: Option<MarkedDoubt>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub never_runs: Option<NeverRuns>,
+}
+
+/// Runs that seem to have been missed, but are not reported yet because an earlier run is undecided. If the job is changed
+/// or deleted in the meantime, they are reported as unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HeldBack {
+    pub runs: usize,
+    pub first_due: Timestamp,
+    pub last_due: Timestamp,
+    /// The trigger and the cause are those of the first run.
+    pub trigger: Trigger,
+    pub cause: Cause,
+}
+
+impl HeldBack {
+    pub fn into_miss(self, job: &str) -> Miss {
+        let Self { runs, first_due, last_due, trigger, cause } = self;
+        Miss { runs, last_due, trigger, outcome: Doubt::LeftUndecided.into(), ..Miss::new(job, first_due, cause) }
+    }
 }
 
 /// The last result that a job had at the end of a gap. It is kept while earlier runs are undecided, because the next run

@@ -32,7 +32,7 @@ pub use doubt::Doubt;
 pub use gap::{DISPATCH_DELAY, Gap, Heartbeat, Progress, SchedulerStart};
 pub use gap_log::{GapLog, GapSummary};
 pub use known::{Change, KnownJobs};
-pub use mark::{JobMark, JobStamp, NeverRuns, ResultBeforeGap};
+pub use mark::{HeldBack, JobMark, JobStamp, NeverRuns, ResultBeforeGap};
 pub use miss::{Cause, Miss, Outcome, Trigger};
 pub use nodes::{NodeHistory, Stay};
 pub use stored::{GAP_LOG_SUFFIX, Stored};

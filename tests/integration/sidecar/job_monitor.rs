@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use dkron_ha::common::protocol::run_log::{LineKind, LogLine, job_key};
 use dkron_ha::dkron::types;
-use dkron_ha::job_runs::report::Stored;
+use dkron_ha::job_runs::report::{Report, Stored};
 use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
 use dkron_ha::sidecar::Timing;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -102,11 +102,11 @@ impl Fixture {
         state.events.iter().filter(|event| event["reason"] == reason).map(|event| event["note"].to_string()).collect()
     }
 
-    fn stored_lines(&self) -> usize {
+    fn report(&self) -> Report {
         let keys = self.kubernetes.state().applied.get(CONFIG_MAP).and_then(|map| map.get("binaryData")).cloned();
-        let Some(keys) = keys else { return 0 };
+        let Some(keys) = keys else { return Report::default() };
         let stored = Stored::from_keys(serde_json::from_value(keys).expect("binary data"), "dkron");
-        stored.decode().expect("a report").lines.len()
+        stored.decode().expect("a report")
     }
 
     fn heartbeat_time(&self) -> Timestamp {
@@ -146,13 +146,35 @@ async fn the_next_leader_does_not_repeat_a_run_that_only_a_log_which_is_gone_has
     fixture.dkron().run_log = Some(vec![line]);
     fixture.kubernetes.state().conflicting_write = Some(CONFIG_MAP);
     fixture.dkron().scheduler = Scheduler::Stopped;
-    wait_until("the lines in the report", || fixture.stored_lines() > 0).await;
+    wait_until("the lines in the report", || !fixture.report().lines.is_empty()).await;
     fixture.dkron().run_log = None;
     fixture.dkron().scheduler = Scheduler::Started;
     wait_until("the catch-up of the other job", || !fixture.dkron().started.is_empty()).await;
     wait_until("the Event of the catch-up", || !fixture.notes("RunCaughtUp").is_empty()).await;
     assert_eq!(fixture.dkron().started, ["unsent"]);
-    wait_until("the lines to leave the report", || fixture.stored_lines() == 0).await;
+    wait_until("the lines to leave the report", || fixture.report().lines.is_empty()).await;
+}
+
+#[tokio::test]
+async fn a_miss_behind_an_undecided_run_is_reported_although_the_job_is_deleted() {
+    let fixture = Fixture::start_with_timing(BTreeMap::new(), json!([]), &patient_timing()).await;
+    fixture.dkron().scheduler = Scheduler::Started;
+    wait_until("a heartbeat", || fixture.kubernetes.state().applied.contains_key(LEASE)).await;
+    let audited_since = Timestamp::now();
+    wait_until("two due times", || Timestamp::now() > audited_since + SignedDuration::from_secs(3)).await;
+    fixture.dkron().api.jobs = parse_jobs([json!({"name": "bill", "schedule": "* * * * * *", "timezone": "UTC"})]);
+    let first = Timestamp::from_second(Timestamp::now().as_second() - 1).expect("a time");
+
+    // dkron is still trying to deliver the first run, and has found no node for the second.
+    let line = |micros, kind| LogLine { at: first.as_microsecond() + micros, kind, job: job_key("bill") };
+    fixture.dkron().run_log = Some(vec![line(9000, LineKind::Sent), line(1_009_000, LineKind::NoNode)]);
+    wait_until("the miss to be held back", || fixture.report().marks.values().any(|mark| mark.held_back.is_some()))
+        .await;
+    assert!(fixture.notes("RunsMissed").is_empty());
+    fixture.dkron().api.jobs.clear();
+    wait_until("the Event", || !fixture.notes("RunsMissed").is_empty()).await;
+    let misses = fixture.report().misses;
+    assert!(misses.iter().any(|miss| miss.is_unknown() && miss.lost_at.is_some()), "{misses:?}");
 }
 
 #[tokio::test]

@@ -287,3 +287,18 @@ fn a_child_has_run_however_far_the_clock_of_its_parents_node_is_ahead() {
     assert_eq!(Case::child(vec![finished(13, 1)], std::slice::from_ref(&parent)).result(), "");
     assert_eq!(Case::child(vec![finished(11, 1)], &[parent]).result(), "1 92-92 NoCause", "that run was too early");
 }
+
+#[test]
+fn the_mark_keeps_the_misses_that_wait_behind_an_undecided_run() {
+    let lines = [(52, Received), (95, NoNode), (98, NoNode)];
+    let case = |now| {
+        let job = Job { starts_at: Some(at(40)), ..job("35,38,50 0,1 0 * * *") };
+        Case { now, gaps: crash(45), ..Case::new(job, []) }.logged("as", &lines)
+    };
+    let held_back = case(179).check().mark.held_back;
+    let expected =
+        HeldBack { runs: 2, first_due: at(95), last_due: at(98), trigger: Trigger::Schedule, cause: Cause::NoNode };
+    assert_eq!((case(179).result().as_str(), held_back), ("50?", Some(expected)));
+    assert_eq!(case(180).result(), "1 50-50 ResultLost, 2 95-98 NoNode");
+    assert_eq!(case(180).check().mark.held_back, None);
+}

@@ -80,6 +80,7 @@ fn to_old_input(input: Input) -> old::Input {
         | Input::StateCorrupt(_)
         | Input::JobsCompared { .. }
         | Input::SnapshotSaved
+        | Input::AddressesReplaced
         | Input::VolumeUnusable(_)
         | Input::VolumeRecovered => old::Input::Tick,
         Input::Stop => old::Input::Stop,

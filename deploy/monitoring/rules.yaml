@@ -69,7 +69,7 @@ spec:
       annotations:
         summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot run, because an unfinished execution blocks it.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which jobs are blocked, and "dkron-ha explain DKHA-601" for the fix.
-    # The next four alerts fire for the findings that "dkron-ha status" shows. Only the leader's sidecar reports them.
+    # dkron_ha_label_findings has the findings that "dkron-ha status" shows. Only the leader's sidecar reports them.
     - alert: DkronJobsWithoutNode
       expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-616"}) > 0
       for: 1m
@@ -91,9 +91,16 @@ spec:
       annotations:
         summary: Agents of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} are not members, so they receive no runs.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the agents and the cause.
+    - alert: DkronRunsNotChecked
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-605"}) > 0
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: Missed runs or blocked jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot be detected.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause.
     # This covers every error that has no alert of its own.
     - alert: DkronUnhealthy
-      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(601|610|611|614|616)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(601|605|610|611|614|616)"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:
@@ -121,7 +128,7 @@ spec:
       for: 10m
       labels: {severity: warning}
       annotations:
-        summary: The jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot be backed up or restored.
+        summary: The jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot be backed up or restored, or some are missing.
         description: Run "dkron-ha explain {{ $labels.code }}" for the cause and the fix.
     - alert: DkronHaWebhookDown
       expr: absent(up{job="dkron-ha-webhook"} == 1 unless on (pod) dkron_ha_not_ready == 1)

@@ -28,6 +28,12 @@ pub struct Code {
 }
 
 impl Code {
+    /// Finds the code that is written as `text`, such as `DKHA-301`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let number: u16 = text.strip_prefix("DKHA-")?.parse().ok()?;
+        ALL.iter().copied().find(|code| code.number == number)
+    }
+
     /// The number after `DKHA-`.
     pub const fn number(self) -> u16 {
         self.number

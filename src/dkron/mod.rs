@@ -19,6 +19,7 @@ use hyper::StatusCode;
 
 pub use client::{Dkron, DkronTransport, Written, escape_name};
 
+use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 
 /// A request to dkron failed. The message contains no field of a job but its name, because the others can hold
@@ -32,6 +33,13 @@ pub enum DkronError {
     Status { request: String, status: StatusCode },
     #[error("{0}")]
     Failed(String),
+}
+
+impl DkronError {
+    /// The error as the unblocking and the audit report it.
+    pub fn to_monitoring_error(&self) -> JobError {
+        JobError::new(diagnostics::RUNS_NOT_CHECKED, self.to_string())
+    }
 }
 
 impl From<DkronError> for JobError {

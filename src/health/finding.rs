@@ -5,11 +5,14 @@ use serde::{Serialize, Serializer};
 use crate::common::diagnostics::Code;
 use crate::common::text::Names;
 
+/// The length at which a finding cuts a text from elsewhere.
+pub(super) const MAX_DETAIL_BYTES: usize = 500;
+
 /// The most severe sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Jobs are not running, or the cluster has lost a server or an agent and will not get it back by itself.
+    /// Jobs are not running or not audited, or a part of the cluster has failed and will not recover by itself.
     Error,
     /// A part of the cluster could not be observed.
     Unknown,
@@ -50,6 +53,11 @@ impl Finding {
     pub fn is_error_about(&self, name: &str) -> bool {
         self.severity == Severity::Error && self.subjects.first.iter().any(|subject| subject == name)
     }
+}
+
+/// The fix of a problem that needs more than a sentence.
+pub(super) fn explain(code: Code) -> String {
+    format!("dkron-ha explain {code}")
 }
 
 fn as_text<S: Serializer>(code: &Code, serializer: S) -> Result<S::Ok, S::Error> {

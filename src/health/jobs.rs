@@ -3,15 +3,15 @@
 use k8s_openapi::jiff::SignedDuration;
 
 use super::cluster::{Cluster, JobsReport};
-use super::finding::Finding;
 use super::finding::Severity::{Error, Unknown, Warning};
+use super::finding::{Finding, MAX_DETAIL_BYTES, explain};
 use crate::common::diagnostics::{
-    self, CATCH_UP_INVALID, CHILD_DECLARED_TWICE, Code, JOB_BLOCKED, JOB_NEVER_RUNS, JOBS_FAILING, JOBS_INACCESSIBLE,
-    JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, RUNS_MISSED, RUNS_NOT_CHECKED,
+    CATCH_UP_INVALID, CHILD_DECLARED_TWICE, JOB_BLOCKED, JOB_NEVER_RUNS, JOBS_FAILING, JOBS_WITHOUT_NODE,
+    LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, RUNS_MISSED, RUNS_NOT_CHECKED,
 };
 use crate::common::text::{Names, count_of, excerpt, list_names};
 use crate::job_runs::report::NeverRuns;
-use crate::job_runs::status::{BackupStatus, BlockCause, BlockedJob, JobsStatus};
+use crate::job_runs::status::{BlockCause, BlockedJob, JobsStatus};
 use crate::job_runs::survey::{FailingJob, Survey, TagGroup};
 
 /// A new leader with many jobs or a long Raft log can take this long to start its scheduler.
@@ -19,8 +19,6 @@ const SCHEDULER_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
 /// The number of blocked jobs that get a finding of their own.
 const MAX_EXPLAINED_JOBS: usize = 5;
-
-const MAX_DETAIL_BYTES: usize = 500;
 
 pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
     let Cluster { namespace, name, .. } = cluster;
@@ -69,12 +67,8 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
             ));
         }
     }
-    findings.extend(check_monitoring(cluster, status));
+    findings.extend(check_audit(cluster, status));
     findings
-}
-
-fn explain(code: Code) -> String {
-    format!("dkron-ha explain {code}")
 }
 
 fn check_blocked(cluster: &Cluster, blocked: &[BlockedJob]) -> Vec<Finding> {
@@ -156,8 +150,8 @@ fn describe_never_run(reason: NeverRuns, jobs: &[String]) -> Finding {
     Finding::new(Warning, JOB_NEVER_RUNS, format!("dkron does not start {jobs}, because {cause}"), fix).about(jobs)
 }
 
-/// Checks the audit of runs and the backup.
-fn check_monitoring(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
+/// Reports what the audit of runs has found.
+fn check_audit(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     let audit = status.audit.clone().unwrap_or_default();
     let unexplained = audit.unknown_jobs.saturating_sub(audit.edited_jobs);
@@ -198,20 +192,5 @@ fn check_monitoring(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
         },
         &explain(RUNS_NOT_CHECKED),
     );
-    let errors = [
-        (Unknown, "the jobs cannot be checked", &status.blocked_error),
-        (Warning, "missed runs are not being recorded", &status.gap_error),
-    ];
-    for (severity, what, error) in errors {
-        let problem = error.as_ref().map(|error| format!("{what}: {}", excerpt(error, MAX_DETAIL_BYTES)));
-        findings.extend(
-            problem.map(|problem| Finding::new(severity, RUNS_NOT_CHECKED, problem, explain(RUNS_NOT_CHECKED))),
-        );
-    }
-    if let BackupStatus::Failed { error, .. } = &status.backup {
-        let (label, message) = error.split_once(": ").unwrap_or(("", error));
-        let code = diagnostics::ALL.iter().copied().find(|code| code.to_string() == label).unwrap_or(JOBS_INACCESSIBLE);
-        findings.push(Finding::new(Warning, code, excerpt(message, MAX_DETAIL_BYTES), explain(code)));
-    }
     findings
 }

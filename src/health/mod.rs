@@ -9,7 +9,7 @@
 //! | `cluster` | everything that was observed | no |
 //! | `observe` | asks the wrappers | yes |
 //! | `finding` | one problem, and its fix | no |
-//! | `servers`, `processes`, `jobs` | the rules | no |
+//! | `servers`, `processes`, `jobs`, `sidecar` | the rules | no |
 
 mod cluster;
 mod finding;
@@ -18,6 +18,7 @@ mod observe;
 mod pod;
 mod processes;
 mod servers;
+mod sidecar;
 #[cfg(test)]
 mod tests;
 
@@ -34,7 +35,12 @@ pub fn findings(cluster: &Cluster) -> Vec<Finding> {
     // A pod that is not ready, or not a member, is only reported if no finding has the cause already.
     let unexplained = processes::check_pods(cluster, &findings);
     findings.extend(unexplained);
-    findings.extend(jobs::check(cluster));
+    findings.extend(check_sidecar_status(cluster));
     findings.sort_by_key(|finding| finding.severity);
     findings
+}
+
+/// Returns the findings that need only the status of the leader's sidecar. It has those even if it may not list pods.
+pub fn check_sidecar_status(cluster: &Cluster) -> Vec<Finding> {
+    [jobs::check(cluster), sidecar::check(cluster)].concat()
 }

@@ -127,6 +127,8 @@ fn no_stage_of_a_rolling_restart_is_a_finding() {
         Case::healthy().with_pod("cron-2", new(200, json!({"running": {"startedAt": ago(190)}}))).describe(),
         ""
     );
+    let after_an_outage = json!({"jobs": {"runningSince": ago(5), "audit": {"checkedUntil": ago(9000)}}});
+    assert_eq!(Case::healthy().with(after_an_outage).describe(), "");
     let just_without_node = json!({"jobs": {"waitingSince": ago(60), "survey": {"withoutNode": [{"since": ago(0)}]}}});
     assert_eq!(Case::healthy().with(just_without_node).describe(), "");
 }
@@ -267,7 +269,13 @@ fn passes_on_what_the_sidecar_reports_with_its_code() {
         (json!({"audit": {"uncheckedJobs": ["odd"]}}), "warning 605"),
         (json!({"audit": {"lostJobs": 1}}), "warning 602"),
         (json!({"blockedError": "401"}), "unknown 605"),
-        (json!({"backup": {"state": "failed", "error": "DKHA-403: too large"}}), "warning 403: too large"),
+        (
+            json!({"backup": {"state": "failed", "error": "DKHA-403: 2 MB"}}),
+            "warning 403: the jobs are too large to back up: 2 MB",
+        ),
+        (json!({"gapError": "forbidden"}), "error 605"),
+        (json!({"runningSince": ago(900), "audit": {"checkedUntil": ago(400)}}), "error 605"),
+        (json!({"runningSince": ago(400)}), "error 605"),
         (inactive, "warning 618"),
     ] {
         let found = Case::healthy().with(json!({"jobs": status})).describe();

@@ -3,19 +3,25 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::report::{GapSummary, NeverRuns};
 use super::survey::Survey;
+use crate::common::job_error::JobError;
 
-/// Whether a cluster's jobs are running, as the leader's sidecar sees it.
+/// The audit is at most this far behind, even with the largest job list.
+pub const MAX_AUDIT_DELAY: SignedDuration = SignedDuration::from_mins(5);
+
+/// Whether a cluster's jobs are running, as the leader's sidecar sees it. Each field has one writer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct JobsStatus {
     pub scheduler: SchedulerState,
     /// Since when the sidecar has been waiting for the scheduler to start, if it is.
     pub waiting_since: Option<Timestamp>,
+    /// When the scheduler started. `None` until then, and from the sidecar of an earlier release.
+    pub running_since: Option<Timestamp>,
     /// The number of jobs. `None` until the scheduler has started and the jobs have been read.
     pub count: Option<usize>,
     pub blocked: Vec<BlockedJob>,
@@ -27,14 +33,23 @@ pub struct JobsStatus {
     /// The most recent gap in which a run was missed.
     pub last_gap_with_missed_runs: Option<GapSummary>,
     /// Why blocked jobs cannot be detected at the moment.
-    pub blocked_error: Option<String>,
+    pub blocked_error: Option<JobError>,
     /// Why missed runs cannot be detected or stored at the moment.
-    pub gap_error: Option<String>,
+    pub gap_error: Option<JobError>,
     /// `None` until the audit has begun, and from a sidecar that only reports gaps.
     pub audit: Option<AuditStatus>,
     /// `None` until the jobs and members have been read, and from the sidecar of an earlier release.
     pub survey: Option<Survey>,
     pub backup: BackupStatus,
+    /// The jobs that have recently vanished, or that a restore has left out or disabled.
+    pub recent_losses: Vec<JobError>,
+}
+
+impl JobsStatus {
+    pub fn backup_problems(&self) -> impl Iterator<Item = &JobError> {
+        let failure = if let BackupStatus::Failed { error, .. } = &self.backup { Some(error) } else { None };
+        failure.into_iter().chain(&self.recent_losses)
+    }
 }
 
 /// What the audit of runs has found, whatever the cause.
@@ -129,7 +144,7 @@ pub enum BackupStatus {
     Empty,
     Disabled,
     Failed {
-        error: String,
+        error: JobError,
         /// Whether a restore has begun and is still unfinished.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         restoring: bool,

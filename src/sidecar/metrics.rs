@@ -7,7 +7,6 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Metric, Registry};
 
-use crate::common::diagnostics::Code;
 use crate::health::Finding;
 use crate::job_runs::status::{JobsStatus, SchedulerState};
 
@@ -136,15 +135,6 @@ impl Metrics {
         self.backup_size.set(bytes.try_into().unwrap_or(i64::MAX));
     }
 
-    /// Sets the metric that shows which problem currently prevents a job backup or restore. The previous problem is
-    /// cleared.
-    pub fn set_backup_problem(&self, code: Option<Code>) {
-        self.backup_problem.clear();
-        if let Some(code) = code {
-            self.backup_problem.get_or_create(&[("code", code.to_string())]).set(1);
-        }
-    }
-
     /// Replaces all series of the findings. Their labels hold no name, so their number is bounded.
     pub fn set_findings(&self, findings: &[Finding]) {
         self.findings.clear();
@@ -178,6 +168,10 @@ impl Metrics {
         let audit = status.audit.as_ref();
         self.lost_runs_time.set(audit.and_then(|audit| audit.last_lost_at).map_or(0, Timestamp::as_second));
         self.waiting_jobs.set(value(audit.map_or(0, |audit| audit.waiting_jobs)));
+        self.backup_problem.clear();
+        for problem in status.backup_problems() {
+            self.backup_problem.get_or_create(&[("code", problem.code.to_string())]).set(1);
+        }
     }
 
     /// Renders all metrics in the `OpenMetrics` text format.

@@ -6,10 +6,7 @@ use crate::cli::text_wrap::wrap;
 use crate::common::text::{count_of, list_names};
 use crate::dkron::types::Execution;
 use crate::job_runs::report::GapSummary;
-use crate::job_runs::status::{AuditStatus, BackupStatus, JobsStatus, SchedulerState};
-
-/// The audit is at most this far behind, even with the largest job list.
-const MAX_AUDIT_DELAY: SignedDuration = SignedDuration::from_mins(5);
+use crate::job_runs::status::{AuditStatus, BackupStatus, JobsStatus, MAX_AUDIT_DELAY, SchedulerState};
 
 /// Formats the status of the jobs, or the reason why it is unknown.
 pub fn format_jobs(status: Result<&JobsStatus, &str>, dispatched: &[Execution], now: Timestamp) -> String {

@@ -19,6 +19,7 @@ use super::context::Context;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::k8s::error::root_cause;
+use crate::common::k8s::event_limiter::REPEAT_INTERVAL;
 use crate::common::k8s::request::within;
 use crate::common::names::{injected, object};
 use crate::common::text::{count_of, list_names};
@@ -48,24 +49,29 @@ pub(super) struct Backup<'a> {
     synchronizer: Synchronizer,
     /// Since when every round has failed in a way that a retry may fix.
     failing_since: Option<Instant>,
-    /// Problems that are detected only once, and whose Event has not been published yet.
-    unreported: Vec<JobError>,
+    losses: Vec<Loss>,
 }
 
-/// Reports in the status and the metric that the backup cannot start, because the scheduler's state cannot be read.
+/// A problem that is detected only once. It is shown for a while, so that an alert has time to fire.
+struct Loss {
+    problem: JobError,
+    found_at: Instant,
+}
+
+/// Reports in the status that the backup cannot start, because the scheduler's state cannot be read.
 pub(super) fn report_blocked(context: &Context) {
     if context.snapshots.borrow().as_ref().is_some_and(|snapshot| snapshot.backup_enabled) {
         let problem = JobError::transient("dkron does not answer GET /debug/vars");
-        context.metrics.set_backup_problem(Some(problem.code));
-        let backup = BackupStatus::Failed { error: problem.to_string(), restoring: false };
+        let backup = BackupStatus::Failed { error: problem, restoring: false };
         context.show(|status| status.backup = backup);
     }
 }
 
 impl<'a> Backup<'a> {
     pub fn new(context: &'a Context, is_restore_over: &'a watch::Sender<bool>) -> Self {
+        context.show(|status| status.backup = BackupStatus::Pending);
         let synchronizer = Synchronizer::default();
-        Self { context, is_restore_over, synchronizer, failing_since: None, unreported: Vec::new() }
+        Self { context, is_restore_over, synchronizer, failing_since: None, losses: Vec::new() }
     }
 
     /// Runs and reports one round, for a cluster with `job_count` jobs. Returns the delay before the next round, if it
@@ -76,14 +82,13 @@ impl<'a> Backup<'a> {
         jobs: Result<Option<JobList>, JobError>,
         job_count: usize,
     ) -> Option<Duration> {
-        let Context { config, metrics, .. } = self.context;
-        let timing = config.timing;
+        let timing = self.context.config.timing;
         let mut delay = None;
         let result = match jobs {
             Ok(Some(jobs)) => self.sync(snapshot, jobs).await,
             Err(problem) if snapshot.backup_enabled => Err(problem),
             result => {
-                metrics.set_backup_problem(None);
+                self.report_losses().await;
                 self.set_status(BackupStatus::Disabled);
                 self.synchronizer = Synchronizer::default();
                 self.is_restore_over.send_replace(true);
@@ -103,18 +108,7 @@ impl<'a> Backup<'a> {
             Ok(None) => return Some(timing.backup_retry_delay),
             Err(problem) => Some(problem),
         };
-        while let Some(unreported) = self.unreported.last().cloned()
-            && self.warn(&unreported).await
-        {
-            self.unreported.pop();
-        }
-        // These problems are detected only once. Keep showing them in the metric while their warning Event is
-        // recent, so that an alert has time to fire.
-        let recent_restore_problem =
-            [diagnostics::CLUSTER_HAS_JOBS, diagnostics::JOBS_REJECTED, diagnostics::ONE_OFF_JOBS_DISABLED]
-                .into_iter()
-                .find(|code| self.context.has_warned(&code.to_string()));
-        metrics.set_backup_problem(problem.as_ref().map(|problem| problem.code).or(recent_restore_problem));
+        self.report_losses().await;
 
         // A refusal may be transient too, because the controller grants access only once the first pod exists.
         let is_transient = problem.as_ref().is_some_and(|problem| {
@@ -130,7 +124,7 @@ impl<'a> Backup<'a> {
                 self.synchronizer.resync();
                 let restoring = self.synchronizer.is_restoring;
                 self.is_restore_over.send_replace(!restoring && job_count > 0);
-                self.set_status(BackupStatus::Failed { error: problem.to_string(), restoring });
+                self.set_status(BackupStatus::Failed { error: problem.clone(), restoring });
                 self.warn(&problem).await;
             }
             None => {}
@@ -163,7 +157,10 @@ impl<'a> Backup<'a> {
             bootstrapped: !was_adopted,
             predecessor_stopped_by: self.find_predecessor(&owner.cluster, id).await,
         };
-        let outcome = self.synchronizer.sync(&environment, &cluster, jobs, config.timing.backup_interval).await;
+        // The next leader would report a job as vanished if its deletion were not in the backup yet.
+        let min_interval =
+            if snapshot.is_terminating { config.timing.backup_retry_delay } else { config.timing.backup_interval };
+        let outcome = self.synchronizer.sync(&environment, &cluster, jobs, min_interval).await;
         metrics.set_backup_size(self.synchronizer.compressed_bytes);
         outcome.map(Some)
     }
@@ -187,7 +184,7 @@ impl<'a> Backup<'a> {
                 self.context.metrics.record_backup();
                 let jobs = self.synchronizer.job_count;
                 tracing::info!(jobs, "backed up the jobs to Secret {}", object::JOB_BACKUP_SECRET);
-                self.unreported.extend(retained.as_ref().map(describe_retained));
+                self.add_loss(retained.as_ref().map(describe_retained));
                 if !one_off.is_empty() {
                     let names = list_names(one_off.iter().map(String::as_str));
                     let note =
@@ -197,8 +194,8 @@ impl<'a> Backup<'a> {
             }
             Outcome::Restored { backup, created, held } => {
                 self.set_saved(Some(backup), created.count == backup.job_count);
-                self.unreported.extend(created.rejection());
-                self.unreported.extend(describe_held(&held));
+                self.add_loss(created.rejection());
+                self.add_loss(describe_held(&held));
                 let restored = count_of(backup.job_count.saturating_sub(created.rejected.len()), "job");
                 self.announce(
                     "JobsRestored",
@@ -208,13 +205,26 @@ impl<'a> Backup<'a> {
             }
             Outcome::Resumed { backup, enabled, held } => {
                 self.set_saved(backup, false);
-                self.unreported.extend(describe_held(&held));
+                self.add_loss(describe_held(&held));
                 self.announce(
                     "JobsRestored",
                     &format!("enabled {} of an interrupted restore", count_of(enabled, "job")),
                 )
                 .await;
             }
+        }
+    }
+
+    fn add_loss(&mut self, problem: Option<JobError>) {
+        self.losses.extend(problem.map(|problem| Loss { problem, found_at: Instant::now() }));
+    }
+
+    async fn report_losses(&mut self) {
+        self.losses.retain(|loss| loss.found_at.elapsed() < REPEAT_INTERVAL);
+        self.context
+            .show(|status| status.recent_losses = self.losses.iter().map(|loss| loss.problem.clone()).collect());
+        for loss in &self.losses {
+            self.warn(&loss.problem).await;
         }
     }
 
@@ -233,8 +243,7 @@ impl<'a> Backup<'a> {
     }
 
     /// Logs the problem and publishes a warning Event, unless a problem with the same code was reported recently.
-    /// Returns `false` if the attempt should be retried.
-    async fn warn(&self, problem: &JobError) -> bool {
+    async fn warn(&self, problem: &JobError) {
         let reason = match problem.code {
             diagnostics::BACKUP_EXPOSED_TO_JOBS | diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
             diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REJECTED | diagnostics::ONE_OFF_JOBS_DISABLED => {
@@ -244,7 +253,7 @@ impl<'a> Backup<'a> {
             diagnostics::JOBS_VANISHED => "JobsVanished",
             _ => "JobsCopyFailed",
         };
-        self.context.warn_once(&[problem.code.to_string()], EVENT_ACTION, reason, &problem.to_string()).await
+        self.context.warn_once(&[problem.code.to_string()], EVENT_ACTION, reason, &problem.to_string()).await;
     }
 }
 

@@ -62,7 +62,6 @@ impl Context {
     /// Forgets what has been published during a scheduler's term.
     pub(super) fn reset(&self) {
         self.status.send_replace(JobsStatus::default());
-        self.metrics.set_backup_problem(None);
         self.metrics.set_findings(&[]);
         *self.limiter() = EventLimiter::default();
     }
@@ -121,15 +120,14 @@ impl Context {
     }
 
     /// Like [`Self::warn`], unless there has been a recent warning about each of the things that `keys` name.
-    pub(super) async fn warn_once(&self, keys: &[String], action: &str, reason: &str, note: &str) -> bool {
+    pub(super) async fn warn_once(&self, keys: &[String], action: &str, reason: &str, note: &str) {
         if keys.iter().all(|key| self.has_warned(key)) {
-            return true;
+            return;
         }
         let is_published = self.warn(action, reason, note).await;
         for key in keys.iter().filter(|_| is_published) {
             self.limiter().record_published(key.clone(), Instant::now());
         }
-        is_published
     }
 
     /// Whether [`Self::warn_once`] has recently published an Event with this key.

@@ -37,6 +37,8 @@ pub(super) struct LatestJobs {
     /// `None` before the first read and during each later one, so that two lists are not in memory at once.
     list: watch::Sender<Option<Arc<Jobs>>>,
     count: AtomicUsize,
+    /// Why the last read gave no list.
+    pub error: watch::Sender<Option<DkronError>>,
 }
 
 impl LatestJobs {
@@ -126,17 +128,15 @@ impl<'a> JobReader<'a> {
             serde_json::from_str::<Job>(json.get()).map(|job| jobs.push(job)).map_err(invalid)
         });
         if let Err(error) = read.await {
-            context.show(|status| status.blocked_error = Some(error.to_string()));
+            self.latest.error.send_replace(Some(error.clone()));
             return Err(error.into());
         }
         self.latest.count.store(jobs.len(), Ordering::Relaxed);
         let result = self.read_zones(&jobs).await;
         let jobs = Arc::new(Jobs::new(jobs, read_at).observed_with(Zones::OfDkron(self.zones.clone()), nodes));
-        match result {
-            Ok(()) => drop(self.latest.list.send_replace(Some(Arc::clone(&jobs)))),
-            // The audit would pass over the runs in the missing zones, so it has to wait for the next list.
-            Err(error) => context.show(|status| status.blocked_error = Some(error.to_string())),
-        }
+        // The audit would pass over the runs in the missing zones, so it has to wait for the next list.
+        self.latest.list.send_replace(result.is_ok().then(|| Arc::clone(&jobs)));
+        self.latest.error.send_replace(result.err().map(|error| DkronError::Failed(error.to_string())));
         // If the members cannot be read, the previous survey stays. Its time shows how old it is.
         if let Some(nodes) = &jobs.nodes {
             self.survey = Some(Survey::new(&jobs, nodes, self.survey.as_ref()));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
-use axum::body::Bytes;
+use axum::body::{Bytes, to_bytes};
 use axum::extract::State;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
@@ -46,6 +46,9 @@ pub struct FakeDkron {
     pub processes: Option<Value>,
     /// The wrapper's record of dkron's log, or `None` if it has none.
     pub run_log: Option<Vec<LogLine>>,
+    /// A JSON key that has another name in every response, as it might in a new dkron.
+    pub renamed_field: Option<&'static str>,
+    pub is_job_list_failing: bool,
 }
 
 impl FakeDkron {
@@ -65,6 +68,8 @@ impl FakeDkron {
             started: Vec::new(),
             processes: Some(json!([])),
             run_log: None,
+            renamed_field: None,
+            is_job_list_failing: false,
         }
     }
 
@@ -86,6 +91,7 @@ impl FakeDkron {
             ["v1", "members"] => json!([{"Name": "dkron-0", "Addr": "127.0.0.1", "Status": 1, "Tags": tags}]),
             ["v1", "busy"] => json!([]),
             ["v1", "jobs"] if method == Method::POST => return self.save_job(path, body),
+            ["v1", "jobs"] if self.is_job_list_failing => return StatusCode::BAD_GATEWAY.into_response(),
             ["v1", "jobs"] | ["v1", "jobs", _] => return self.api.handle(method, path, body),
             ["v1", "jobs", job, "run"] => {
                 self.started.push(job.into());
@@ -143,7 +149,11 @@ pub type SharedDkron = Arc<Mutex<FakeDkron>>;
 /// Starts the fake, and returns its state and its port.
 pub async fn serve(dkron: FakeDkron) -> (SharedDkron, u16) {
     let handle = async |State(dkron): State<SharedDkron>, method: Method, uri: Uri, body: Bytes| {
-        dkron.lock().expect("an unpoisoned lock").handle(&method, uri.path(), &body)
+        let response = dkron.lock().expect("an unpoisoned lock").handle(&method, uri.path(), &body);
+        let Some(field) = dkron.lock().expect("an unpoisoned lock").renamed_field else { return response };
+        let (head, body) = response.into_parts();
+        let body = to_bytes(body, usize::MAX).await.expect("a body");
+        (head.status, String::from_utf8_lossy(&body).replace(&format!("\"{field}\":"), "\"renamed\":")).into_response()
     };
     let dkron = Arc::new(Mutex::new(dkron));
     let (listener, address) = listen_on_loopback().await;

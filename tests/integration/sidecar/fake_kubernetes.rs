@@ -31,6 +31,8 @@ pub struct ClusterState {
     pub applied: BTreeMap<String, Value>,
     /// A write to this path fails with HTTP 403.
     pub forbidden_write: Option<&'static str>,
+    /// Every request fails with HTTP 403 if its path contains this text.
+    pub forbidden_resource: Option<&'static str>,
     /// The next write to this path fails with a conflict.
     pub conflicting_write: Option<&'static str>,
     /// While this is set, every request except a watch hangs.
@@ -97,6 +99,7 @@ impl FakeKubernetes {
             secret_writes_left: None,
             applied: BTreeMap::new(),
             forbidden_write: None,
+            forbidden_resource: None,
             conflicting_write: None,
             is_unresponsive: false,
             next_event_failure: None,
@@ -147,6 +150,9 @@ async fn handle_request(State(shared): State<Shared>, request: Request) -> Respo
             && let Some(status) = state.next_event_failure.take()
         {
             return failure(status);
+        }
+        if let Some(resource) = state.forbidden_resource.filter(|resource| head.uri.path().contains(resource)) {
+            return failure_with_message(StatusCode::FORBIDDEN, &format!("{resource} is forbidden"));
         }
         if head.method != Method::GET && state.forbidden_write == Some(head.uri.path()) {
             return failure(StatusCode::FORBIDDEN);

@@ -1,6 +1,8 @@
 //! The leader's sidecar reports blocked jobs and missed runs, and catches up. The cluster suite tests the closing of executions, which
 //! needs dkron's gRPC API.
 
+mod faults;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::MutexGuard;

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use dkron_ha::common::diagnostics;
+use dkron_ha::common::job_error::JobError;
+use dkron_ha::job_runs::status::JobsStatus;
 use dkron_ha::pki::ca::ReconcileMetrics as _;
 use dkron_ha::sidecar;
 use dkron_ha::webhook::admission::{Outcome, ReviewLabels};
@@ -35,7 +37,8 @@ pub fn sidecar() -> String {
     metrics.record_event("written");
     metrics.record_catch_ups("started", 1);
     metrics.set_findings(&dkron_ha::health::findings(&dkron_ha::health::Cluster::default()));
-    metrics.set_backup_problem(Some(diagnostics::BACKUP_TOO_LARGE));
+    let recent_losses = vec![JobError::new(diagnostics::JOBS_VANISHED, "bill")];
+    metrics.set_jobs_status(&JobsStatus { recent_losses, ..JobsStatus::default() });
     metrics.render().expect("a text")
 }
 

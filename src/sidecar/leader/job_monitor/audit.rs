@@ -164,11 +164,15 @@ impl Steps<'_> {
             let read_at = jobs.as_ref().map_or(start.started_by, |jobs| jobs.read_at);
             let result =
                 auditor.step(&records, &Observed { jobs: jobs.as_deref(), ..self.observe(dispatch_limit) }).await;
+            // A step without a job list does little, so its success does not show that a failure has ended.
+            let is_conclusive = jobs.is_some() || result.is_err();
             drop(jobs);
             if result == Err(AuditError::Outdated) {
                 return Err(AuditError::Outdated);
             }
-            self.record_result(result.as_ref().err());
+            if is_conclusive {
+                self.record_result(result.as_ref().err());
+            }
             let status = auditor.status(Timestamp::now());
             self.publish_status(auditor, status.clone());
             // A refusal, for example by a quota, must not hold back the Events or the heartbeat.
@@ -195,13 +199,17 @@ impl Steps<'_> {
     }
 
     fn record_result(&mut self, error: Option<&AuditError>) {
+        let error = error.cloned().or_else(|| self.heartbeat_error.borrow().clone());
         self.failures = if error.is_some() { self.failures.saturating_add(1) } else { 0 };
         let is_lasting =
-            |error: &&AuditError| matches!(error, AuditError::Refused(_)) || self.failures > TOLERATED_FAILURES;
-        let error = error.filter(is_lasting).or(self.heartbeat_error.borrow().as_ref()).map(AuditError::to_string);
+            |error: &AuditError| matches!(error, AuditError::Refused(_)) || self.failures > TOLERATED_FAILURES;
+        let error = error.filter(is_lasting).map(|error| match error {
+            AuditError::Dkron(error) => error.to_monitoring_error(),
+            error => JobError::new(diagnostics::RUNS_NOT_CHECKED, error.to_string()),
+        });
         let was_failing = std::mem::replace(&mut self.is_failing, error.is_some());
         if let Some(error) = error.as_ref().filter(|_| !was_failing) {
-            tracing::warn!("{}", JobError::new(diagnostics::RUNS_NOT_CHECKED, error));
+            tracing::warn!("{error}");
         }
         self.context.show(|status| status.gap_error = error);
     }

@@ -12,14 +12,15 @@ use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::health::{self, Cluster, Finding, JobsReport, PodSummary, Wrappers};
 use crate::sidecar::leader::context::{Context, MONITORING};
-use crate::sidecar::wrapper_client;
+use crate::sidecar::{events, wrapper_client};
 
 /// Runs forever.
 pub async fn run(context: &Context, pods: &Pods) {
     loop {
         sleep(context.config.timing.findings_interval).await;
         let Some(cluster) = observe(context, pods).await else { continue };
-        let findings = health::findings(&cluster);
+        let knows_pods = !cluster.servers.is_empty();
+        let findings = if knows_pods { health::findings(&cluster) } else { health::check_sidecar_status(&cluster) };
         context.metrics.set_findings(&findings);
         for finding in &findings {
             let Some(reason) = event_reason(finding, &cluster) else { continue };
@@ -42,9 +43,12 @@ fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
 }
 
 async fn observe(context: &Context, pods: &Pods) -> Option<Cluster> {
-    let pods = pods.list(context)?;
-    let name = pods.iter().find(|pod| pod.name == context.config.pod)?.cluster.clone()?;
-    let replicas = context.snapshots.borrow().as_ref()?.replicas;
+    let pods = pods.list(context).unwrap_or_default();
+    let name = match pods.iter().find(|pod| pod.name == context.config.pod) {
+        Some(pod) => pod.cluster.clone()?,
+        None => events::fetch_wrapper_state(&context.config).await?.cluster,
+    };
+    let replicas = context.snapshots.borrow().as_ref().and_then(|snapshot| snapshot.replicas);
     let status = context.shown();
     Some(Cluster {
         namespace: context.config.namespace.clone(),

@@ -34,7 +34,7 @@ use super::backup::{self, Backup};
 use super::context::Context;
 use super::job_list::JobReader;
 use crate::job_runs::report::SchedulerStart;
-use crate::job_runs::status::{BackupStatus, SchedulerState};
+use crate::job_runs::status::SchedulerState;
 use audit::AuditLoop;
 use term::{Sighting, Term};
 use unblock::Unblocker;
@@ -104,11 +104,11 @@ async fn wait_for_scheduler(context: &Context) -> SchedulerStart {
         }
         sleep(timing.leader_poll_interval).await;
     };
+    let started_by = Timestamp::now();
     context.show(|status| {
         status.waiting_since = None;
-        status.backup = BackupStatus::Pending;
+        status.running_since = Some(started_by);
     });
-    let started_by = Timestamp::now();
     if state == SchedulerState::Unknown {
         sleep(timing.log_replay_delay).await;
     }

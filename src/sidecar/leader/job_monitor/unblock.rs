@@ -96,13 +96,15 @@ impl<'a> Unblocker<'a> {
         let timing = self.context.config.timing;
         let mut snapshots = self.context.snapshots.clone();
         let mut searched = Timestamp::MIN;
+        let mut list_error = latest_jobs.error.subscribe();
+        let mut last_search = Ok(());
         loop {
-            let mut result = self.handle_request().await;
+            let result = self.handle_request().await;
             if let Some(jobs) = latest_jobs.newer_than(searched) {
-                let search = self.search(&jobs).await;
-                searched = if search.is_ok() { jobs.read_at } else { searched };
-                result = result.and(search);
+                last_search = self.search(&jobs).await;
+                searched = if last_search.is_ok() { jobs.read_at } else { searched };
             }
+            let mut result = list_error.borrow_and_update().clone().map_or(last_search.clone(), Err).and(result);
             result = result.and(self.follow_up().await);
             let is_idle = self.unfinished.is_empty() && result.is_ok();
             self.report(result.err(), found).await;
@@ -116,6 +118,7 @@ impl<'a> Unblocker<'a> {
                 () = sleep(delay), if !is_idle || seen != self.handled_request => {}
                 () = snapshots.wait_for(has_new_request).map(drop) => {}
                 () = latest_jobs.wait_for_newer(searched), if is_idle => {}
+                () = list_error.wait_for(Option::is_some).map(drop), if is_idle => {}
             }
         }
     }
@@ -391,7 +394,7 @@ impl<'a> Unblocker<'a> {
         self.context.show(|status| {
             status.blocked.clone_from(&blocked);
             status.running = running.iter().cloned().collect();
-            status.blocked_error = error.map(|error| error.to_string());
+            status.blocked_error = error.as_ref().map(DkronError::to_monitoring_error);
         });
         let now = Timestamp::now();
         found.send_modify(|found| {

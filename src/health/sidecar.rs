@@ -1,0 +1,38 @@
+//! The findings about the work of the leader's sidecar itself.
+
+use super::cluster::Cluster;
+use super::finding::Severity::{Error, Unknown, Warning};
+use super::finding::{Finding, MAX_DETAIL_BYTES, Severity, explain};
+use crate::common::diagnostics::RUNS_NOT_CHECKED;
+use crate::common::job_error::JobError;
+use crate::common::text::excerpt;
+use crate::job_runs::status::{JobsStatus, MAX_AUDIT_DELAY};
+
+pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
+    let Some(status) = cluster.jobs_status() else { return Vec::new() };
+    let mut findings = check_monitor(cluster, status);
+    findings.extend(status.backup_problems().map(|error| describe(Warning, error.code.title(), error)));
+    findings
+}
+
+fn describe(severity: Severity, consequence: &str, JobError { code, detail }: &JobError) -> Finding {
+    Finding::new(severity, *code, format!("{consequence}: {}", excerpt(detail, MAX_DETAIL_BYTES)), explain(*code))
+}
+
+fn check_monitor(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
+    const NO_AUDIT: &str = "missed runs may be neither reported nor caught up";
+    let mut findings = Vec::new();
+    if let Some(error) = &status.blocked_error {
+        findings.push(describe(Unknown, "the jobs cannot be checked", error));
+    }
+    // A new scheduler's audit continues where the previous one stopped, which may be long ago.
+    let advanced_at =
+        status.running_since.map(|since| status.audit.as_ref().map_or(since, |audit| audit.checked_until.max(since)));
+    if let Some(error) = &status.gap_error {
+        findings.push(describe(Error, NO_AUDIT, error));
+    } else if let Some(time) = advanced_at.filter(|time| cluster.has_lasted(*time, MAX_AUDIT_DELAY)) {
+        let error = JobError::new(RUNS_NOT_CHECKED, format!("the audit has not advanced since {time:.0}"));
+        findings.push(describe(Error, NO_AUDIT, &error));
+    }
+    findings
+}

@@ -1,0 +1,56 @@
+//! A fault of the sidecar's own work is a finding for as long as it lasts.
+
+use std::time::{Duration, Instant};
+
+use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};
+
+use super::{Fixture, SEVERAL_POLLS};
+use crate::fake_dkron::Scheduler;
+use crate::net::get;
+
+impl Fixture {
+    /// Waits until the metrics have, or no longer have, an error with this code.
+    async fn wait_for_error(&self, code: &str, is_expected: bool) {
+        let series = format!("dkron_ha_label_findings{{code=\"{code}\",severity=\"error\"}}");
+        let is_met = async || get(self.sidecar.port, "/metrics").await.body.contains(&series) == is_expected;
+        let is_met = poll_until(2 * DEFAULT_TIMEOUT, Duration::from_millis(50), is_met).await;
+        assert!(is_met, "{series} should be present: {is_expected}; {:?}", self.status().await);
+    }
+
+    async fn wait_for_cause(&self, cause: &str) {
+        self.wait_for_status(|status| format!("{status:?}").contains(cause)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_forbidden_lease_or_config_map_is_an_error_until_it_is_allowed() {
+    for resource in ["leases", "configmaps"] {
+        let fixture = Fixture::after_an_outage().await;
+        fixture.ask_for_catch_up();
+        fixture.kubernetes.state().forbidden_resource = Some(resource);
+        fixture.dkron().scheduler = Scheduler::Started;
+        fixture.wait_for_cause(&format!("{resource} is forbidden")).await;
+        fixture.wait_for_error("DKHA-605", true).await;
+
+        fixture.kubernetes.state().forbidden_resource = None;
+        fixture.wait_for_error("DKHA-605", false).await;
+        wait_until("the catch-up", || fixture.dkron().started == ["bill"]).await;
+    }
+}
+
+#[tokio::test]
+async fn the_error_of_the_job_list_stays_while_an_unfinished_execution_is_checked() {
+    let fixture = Fixture::with_lost_result().await;
+    fixture.dkron().scheduler = Scheduler::Started;
+    fixture.wait_for_status(|status| !status.blocked.is_empty()).await;
+    fixture.dkron().is_job_list_failing = true;
+    fixture.wait_for_cause("502 Bad Gateway").await;
+    let since = Instant::now();
+    while since.elapsed() < SEVERAL_POLLS {
+        // On a busy machine, the sidecar may start a new term, which has no blocked job yet.
+        let status = fixture.status().await;
+        assert!(status.blocked_error.is_some() || status.blocked.is_empty(), "{status:?}");
+    }
+    fixture.dkron().is_job_list_failing = false;
+    fixture.wait_for_status(|status| status.count.is_some() && status.blocked_error.is_none()).await;
+}

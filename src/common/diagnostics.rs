@@ -172,6 +172,7 @@ codes! {
     NO_ACTIVE_JOB = 618, "none of the jobs is scheduled";
     JOB_NEVER_RUNS = 619, "dkron never starts an enabled job";
     CHILD_DECLARED_TWICE = 620, "a child job is declared twice, and so runs twice";
+    API_CHANGED = 621, "dkron's API answers in an unknown format";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.

@@ -227,9 +227,22 @@ fn job_path(name: &str) -> String {
     format!("{JOBS_PATH}/{}", escape_name(name))
 }
 
-/// Parses a response. The error leaves out serde's message, which quotes values.
+/// Parses a job from [`Dkron::for_each_job`].
+///
+/// # Errors
+/// Fails if a field is missing, or has another type.
+pub fn parse_listed_job(json: &RawValue) -> Result<Job, DkronError> {
+    parse(JOBS_PATH, json.get().as_bytes())
+}
+
+/// Parses a response. Of serde's message, the error keeps only the name of a missing field, because the rest quotes values.
 fn parse<V: DeserializeOwned>(path: &str, json: &[u8]) -> Result<V, DkronError> {
-    serde_json::from_slice(json).map_err(|_| get_failed(path, "the response has an unexpected format"))
+    serde_json::from_slice(json).map_err(|error| {
+        let message = error.to_string();
+        let missing = message.strip_prefix("missing field `").and_then(|rest| rest.split('`').next());
+        let problem = missing.map_or("an unexpected format".into(), |field| format!("no field {field}"));
+        DkronError::UnknownFormat { path: path.into(), problem }
+    })
 }
 
 fn get_failed(path: &str, cause: impl Display) -> DkronError {
@@ -292,6 +305,6 @@ mod tests {
     #[test]
     fn an_error_does_not_quote_the_response() {
         let error = parse::<Job>(JOBS_PATH, br#"{"disabled": "secret"}"#).unwrap_err();
-        assert_eq!(error.to_string(), "GET /v1/jobs failed: the response has an unexpected format");
+        assert_eq!(error.to_string(), "dkron's answer to GET /v1/jobs has an unexpected format");
     }
 }

@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 
 use hyper::StatusCode;
 
-pub use client::{Dkron, DkronTransport, Written, escape_name};
+pub use client::{Dkron, DkronTransport, Written, escape_name, parse_listed_job};
 
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
@@ -31,6 +31,9 @@ pub enum DkronError {
     Unreachable { address: SocketAddr, cause: String },
     #[error("dkron answered {request} with {status}")]
     Status { request: String, status: StatusCode },
+    /// No decision may be based on such an answer.
+    #[error("dkron's answer to GET {path} has {problem}")]
+    UnknownFormat { path: String, problem: String },
     #[error("{0}")]
     Failed(String),
 }
@@ -38,7 +41,11 @@ pub enum DkronError {
 impl DkronError {
     /// The error as the unblocking and the audit report it.
     pub fn to_monitoring_error(&self) -> JobError {
-        JobError::new(diagnostics::RUNS_NOT_CHECKED, self.to_string())
+        let code = match self {
+            Self::UnknownFormat { .. } => diagnostics::API_CHANGED,
+            _ => diagnostics::RUNS_NOT_CHECKED,
+        };
+        JobError::new(code, self.to_string())
     }
 }
 

@@ -1,14 +1,21 @@
 //! dkron's jobs, executions and members. The types have only the fields that are needed, so that a list of 10,000 jobs
 //! takes little memory.
+//!
+//! A field is required unless dkron omits it. With a default, a field that a new dkron has renamed would go unnoticed.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use flate2::Crc;
 use k8s_openapi::jiff::Timestamp;
+use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Map, Value, json};
 
 use crate::common::names::annotation;
+
+/// The newest release of dkron with which the conformance tests have run.
+pub const NEWEST_TESTED_RELEASE: [u32; 3] = [4, 1, 2];
 
 /// The start of the output of an execution whose node stopped responding during the run.
 const BROKEN_STREAM: &str = "grpc: Error on execution streaming";
@@ -20,7 +27,6 @@ const SERF_STATUS_ALIVE: u8 = 1;
 const SERF_STATUSES_LEFT: [u8; 2] = [2, 3];
 
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
 pub struct Job {
     pub name: Box<str>,
     pub schedule: Box<str>,
@@ -40,6 +46,7 @@ pub struct Job {
     #[serde(rename = "status", deserialize_with = "is_set")]
     pub has_status: bool,
     /// The jobs that dkron starts after this one, whatever their `parent_job` says.
+    #[serde(deserialize_with = "Option::deserialize")]
     pub dependent_jobs: Option<Box<[Box<str>]>>,
     #[serde(deserialize_with = "job_tags")]
     pub tags: Box<[JobTag]>,
@@ -50,7 +57,8 @@ pub struct Job {
     pub last_success: Option<Timestamp>,
     #[serde(deserialize_with = "optional_time")]
     pub last_error: Option<Timestamp>,
-    #[serde(deserialize_with = "start_time")]
+    /// Older releases of dkron do not have this field.
+    #[serde(default, deserialize_with = "start_time")]
     pub starts_at: Option<Timestamp>,
     #[serde(deserialize_with = "expiry_time")]
     pub expires_at: Option<Timestamp>,
@@ -84,6 +92,23 @@ impl JobTag {
 }
 
 impl Job {
+    /// Reads a job as a user writes it, or as the backup has it. A missing field is empty, as it would be in dkron.
+    ///
+    /// # Errors
+    /// Fails if a field has the wrong type.
+    pub fn from_definition(definition: &str) -> serde_json::Result<Self> {
+        let mut job = json!({
+            "name": "", "schedule": "", "timezone": "", "disabled": false, "ephemeral": false, "parent_job": "",
+            "concurrency": "", "executor": "", "retries": 0, "success_count": 0, "error_count": 0, "status": "",
+            "dependent_jobs": null, "tags": null, "metadata": null, "last_success": null, "last_error": null,
+            "expires_at": null, "next": null,
+        });
+        for (field, value) in serde_json::from_str::<Map<String, Value>>(definition)? {
+            job[field] = value;
+        }
+        serde_json::from_value(job)
+    }
+
     /// Whether dkron may choose a node with these tags, if it is in the leader's region.
     pub fn can_run_on(&self, node: &Tags) -> bool {
         self.tags.iter().all(|tag| node.get(&tag.key) == tag.value.split(':').next() && tag.has_valid_count())
@@ -140,9 +165,11 @@ impl Job {
 
 /// dkron's record of one run of a job on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
+#[serde(remote = "Self")]
 pub struct Execution {
     pub job_name: String,
+    /// dkron omits it if no node has confirmed the start.
+    #[serde(default)]
     pub node_name: String,
     /// When the node started the run, on its own clock.
     pub started_at: Timestamp,
@@ -154,8 +181,20 @@ pub struct Execution {
     pub attempt: u32,
     pub success: bool,
     /// Whether the connection to the node broke during the run. It is only set if the output has been read.
-    #[serde(rename = "output", deserialize_with = "reports_broken_stream")]
+    #[serde(default, rename = "output", deserialize_with = "reports_broken_stream")]
     pub has_broken_stream: bool,
+}
+
+impl<'de> Deserialize<'de> for Execution {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // `remote = "Self"` has made the derived implementation an inherent function.
+        let execution = Self::deserialize(deserializer)?;
+        // A node sets its name and the start time together.
+        if execution.node_name.is_empty() && execution.started_at > Timestamp::UNIX_EPOCH {
+            return Err(D::Error::missing_field("node_name"));
+        }
+        Ok(execution)
+    }
 }
 
 impl Execution {
@@ -196,9 +235,10 @@ impl Execution {
 
 /// A server or agent, as Serf knows it.
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase")]
 pub struct Member {
     pub name: String,
+    #[serde(deserialize_with = "Option::deserialize")]
     pub addr: Option<IpAddr>,
     pub status: u8,
     pub tags: Tags,
@@ -316,7 +356,7 @@ mod tests {
     fn unset_and_out_of_range_times_are_none() {
         let json = r#"{"last_success": null, "last_error": "0001-01-01T00:00:00Z",
             "starts_at": "2026-01-01T01:00:00+01:00", "expires_at": "9999-12-31T23:59:59Z"}"#;
-        let job: Job = serde_json::from_str(json).unwrap();
+        let job = Job::from_definition(json).unwrap();
         assert_eq!((job.last_result(), job.expires_at), (None, None));
         assert_eq!(job.starts_at, "2026-01-01T00:00:00Z".parse().ok());
     }
@@ -324,7 +364,7 @@ mod tests {
     #[test]
     fn a_start_and_an_expiry_count_whatever_their_year_is() {
         let is_active = |field: &str, time: &str| {
-            let job: Job = serde_json::from_value(serde_json::json!({field: time})).unwrap();
+            let job = Job::from_definition(&json!({field: time}).to_string()).unwrap();
             job.is_active_at("2026-06-01T00:00:00Z".parse().unwrap())
         };
         for past in ["1970-01-01T00:00:00Z", "0001-01-01T00:00:00Z"] {
@@ -336,7 +376,7 @@ mod tests {
 
     #[test]
     fn a_cleared_job_still_shows_that_it_has_had_a_result() {
-        let results = |json| serde_json::from_str::<Job>(json).unwrap().results();
+        let results = |json| Job::from_definition(json).unwrap().results();
         assert_eq!(results(r#"{"status": "", "success_count": -1}"#), 0);
         assert_eq!(results(r#"{"status": "success", "success_count": 0}"#), 1);
         assert_eq!(results(r#"{"status": "failed", "success_count": 2, "error_count": 3}"#), 5);
@@ -344,10 +384,11 @@ mod tests {
 
     #[test]
     fn a_running_retry_has_not_ended() {
-        let retry = |started_at: &str| -> Execution {
-            let json =
-                serde_json::json!({"attempt": 2, "started_at": started_at, "finished_at": "2026-01-01T00:00:10Z"});
-            serde_json::from_value(json).unwrap()
+        let retry = |started_at: &str| Execution {
+            attempt: 2,
+            started_at: started_at.parse().unwrap(),
+            finished_at: "2026-01-01T00:00:10Z".parse().ok(),
+            ..Execution::default()
         };
         assert_eq!(retry("2026-01-01T00:00:11Z").ended_at(), None);
         assert!(retry("2026-01-01T00:00:09Z").ended_at().is_some());
@@ -356,8 +397,7 @@ mod tests {
     #[test]
     fn a_node_needs_all_tags_of_a_job_that_asks_for_at_least_one_node() {
         let node = Tags([("role".into(), "web".into()), ("zone".into(), "a".into())].into());
-        let can_run =
-            |tags: &str| serde_json::from_str::<Job>(&format!(r#"{{"tags": {tags}}}"#)).unwrap().can_run_on(&node);
+        let can_run = |tags: &str| Job::from_definition(&format!(r#"{{"tags": {tags}}}"#)).unwrap().can_run_on(&node);
         assert!(["null", r#"{"role": "web:2"}"#, r#"{"role": "web", "zone": "a:1"}"#].into_iter().all(can_run));
         assert!(
             ![r#"{"role": "db"}"#, r#"{"role": "web", "gpu": "y"}"#, r#"{"role": "web:0"}"#].into_iter().any(can_run)

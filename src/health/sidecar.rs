@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, Severity, explain};
-use crate::common::diagnostics::RUNS_NOT_CHECKED;
+use crate::common::diagnostics::{API_CHANGED, RUNS_NOT_CHECKED};
 use crate::common::job_error::JobError;
 use crate::common::text::excerpt;
 use crate::job_runs::status::{JobsStatus, MAX_AUDIT_DELAY};
@@ -23,7 +23,9 @@ fn check_monitor(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
     const NO_AUDIT: &str = "missed runs may be neither reported nor caught up";
     let mut findings = Vec::new();
     if let Some(error) = &status.blocked_error {
-        findings.push(describe(Unknown, "the jobs cannot be checked", error));
+        // Any other error may be that of a single request.
+        let severity = if error.code == API_CHANGED { Error } else { Unknown };
+        findings.push(describe(severity, "the jobs cannot be checked", error));
     }
     // A new scheduler's audit continues where the previous one stopped, which may be long ago.
     let advanced_at =

@@ -46,7 +46,7 @@ impl Unobserved {
         {
             return false;
         }
-        let Ok(job) = serde_json::from_str::<Job>(definition.get()) else { return true };
+        let Ok(job) = Job::from_definition(definition.get()) else { return true };
         if job.disabled || job.starts_at.is_some_and(|start| start > self.now) {
             return false;
         }

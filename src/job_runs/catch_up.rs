@@ -301,7 +301,7 @@ mod tests {
     #[test]
     fn a_new_schedule_cancels_a_catch_up_and_corrected_tags_do_not() {
         let mistyped: Job =
-            serde_json::from_str(r#"{"name": "job", "schedule": "@daily", "tags": {"a": "b"}}"#).unwrap();
+            Job::from_definition(r#"{"name": "job", "schedule": "@daily", "tags": {"a": "b"}}"#).unwrap();
         let decide = |job| decide_about(&miss_of(Some(&mistyped)), Some(&job), &[], 3700);
         assert_eq!(decide(job("@daily")), Decision::Start);
         assert_eq!(decide(job("0 0 1,13 * * *")), Decision::Finish(Outcome::Cancelled));
@@ -423,7 +423,7 @@ mod tests {
         let retry = Execution { attempt: 2, started_at: at(20), ..finished(0, 10) };
         assert_eq!(decide(Some(&forbid), &[finished(0, 10), retry], 3700), Decision::Wait);
 
-        let elsewhere: Job = serde_json::from_str(r#"{"schedule": "@daily", "tags": {"gpu": "yes:1"}}"#).unwrap();
+        let elsewhere = Job::from_definition(r#"{"schedule": "@daily", "tags": {"gpu": "yes:1"}}"#).unwrap();
         assert_eq!(decide(Some(&elsewhere), &[], 3700), Decision::Wait);
         let minutely = job("@minutely");
         assert_eq!([3650, 3656].map(|now| decide(Some(&minutely), &[], now)), [Decision::Start, Decision::Wait]);

@@ -164,11 +164,16 @@ mod tests {
 
     fn survey(tags: &[Value], second: i64, previous: Option<&Survey>) -> Survey {
         let job = |(index, tags)| {
-            serde_json::from_value(json!({"name": format!("job-{index}"), "schedule": "@daily", "tags": tags})).unwrap()
+            Job::from_definition(
+                &json!({"name": format!("job-{index}"), "schedule": "@daily", "tags": tags}).to_string(),
+            )
+            .unwrap()
         };
         let member = |name, status, pool| {
-            serde_json::from_value(json!({"Name": name, "Status": status, "Tags": {"pool": pool, "port": "1"}}))
-                .unwrap()
+            serde_json::from_value(
+                json!({"Name": name, "Addr": null, "Status": status, "Tags": {"pool": pool, "port": "1"}}),
+            )
+            .unwrap()
         };
         let nodes = Nodes {
             local: vec![member("a", 1, "web"), member("b", 4, "dead")],

@@ -80,7 +80,7 @@ fn a_waiting_miss_is_started_only_if_it_meets_the_rule() {
     let mut report = resumed();
     let now = report.gaps.last().expect("a gap").end;
     let jobs = Jobs::new(fixture("jobs.json"), now);
-    let agent = json!({"Name": "agent", "Status": 1, "Tags": {"worker": "cron"}});
+    let agent = json!({"Name": "agent", "Addr": null, "Status": 1, "Tags": {"worker": "cron"}});
     report.nodes.record(&[serde_json::from_value::<Member>(agent).expect("a member")], now);
     let decisions: Vec<_> = report
         .misses

@@ -7,6 +7,9 @@ use axum::http::{Method, Response, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+/// Go's zero time, which dkron returns for a time that is not set.
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[allow(clippy::struct_field_names, reason = "the fields are named as in dkron")]
@@ -57,4 +60,29 @@ impl JobApi {
         self.jobs.insert(job.name.clone(), job);
         true
     }
+}
+
+/// Adds the fields that dkron has in every job that it returns.
+pub fn complete_job(job: &Value) -> Value {
+    let empty = json!({
+        "schedule": "", "timezone": "", "disabled": false, "ephemeral": false, "parent_job": "", "concurrency": "allow",
+        "executor": "", "retries": 0, "success_count": 0, "error_count": 0, "status": "", "dependent_jobs": null,
+        "tags": null, "metadata": null, "last_success": null, "last_error": null, "expires_at": null, "next": ZERO_TIME,
+    });
+    overwrite(empty, job)
+}
+
+/// Adds the fields that dkron has in every execution that it returns.
+pub fn complete_execution(execution: &Value) -> Value {
+    let empty = json!({
+        "job_name": "", "started_at": ZERO_TIME, "finished_at": ZERO_TIME, "group": 0, "attempt": 1, "success": false,
+    });
+    overwrite(empty, execution)
+}
+
+fn overwrite(mut object: Value, fields: &Value) -> Value {
+    for (name, value) in fields.as_object().expect("an object") {
+        object[name] = value.clone();
+    }
+    object
 }

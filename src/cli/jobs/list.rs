@@ -169,7 +169,9 @@ mod tests {
     use super::*;
 
     fn list(jobs: Value) -> List {
-        let node = |name| serde_json::from_value(json!({"Name": name, "Status": 1, "Tags": {"pool": "web"}})).unwrap();
+        let node = |name| {
+            serde_json::from_value(json!({"Name": name, "Addr": null, "Status": 1, "Tags": {"pool": "web"}})).unwrap()
+        };
         let blocked =
             json!({"job": "stuck", "node": "a", "startedAt": "2026-06-01T09:00:00Z", "cause": "manual", "detail": ""});
         let audit = json!({"neverRun": {"savedTooOften": ["saved"]}});
@@ -179,7 +181,9 @@ mod tests {
             status: &serde_json::from_value(json!({"blocked": [blocked], "audit": audit})).unwrap(),
             default_catch_up: Some("30m"),
         };
-        List::new(&Jobs::new(serde_json::from_value(jobs).unwrap(), "2026-06-01T12:00:00Z".parse().unwrap()), &observed)
+        let jobs: Vec<serde_json::Value> = serde_json::from_value(jobs).unwrap();
+        let jobs = jobs.iter().map(|job| Job::from_definition(&job.to_string()).unwrap()).collect();
+        List::new(&Jobs::new(jobs, "2026-06-01T12:00:00Z".parse().unwrap()), &observed)
     }
 
     #[test]

@@ -134,8 +134,9 @@ mod tests {
     use super::*;
 
     fn format(status: serde_json::Value) -> String {
-        let run = json!({"job_name": "sync\u{1b}", "node_name": "a", "started_at": "2026-06-01T09:00:00Z"});
-        let dispatched = [serde_json::from_value(run).unwrap()];
+        let started_at = "2026-06-01T09:00:00Z".parse().unwrap();
+        let dispatched =
+            [Execution { job_name: "sync\u{1b}".into(), node_name: "a".into(), started_at, ..Execution::default() }];
         format_jobs(Ok(&serde_json::from_value(status).unwrap()), &dispatched, "2026-06-01T12:00:00Z".parse().unwrap())
     }
 

@@ -23,7 +23,7 @@ use crate::common::names::{annotation, env};
 use crate::common::protocol::state::{Phase, WrapperState};
 use crate::common::text::count_of;
 use crate::controller::rollout::ReportedStatus;
-use crate::dkron::types::{Execution, Member};
+use crate::dkron::types::{Execution, Member, NEWEST_TESTED_RELEASE};
 use crate::health::{Cluster, Finding, JobsReport, Severity};
 use crate::job_runs::status::JobsStatus;
 use jobs::{format_age, format_jobs};
@@ -156,6 +156,14 @@ impl ClusterStatus {
         let surveyed = || Some(self.jobs().ok()?.survey.as_ref()?.members.iter().filter(|it| !it.is_server).count());
         let is_live_agent = |member: &&Member| member.is_alive() && !member.is_server();
         self.members.as_ref().map(|members| members.iter().filter(is_live_agent).count()).or_else(surveyed)
+    }
+
+    fn version_note(&self) -> Option<String> {
+        let live = self.members.iter().flatten().filter(|member| member.is_alive());
+        let newest = live.filter_map(|member| member.tags.release()).max().filter(|it| *it > NEWEST_TESTED_RELEASE)?;
+        let [newest, tested] =
+            [newest, NEWEST_TESTED_RELEASE].map(|release| release.map(|it| it.to_string()).join("."));
+        Some(format!("Note: dkron {newest} is newer than {tested}, the last that this dkron-ha was tested with"))
     }
 
     fn format_findings(&self) -> String {
@@ -308,6 +316,7 @@ impl fmt::Display for ClusterStatus {
         }
         f.write_str(&format_jobs(self.jobs(), self.dispatched.as_deref().unwrap_or_default(), *now))?;
         f.write_str(&wrap(&self.rollout_summary().unwrap_or_default(), ""))?;
+        f.write_str(&wrap(&self.version_note().unwrap_or_default(), ""))?;
         f.write_str(&self.format_findings())
     }
 }

@@ -94,3 +94,13 @@ fn counts_a_server_that_is_not_a_voter_as_missing() {
     let status = cluster([server("d-0", &json!({"leads": true, "raft": raft})), follower, crashed]);
     assert_eq!(status.headline(), "d-0 is the leader; 2 of 3 servers are voting (quorum is 2)");
 }
+
+#[test]
+fn notes_only_a_dkron_that_is_newer_than_the_tested_ones() {
+    let has_note = |version: &str| {
+        let members =
+            from_value(json!([{"Name": "a", "Addr": null, "Status": 1, "Tags": {"version": version}}])).unwrap();
+        ClusterStatus { members, ..cluster([]) }.to_string().contains("Note: dkron")
+    };
+    assert_eq!(["3.2.7", "4.1.2", "devel", "v4.10.0"].map(has_note), [false, false, false, true]);
+}

@@ -16,8 +16,8 @@ use super::context::Context;
 use crate::common::job_error::JobError;
 use crate::common::names::path;
 use crate::common::protocol::zone::ZoneFile;
-use crate::dkron::types::Job;
-use crate::dkron::{DkronError, escape_name};
+use crate::dkron::types::{Job, Nodes};
+use crate::dkron::{DkronError, escape_name, parse_listed_job};
 use crate::job_backup::list::{self, JobList, JobListBuilder};
 use crate::job_runs::schedule::Zoned;
 use crate::job_runs::survey::Survey;
@@ -110,8 +110,9 @@ impl<'a> JobReader<'a> {
         let context = self.context;
         self.latest.list.send_replace(None);
         let read_at = Timestamp::now();
+        // A list that is too large for the backup is still monitored, and one in an unknown format is still backed up.
         let mut jobs = Vec::with_capacity(self.latest.count());
-        // A list that is too large for the backup is still monitored.
+        let (mut count, mut format_error) = (0, None);
         let mut backup = Ok(for_backup.then(|| JobListBuilder::new(list::MAX_JSON_BYTES)));
         let dkron = context.dkron();
         let nodes = dkron.nodes().await.ok();
@@ -121,17 +122,29 @@ impl<'a> JobReader<'a> {
             {
                 backup = Err(error);
             }
-            if jobs.len() == MAX_JOBS {
+            if count == MAX_JOBS {
                 return Err(DkronError::Failed(format!("dkron has more than {MAX_JOBS} jobs")));
             }
-            let invalid = |_| DkronError::Failed("dkron's job list contains an item that is not a valid job".into());
-            serde_json::from_str::<Job>(json.get()).map(|job| jobs.push(job)).map_err(invalid)
+            count += 1;
+            match parse_listed_job(json) {
+                Ok(job) => jobs.push(job),
+                Err(error) => format_error = Some(error),
+            }
+            Ok(())
         });
         if let Err(error) = read.await {
             self.latest.error.send_replace(Some(error.clone()));
             return Err(error.into());
         }
-        self.latest.count.store(jobs.len(), Ordering::Relaxed);
+        self.latest.count.store(count, Ordering::Relaxed);
+        match format_error {
+            None => self.publish(jobs, read_at, nodes).await,
+            error => drop(self.latest.error.send_replace(error)),
+        }
+        backup?.map(JobListBuilder::finish).transpose()
+    }
+
+    async fn publish(&mut self, jobs: Vec<Job>, read_at: Timestamp, nodes: Option<Nodes>) {
         let result = self.read_zones(&jobs).await;
         let jobs = Arc::new(Jobs::new(jobs, read_at).observed_with(Zones::OfDkron(self.zones.clone()), nodes));
         // The audit would pass over the runs in the missing zones, so it has to wait for the next list.
@@ -142,7 +155,6 @@ impl<'a> JobReader<'a> {
             self.survey = Some(Survey::new(&jobs, nodes, self.survey.as_ref()));
         }
         self.show(&jobs);
-        backup?.map(JobListBuilder::finish).transpose()
     }
 
     /// Asks the wrapper for the zones that are new among the jobs.

@@ -55,7 +55,9 @@ impl Execution {
         if !self.output.is_empty() {
             json["output"] = self.output.as_str().into();
         }
-        json["node_name"] = self.node_name.as_str().into();
+        if !self.node_name.is_empty() {
+            json["node_name"] = self.node_name.as_str().into();
+        }
         json["group"] = self.group.into();
         json["attempt"] = self.attempt.into();
         json

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use dkron_ha::common::protocol::run_log::LogLine;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
-use test_support::job_api::{Job, JobApi};
+use test_support::job_api::{Job, JobApi, complete_execution, complete_job};
 
 use crate::net::{free_port, listen_on_loopback};
 
@@ -92,15 +92,18 @@ impl FakeDkron {
             ["v1", "busy"] => json!([]),
             ["v1", "jobs"] if method == Method::POST => return self.save_job(path, body),
             ["v1", "jobs"] if self.is_job_list_failing => return StatusCode::BAD_GATEWAY.into_response(),
-            ["v1", "jobs"] | ["v1", "jobs", _] => return self.api.handle(method, path, body),
+            ["v1", "jobs"] => self.api.jobs.values().map(|job| complete_job(&json!(job))).collect(),
+            ["v1", "jobs", job] if self.api.jobs.contains_key(job) => complete_job(&json!(self.job(job))),
             ["v1", "jobs", job, "run"] => {
                 self.started.push(job.into());
                 Value::Null
             }
             ["v1", "jobs", job, "executions"] if self.started.iter().any(|started| started == job) => {
-                json!([{"node_name": "dkron-0", "group": (now + 1) * 1_000_000}])
+                json!([complete_execution(&json!({"node_name": "dkron-0", "group": (now + 1) * 1_000_000}))])
             }
-            ["v1", "jobs", _, "executions"] => self.executions.clone(),
+            ["v1", "jobs", _, "executions"] => {
+                self.executions.as_array().into_iter().flatten().map(complete_execution).collect()
+            }
             // The remaining routes are the wrapper's.
             ["v1", "state"] => json!({
                 "namespace": "jobs", "cluster": "dkron", "pod": "dkron-0", "formed": true,
@@ -164,7 +167,7 @@ pub async fn serve(dkron: FakeDkron) -> (SharedDkron, u16) {
 
 /// Parses jobs in dkron's format, and indexes them by name.
 pub fn parse_jobs(jobs: impl IntoIterator<Item = Value>) -> BTreeMap<String, Job> {
-    let jobs = jobs.into_iter().map(|job| serde_json::from_value::<Job>(job).expect("a job"));
+    let jobs = jobs.into_iter().map(|job| serde_json::from_value::<Job>(complete_job(&job)).expect("a job"));
     jobs.map(|job| (job.name.clone(), job)).collect()
 }
 

@@ -245,7 +245,7 @@ async fn starts_nothing_after_the_lease_has_been_restored() {
 async fn starts_nothing_that_may_have_run_on_disks_that_were_restored() {
     let fixture = Fixture::after_an_outage().await;
     fixture.ask_for_catch_up();
-    let job: types::Job = serde_json::from_value(json!(fixture.dkron().job("bill"))).expect("a job");
+    let job = types::Job::from_definition(&json!(fixture.dkron().job("bill")).to_string()).expect("a job");
     let latest_result = json!({"fingerprint": job.fingerprint(), "results": 1});
     let heartbeat = json!({"runningAt": hours_ago(2), "stoppedBy": hours_ago(0), "latestResult": latest_result});
     let lease = json!({"metadata": {"annotations": {HEARTBEAT: heartbeat.to_string()}}});

@@ -92,7 +92,7 @@ spec:
         summary: Agents of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} are not members, so they receive no runs.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the agents and the cause.
     - alert: DkronRunsNotChecked
-      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-605"}) > 0
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code=~"DKHA-(605|621)"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:
@@ -100,7 +100,7 @@ spec:
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause.
     # This covers every error that has no alert of its own.
     - alert: DkronUnhealthy
-      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(601|605|610|611|614|616)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(601|605|610|611|614|616|621)"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:

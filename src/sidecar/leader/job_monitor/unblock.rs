@@ -105,7 +105,9 @@ impl<'a> Unblocker<'a> {
                 searched = if last_search.is_ok() { jobs.read_at } else { searched };
             }
             let mut result = list_error.borrow_and_update().clone().map_or(last_search.clone(), Err).and(result);
-            result = result.and(self.follow_up().await);
+            if !matches!(result, Err(DkronError::UnknownFormat { .. })) {
+                result = result.and(self.follow_up().await);
+            }
             let is_idle = self.unfinished.is_empty() && result.is_ok();
             self.report(result.err(), found).await;
 

@@ -16,6 +16,7 @@ use dkron_ha::job_runs::catch_up::RunAnswer;
 use dkron_ha::job_runs::report::{Heartbeat, SchedulerStart};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
+use test_support::job_api::{complete_execution, complete_job};
 use tokio::sync::oneshot;
 
 use super::world::{Defect, Execution, Job, Remains, Situation, World};
@@ -108,7 +109,7 @@ impl<'a> Sidecar<'a> {
     }
 
     fn describe(&self, job: &Job) -> Value {
-        json!({
+        complete_job(&json!({
             "name": job.name,
             "schedule": format!("@at {}", job.due),
             "next": job.due,
@@ -116,7 +117,7 @@ impl<'a> Sidecar<'a> {
             "success_count": self.executions(job, Remains::Counters).count(),
             "last_success": self.executions(job, Remains::Counters).map(|execution| execution.stored_at).max(),
             "metadata": job.has_catch_up.then(|| json!({"dkron-ha.io/catch-up": "1h"})),
-        })
+        }))
     }
 
     fn is_leader(&self, world: &World) -> bool {
@@ -153,14 +154,16 @@ impl DkronTransport for Sidecar<'_> {
         let job = || world.jobs.iter().find(|job| Some(&*job.name) == path.split('/').nth(3)).expect("a known job");
         let execution = |run: &Execution| {
             let group = i64::try_from(run.dispatched_at.as_nanosecond()).expect("a time of this century");
-            json!({"node_name": "a", "group": group, "started_at": run.stored_at, "finished_at": run.stored_at, "success": true})
+            complete_execution(&json!({
+                "node_name": "a", "group": group, "started_at": run.stored_at, "finished_at": run.stored_at, "success": true,
+            }))
         };
         let response = match path {
             "/v1/busy" => json!([]),
             "/v1" => json!({"tags": {}}),
             "/v1/members" => {
                 let status = if world.now < world.no_node_until { 3 } else { 1 };
-                json!([{"Name": "a", "Status": status, "Tags": {"rpc_addr": "127.0.0.2:6868"}}])
+                json!([{"Name": "a", "Addr": null, "Status": status, "Tags": {"rpc_addr": "127.0.0.2:6868"}}])
             }
             _ if path.contains("/executions") => self.executions(job(), Remains::Everything).map(execution).collect(),
             _ => self.describe(job()),

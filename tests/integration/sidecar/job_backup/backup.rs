@@ -89,3 +89,11 @@ async fn reads_all_of_a_long_list_and_of_a_list_with_large_jobs() {
         assert_eq!(restore::read_jobs(&DkronApi::plain_http(port)).await.expect("the job list").names, names);
     }
 }
+
+#[tokio::test]
+async fn backs_up_jobs_that_lack_a_field_which_the_audit_needs() {
+    let fixture = Fixture::with_backup().await;
+    fixture.dkron().renamed_field = Some("concurrency");
+    fixture.dkron().api.jobs.pop_last();
+    fixture.wait_for_backup(19).await;
+}

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use serde_json::json;
 use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};
 
-use super::{Fixture, SEVERAL_POLLS};
+use super::{Fixture, SEVERAL_POLLS, hours_ago};
 use crate::fake_dkron::Scheduler;
 use crate::net::get;
 
@@ -53,4 +54,35 @@ async fn the_error_of_the_job_list_stays_while_an_unfinished_execution_is_checke
     }
     fixture.dkron().is_job_list_failing = false;
     fixture.wait_for_status(|status| status.count.is_some() && status.blocked_error.is_none()).await;
+}
+
+#[tokio::test]
+async fn a_renamed_field_is_an_error_and_repeats_no_run() {
+    for field in ["node_name", "group", "finished_at", "disabled", "dependent_jobs", "last_success", "Status"] {
+        let fixture = Fixture::after_an_outage().await;
+        fixture.ask_for_catch_up();
+        let at = hours_ago(1);
+        fixture.dkron().executions = json!([{
+            "job_name": "bill", "node_name": "dkron-0", "group": at.as_microsecond() * 1000, "started_at": at, "finished_at": at,
+        }]);
+        fixture.dkron().renamed_field = Some(field);
+        fixture.dkron().scheduler = Scheduler::Started;
+        fixture.wait_for_cause(&format!("has no field {field}")).await;
+        fixture.wait_for_error("DKHA-621", true).await;
+
+        fixture.dkron().renamed_field = None;
+        fixture.wait_for_error("DKHA-621", false).await;
+        fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.checked_until > at)).await;
+        assert!(fixture.dkron().started.is_empty() && fixture.report().misses.is_empty(), "{field}");
+    }
+}
+
+#[tokio::test]
+async fn a_run_that_no_node_has_accepted_needs_no_node_name() {
+    let fixture = Fixture::after_an_outage().await;
+    fixture.ask_for_catch_up();
+    let at = hours_ago(1);
+    fixture.dkron().executions = json!([{"job_name": "bill", "group": at.as_microsecond() * 1000, "finished_at": at}]);
+    fixture.dkron().scheduler = Scheduler::Started;
+    wait_until("the catch-up", || fixture.dkron().started == ["bill"]).await;
 }

@@ -62,3 +62,10 @@ rules:
   - get
   - create
   - patch
+# The leader's sidecar checks that the leader Service points to its pod.
+- apiGroups:
+  - discovery.k8s.io
+  resources:
+  - endpointslices
+  verbs:
+  - list

@@ -13,6 +13,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::api_client::{ApiError, POD_TIMEOUT, PodProxy};
+use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::path;
@@ -47,10 +48,12 @@ pub fn cluster_names<'a>(sets: &'a [StatefulSet], pods: &'a [Pod]) -> BTreeSet<&
 pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[StatefulSet], pods: &[Pod]) -> Cluster {
     let summaries: Vec<_> = pods.iter().filter_map(PodSummary::new).collect();
     let wrappers = ProxiedWrappers { client, namespace };
+    let is_running = summaries.iter().any(|pod| pod.running_since.is_some());
     let mut cluster = Cluster {
         namespace: namespace.into(),
         name: name.into(),
         replicas: find_by_name(sets, name).map(Replicas::of),
+        leader_endpoints: if is_running { leader_service::read_endpoints(client, namespace, name).await } else { None },
         servers: health::observe_servers(&wrappers, name, &summaries).await,
         shared_service: find_shared_service(client, namespace, name, sets).await,
         ..Cluster::default()

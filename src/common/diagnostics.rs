@@ -173,6 +173,7 @@ codes! {
     JOB_NEVER_RUNS = 619, "dkron never starts an enabled job";
     CHILD_DECLARED_TWICE = 620, "a child job is declared twice, and so runs twice";
     API_CHANGED = 621, "dkron's API answers in an unknown format";
+    LEADER_SERVICE_WRONG = 622, "the leader Service does not point to the leader";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.

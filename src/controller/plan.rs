@@ -15,6 +15,7 @@ use super::rollout::Replacement;
 use super::{accounts, backup_access, budget, services, takeover};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
+use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{label, object};
 use crate::install;
@@ -172,7 +173,7 @@ impl Plan {
         if self.claim_service(observed, &cluster.service_name, cluster, clusters) {
             created.extend(self.ensure_headless_service(observed, cluster));
         }
-        let leader_name = services::leader_service_name(&cluster.name);
+        let leader_name = leader_service::name(&cluster.name);
         if leader_name != cluster.service_name && self.claim_service(observed, &leader_name, cluster, clusters) {
             created.extend(self.ensure(&observed.services, services::leader_service(&observed.namespace, cluster)));
         }

@@ -19,8 +19,9 @@ use super::observed::{ObservedState, UninjectedSet, find_by_name, has_managed_la
 use super::own_rights::{self, Grant};
 use super::reader::{ReadError, Reader, named};
 use super::rollout::is_leader_last;
-use super::{accounts, backup_access, budget, services};
+use super::{accounts, backup_access, budget};
 use crate::common::config::options::RolloutMode;
+use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::{label, object};
@@ -134,7 +135,7 @@ async fn read_rollouts(
 async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
     let clusters = find_clusters(observed);
     for cluster in &clusters {
-        for name in [&cluster.service_name, &services::leader_service_name(&cluster.name)] {
+        for name in [&cluster.service_name, &leader_service::name(&cluster.name)] {
             reader.add_if_missing::<Service>(&mut observed.services, name).await?;
         }
     }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{Cluster, ServerPorts};
 use super::observed::find_by_name;
+use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{SERVICE_PORT_NAMES, label, port};
 
@@ -21,14 +22,9 @@ pub fn find_other_owner<'a>(
 ) -> Option<&'a Cluster> {
     let created_for = find_by_name(services, name).and_then(|service| service.metadata.label(label::CLUSTER));
     let claimants =
-        clusters.iter().filter(|other| other.service_name == name || leader_service_name(&other.name) == name);
+        clusters.iter().filter(|other| other.service_name == name || leader_service::name(&other.name) == name);
     let owner = claimants.min_by_key(|other| (Some(&*other.name) != created_for, &other.created_at, &other.name));
     owner.filter(|owner| owner.name != cluster.name)
-}
-
-/// The name of the Service that routes to a cluster's Raft leader.
-pub fn leader_service_name(cluster: &str) -> String {
-    format!("{cluster}-leader")
 }
 
 /// The headless Service that gives each server a DNS name. It includes servers that are not ready, because servers must
@@ -50,7 +46,7 @@ pub fn headless_service(namespace: &str, cluster: &Cluster) -> Value {
 /// still be running in it. When a kubelet has not reported for 50 s, as after an API server outage, Kubernetes marks
 /// all pods of its node as not ready.
 pub fn leader_service(namespace: &str, cluster: &Cluster) -> Value {
-    let mut service = cluster.new_object("v1", "Service", namespace, &leader_service_name(&cluster.name));
+    let mut service = cluster.new_object("v1", "Service", namespace, &leader_service::name(&cluster.name));
     service["spec"] = json!({
         "type": "ClusterIP",
         "publishNotReadyAddresses": true,

@@ -1,6 +1,6 @@
 //! Everything that was observed about one dkron cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -24,6 +24,9 @@ pub struct Cluster {
     pub last_errors: BTreeMap<String, String>,
     /// Only the CLI can read Services. The controller writes the Event about it.
     pub shared_service: Option<SharedService>,
+    /// The pods to which the leader Service routes, if known. They must be read before `servers` and `jobs`, which
+    /// then show any change of leader that the Service has followed.
+    pub leader_endpoints: Option<BTreeSet<String>>,
     pub now: Timestamp,
 }
 
@@ -96,8 +99,17 @@ impl Cluster {
     /// and the creation of the next. Both take a moment, and leave no timestamp that would show how long ago they began.
     pub fn may_be_changing(&self) -> bool {
         let lacks_pod = self.replicas.is_some_and(|replicas| replicas.existing < replicas.desired);
-        let is_settled = self.leaders().count() == 1 && !lacks_pod && !matches!(self.jobs, JobsReport::Failed(_));
+        let is_settled = self.leaders().count() == 1
+            && self.wrong_endpoints().is_none()
+            && !lacks_pod
+            && !matches!(self.jobs, JobsReport::Failed(_));
         !is_settled && self.servers.iter().any(|server| server.pod.running_since.is_some())
+    }
+
+    /// The endpoints of the leader Service, if they differ from the leader.
+    pub(super) fn wrong_endpoints(&self) -> Option<&BTreeSet<String>> {
+        let leader = self.leaders().next().filter(|leader| !leader.pod.is_terminating)?;
+        self.leader_endpoints.as_ref().filter(|pods| !pods.iter().eq([&leader.pod.name]))
     }
 
     pub(super) fn has_lasted(&self, since: Timestamp, duration: SignedDuration) -> bool {

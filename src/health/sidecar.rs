@@ -1,16 +1,23 @@
 //! The findings about the work of the leader's sidecar itself.
 
+use k8s_openapi::jiff::SignedDuration;
+
 use super::cluster::Cluster;
 use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, Severity, explain};
-use crate::common::diagnostics::{API_CHANGED, RUNS_NOT_CHECKED};
+use crate::common::diagnostics::{API_CHANGED, LEADER_SERVICE_WRONG, RUNS_NOT_CHECKED};
 use crate::common::job_error::JobError;
-use crate::common::text::excerpt;
+use crate::common::k8s::leader_service;
+use crate::common::text::{excerpt, list_names};
 use crate::job_runs::status::{JobsStatus, MAX_AUDIT_DELAY};
+
+/// The leader Service follows a new leader within this time.
+const SERVICE_DELAY: SignedDuration = SignedDuration::from_secs(15);
 
 pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
     let Some(status) = cluster.jobs_status() else { return Vec::new() };
     let mut findings = check_monitor(cluster, status);
+    findings.extend(check_leader_service(cluster, status));
     findings.extend(status.backup_problems().map(|error| describe(Warning, error.code.title(), error)));
     findings
 }
@@ -37,4 +44,19 @@ fn check_monitor(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
         findings.push(describe(Error, NO_AUDIT, &error));
     }
     findings
+}
+
+fn check_leader_service(cluster: &Cluster, status: &JobsStatus) -> Option<Finding> {
+    let leading_since = status.running_since.or(status.waiting_since).or(status.last_gap.map(|gap| gap.end));
+    leading_since.filter(|since| cluster.has_lasted(*since, SERVICE_DELAY))?;
+    let error = status.label_error.clone().or_else(|| {
+        let pods = list_names(cluster.wrong_endpoints()?.iter().map(String::as_str));
+        let detail = if pods.is_empty() { "it has no endpoint".into() } else { format!("it routes to {pods}") };
+        Some(JobError::new(LEADER_SERVICE_WRONG, detail))
+    })?;
+    Some(describe(
+        Error,
+        &format!("clients of the Service {} may not reach the leader", leader_service::name(&cluster.name)),
+        &error,
+    ))
 }

@@ -73,6 +73,7 @@ impl Case {
             servers: observe_servers(self, "cron", &pods).now_or_never().unwrap(),
             jobs: serde_json::from_value(self.0["jobs"].clone()).map_or(JobsReport::NoLeader, JobsReport::Received),
             last_errors: serde_json::from_value(self.0["errors"].clone()).unwrap_or_default(),
+            leader_endpoints: serde_json::from_value(self.0["endpoints"].clone()).unwrap(),
             now: ago(0),
             ..Cluster::default()
         };
@@ -281,6 +282,16 @@ fn passes_on_what_the_sidecar_reports_with_its_code() {
         let found = Case::healthy().with(json!({"jobs": status})).describe();
         assert!(found.starts_with(expected) && found.lines().count() == 1, "{found}");
     }
+}
+
+#[test]
+fn the_leader_service_must_route_to_exactly_the_leader_once_it_has_had_the_time() {
+    let routes = |pods: &[&str], seconds| {
+        Case::healthy().with(json!({"endpoints": pods, "jobs": {"runningSince": ago(seconds)}})).describe()
+    };
+    assert_eq!([routes(&["cron-0"], 60), routes(&["cron-1"], 5)], ["", ""]);
+    assert!(routes(&[], 60).ends_with("cron-leader may not reach the leader: it has no endpoint"));
+    assert!(routes(&["cron-0", "cron-1"], 60).ends_with("it routes to cron-0, cron-1"));
 }
 
 #[test]

@@ -36,6 +36,8 @@ pub struct JobsStatus {
     pub blocked_error: Option<JobError>,
     /// Why missed runs cannot be detected or stored at the moment.
     pub gap_error: Option<JobError>,
+    /// Why the leader label cannot be set on this pod, or reset on another.
+    pub label_error: Option<JobError>,
     /// `None` until the audit has begun, and from a sidecar that only reports gaps.
     pub audit: Option<AuditStatus>,
     /// `None` until the jobs and members have been read, and from the sidecar of an earlier release.

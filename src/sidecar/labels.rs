@@ -12,6 +12,9 @@ use tokio::time::{sleep, timeout};
 use super::SidecarConfig;
 use super::metrics::Metrics;
 use super::stateful_set::Snapshot;
+use crate::common::diagnostics::LEADER_SERVICE_WRONG;
+use crate::common::job_error::JobError;
+use crate::common::k8s::error::root_cause;
 use crate::common::names::{injected, label};
 
 /// The delay between attempts to set this pod's leader label to `"false"` at shutdown.
@@ -26,6 +29,11 @@ pub(super) enum PatchError {
     Failed(#[source] kube::Error),
 }
 
+struct Failure {
+    at: Instant,
+    error: JobError,
+}
+
 pub(super) struct LeaderLabels<'a> {
     pods: Api<Pod>,
     config: &'a SidecarConfig,
@@ -35,8 +43,8 @@ pub(super) struct LeaderLabels<'a> {
     /// When this pod's leader label was last written to or read from the API server.
     own_label_updated: Instant,
     leader_since: Option<Instant>,
-    /// When a patch of a leader label last failed. A successful patch clears this.
-    last_failure: Option<Instant>,
+    /// The last patch of a leader label, if it has failed and is still needed.
+    last_failure: Option<Failure>,
     /// Identifies, by its start time, the last read of the pods (`Snapshot`) after which this sidecar set every other
     /// pod's `"true"` leader label to `"false"`. It keeps the sidecar from patching those pods again based on the same
     /// read.
@@ -69,15 +77,21 @@ impl<'a> LeaderLabels<'a> {
             self.own_label = snapshot.leader_label;
             self.own_label_updated = snapshot.read_started;
         }
-        if self.last_failure.is_some_and(|failed_at| failed_at.elapsed() < self.config.timing.retry_delay) {
+        if self.last_failure.as_ref().is_some_and(|failure| failure.at.elapsed() < self.config.timing.retry_delay) {
             return;
         }
+        let started = Instant::now();
         if self.own_label != Some(is_leader) && !self.set_own_label(is_leader).await {
             return;
         }
         if let Some(snapshot) = snapshot {
             self.reset_stale_labels(snapshot).await;
         }
+        self.last_failure.take_if(|failure| failure.at < started);
+    }
+
+    pub fn error(&self) -> Option<JobError> {
+        self.last_failure.as_ref().map(|failure| failure.error.clone())
     }
 
     /// Sets the leader label to `"false"` on other pods that still have `"true"`, as the pod of a crashed leader does.
@@ -132,7 +146,13 @@ impl<'a> LeaderLabels<'a> {
                 true
             }
             Err(error) => {
-                let is_first_failure = self.last_failure.replace(Instant::now()).is_none();
+                let cause = match &error {
+                    PatchError::Failed(kube::Error::Api(status)) => status.message.clone(),
+                    error => root_cause(error),
+                };
+                let detail = format!("the sidecar cannot set the leader label of {pod}: {cause}");
+                let failure = Failure { at: Instant::now(), error: JobError::new(LEADER_SERVICE_WRONG, detail) };
+                let is_first_failure = self.last_failure.replace(failure).is_none();
                 if is_first_failure {
                     // Log the error as a `dyn Error`, so that the log includes its causes. kube's own message is only
                     // "client error (Connect)".

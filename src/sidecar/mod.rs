@@ -71,7 +71,8 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
     tasks.spawn(http_server::serve(config.clone(), Arc::clone(&metrics), status.subscribe(), is_leader_tx.subscribe()));
     tasks.spawn(stateful_set::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshot_tx));
     tasks.spawn(events::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone()));
-    let context = leader::Context::new(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone(), status);
+    let context =
+        leader::Context::new(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone(), status.clone());
     let (monitoring, is_monitoring) = oneshot::channel::<()>();
     tasks.spawn(leader::run(context, is_leader_tx.subscribe()).map(|()| drop(monitoring)));
     if config.dkron.needs_proxy() {
@@ -101,6 +102,7 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
         // server could apply a cancelled patch after the final one that sets `"false"`, which would leave this pod's
         // label `"true"`.
         labels.reconcile(is_leader, snapshot.as_ref()).await;
+        status.send_modify(|status| status.label_error = labels.error());
     }
     // dkron is gone. A last heartbeat tells the next leader that no run can have started since.
     is_leader_tx.send_replace(false);

@@ -147,6 +147,7 @@ const KUBERNETES_CLIENTS: &[&str] = &[
     "cli::uninject",
     "common::k8s::cache",
     "common::k8s::error",
+    "common::k8s::leader_service",
     "common::k8s::list",
     "common::k8s::request",
     "common::k8s::watch",

@@ -107,7 +107,9 @@ pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::
     let description = format!("running dkron cluster in namespace {}", client.default_namespace());
     let cluster = super::select_cluster(cluster, &clusters, &description)?;
     let leader = pods.into_iter().find(|pod| pod.metadata.server_of() == Some(&cluster) && pod.metadata.is_leader());
-    leader.with_context(|| format!("cluster {cluster} has no leader; run `dkron-ha status` to see why"))
+    leader.with_context(|| {
+        format!("cluster {cluster} has no leader, or its pod lacks the leader label; run `dkron-ha status` to see why")
+    })
 }
 
 /// Lists the server pods in the client's namespace.

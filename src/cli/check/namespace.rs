@@ -16,6 +16,7 @@ use crate::cli::api_client::{ApiError, ApiResult, optional_object};
 use crate::common::config::options::Options;
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
+use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::{Obstacle, PodExt as _};
 use crate::common::names::{EXCLUDED_NAMESPACES, annotation, label, object};
@@ -193,7 +194,7 @@ impl NamespaceSnapshot<'_> {
         let mut faults = Vec::new();
         let clusters = find_clusters(observed);
         for cluster in &clusters {
-            for name in [&cluster.service_name, &services::leader_service_name(&cluster.name)] {
+            for name in [&cluster.service_name, &leader_service::name(&cluster.name)] {
                 let existing = self.services.as_ref()?;
                 match find_by_name(existing, name) {
                     // The cluster's own findings say so.

@@ -6,6 +6,7 @@ pub mod account;
 pub mod cache;
 pub mod error;
 pub mod event_limiter;
+pub mod leader_service;
 pub mod list;
 pub mod manifest;
 pub mod metadata;

@@ -236,6 +236,9 @@ fn route(state: &mut ClusterState, method: &Method, path: &str, query: &str, bod
     if path.ends_with("/statefulsets/dkron") {
         return Some(state.stateful_set.clone());
     }
+    if path.contains("/statefulsets/") || path.ends_with("/endpointslices") {
+        return None;
+    }
     if path.ends_with("/statefulsets") {
         return Some(list_object("StatefulSetList", std::slice::from_ref(&state.stateful_set)));
     }

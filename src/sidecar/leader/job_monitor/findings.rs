@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::pods::Pods;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
+use crate::common::k8s::leader_service;
 use crate::health::{self, Cluster, Finding, JobsReport, PodSummary, Wrappers};
 use crate::sidecar::leader::context::{Context, MONITORING};
 use crate::sidecar::{events, wrapper_client};
@@ -38,6 +39,7 @@ fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
         diagnostics::AGENT_DISCONNECTED => Some("AgentNotJoined"),
         diagnostics::SETTINGS_DIFFER => Some("SettingsDiffer"),
         diagnostics::JOBS_WITHOUT_NODE => Some("JobsWithoutNode"),
+        diagnostics::LEADER_SERVICE_WRONG => Some("LeaderServiceWrong"),
         _ => None,
     }
 }
@@ -49,10 +51,12 @@ async fn observe(context: &Context, pods: &Pods) -> Option<Cluster> {
         None => events::fetch_wrapper_state(&context.config).await?.cluster,
     };
     let replicas = context.snapshots.borrow().as_ref().and_then(|snapshot| snapshot.replicas);
+    let leader_endpoints = leader_service::read_endpoints(&context.client, &context.config.namespace, &name).await;
     let status = context.shown();
     Some(Cluster {
         namespace: context.config.namespace.clone(),
         replicas,
+        leader_endpoints,
         servers: health::observe_servers(context, &name, &pods).await,
         agents: health::observe_agents(context, &name, &pods, status.survey.as_ref()).await,
         jobs: JobsReport::Received(Box::new(status)),

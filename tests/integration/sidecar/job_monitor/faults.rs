@@ -86,3 +86,15 @@ async fn a_run_that_no_node_has_accepted_needs_no_node_name() {
     fixture.dkron().scheduler = Scheduler::Started;
     wait_until("the catch-up", || fixture.dkron().started == ["bill"]).await;
 }
+
+#[tokio::test]
+async fn a_leader_that_may_neither_read_nor_label_its_pod_reports_that() {
+    let fixture = Fixture::after_an_outage().await;
+    // The sidecar runs on this thread, so it has not made a request yet.
+    fixture.kubernetes.state().forbidden_resource = Some("pods");
+    fixture.dkron().scheduler = Scheduler::Started;
+    fixture.wait_for_cause("cannot set the leader label of dkron-0: pods is forbidden").await;
+    fixture.wait_for_error("DKHA-622", true).await;
+    fixture.kubernetes.state().forbidden_resource = None;
+    fixture.wait_for_error("DKHA-622", false).await;
+}

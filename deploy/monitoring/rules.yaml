@@ -98,9 +98,16 @@ spec:
       annotations:
         summary: Missed runs or blocked jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot be detected.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause.
+    - alert: DkronVolumeFillingUp
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code=~"DKHA-(307|315)"}) > 0
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: A data volume of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} is almost full, full or read-only.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the servers and the fix.
     # This covers every error that has no alert of its own.
     - alert: DkronUnhealthy
-      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(601|605|610|611|614|616|621)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(307|601|605|610|611|614|616|621)"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:

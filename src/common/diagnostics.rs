@@ -125,6 +125,7 @@ codes! {
     AGENT_DISCONNECTED = 312, "this agent is not a member of a cluster, and receives no runs";
     AGENT_EXIT_NOT_DELAYED = 313, "this agent may exit before the servers know that it is leaving";
     NOT_FOLLOWING = 314, "the cluster has a leader, but this server does not follow it";
+    VOLUME_ALMOST_FULL = 315, "the data volume is almost full";
 
     BACKUP_FROM_OTHER_CLUSTER = 401, "the job backup belongs to another cluster";
     BACKUP_UNREADABLE = 402, "the job backup cannot be read";

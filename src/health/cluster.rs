@@ -6,8 +6,9 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::pod::PodSummary;
-use crate::common::protocol::diagnosis::Diagnosis;
+use crate::common::protocol::diagnosis::{Diagnosis, VolumeFault};
 use crate::common::protocol::state::WrapperState;
+use crate::common::text::Names;
 use crate::job_runs::status::JobsStatus;
 
 #[derive(Debug, Default)]
@@ -64,6 +65,12 @@ pub struct Server {
     pub diagnosis: Diagnosis,
 }
 
+impl Server {
+    pub fn volume_fault(&self) -> Option<VolumeFault> {
+        self.diagnosis.volume?.fault
+    }
+}
+
 #[derive(Debug)]
 pub struct Agent {
     pub pod: PodSummary,
@@ -104,6 +111,10 @@ impl Cluster {
             && !lacks_pod
             && !matches!(self.jobs, JobsReport::Failed(_));
         !is_settled && self.servers.iter().any(|server| server.pod.running_since.is_some())
+    }
+
+    pub(super) fn servers_with(&self, has_problem: impl Fn(&Server) -> bool) -> Names {
+        self.servers.iter().filter(|server| has_problem(server)).map(|server| &*server.pod.name).collect()
     }
 
     /// The endpoints of the leader Service, if they differ from the leader.

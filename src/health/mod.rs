@@ -9,7 +9,7 @@
 //! | `cluster` | everything that was observed | no |
 //! | `observe` | asks the wrappers | yes |
 //! | `finding` | one problem, and its fix | no |
-//! | `servers`, `processes`, `jobs`, `sidecar` | the rules | no |
+//! | `servers`, `volumes`, `processes`, `jobs`, `sidecar` | the rules | no |
 
 mod cluster;
 mod finding;
@@ -21,6 +21,7 @@ mod servers;
 mod sidecar;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 pub use cluster::{Agent, Cluster, JobsReport, Replicas, Server, SharedService};
 pub use finding::{Finding, Severity};
@@ -31,6 +32,7 @@ pub use pod::PodSummary;
 pub fn findings(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = servers::check_leader(cluster);
     findings.extend(servers::check_settings(cluster));
+    findings.extend(volumes::check(cluster));
     findings.extend(processes::check_crashes(cluster));
     // A pod that is not ready, or not a member, is only reported if no finding has the cause already.
     let unexplained = processes::check_pods(cluster, &findings);

@@ -20,6 +20,8 @@ const START_TIME: SignedDuration = SignedDuration::from_mins(2);
 
 const MAX_VALUE_BYTES: usize = 60;
 
+const NO_LEADER: &str = "there is no leader, so no job starts";
+
 pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
     let Cluster { namespace, name, replicas, servers, .. } = cluster;
     if replicas.is_some_and(|replicas| replicas.desired == 0) {
@@ -42,6 +44,9 @@ pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
             let problem = format!("no server's wrapper can be reached: {error}");
             Some(Finding::new(Unknown, RUNS_NOT_CHECKED, problem, "check your permission to get pods/proxy"))
         }
+        (0, _) if servers.iter().any(|server| server.volume_fault().is_some()) => {
+            Some(Finding::new(Error, NO_SCHEDULER, NO_LEADER, "make the data volumes writable again"))
+        }
         (0, _) if creation_times.iter().all(|time| !cluster.has_lasted(*time, START_TIME)) => Some(Finding::new(
             Warning,
             NO_SCHEDULER,
@@ -50,7 +55,7 @@ pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
         )),
         (0, _) => {
             let fix = "bring back the servers that are down, until a majority is running";
-            Some(Finding::new(Error, NO_SCHEDULER, "there is no leader, so no job starts", fix))
+            Some(Finding::new(Error, NO_SCHEDULER, NO_LEADER, fix))
         }
         _ => {
             let problem = format!("each of {leaders} is a leader, so jobs may run twice");
@@ -71,10 +76,7 @@ pub(super) fn check_settings(cluster: &Cluster) -> Vec<Finding> {
     let describe_region = |region: &str, _| excerpt(region, MAX_VALUE_BYTES);
     findings.extend(find_difference(cluster, "--region", |settings| settings.region.as_deref(), describe_region));
 
-    let servers_with = |has_problem: fn(&Server) -> bool| -> Names {
-        cluster.servers.iter().filter(|server| has_problem(server)).map(|server| &*server.pod.name).collect()
-    };
-    let on_loopback = servers_with(|server| server.diagnosis.settings.api_on_loopback);
+    let on_loopback = cluster.servers_with(|server| server.diagnosis.settings.api_on_loopback);
     if on_loopback.count > 0 {
         let problem = format!(
             "--http-addr is a loopback address on {on_loopback}, so neither the Service {}-leader nor most \
@@ -85,7 +87,7 @@ pub(super) fn check_settings(cluster: &Cluster) -> Vec<Finding> {
         findings.push(Finding::new(Warning, API_ON_LOOPBACK, problem, fix).about(on_loopback));
     }
     if let Some(server) = cluster.servers.iter().find(|server| has_unused_volume(server)) {
-        let affected = servers_with(has_unused_volume);
+        let affected = cluster.servers_with(has_unused_volume);
         let volume = excerpt(&server.pod.persistent_mounts[0].to_string_lossy(), MAX_VALUE_BYTES);
         let problem = format!("the jobs of {affected} are not stored on the persistent volume at {volume}");
         let fix = format!("set --data-dir={volume}");

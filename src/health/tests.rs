@@ -295,6 +295,16 @@ fn the_leader_service_must_route_to_exactly_the_leader_once_it_has_had_the_time(
 }
 
 #[test]
+fn warns_about_a_volume_only_if_little_is_left_both_in_percent_and_in_bytes() {
+    let with_mib = |free: u64, total: u64| {
+        let volume = json!({"freeBytes": free << 20, "totalBytes": total << 20});
+        Case::healthy().with_pod("cron-1", json!({path::DIAGNOSIS: {"volume": volume}})).describe()
+    };
+    assert_eq!([with_mib(300, 1000), with_mib(5000, 100_000), with_mib(0, 0)], ["", "", ""]);
+    assert_eq!(with_mib(150, 1000), "warning 315: the data volume of cron-1 is almost full, with 150 MiB left");
+}
+
+#[test]
 fn users_text_stays_short_and_harmless() {
     let text = "a;b\u{1b}[2J\"\n".repeat(25_000);
     let blocked = json!({"job": text, "node": "n", "startedAt": ago(9), "cause": "manual", "detail": text});

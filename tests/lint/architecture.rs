@@ -68,6 +68,7 @@ const PURE: &[&str] = &[
     "common::protocol::cluster_id",
     "common::protocol::announcement",
     "common::protocol::desired",
+    "common::protocol::diagnosis",
     "common::protocol::notices",
     "common::protocol::state",
     "common::text",

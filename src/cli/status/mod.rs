@@ -112,7 +112,15 @@ impl ClusterStatus {
         // While there is a leader, a server that does not follow it adds nothing to the quorum.
         let is_up =
             |state: &&WrapperState| state.up && (state.leads || state.leader.is_some() || claimed_leaders.is_empty());
-        let voters_up = self.states().filter(is_up).filter(|state| voters.contains(&&*state.node)).count();
+        let can_write = |state: &&WrapperState| {
+            !self
+                .observed
+                .servers
+                .iter()
+                .any(|server| *server.pod.name == *state.pod && server.volume_fault().is_some())
+        };
+        let voters_up =
+            self.states().filter(is_up).filter(can_write).filter(|state| voters.contains(&&*state.node)).count();
         // A server that has left Raft, or has never joined it, is no voter, but is missing all the same.
         let total = if self.servers.len() > voters.len() {
             format!("{} servers are voting", self.servers.len())

@@ -14,6 +14,34 @@ pub struct Diagnosis {
     pub settings: DkronSettings,
     /// The last time that dkron crashed, and was restarted within the container.
     pub last_crash: Option<Crash>,
+    /// The volume with a server's Raft state.
+    pub volume: Option<Volume>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Volume {
+    pub free_bytes: u64,
+    /// 0 for a file system without a fixed size.
+    pub total_bytes: u64,
+    pub fault: Option<VolumeFault>,
+}
+
+/// Why dkron cannot write to its data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum VolumeFault {
+    Full,
+    ReadOnly,
+}
+
+impl VolumeFault {
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::ReadOnly => "read-only",
+        }
+    }
 }
 
 /// What dkron's flags, variables and configuration file add up to. A field is `None` if the wrapper cannot tell.

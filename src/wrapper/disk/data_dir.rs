@@ -14,8 +14,9 @@ use serde::Serialize;
 use super::marker::{self, MarkerError};
 use super::raft_configuration;
 use crate::common::atomic_file::{self, WriteMode};
+use crate::common::protocol::diagnosis::{Volume, VolumeFault};
 use crate::common::protocol::state::{DiskState, RaftServer};
-use crate::wrapper::state_machine::{Marker, VolumeFault};
+use crate::wrapper::state_machine::Marker;
 
 /// The subdirectory in which dkron keeps its Raft state.
 const RAFT_DIR: &str = "raft";
@@ -150,16 +151,17 @@ impl DataDir {
     }
 
     /// Checks the file system that holds the Raft directory, or would hold it.
-    pub fn volume_fault(&self) -> Option<VolumeFault> {
+    pub fn volume(&self) -> Option<Volume> {
         let raft_dir = std::path::absolute(self.raft_dir()).ok()?;
         let volume = raft_dir.ancestors().find_map(|path| statvfs(path).ok())?;
-        if volume.f_flag.contains(StatVfsMountFlags::RDONLY) {
-            return Some(VolumeFault::ReadOnly);
-        }
+        let [free_bytes, total_bytes] =
+            [volume.f_bavail, volume.f_blocks].map(|blocks| blocks.saturating_mul(volume.f_frsize));
         // Some file systems have no fixed number of blocks or inodes, and report a total of 0.
-        let lacks_space = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < MIN_FREE_BYTES;
+        let lacks_space = total_bytes > 0 && free_bytes < MIN_FREE_BYTES;
         let lacks_inodes = volume.f_files > 0 && volume.f_ffree == 0;
-        (lacks_space || lacks_inodes).then_some(VolumeFault::Full)
+        let read_only = volume.f_flag.contains(StatVfsMountFlags::RDONLY).then_some(VolumeFault::ReadOnly);
+        let fault = read_only.or((lacks_space || lacks_inodes).then_some(VolumeFault::Full));
+        Some(Volume { free_bytes, total_bytes, fault })
     }
 
     /// The Raft configuration with which dkron would start, if it can be read. It cannot with another storage engine.

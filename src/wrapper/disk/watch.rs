@@ -3,10 +3,12 @@
 //! This runs on its own thread, so that a volume that stops responding does not block the main loop.
 
 use std::io;
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::DataDir;
+use crate::wrapper::http_server::shared_status::SharedStatus;
 use crate::wrapper::polling::InputSender;
 use crate::wrapper::state_machine::Input;
 use crate::wrapper::sys::threads;
@@ -20,13 +22,15 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// The thread cannot be spawned.
-pub fn start(data_dir: DataDir, send_input: InputSender) -> io::Result<()> {
+pub fn start(data_dir: DataDir, status: Arc<SharedStatus>, send_input: InputSender) -> io::Result<()> {
     let mut known = data_dir.snapshots().unwrap_or_default();
     let mut reported_at: Option<Instant> = None;
     let watch = move || {
         loop {
             sleep(POLL_INTERVAL);
-            match data_dir.volume_fault().filter(|_| data_dir.is_in_use()) {
+            let volume = data_dir.volume().filter(|_| data_dir.is_in_use());
+            status.update_diagnosis(|diagnosis| diagnosis.volume = volume);
+            match volume.and_then(|volume| volume.fault) {
                 Some(fault) if reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) => {
                     reported_at = Some(Instant::now());
                     send_input(Input::VolumeUnusable(fault));

@@ -15,6 +15,7 @@ use super::foreign_addresses;
 use super::launcher::Launcher;
 use super::requests::Requests;
 use crate::common::clock;
+use crate::common::diagnostics::VOLUME_UNUSABLE;
 use crate::common::protocol::desired_file::DesiredFile;
 use crate::common::protocol::diagnosis::Crash;
 use crate::common::protocol::notices::{AsEvent, NoticeKind, Notices};
@@ -128,7 +129,7 @@ impl<'a> Supervisor<'a> {
         let send_input = events.input_sender();
         let poller = Poller::new(context.ports(), Arc::clone(&dkron), Arc::clone(&status), Arc::clone(&send_input));
         if let Some(data_dir) = &data_dir
-            && let Err(error) = disk::watch::start(data_dir.clone(), Arc::clone(&send_input))
+            && let Err(error) = disk::watch::start(data_dir.clone(), Arc::clone(&status), Arc::clone(&send_input))
         {
             warn(format_args!("cannot watch the data directory: {error}; check the pod's PID limit"));
         }
@@ -352,8 +353,15 @@ impl<'a> Supervisor<'a> {
         let ExitDetails { is_fatal_error, storage_error, .. } = self.last_exit_details;
         if is_fatal_error {
             // A faulty volume explains a storage error too, and an empty Raft directory would not fix it.
-            match (self.data_dir.as_ref().and_then(DataDir::volume_fault), storage_error) {
-                (Some(fault), _) => self.step(Input::VolumeUnusable(fault))?,
+            match (self.data_dir.as_ref().and_then(|data_dir| data_dir.volume()?.fault), storage_error) {
+                (Some(fault), _) => {
+                    // Once the container has exited, only the cause of the crash can still name the volume.
+                    let error =
+                        self.last_exit_details.cause.take().map(|error| format!("; {error}")).unwrap_or_default();
+                    self.last_exit_details.cause =
+                        Some(format!("its data volume is {} ({VOLUME_UNUSABLE}){error}", fault.text()));
+                    self.step(Input::VolumeUnusable(fault))?;
+                }
                 (None, Some(error)) => self.step(Input::StateCorrupt(error.into()))?,
                 (None, None) => {}
             }

@@ -68,7 +68,7 @@ use std::time::Duration;
 pub use action::{Action, DiskPreparation, Launch, SIGTERM_EXIT_CODE};
 pub use input::{
     AddressPoll, DispatchedRun, DkronVersion, DkronView, Input, JobTotals, LocalServer, LogPosition, Marker, Outcome,
-    PeerName, RaftConfiguration, Reply, RunState, Storage, VolumeFault,
+    PeerName, RaftConfiguration, Reply, RunState, Storage,
 };
 pub use reason::{Reason, RestartCause, StartMode, StateFault, write_with_code};
 pub use times::{EVENT_RESERVE, JOB_LIST_TIMEOUT, PROBE_TIMEOUT};

@@ -8,9 +8,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::cluster_view::Peer;
-use super::input::{LocalServer, VolumeFault};
+use super::input::LocalServer;
 use super::times;
 use crate::common::diagnostics::{self, Code};
+use crate::common::protocol::diagnosis::VolumeFault;
 use crate::common::protocol::state::{DiskState, Name, RaftServer};
 use crate::common::text::list_names;
 

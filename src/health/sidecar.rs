@@ -5,11 +5,11 @@ use k8s_openapi::jiff::SignedDuration;
 use super::cluster::Cluster;
 use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, Severity, explain};
-use crate::common::diagnostics::{API_CHANGED, LEADER_SERVICE_WRONG, RUNS_NOT_CHECKED};
+use crate::common::diagnostics::{API_CHANGED, BACKUP_WITHOUT_CLUSTER, LEADER_SERVICE_WRONG, RUNS_NOT_CHECKED};
 use crate::common::job_error::JobError;
 use crate::common::k8s::leader_service;
-use crate::common::text::{excerpt, list_names};
-use crate::job_runs::status::{JobsStatus, MAX_AUDIT_DELAY};
+use crate::common::text::{count_of, excerpt, list_names};
+use crate::job_runs::status::{JobsStatus, MAX_AUDIT_DELAY, OtherBackup};
 
 /// The leader Service follows a new leader within this time.
 const SERVICE_DELAY: SignedDuration = SignedDuration::from_secs(15);
@@ -19,6 +19,9 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = check_monitor(cluster, status);
     findings.extend(check_leader_service(cluster, status));
     findings.extend(status.backup_problems().map(|error| describe(Warning, error.code.title(), error)));
+    if status.count == Some(0) {
+        findings.extend(status.orphaned_backups.iter().map(|backup| describe_orphaned(cluster, backup)));
+    }
     findings
 }
 
@@ -59,4 +62,17 @@ fn check_leader_service(cluster: &Cluster, status: &JobsStatus) -> Option<Findin
         &format!("clients of the Service {} may not reach the leader", leader_service::name(&cluster.name)),
         &error,
     ))
+}
+
+fn describe_orphaned(Cluster { namespace, name, .. }: &Cluster, backup: &OtherBackup) -> Finding {
+    let OtherBackup { cluster: old, at, jobs } = backup;
+    let jobs = count_of(*jobs, "job");
+    let problem =
+        format!("{name} has no jobs, but the backup has {jobs} from {at:.0} of the cluster {old}, which is gone");
+    let fix = format!(
+        "if {old} was renamed to {name}, run `dkron-ha jobs export -n {namespace} {old} --copy | \
+         dkron-ha jobs restore -n {namespace} {name} -f -`; otherwise see `{}`",
+        explain(BACKUP_WITHOUT_CLUSTER)
+    );
+    Finding::new(Error, BACKUP_WITHOUT_CLUSTER, problem, fix)
 }

@@ -29,6 +29,7 @@
 //! If the Secret would exceed its size limit, lists are dropped: first `kept`, provided that the cluster has all of that
 //! list's jobs again, and then `previous`. If that is not enough, nothing is written, and the last complete backup stays.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -44,6 +45,7 @@ use super::order::RestorePlan;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::protocol::cluster_id;
+use crate::job_runs::status::OtherBackup;
 
 /// The format version of `<cluster>_record.json` and of the job lists in the Secret. Adding a field does not change the
 /// version.
@@ -184,6 +186,19 @@ pub fn list_key(cluster: &str, version: Version) -> String {
 
 fn record_key(cluster: &str) -> String {
     format!("{cluster}_record.json")
+}
+
+/// Lists the backups with jobs that other clusters have made in this namespace, the most recent first.
+pub fn other_backups(data: &mut SecretData, namespace: &str, own_name: &str) -> Vec<OtherBackup> {
+    let names = data.keys().filter_map(|key| key.strip_suffix(&record_key("")));
+    let names: Vec<_> = names.filter(|name| *name != own_name).map(str::to_owned).collect();
+    let summarize = |cluster: String| {
+        let latest = ClusterBackup::open(data, namespace, &cluster).ok()?.latest()?;
+        (latest.job_count > 0).then_some(OtherBackup { cluster, at: latest.created_at, jobs: latest.job_count })
+    };
+    let mut backups: Vec<_> = names.into_iter().filter_map(summarize).collect();
+    backups.sort_by_key(|backup| Reverse(backup.at));
+    backups
 }
 
 impl<'a> ClusterBackup<'a> {

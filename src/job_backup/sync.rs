@@ -14,9 +14,10 @@ use super::list::JobList;
 use super::order::RestorePlan;
 use super::pause::Mark;
 use super::restore::{self, Created};
-use super::store::{BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Retained};
+use super::store::{self, BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Retained};
 use crate::common::job_error::JobError;
 use crate::dkron::DkronTransport;
+use crate::job_runs::status::OtherBackup;
 
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
@@ -81,6 +82,8 @@ pub struct Synchronizer {
     pub compressed_bytes: usize,
     /// Whether a restore is known to be unfinished.
     pub is_restoring: bool,
+    /// What else the Secret held when it was last read.
+    pub other_backups: Vec<OtherBackup>,
     /// Whether this leader has seen the backup match its jobs. From then on, a job that disappears was deleted.
     has_synced: bool,
     /// The sorted names of the jobs that dkron rejected in this leader's restore. They have already been reported.
@@ -126,6 +129,8 @@ impl Synchronizer {
         // Confirm leadership after reading the Secret. A successor has then either not written yet, or it makes this
         // round's conditional write fail. So a former leader cannot replace a newer backup with its outdated list.
         env.confirm_leadership().await?;
+        self.other_backups =
+            store::other_backups(secret.data.get_or_insert_default(), &cluster.namespace, &cluster.name);
         let backup = open(&mut secret, cluster)?;
         let latest = backup.latest();
         if has_paused_jobs && backup.has_created_all_jobs(&cluster.id) {

@@ -45,6 +45,16 @@ pub struct JobsStatus {
     pub backup: BackupStatus,
     /// The jobs that have recently vanished, or that a restore has left out or disabled.
     pub recent_losses: Vec<JobError>,
+    /// The namespace's backups whose cluster no longer exists. Only a cluster without jobs looks for them.
+    pub orphaned_backups: Vec<OtherBackup>,
+}
+
+/// The backup of another cluster in the namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OtherBackup {
+    pub cluster: String,
+    pub at: Timestamp,
+    pub jobs: usize,
 }
 
 impl JobsStatus {

@@ -16,6 +16,7 @@ use serde::de::IgnoredAny;
 use tokio::sync::watch;
 
 use super::context::Context;
+use super::orphaned_backups;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::k8s::error::root_cause;
@@ -102,7 +103,13 @@ impl<'a> Backup<'a> {
                     delay = Some(timing.retry_delay);
                 }
                 self.is_restore_over.send_replace(true);
+                let is_empty = job_count == 0 && !matches!(outcome, Outcome::Restored { .. });
                 self.report(outcome).await;
+                let others = if is_empty { &self.synchronizer.other_backups[..] } else { &[] };
+                if orphaned_backups::report(self.context, others).await {
+                    // The user may answer the finding by removing that backup.
+                    self.synchronizer.resync();
+                }
                 None
             }
             Ok(None) => return Some(timing.backup_retry_delay),

@@ -5,6 +5,7 @@
 //! | `job_monitor` | follows the scheduler, and for each of its terms starts the backup, the unblocking and the audit |
 //! | `job_list` | reads dkron's jobs, once for those three |
 //! | `backup` | backs up and restores the jobs |
+//! | `orphaned_backups` | finds the backups whose cluster no longer exists |
 //! | `context` | the clients that these tasks share, and the status and Events that they publish |
 //! | `announcements` | tells the agents where the leader is |
 
@@ -13,6 +14,7 @@ mod backup;
 mod context;
 mod job_list;
 mod job_monitor;
+mod orphaned_backups;
 
 use tokio::sync::watch;
 

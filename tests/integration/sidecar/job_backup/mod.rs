@@ -6,4 +6,5 @@ mod fixture;
 // Tests.
 mod access;
 mod backup;
+mod orphaned;
 mod restore;

@@ -218,7 +218,8 @@ impl Serve {
     async fn watch_clusters(&self, client: Option<kube::Client>) -> Box<dyn ClusterLookup> {
         match (self.watch, client) {
             (WatchMode::Always | WatchMode::Auto, Some(client)) => {
-                Box::new(ClusterCache::start(client, INITIAL_LIST_TIMEOUT).await)
+                let cache = ClusterCache::start(client.clone(), INITIAL_LIST_TIMEOUT).await;
+                Box::new(if self.is_controller_enabled() { cache.with_namespaces(client) } else { cache })
             }
             (WatchMode::Never, _) => Box::new(NoClusters),
             (_, None) => {

@@ -108,6 +108,7 @@ codes! {
     API_ON_LOOPBACK = 126, "dkron's API only listens on a loopback address";
     DATA_NOT_ON_VOLUME = 127, "dkron's data directory is not on the pod's persistent volume";
     SERVICE_SHARED = 128, "another cluster already uses the StatefulSet's Service";
+    STILL_INJECTED = 129, "the StatefulSet stays injected although its namespace is not opted in";
 
     PATCH_DOES_NOT_APPLY = 201, "the generated patch does not apply to the object";
 

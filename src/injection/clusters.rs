@@ -14,6 +14,11 @@ const MAX_RESULTS: usize = 20;
 pub trait ClusterLookup: Send + Sync {
     /// Returns the injected clusters of `namespace`. If `name` is given, returns only the cluster with that name.
     fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters;
+
+    /// Whether `namespace` is known to lack the label that opts it in.
+    fn has_opted_out(&self, _namespace: &str) -> bool {
+        false
+    }
 }
 
 /// The result of looking up the clusters of a namespace.

@@ -318,8 +318,8 @@ impl SetInjection<'_, '_> {
     }
 
     /// Assigns the ServiceAccount, writes or preserves the annotation `dkron-ha.io/status`, and returns the verdict.
-    /// Only the first injection produces warnings, except that every update warns about dkron's settings and about a
-    /// missing job backup.
+    /// Only the first injection produces warnings, except that every update warns about dkron's settings, a
+    /// missing job backup, and a namespace that has opted out.
     fn finish(mut self, details: RoleDetails<'_>, mut warnings: Vec<Warning>) -> Verdict {
         service_account::assign(&mut self.edit, &self.workload, &template_path().key("spec"), details.role());
         let metadata = &self.request.object.metadata;
@@ -327,6 +327,10 @@ impl SetInjection<'_, '_> {
         let was_injected = self.injected_template.is_some() || self.workload.object.metadata.is_injected();
         if was_injected {
             warnings.clear();
+            if self.engine.clusters.has_opted_out(self.request.namespace) {
+                let text = "the namespace is not opted in, but this StatefulSet stays injected; to opt out, use dkron-ha uninject";
+                warnings.push(Warning::new(diagnostics::STILL_INJECTED, text));
+            }
             let stored_status =
                 self.request.old_object.and_then(|old| old.metadata.annotations.get(annotation::STATUS));
             let entry = stored_status.map(|status| (annotation::STATUS, status));

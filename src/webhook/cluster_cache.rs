@@ -1,11 +1,14 @@
-//! An in-memory list of the dkron clusters (injected StatefulSets), kept up to date by a watch.
+//! An in-memory list of the dkron clusters (injected StatefulSets) and the opted-in namespaces, kept up to date by
+//! watches.
 //!
 //! Admission requests look clusters up here, so a lookup never calls the API server. Memory use grows with the number
-//! of dkron clusters, not with the number of pods or namespaces.
+//! of those, not with the number of pods or of other namespaces.
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Namespace;
 use kube::api::ListParams;
+use kube::core::PartialObjectMeta;
 use kube::{Api, Client};
 use tokio::time::{sleep, timeout};
 
@@ -15,8 +18,12 @@ use crate::injection::{ClusterLookup, KnownCluster, KnownClusters};
 
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-#[derive(Clone, Debug)]
-pub struct ClusterCache(Cache<KnownCluster>);
+#[derive(Clone, Debug, Default)]
+pub struct ClusterCache {
+    clusters: Cache<KnownCluster>,
+    /// It never syncs unless [`Self::with_namespaces`] is called.
+    opted_in: Cache<()>,
+}
 
 impl ClusterCache {
     /// Starts watching the injected StatefulSets, and waits for the initial list, so that a new webhook replica gives
@@ -38,16 +45,30 @@ impl ClusterCache {
                  do not name their cluster fail with HTTP 500"
             );
         }
-        Self(clusters)
+        Self { clusters, ..Self::default() }
+    }
+
+    /// Also watches the opted-in namespaces, which only an installation with the controller may do.
+    #[must_use]
+    pub fn with_namespaces(self, client: Client) -> Self {
+        let selection = ListParams::default().labels(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
+        Self {
+            opted_in: Cache::spawn(Api::<PartialObjectMeta<Namespace>>::all(client), selection, |_| Some(())),
+            ..self
+        }
     }
 }
 
 impl ClusterLookup for ClusterCache {
     fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
-        if !self.0.has_synced() {
+        if !self.clusters.has_synced() {
             return KnownClusters::NotSynced;
         }
-        KnownClusters::select(self.0.list(namespace).into_iter(), name)
+        KnownClusters::select(self.clusters.list(namespace).into_iter(), name)
+    }
+
+    fn has_opted_out(&self, namespace: &str) -> bool {
+        self.opted_in.has_synced() && self.opted_in.get("", namespace).is_none()
     }
 }
 
@@ -71,9 +92,9 @@ mod tests {
 
     #[test]
     fn uses_a_list_only_once_it_is_complete() {
-        let cache = ClusterCache(Cache::default());
+        let cache = ClusterCache::default();
         let apply = |event| {
-            cache.0.apply(&event, KnownCluster::from_stateful_set);
+            cache.clusters.apply(&event, KnownCluster::from_stateful_set);
             cache.lookup("billing", None)
         };
         let service = |name: &str| if name == "a" { "s".to_owned() } else { name.to_owned() };

@@ -3,7 +3,7 @@
 use crate::{links, read, root};
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::common::diagnostics;
-use dkron_ha::injection::{Engine, NoClusters};
+use dkron_ha::injection::{ClusterLookup, Engine, KnownClusters};
 use dkron_ha::install::{InstallOptions, installation_objects};
 use dkron_ha::webhook::admission::Reviewer;
 use serde_json::{Value, json};
@@ -71,6 +71,18 @@ fn every_rejection_and_warning_can_be_triggered() {
     }
 }
 
+struct OptedOut;
+
+impl ClusterLookup for OptedOut {
+    fn lookup(&self, _: &str, _: Option<&str>) -> KnownClusters {
+        KnownClusters::NotWatched
+    }
+
+    fn has_opted_out(&self, _: &str) -> bool {
+        true
+    }
+}
+
 /// Triggers the error codes for which `docs/codes.md` has no example manifest, and returns the resulting warnings and
 /// rejection messages.
 fn messages_without_an_example() -> BTreeSet<String> {
@@ -96,7 +108,10 @@ fn messages_without_an_example() -> BTreeSet<String> {
     let mut ordered = set("image", "", servers.clone());
     ordered["metadata"]["annotations"] =
         json!({dkron_ha::common::names::annotation::LAST_APPLIED: ordered.to_string()});
+    let mut injected = set("image", "", servers.clone());
+    injected["spec"]["template"]["metadata"]["labels"] = json!({"dkron-ha.io/injected": "true"});
     let objects = [
+        (set("image", "", servers.clone()), injected),
         (ordered, Value::Null),
         (set("image", "long", oversized), Value::Null),
         (pod_of_set(), Value::Null),
@@ -104,7 +119,7 @@ fn messages_without_an_example() -> BTreeSet<String> {
         (set("image", "new", servers.clone()), set("image", "old", servers)),
         (set("dkron-ha.io/initial-cluster-size", "3", sized), Value::Null),
     ];
-    let engine = Engine::new(Settings::default(), Box::new(NoClusters));
+    let engine = Engine::new(Settings::default(), Box::new(OptedOut));
     let responses = objects.into_iter().map(|(object, old)| {
         let (group, kind) = if object["kind"] == "Pod" { ("", "Pod") } else { ("apps", "StatefulSet") };
         let request = json!({"uid": "u", "namespace": "billing", "operation": if old.is_null() { "CREATE" } else { "UPDATE" },

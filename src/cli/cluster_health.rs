@@ -13,15 +13,16 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::api_client::{ApiError, POD_TIMEOUT, PodProxy};
+use super::offline::MAX_PODS;
 use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
-use crate::common::names::path;
+use crate::common::names::{path, port};
 use crate::controller::cluster::find_clusters;
 use crate::controller::observed::{ObservedState, find_by_name};
 use crate::controller::services::find_other_owner;
 use crate::dkron::Dkron;
-use crate::health::{self, Cluster, JobsReport, PodSummary, Replicas, SharedService, Wrappers};
+use crate::health::{self, Cluster, JobsReport, PlainServer, PodSummary, Replicas, SharedService, Wrappers};
 use crate::job_runs::status::JobsStatus;
 
 /// How long to wait before observing a cluster once more, if it [may be changing](Cluster::may_be_changing).
@@ -58,6 +59,9 @@ pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[State
         shared_service: find_shared_service(client, namespace, name, sets).await,
         ..Cluster::default()
     };
+    if let Some(set) = find_by_name(sets, name).filter(|_| cluster.servers.iter().all(|server| server.state.is_err())) {
+        cluster.plain_servers = observe_plain_servers(client, set, &cluster).await;
+    }
     let leaders: Vec<_> = cluster.leaders().map(|server| server.pod.name.clone()).collect();
     if let [leader] = &leaders[..]
         && let Some(leader) = find_by_name(pods, leader)
@@ -74,6 +78,29 @@ pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[State
     let survey = cluster.jobs_status().and_then(|status| status.survey.as_ref());
     cluster.agents = health::observe_agents(&wrappers, name, &summaries, survey).await;
     Cluster { now: Timestamp::now(), ..cluster }
+}
+
+/// Asks dkron itself on the StatefulSet's pods that are not injected. It uses the container port named `http`, if any.
+async fn observe_plain_servers(client: &Client, set: &StatefulSet, cluster: &Cluster) -> Vec<PlainServer> {
+    if usize::try_from(Replicas::of(set).existing).unwrap_or(0) <= cluster.servers.len() {
+        return Vec::new();
+    }
+    let containers = set.spec.iter().flat_map(|spec| &spec.template.spec).flat_map(|spec| &spec.containers);
+    let named =
+        containers.flat_map(|container| container.ports.iter().flatten()).find(|it| it.name.as_deref() == Some("http"));
+    let port = named.and_then(|it| it.container_port.try_into().ok()).unwrap_or(port::DKRON_HTTP);
+    let ask = async |name: String| {
+        let leads = match PodProxy::to_port(client, &cluster.namespace, &name, port).get::<Value>("/v1/isleader").await
+        {
+            Ok(_) => Ok(true),
+            // A follower answers 404, as the API server does for a missing pod. dkron answers 500 until Raft has started.
+            Err(ApiError { status: 404 | 500, .. }) => Ok(false),
+            Err(error) => Err(error.message),
+        };
+        PlainServer { name, leads }
+    };
+    let names = set.ordinals().take(MAX_PODS.into()).map(|ordinal| format!("{}-{ordinal}", cluster.name));
+    join_all(names.filter(|name| cluster.servers.iter().all(|server| server.pod.name != *name)).map(ask)).await
 }
 
 async fn find_shared_service(

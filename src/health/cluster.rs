@@ -19,6 +19,8 @@ pub struct Cluster {
     pub replicas: Option<Replicas>,
     /// The server pods that exist and are injected.
     pub servers: Vec<Server>,
+    /// Only the CLI asks these, and only if no wrapper answers.
+    pub plain_servers: Vec<PlainServer>,
     pub agents: Vec<Agent>,
     pub jobs: JobsReport,
     /// The end of the output of some failing jobs, by name. Only the CLI reads it, because it may contain secrets.
@@ -71,6 +73,14 @@ impl Server {
     }
 }
 
+/// A server without a wrapper, as while a cluster opts in or out.
+#[derive(Debug)]
+pub struct PlainServer {
+    pub name: String,
+    /// Whether its dkron is the leader, or why it could not be asked.
+    pub leads: Result<bool, String>,
+}
+
 #[derive(Debug)]
 pub struct Agent {
     pub pod: PodSummary,
@@ -100,6 +110,10 @@ impl Cluster {
     /// The servers that report themselves as the leader.
     pub fn leaders(&self) -> impl Iterator<Item = &Server> {
         self.servers.iter().filter(|server| server.state.as_ref().is_ok_and(|state| state.leads))
+    }
+
+    pub fn plain_leaders(&self) -> impl Iterator<Item = &str> {
+        self.plain_servers.iter().filter(|server| server.leads == Ok(true)).map(|server| &*server.name)
     }
 
     /// Whether the cluster may have been seen in the middle of a transfer of leadership, or between the deletion of a pod

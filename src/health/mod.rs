@@ -23,7 +23,7 @@ mod sidecar;
 mod tests;
 mod volumes;
 
-pub use cluster::{Agent, Cluster, JobsReport, Replicas, Server, SharedService};
+pub use cluster::{Agent, Cluster, JobsReport, PlainServer, Replicas, Server, SharedService};
 pub use finding::{Finding, Severity};
 pub use observe::{Wrappers, observe_agents, observe_servers};
 pub use pod::PodSummary;

@@ -28,21 +28,37 @@ pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
         let fix = format!("if that is not intended: kubectl -n {namespace} scale statefulset/{name} --replicas=3");
         return vec![Finding::new(Warning, SCALED_TO_ZERO, "the servers are scaled to 0, so no job starts", fix)];
     }
-    let leaders: Names = cluster.leaders().map(|server| &*server.pod.name).collect();
+    let leaders: Names = cluster.leaders().map(|server| &*server.pod.name).chain(cluster.plain_leaders()).collect();
     let states = || servers.iter().flat_map(|server| &server.state);
     // A leader that is not injected, or whose wrapper cannot be reached, is only known through its followers.
     let mut followed = states().filter_map(|state| state.leader.as_ref());
     let has_silent_leader = followed.any(|leader| states().all(|state| state.node != leader.name));
     let mut ready = servers.iter().filter(|server| server.pod.not_ready_since.is_none());
     let unreachable = ready.find_map(|server| server.state.as_ref().err());
+    let unreachable = unreachable.or(cluster.plain_servers.iter().find_map(|server| server.leads.as_ref().err()));
     let mut creation_times = servers.iter().map(|server| server.pod.created_at).collect::<Vec<_>>();
     creation_times.extend(replicas.filter(|_| servers.is_empty()).map(|replicas| replicas.created_at));
     let finding = match (leaders.count, unreachable) {
+        (1, _) if cluster.leaders().next().is_none() => {
+            let problem =
+                format!("the leader {leaders} is not injected, so missed runs are neither reported nor caught up");
+            Some(Finding::new(
+                Warning,
+                RUNS_NOT_CHECKED,
+                problem,
+                "none if you are opting out; otherwise finish the rollout",
+            ))
+        }
         (1, _) => None,
         (0, _) if has_silent_leader => None,
         (0, Some(error)) if states().next().is_none() => {
-            let problem = format!("no server's wrapper can be reached: {error}");
-            Some(Finding::new(Unknown, RUNS_NOT_CHECKED, problem, "check your permission to get pods/proxy"))
+            let problem = format!("the leader is unknown, because a server cannot be reached: {error}");
+            Some(Finding::new(
+                Unknown,
+                RUNS_NOT_CHECKED,
+                problem,
+                "check the pods, and your permission to get pods/proxy",
+            ))
         }
         (0, _) if servers.iter().any(|server| server.volume_fault().is_some()) => {
             Some(Finding::new(Error, NO_SCHEDULER, NO_LEADER, "make the data volumes writable again"))

@@ -105,6 +105,13 @@ spec:
       annotations:
         summary: A data volume of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} is almost full, full or read-only.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the servers and the fix.
+    - alert: DkronJobsMisconfigured
+      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code=~"DKHA-(609|619|620)"}) > 0
+      for: 15m
+      labels: {severity: warning}
+      annotations:
+        summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} never runs, runs twice, or will not be caught up, because of how it was saved.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and the fix.
     # This covers every error that has no alert of its own.
     - alert: DkronUnhealthy
       expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(307|601|605|610|611|614|616|621)"}) > 0

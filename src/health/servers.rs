@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use k8s_openapi::jiff::SignedDuration;
 
 use super::cluster::{Cluster, Server, SharedService};
-use super::finding::Finding;
 use super::finding::Severity::{Error, Unknown, Warning};
+use super::finding::{Finding, MAX_DETAIL_BYTES, explain};
 use crate::common::diagnostics::{
     API_ON_LOOPBACK, DATA_NOT_ON_VOLUME, NO_SCHEDULER, RUNS_NOT_CHECKED, SCALED_TO_ZERO, SERVICE_SHARED,
     SETTINGS_DIFFER, SEVERAL_LEADERS,
 };
+use crate::common::job_error::JobError;
 use crate::common::names::label;
 use crate::common::protocol::diagnosis::DkronSettings;
 use crate::common::text::{Names, excerpt};
@@ -50,7 +51,7 @@ pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
             ))
         }
         (1, _) => None,
-        (0, _) if has_silent_leader => None,
+        (0, _) if has_silent_leader || servers.iter().any(is_unmanaged) => None,
         (0, Some(error)) if states().next().is_none() => {
             let problem = format!("the leader is unknown, because a server cannot be reached: {error}");
             Some(Finding::new(
@@ -75,7 +76,7 @@ pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
         }
         _ => {
             let problem = format!("each of {leaders} is a leader, so jobs may run twice");
-            Some(Finding::new(Error, SEVERAL_LEADERS, problem, format!("dkron-ha explain {SEVERAL_LEADERS}")))
+            Some(Finding::new(Error, SEVERAL_LEADERS, problem, explain(SEVERAL_LEADERS)))
         }
     };
     finding.into_iter().collect()
@@ -109,12 +110,23 @@ pub(super) fn check_settings(cluster: &Cluster) -> Vec<Finding> {
         let fix = format!("set --data-dir={volume}");
         findings.push(Finding::new(Warning, DATA_NOT_ON_VOLUME, problem, fix).about(affected));
     }
+    if let Some(JobError { code, detail }) =
+        cluster.servers.iter().find_map(|it| it.diagnosis.unmanaged.clone()).map(Into::into)
+    {
+        let affected = cluster.servers_with(is_unmanaged);
+        let problem = format!("on {affected}, {}", excerpt(&detail, MAX_DETAIL_BYTES));
+        findings.push(Finding::new(Error, code, problem, explain(code)).about(affected));
+    }
     if let Some(SharedService { name, owner }) = &cluster.shared_service {
         let problem = format!("the Service {name} belongs to the cluster {owner}, so agents that join it end up there");
         let fix = format!("create the StatefulSet {} again with a serviceName of its own", cluster.name);
         findings.push(Finding::new(Warning, SERVICE_SHARED, problem, fix));
     }
     findings
+}
+
+fn is_unmanaged(server: &Server) -> bool {
+    server.diagnosis.unmanaged.is_some()
 }
 
 fn has_unused_volume(server: &Server) -> bool {

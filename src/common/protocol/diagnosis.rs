@@ -16,6 +16,8 @@ pub struct Diagnosis {
     pub last_crash: Option<Crash>,
     /// The volume with a server's Raft state.
     pub volume: Option<Volume>,
+    /// Why the wrapper leaves this server as it was started, without high availability. The message begins with its code.
+    pub unmanaged: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -106,6 +106,7 @@ impl Supervisor<'_> {
             Mode::Agent => info("starting dkron as an agent"),
             Mode::Unmanaged(reason) => {
                 warn(reason);
+                container.status.update_diagnosis(|diagnosis| diagnosis.unmanaged = Some(reason.to_string()));
                 let mut notices = self.context.new_notices();
                 notices.record(reason, clock::now().at);
                 container.status.set_notices(&notices);

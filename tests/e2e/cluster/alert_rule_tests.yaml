@@ -113,6 +113,9 @@ tests:
   - {series: 'dkron_ha_label_findings{code="DKHA-312", severity="warning", namespace="a", dkron_cluster="agents"}', values: 3x20}
   - {series: 'dkron_ha_label_findings{code="DKHA-613", severity="error", namespace="a", dkron_cluster="crash-loop"}', values: 1x20}
   - {series: 'dkron_ha_label_findings{code="DKHA-613", severity="warning", namespace="a", dkron_cluster="one-crash"}', values: 1x20}
+  - {series: 'dkron_ha_label_findings{code="DKHA-621", severity="error", namespace="a", dkron_cluster="new-api"}', values: 1x20}
+  - {series: 'dkron_ha_label_findings{code="DKHA-307", severity="error", namespace="a", dkron_cluster="full"}', values: 1x20}
+  - {series: 'dkron_ha_label_findings{code="DKHA-619", severity="warning", namespace="a", dkron_cluster="never-runs"}', values: 1x20}
   promql_expr_test:
   - {eval_time: 0m, expr: *firing, exp_samples: []}
   - {eval_time: 4m, expr: *firing, exp_samples: [&node {labels: '{alertname="DkronJobsWithoutNode", dkron_cluster="no-node"}', value: 1}]}
@@ -122,6 +125,9 @@ tests:
     - *node
     - {labels: '{alertname="DkronJobsFailing", dkron_cluster="failing"}', value: 1}
     - {labels: '{alertname="DkronAgentsNotJoined", dkron_cluster="agents"}', value: 1}
+    - {labels: '{alertname="DkronRunsNotChecked", dkron_cluster="new-api"}', value: 1}
+    - {labels: '{alertname="DkronVolumeFillingUp", dkron_cluster="full"}', value: 1}
+    - {labels: '{alertname="DkronJobsMisconfigured", dkron_cluster="never-runs"}', value: 1}
     - {labels: '{alertname="DkronUnhealthy", dkron_cluster="crash-loop"}', value: 1}
 
 - name: sidecars that are not scraped

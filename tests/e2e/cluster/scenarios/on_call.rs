@@ -24,14 +24,18 @@ const STATUS_SCRIPT: &str = concat!(
     "set +e; PATH=$PATH:$HOME kubectl dkron_ha status; echo exit $?",
 );
 
-/// The alerts that [`alerts_fire`] does not trigger in the cluster. They only fire in the unit tests of the rules.
-const UNIT_TESTED_ALERTS: [&str; 6] = [
+/// The alerts that [`alerts_fire`] does not trigger in the cluster. They fire in the unit tests of the rules, and some
+/// also in the scenarios of `findings::faults`.
+const UNIT_TESTED_ALERTS: [&str; 9] = [
     "DkronAgentsNotJoined",
     "DkronJobBlocked",
     "DkronJobsFailing",
+    "DkronJobsMisconfigured",
+    "DkronRunsNotChecked",
     "DkronSchedulerStopped",
     "DkronSidecarNotScraped",
     "DkronUnhealthy",
+    "DkronVolumeFillingUp",
 ];
 
 /// `dkron-ha status` must describe a cluster that is waiting to bootstrap, a healthy one, a rollout and a lost quorum,

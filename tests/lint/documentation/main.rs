@@ -1,8 +1,10 @@
-//! Checks that the manual matches the programs: its codes, options, names, examples and links.
+//! Checks that the manual matches the programs: its codes, options, names, examples and links. Also checks that
+//! every fault with a code or an Event reaches a finding and an alert.
 
 mod codes;
 mod example;
 mod expositions;
+mod faults;
 mod generated;
 mod reference;
 mod wrapper;

@@ -158,12 +158,15 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let policies = ["policies::", "production::survives"]
         .map(|name_prefix| policy_enforcer::skip_reason(assets).map(|reason| Skip { name_prefix, reason }));
     let certificates = cert_manager::skip_reason(assets).map(|reason| Skip { name_prefix: "certificates::", reason });
-    let alerts = prometheus::program()
-        .is_none()
-        .then_some(Skip { name_prefix: "on_call::alerts", reason: "DKRON_HA_PROMETHEUS does not name a program" });
+    let alerts = ["on_call::alerts", "findings::faults::"].map(|name_prefix| {
+        prometheus::program()
+            .is_none()
+            .then_some(Skip { name_prefix, reason: "DKRON_HA_PROMETHEUS does not name a program" })
+    });
     let real_dkron_only = [
         "agent_discovery::official_chart",
         "agent_discovery::without_dns",
+        "findings::faults::full_volumes",
         "findings::jobs::mistakes",
         "findings::jobs::out_of_memory",
         "findings::jobs::stuck",
@@ -185,6 +188,6 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         name_prefix: "upgrade::from_the_previous_release",
         reason: "DKRON_HA_PREVIOUS_IMAGE_TAR is not set",
     });
-    let single = policies.into_iter().chain([certificates, alerts, previous_release]).flatten();
+    let single = policies.into_iter().chain(alerts).chain([certificates, previous_release]).flatten();
     single.chain(real_dkron_only).chain(first_release).collect()
 }

@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -21,7 +22,7 @@ use crate::cluster::Cluster;
 use crate::control_plane::LOG_DIR;
 use crate::json::{array_items, str_or_empty};
 
-const PORT: u16 = 19_090;
+static NEXT_PORT: AtomicU16 = AtomicU16::new(19_090);
 
 /// Returns the Prometheus that `DKRON_HA_PROMETHEUS` names. `PATH` is not searched, because Debian's build lacks
 /// Kubernetes service discovery.
@@ -78,14 +79,15 @@ impl Prometheus {
         });
         fs::write(directory.path().join("config"), config.to_string())?;
         let path = directory.path().display();
+        let port = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
         let flags = [
             format!("--config.file={path}/config"),
             format!("--storage.tsdb.path={path}/data"),
-            format!("--web.listen-address=127.0.0.1:{PORT}"),
+            format!("--web.listen-address=127.0.0.1:{port}"),
         ];
         let program = program().context("DKRON_HA_PROMETHEUS does not name a program")?;
         let process = Process::start("prometheus", &program, &flags, &[], Path::new(LOG_DIR))?;
-        Ok(Self { _process: process, _directory: directory, port: PORT })
+        Ok(Self { _process: process, _directory: directory, port })
     }
 
     /// Runs an instant query, and returns the series whose value is not `NaN`.

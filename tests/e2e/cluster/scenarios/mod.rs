@@ -43,7 +43,7 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 58] = [
+pub const SLOW: [(&str, Scenario); 65] = [
     ("sizing::small_outputs", sizing::small_outputs),
     ("sizing::medium_outputs", sizing::medium_outputs),
     ("sizing::large_outputs", sizing::large_outputs),
@@ -61,6 +61,13 @@ pub const SLOW: [(&str, Scenario); 58] = [
     ("job_recovery::audit::edited_without_a_node", job_recovery::audit::edited_without_a_node),
     ("job_recovery::audit::lost_result", job_recovery::audit::lost_result),
     ("job_recovery::audit::created_before_a_power_loss", job_recovery::audit::created_before_a_power_loss),
+    ("findings::faults::refused_label", findings::faults::refused_label),
+    ("findings::faults::full_volumes", findings::faults::full_volumes),
+    ("findings::faults::renamed_set", findings::faults::renamed_set),
+    ("findings::faults::refused_lease", findings::faults::refused_lease),
+    ("findings::faults::job_that_never_runs", findings::faults::job_that_never_runs),
+    ("findings::opt_out::undone_opt_in", findings::opt_out::undone_opt_in),
+    ("findings::opt_out::only_plain_servers", findings::opt_out::only_plain_servers),
     ("findings::jobs::stuck_start_notification", findings::jobs::stuck_start_notification),
     ("findings::jobs::stuck_notification", findings::jobs::stuck_notification),
     ("findings::jobs::without_a_node", findings::jobs::without_a_node),

@@ -1,6 +1,8 @@
 //! Makes the mistakes by which operators stop their jobs, and tests that `status` and `check` lead to the cause.
 
+pub mod faults;
 pub mod jobs;
+pub mod opt_out;
 pub mod pods;
 
 use std::thread;

@@ -1,0 +1,44 @@
+//! An opt-in stalls on a quota, and the team backs out.
+
+use anyhow::{Result, ensure};
+use test_support::wait::wait_until;
+
+use crate::cluster::Cluster;
+use crate::scenarios::adoption::{DATA_VOLUME, ROLLOUT_LIMIT, RUNNING_MANIFEST, start_uninjected, wait_for_leader};
+use crate::scenarios::job_recovery::run_cli;
+use crate::servers::Servers;
+
+use super::{FINDING_TIMEOUT, wait_for_event, wait_for_output};
+
+/// Returns two plain servers, and a StatefulSet whose injected third pod exceeds the quota.
+fn stall_opt_in(cluster: &Cluster) -> Result<Servers<'_>> {
+    let manifest = format!("{RUNNING_MANIFEST}        resources: {{limits: {{memory: 200Mi}}}}\n{DATA_VOLUME}");
+    let servers = start_uninjected(cluster, &manifest)?;
+    wait_for_leader(&servers, ROLLOUT_LIMIT)?;
+    servers.run_kubectl(&["create", "quota", "team", "--hard=limits.memory=600Mi"])?;
+    servers.run_kubectl(&["label", "namespace", &servers.namespace, "dkron-ha.io/injection=enabled"])?;
+    let warnings = servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?.stderr;
+    ensure!(!warnings.contains("DKHA-129"), "opting in printed: {warnings}");
+    wait_for_event(&servers, "FailedCreate", "exceeded quota")?;
+    Ok(servers)
+}
+
+pub fn undone_opt_in(cluster: &Cluster) -> Result<()> {
+    let servers = stall_opt_in(cluster)?;
+    servers.run_kubectl(&["label", "namespace", &servers.namespace, "dkron-ha.io/injection-"])?;
+    let warnings = servers.run_kubectl(&["rollout", "undo", "statefulset/dkron"])?.stderr;
+    ensure!(warnings.contains("DKHA-129") && warnings.contains("dkron-ha uninject"), "the undo printed: {warnings}");
+    run_cli(&servers, &["uninject", "dkron"])?.ok()?;
+    wait_until("the third server", FINDING_TIMEOUT, || Ok((servers.list()?.len() == 3).then_some(())))?;
+    servers.wait_for_rollout(ROLLOUT_LIMIT)?;
+    wait_for_leader(&servers, ROLLOUT_LIMIT)?;
+    wait_for_output(&servers, "status dkron", 0, &["is the leader, and is not injected"]).map(drop)
+}
+
+pub fn only_plain_servers(cluster: &Cluster) -> Result<()> {
+    let servers = stall_opt_in(cluster)?;
+    let output = wait_for_output(&servers, "status", 0, &["is the leader, and is not injected"])?
+        + &wait_for_output(&servers, "check", 1, &["DKHA-509", "is not injected, so missed runs"])?;
+    ensure!(!output.contains("DKHA-610"), "the leader is said to be missing");
+    Ok(())
+}

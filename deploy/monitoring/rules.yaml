@@ -91,22 +91,23 @@ spec:
       annotations:
         summary: Agents of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} are not members, so they receive no runs.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the agents and the cause.
+    # The label `finding` keeps the finding's severity, so that a lasting warning does not hide a later error.
     - alert: DkronRunsNotChecked
-      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code=~"DKHA-(605|621)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code, finding) (label_replace(dkron_ha_label_findings{code=~"DKHA-(605|621)"}, "finding", "$1", "severity", "(.*)")) > 0
       for: 5m
       labels: {severity: warning}
       annotations:
         summary: Missed runs or blocked jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot be detected.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause.
     - alert: DkronVolumeFillingUp
-      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code=~"DKHA-(307|315)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{code=~"DKHA-(307|315)"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:
         summary: A data volume of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} is almost full, full or read-only.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the servers and the fix.
     - alert: DkronJobsMisconfigured
-      expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code=~"DKHA-(609|619|620)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{code=~"DKHA-(609|619|620)"}) > 0
       for: 15m
       labels: {severity: warning}
       annotations:

@@ -128,6 +128,9 @@ fn no_stage_of_a_rolling_restart_is_a_finding() {
         Case::healthy().with_pod("cron-2", new(200, json!({"running": {"startedAt": ago(190)}}))).describe(),
         ""
     );
+    let transfer = json!({"start": ago(9), "end": ago(6), "missedRuns": 0, "missedJobs": 0, "unknownJobs": 0});
+    let just_deleted = json!({"jobs": {"lastGap": transfer, "recentLosses": ["DKHA-408: bill"]}});
+    assert_eq!(Case::healthy().with(just_deleted).describe(), "");
     let after_an_outage = json!({"jobs": {"runningSince": ago(5), "audit": {"checkedUntil": ago(9000)}}});
     assert_eq!(Case::healthy().with(after_an_outage).describe(), "");
     let just_without_node = json!({"jobs": {"waitingSince": ago(60), "survey": {"withoutNode": [{"since": ago(0)}]}}});

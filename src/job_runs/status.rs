@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::report::{GapSummary, NeverRuns};
 use super::survey::Survey;
+use crate::common::diagnostics::JOBS_VANISHED;
 use crate::common::job_error::JobError;
 
 /// The audit is at most this far behind, even with the largest job list.
@@ -60,7 +61,11 @@ pub struct OtherBackup {
 impl JobsStatus {
     pub fn backup_problems(&self) -> impl Iterator<Item = &JobError> {
         let failure = if let BackupStatus::Failed { error, .. } = &self.backup { Some(error) } else { None };
-        failure.into_iter().chain(&self.recent_losses)
+        // A transfer of leadership loses no data, so a job that has vanished in one was deleted just before it.
+        let follows_outage = self.last_gap.is_some_and(|gap| !gap.is_transfer());
+        failure
+            .into_iter()
+            .chain(self.recent_losses.iter().filter(move |loss| loss.code != JOBS_VANISHED || follows_outage))
     }
 }
 

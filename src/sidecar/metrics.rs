@@ -53,7 +53,7 @@ impl Default for Metrics {
             backup_problem: register(
                 &mut registry,
                 "jobs_copy_problem",
-                "1 if the error with the given code prevents a job backup or restore",
+                "1 if the job backup or a restore has the problem with the given code",
             ),
             desired_replicas: register(
                 &mut registry,

@@ -11,7 +11,7 @@ use crate::common::names::annotation;
 pub const DISPATCH_DELAY: SignedDuration = SignedDuration::from_secs(2);
 
 /// A gap up to this length is an ordinary transfer of leadership.
-const TRANSFER_LENGTH: SignedDuration = SignedDuration::from_secs(10);
+pub(super) const TRANSFER_LENGTH: SignedDuration = SignedDuration::from_secs(10);
 
 /// The value of a cluster's annotation on the Lease `dkron-ha-scheduler`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

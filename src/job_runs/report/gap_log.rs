@@ -4,6 +4,7 @@
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::gap::TRANSFER_LENGTH;
 use super::{Cause, Gap, Miss, Outcome, Report};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +51,12 @@ pub struct GapSummary {
     pub missed_runs: usize,
     pub missed_jobs: usize,
     pub unknown_jobs: usize,
+}
+
+impl GapSummary {
+    pub fn is_transfer(self) -> bool {
+        self.end.duration_since(self.start) <= TRANSFER_LENGTH
+    }
 }
 
 impl Report {

@@ -56,7 +56,15 @@ pub(super) struct Backup<'a> {
 /// A problem that is detected only once. It is shown for a while, so that an alert has time to fire.
 struct Loss {
     problem: JobError,
+    /// If the problem is that these jobs are missing, it ends as soon as they exist again.
+    missing: Vec<String>,
     found_at: Instant,
+}
+
+impl Loss {
+    fn new(problem: JobError, missing: Vec<String>) -> Self {
+        Self { problem, missing, found_at: Instant::now() }
+    }
 }
 
 /// Reports in the status that the backup cannot start, because the scheduler's state cannot be read.
@@ -90,6 +98,7 @@ impl<'a> Backup<'a> {
             Err(problem) if snapshot.backup_enabled => Err(problem),
             result => {
                 self.report_losses().await;
+                orphaned_backups::report(self.context, &[]).await;
                 self.set_status(BackupStatus::Disabled);
                 self.synchronizer = Synchronizer::default();
                 self.is_restore_over.send_replace(true);
@@ -164,10 +173,8 @@ impl<'a> Backup<'a> {
             bootstrapped: !was_adopted,
             predecessor_stopped_by: self.find_predecessor(&owner.cluster, id).await,
         };
-        // The next leader would report a job as vanished if its deletion were not in the backup yet.
-        let min_interval =
-            if snapshot.is_terminating { config.timing.backup_retry_delay } else { config.timing.backup_interval };
-        let outcome = self.synchronizer.sync(&environment, &cluster, jobs, min_interval).await;
+        self.losses.retain(|loss| loss.missing.is_empty() || !loss.missing.iter().all(|job| jobs.names.contains(job)));
+        let outcome = self.synchronizer.sync(&environment, &cluster, jobs, config.timing.backup_interval).await;
         metrics.set_backup_size(self.synchronizer.compressed_bytes);
         outcome.map(Some)
     }
@@ -191,7 +198,7 @@ impl<'a> Backup<'a> {
                 self.context.metrics.record_backup();
                 let jobs = self.synchronizer.job_count;
                 tracing::info!(jobs, "backed up the jobs to Secret {}", object::JOB_BACKUP_SECRET);
-                self.add_loss(retained.as_ref().map(describe_retained));
+                self.losses.extend(retained.map(describe_retained));
                 if !one_off.is_empty() {
                     let names = list_names(one_off.iter().map(String::as_str));
                     let note =
@@ -201,8 +208,9 @@ impl<'a> Backup<'a> {
             }
             Outcome::Restored { backup, created, held } => {
                 self.set_saved(Some(backup), created.count == backup.job_count);
-                self.add_loss(created.rejection());
-                self.add_loss(describe_held(&held));
+                let rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
+                self.losses.extend(created.rejection().map(|problem| Loss::new(problem, rejected)));
+                self.losses.extend(describe_held(&held));
                 let restored = count_of(backup.job_count.saturating_sub(created.rejected.len()), "job");
                 self.announce(
                     "JobsRestored",
@@ -212,7 +220,7 @@ impl<'a> Backup<'a> {
             }
             Outcome::Resumed { backup, enabled, held } => {
                 self.set_saved(backup, false);
-                self.add_loss(describe_held(&held));
+                self.losses.extend(describe_held(&held));
                 self.announce(
                     "JobsRestored",
                     &format!("enabled {} of an interrupted restore", count_of(enabled, "job")),
@@ -220,10 +228,6 @@ impl<'a> Backup<'a> {
                 .await;
             }
         }
-    }
-
-    fn add_loss(&mut self, problem: Option<JobError>) {
-        self.losses.extend(problem.map(|problem| Loss { problem, found_at: Instant::now() }));
     }
 
     async fn report_losses(&mut self) {
@@ -264,18 +268,18 @@ impl<'a> Backup<'a> {
     }
 }
 
-fn describe_held(names: &[String]) -> Option<JobError> {
+fn describe_held(names: &[String]) -> Option<Loss> {
     let detail = list_names(names.iter().map(String::as_str));
-    (!names.is_empty()).then(|| JobError::new(diagnostics::ONE_OFF_JOBS_DISABLED, detail))
+    (!names.is_empty()).then(|| Loss::new(JobError::new(diagnostics::ONE_OFF_JOBS_DISABLED, detail), Vec::new()))
 }
 
-fn describe_retained(retained: &Retained) -> JobError {
-    let (code, names) = match retained {
+fn describe_retained(retained: Retained) -> Loss {
+    let (code, missing) = match retained {
         Retained::Vanished(names) => (diagnostics::JOBS_VANISHED, names),
         Retained::NotRestored(names) => (diagnostics::CLUSTER_HAS_JOBS, names),
     };
-    let names = list_names(names.iter().map(String::as_str));
-    JobError::new(code, format!("{names}; `dkron-ha jobs export --copy=kept` has them for 7 days"))
+    let names = list_names(missing.iter().map(String::as_str));
+    Loss::new(JobError::new(code, format!("{names}; `dkron-ha jobs export --copy=kept` has them for 7 days")), missing)
 }
 
 /// This pod's dkron and API server.

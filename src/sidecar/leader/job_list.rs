@@ -99,7 +99,11 @@ impl<'a> JobReader<'a> {
     /// Returns the delay before the next round.
     async fn run_round(&mut self, backup: &mut Backup<'_>) -> Duration {
         let timing = self.context.config.timing;
-        let Some(snapshot) = self.context.snapshots.borrow().clone() else { return timing.retry_delay };
+        let Some(snapshot) = self.context.snapshots.borrow().clone() else {
+            let error = "the sidecar cannot read its pod and its StatefulSet; run dkron-ha check";
+            self.latest.error.send_replace(Some(DkronError::Failed(error.into())));
+            return timing.retry_delay;
+        };
         let jobs = self.read(snapshot.backup_enabled).await;
         let count = self.latest.count();
         backup.run_round(&snapshot, jobs, count).await.unwrap_or(timing.job_list_interval(count))

@@ -37,7 +37,7 @@ pub fn sidecar() -> String {
     metrics.record_event("written");
     metrics.record_catch_ups("started", 1);
     metrics.set_findings(&dkron_ha::health::findings(&dkron_ha::health::Cluster::default()));
-    let recent_losses = vec![JobError::new(diagnostics::JOBS_VANISHED, "bill")];
+    let recent_losses = vec![JobError::new(diagnostics::JOBS_REJECTED, "bill")];
     metrics.set_jobs_status(&JobsStatus { recent_losses, ..JobsStatus::default() });
     metrics.render().expect("a text")
 }

@@ -97,3 +97,12 @@ async fn backs_up_jobs_that_lack_a_field_which_the_audit_needs() {
     fixture.dkron().api.jobs.pop_last();
     fixture.wait_for_backup(19).await;
 }
+
+#[tokio::test]
+async fn vanished_jobs_are_in_the_status_until_they_exist_again() {
+    let fixture = Fixture::with_backup().await;
+    fixture.replace_dkron(FakeDkron::with_jobs("first", make_jobs(18, "billing"))).await;
+    fixture.wait_for_status(|status| status.recent_losses.iter().any(|loss| loss.detail.starts_with("job-0018"))).await;
+    fixture.dkron().api.jobs = make_jobs(20, "billing");
+    fixture.wait_for_status(|status| status.count == Some(20) && status.recent_losses.is_empty()).await;
+}

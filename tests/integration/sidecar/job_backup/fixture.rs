@@ -61,15 +61,20 @@ impl Fixture {
     /// Replaces dkron's state. As in a real cluster, there is no scheduler and no leader in between.
     pub async fn replace_dkron(&self, replacement: FakeDkron) {
         self.dkron().scheduler = Scheduler::Stopped;
-        let has_stopped = async || {
-            let status = serde_json::from_str::<JobsStatus>(&get(self.sidecar.port, "/v1/jobs-status").await.body);
-            status.is_ok_and(|status| status.scheduler == SchedulerState::Stopped)
-        };
-        let has_noticed = poll_until(DEFAULT_TIMEOUT, DEFAULT_POLL_INTERVAL, has_stopped).await;
-        assert!(has_noticed, "the sidecar did not notice that the scheduler stopped");
+        self.wait_for_status(|status| status.scheduler == SchedulerState::Stopped).await;
         self.dkron().is_follower = true;
         wait_until("the leader label to be reset", || !self.kubernetes.is_labelled_leader("dkron-0")).await;
         *self.dkron() = replacement;
+    }
+
+    pub async fn wait_for_status(&self, condition: impl Fn(&JobsStatus) -> bool) {
+        let read = async || get(self.sidecar.port, "/v1/jobs-status").await.body;
+        let is_met = async || serde_json::from_str(&read().await).is_ok_and(|status| condition(&status));
+        assert!(
+            poll_until(DEFAULT_TIMEOUT, DEFAULT_POLL_INTERVAL, is_met).await,
+            "unexpected status: {}",
+            read().await
+        );
     }
 
     pub fn secret_data(&self) -> Value {

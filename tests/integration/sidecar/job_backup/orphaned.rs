@@ -4,11 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::job_runs::status::JobsStatus;
 use serde_json::{Value, json};
-use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until};
 
 use super::fixture::Fixture;
 use crate::fake_kubernetes::server_pod;
-use crate::net::get;
 
 fn record(cluster: &str, jobs: usize) -> String {
     let versions = json!({"latest": {"at": "2026-06-01T00:00:00Z", "jobs": jobs}});
@@ -17,12 +15,8 @@ fn record(cluster: &str, jobs: usize) -> String {
 }
 
 async fn wait_for_orphans(fixture: &Fixture, expected: &[&str]) {
-    let read = async || get(fixture.sidecar.port, "/v1/jobs-status").await.body;
-    let is_met = async || {
-        let status: JobsStatus = serde_json::from_str(&read().await).unwrap_or_default();
-        status.count == Some(0) && status.orphaned_backups.iter().map(|backup| &backup.cluster).eq(expected)
-    };
-    assert!(poll_until(DEFAULT_TIMEOUT, DEFAULT_POLL_INTERVAL, is_met).await, "{}", read().await);
+    let is_expected = |status: &JobsStatus| status.orphaned_backups.iter().map(|backup| &backup.cluster).eq(expected);
+    fixture.wait_for_status(|status| status.count == Some(0) && is_expected(status)).await;
 }
 
 #[tokio::test]

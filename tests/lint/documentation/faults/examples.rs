@@ -83,7 +83,8 @@ fn faulty_status(code: Code) -> Option<Value> {
         | codes::BACKUP_EXPOSED_TO_JOBS
         | codes::JOBS_INACCESSIBLE => json!({"backup": {"state": "failed", "error": error}}),
         codes::CLUSTER_HAS_JOBS | codes::JOBS_REJECTED | codes::JOBS_VANISHED | codes::ONE_OFF_JOBS_DISABLED => {
-            json!({"recentLosses": [error]})
+            let outage = json!({"start": LONG_AGO, "end": NOW, "missedRuns": 0, "missedJobs": 0, "unknownJobs": 0});
+            json!({"recentLosses": [error], "lastGap": outage})
         }
         codes::BACKUP_WITHOUT_CLUSTER => {
             json!({"count": 0, "orphanedBackups": [{"cluster": "old", "at": NOW, "jobs": 1}]})

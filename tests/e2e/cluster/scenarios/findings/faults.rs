@@ -22,9 +22,9 @@ struct Alert {
 }
 
 impl Alert {
-    /// `code` is empty for an alert without that label.
+    /// `code` is a regular expression.
     fn watch(servers: &Servers<'_>, name: &str, code: &str) -> Result<Self> {
-        let query = format!("ALERTS{{alertstate='firing', alertname='{name}', code='{code}'}}");
+        let query = format!("ALERTS{{alertstate='firing', alertname='{name}', code=~'{code}'}}");
         Ok(Self { prometheus: Prometheus::start(servers.cluster, &servers.namespace)?, query })
     }
 
@@ -104,7 +104,7 @@ pub fn full_volumes(cluster: &Cluster) -> Result<()> {
         ),
     );
     let servers = start_servers(cluster, &manifest)?;
-    let alert = Alert::watch(&servers, "DkronVolumeFillingUp", "")?;
+    let alert = Alert::watch(&servers, "DkronVolumeFillingUp", "DKHA-(307|315)")?;
     let run_in = |pod: &str, script: &str| servers.run_kubectl(&["exec", pod, "-c", "dkron", "--", "sh", "-c", script]);
     let fill = |pod, kib: u32| run_in(pod, &format!("busybox dd if=/dev/zero bs=1k count={kib} >>/data/filler; true"));
     let follower = servers.follower()?.name;
@@ -149,7 +149,7 @@ pub fn renamed_set(cluster: &Cluster) -> Result<()> {
 
 pub fn refused_lease(cluster: &Cluster) -> Result<()> {
     let servers = start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
-    let alert = Alert::watch(&servers, "DkronRunsNotChecked", "")?;
+    let alert = Alert::watch(&servers, "DkronRunsNotChecked", "DKHA-605")?;
     refuse_writes(&servers, &["leases"])?;
     wait_for_error(&servers, &["DKHA-605", "dkron-ha-scheduler", "frozen by the platform"])?;
     alert.wait_until_firing()?;
@@ -160,7 +160,7 @@ pub fn refused_lease(cluster: &Cluster) -> Result<()> {
 
 pub fn job_that_never_runs(cluster: &Cluster) -> Result<()> {
     let servers = start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
-    let alert = Alert::watch(&servers, "DkronJobsMisconfigured", "")?;
+    let alert = Alert::watch(&servers, "DkronJobsMisconfigured", "DKHA-619")?;
     wait_for_output(&servers, "status", 0, &["Missed: no run was lost"])?;
     save_job(&servers, "@at 2020-01-01T00:00:00Z")?;
     wait_for_output(&servers, "status", 0, &["DKHA-619"])?;

@@ -59,7 +59,9 @@ pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[State
         shared_service: find_shared_service(client, namespace, name, sets).await,
         ..Cluster::default()
     };
-    if let Some(set) = find_by_name(sets, name).filter(|_| cluster.servers.iter().all(|server| server.state.is_err())) {
+    let knows_leader =
+        cluster.servers.iter().flat_map(|server| &server.state).any(|it| it.leads || it.leader.is_some());
+    if let Some(set) = find_by_name(sets, name).filter(|_| !knows_leader) {
         cluster.plain_servers = observe_plain_servers(client, set, &cluster).await;
     }
     let leaders: Vec<_> = cluster.leaders().map(|server| server.pod.name.clone()).collect();
@@ -80,12 +82,13 @@ pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[State
     Cluster { now: Timestamp::now(), ..cluster }
 }
 
-/// Asks dkron itself on the StatefulSet's pods that are not injected. It uses the container port named `http`, if any.
+/// Asks dkron itself on the StatefulSet's pods that are not injected. If the first container has a port named `http`,
+/// that is taken for dkron's.
 async fn observe_plain_servers(client: &Client, set: &StatefulSet, cluster: &Cluster) -> Vec<PlainServer> {
     if usize::try_from(Replicas::of(set).existing).unwrap_or(0) <= cluster.servers.len() {
         return Vec::new();
     }
-    let containers = set.spec.iter().flat_map(|spec| &spec.template.spec).flat_map(|spec| &spec.containers);
+    let containers = set.spec.iter().flat_map(|spec| &spec.template.spec).filter_map(|spec| spec.containers.first());
     let named =
         containers.flat_map(|container| container.ports.iter().flatten()).find(|it| it.name.as_deref() == Some("http"));
     let port = named.and_then(|it| it.container_port.try_into().ok()).unwrap_or(port::DKRON_HTTP);
@@ -93,8 +96,9 @@ async fn observe_plain_servers(client: &Client, set: &StatefulSet, cluster: &Clu
         let leads = match PodProxy::to_port(client, &cluster.namespace, &name, port).get::<Value>("/v1/isleader").await
         {
             Ok(_) => Ok(true),
-            // A follower answers 404, as the API server does for a missing pod. dkron answers 500 until Raft has started.
-            Err(ApiError { status: 404 | 500, .. }) => Ok(false),
+            // A follower answers 404, and 500 until Raft has started. The API server answers 404 for a missing pod, and 400
+            // for one that has no address yet.
+            Err(ApiError { status: 400 | 404 | 500, .. }) => Ok(false),
             Err(error) => Err(error.message),
         };
         PlainServer { name, leads }

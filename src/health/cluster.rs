@@ -19,7 +19,7 @@ pub struct Cluster {
     pub replicas: Option<Replicas>,
     /// The server pods that exist and are injected.
     pub servers: Vec<Server>,
-    /// Only the CLI asks these, and only if no wrapper answers.
+    /// Only the CLI asks these, and only if no wrapper knows a leader.
     pub plain_servers: Vec<PlainServer>,
     pub agents: Vec<Agent>,
     pub jobs: JobsReport,

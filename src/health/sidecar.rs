@@ -54,7 +54,11 @@ fn check_leader_service(cluster: &Cluster, status: &JobsStatus) -> Option<Findin
     leading_since.filter(|since| cluster.has_lasted(*since, SERVICE_DELAY))?;
     let error = status.label_error.clone().or_else(|| {
         let pods = list_names(cluster.wrong_endpoints()?.iter().map(String::as_str));
-        let detail = if pods.is_empty() { "it has no endpoint".into() } else { format!("it routes to {pods}") };
+        let detail = if pods.is_empty() {
+            "it has no endpoint, or does not exist".into()
+        } else {
+            format!("it routes to {pods}")
+        };
         Some(JobError::new(LEADER_SERVICE_WRONG, detail))
     })?;
     Some(describe(

@@ -293,7 +293,7 @@ fn the_leader_service_must_route_to_exactly_the_leader_once_it_has_had_the_time(
         Case::healthy().with(json!({"endpoints": pods, "jobs": {"runningSince": ago(seconds)}})).describe()
     };
     assert_eq!([routes(&["cron-0"], 60), routes(&["cron-1"], 5)], ["", ""]);
-    assert!(routes(&[], 60).ends_with("cron-leader may not reach the leader: it has no endpoint"));
+    assert!(routes(&[], 60).ends_with("cron-leader may not reach the leader: it has no endpoint, or does not exist"));
     assert!(routes(&["cron-0", "cron-1"], 60).ends_with("it routes to cron-0, cron-1"));
 }
 

@@ -187,7 +187,10 @@ pub(super) async fn patch_metadata(
     let request = async {
         match pods.patch_status(pod, &params, &patch).await {
             Err(kube::Error::Api(status)) if status.code == 403 => {
-                pods.patch_metadata(pod, &params, &patch).await.map(drop)
+                // Unless RBAC has refused the first patch, that refusal is the one to correct.
+                let choose =
+                    |error| if status.message.contains("cannot patch") { error } else { kube::Error::Api(status) };
+                pods.patch_metadata(pod, &params, &patch).await.map(drop).map_err(choose)
             }
             result => result.map(drop),
         }

@@ -78,8 +78,8 @@ impl ClusterStatus {
     ///
     /// Normally this is the server whose wrapper reports that it leads. If no wrapper does, it is the server that a
     /// follower names as its leader, but only if that server's pod exists and its wrapper could not be queried. This
-    /// fallback finds a leader whose pod is not injected yet, and so has no wrapper. If no wrapper answers, it is the
-    /// uninjected server whose dkron says that it leads.
+    /// fallback finds a leader whose pod is not injected yet, and so has no wrapper. If no wrapper knows a leader,
+    /// it is the uninjected server whose dkron says that it leads.
     pub fn leader(&self) -> Option<&str> {
         let exists_without_state = |name: &&str| {
             self.servers.iter().any(|server| server.name == *name && server.pod.is_some() && server.state.is_err())
@@ -131,7 +131,9 @@ impl ClusterStatus {
         };
         let quorum = format!("{voters_up} of {total} (quorum is {})", voters.len() / 2 + 1);
         match self.leader() {
-            Some(leader) if self.states().next().is_none() => format!("{leader} is the leader, and is not injected"),
+            Some(leader) if self.observed.plain_leaders().count() == 1 => {
+                format!("{leader} is the leader, and is not injected")
+            }
             Some(leader) if claimed_leaders.is_empty() => format!("{leader} is the leader, according to its followers"),
             Some(leader) if self.servers.iter().any(ServerStatus::is_uninjected) => {
                 format!("{leader} is the leader; some servers are not injected")

@@ -11,7 +11,7 @@ use crate::common::names::label;
 use crate::job_runs::status::OtherBackup;
 
 /// The limit on the backups that are examined, each with one or two requests.
-const MAX_BACKUPS: usize = 10;
+const MAX_BACKUPS: usize = 50;
 
 /// Publishes those of `backups` that have no cluster, and returns whether there are any. If the API server fails, the
 /// previous result stays.

@@ -3,9 +3,10 @@
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::label::INJECT;
 use serde_json::json;
+use test_support::wait::wait_until;
 
 use super::samples::{SERVERS, servers_with_name};
-use crate::cluster::Cluster;
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::{is_injected_pod, is_injected_set, is_untouched};
 
 /// After its namespace opts out, a StatefulSet stays injected through a restart, and its new pods are injected too,
@@ -16,6 +17,11 @@ pub fn injected_set_stays_injected(cluster: &Cluster) -> Result<()> {
     namespace.apply(SERVERS)?;
     namespace.wait_for_pods("dkron", 3)?;
     namespace.opt_out()?;
+
+    wait_until("a warning that names uninject", CONTROLLER_TIMEOUT, || {
+        let update = namespace.run(&["set", "env", "statefulset/dkron", "TZ=UTC", "--dry-run=server"])?;
+        Ok((update.stderr.contains("DKHA-129") && update.stderr.contains("dkron-ha uninject")).then_some(()))
+    })?;
 
     let (_, counts) = cluster.webhook().count_during(|| namespace.run(&["rollout", "restart", "statefulset/dkron"]))?;
     let set_updates = counts.matching(&[("kind", "StatefulSet"), ("operation", "UPDATE")]);

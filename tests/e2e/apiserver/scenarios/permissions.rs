@@ -52,6 +52,7 @@ pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) 
         on_all("pods", "get list watch patch"),
         on_all("pods/status", "patch"),
         on_all("statefulsets.apps", "get list watch"),
+        on_all("endpointslices.discovery.k8s.io", "list"),
         on_named("secrets", &[JOB_BACKUP_SECRET], "get update"),
         on_named("configmaps", &[MISSED_RUNS_CONFIG_MAP], "get create patch"),
         on_named("leases.coordination.k8s.io", &[SCHEDULER_LEASE], "get create patch"),

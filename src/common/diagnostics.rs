@@ -137,7 +137,7 @@ codes! {
     JOBS_INACCESSIBLE = 407, "cannot access dkron's jobs or the job backup Secret";
     JOBS_VANISHED = 408, "jobs disappeared during a change of leader";
     ONE_OFF_JOBS_DISABLED = 409, "one-off jobs that may have run were restored as disabled";
-    BACKUP_WITHOUT_CLUSTER = 410, "the cluster has no jobs, and a backup has no cluster";
+    BACKUP_WITHOUT_CLUSTER = 410, "this cluster has no jobs, but the backup of a deleted one has";
 
     KUBERNETES_TOO_OLD = 501, "the Kubernetes version is too old";
     INSTALLATION_INCOMPLETE = 502, "part of the dkron-ha installation is missing";

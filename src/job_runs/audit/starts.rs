@@ -56,10 +56,14 @@ impl<'a> JobAudit<'a> {
             None if self.has_latest_result(due_times) => due_times[0].start = Start::Recorded,
             None => {}
         }
-        for at in lines.iter().filter(|line| line.kind == LineKind::Received).map(|line| line.at).filter(is_in_round) {
-            let latest = due_times.iter_mut().rfind(|due| due.earliest_dispatch() <= at);
+        // A child can start after its parent's next run has ended. A node receives each run once, so its second line is
+        // then for the earlier due time.
+        let mut received = BTreeSet::new();
+        for line in lines.iter().filter(|line| line.kind == LineKind::Received && is_in_round(&line.at)) {
+            let mut earlier = due_times.iter_mut().filter(|due| due.earliest_dispatch() <= line.at);
+            let latest = earlier.rfind(|due| due.trigger != Trigger::Parent || received.insert((&line.node, due.at)));
             if let Some(due) = latest.filter(|due| due.start == Start::None) {
-                due.start = Start::Received(at);
+                due.start = Start::Received(line.at);
             }
         }
     }

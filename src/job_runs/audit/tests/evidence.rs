@@ -302,3 +302,10 @@ fn the_mark_keeps_the_misses_that_wait_behind_an_undecided_run() {
     assert_eq!(case(180).result(), "1 50-50 ResultLost, 2 95-98 NoNode");
     assert_eq!(case(180).check().mark.held_back, None);
 }
+
+#[test]
+fn each_logged_start_of_a_child_counts_for_another_run_of_its_parent() {
+    let result = |lines| Case::child(vec![], &[finished(10, 1), finished(12, 1)]).logged("as", lines).result();
+    assert_eq!(result(&[(20, Received), (22, Received)]), "");
+    assert!(result(&[(22, Received)]).starts_with("1 11-11 "));
+}

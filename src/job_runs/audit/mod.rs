@@ -158,9 +158,16 @@ impl<'a> JobAudit<'a> {
                 verdict if undecided.is_some() => {
                     let Some(cause) = verdict.fault() else { continue };
                     let Due { at, trigger, .. } = *due;
-                    let held =
-                        held_back.get_or_insert(HeldBack { runs: 0, first_due: at, last_due: at, trigger, cause });
+                    let held = held_back.get_or_insert(HeldBack {
+                        runs: 0,
+                        missed: 0,
+                        first_due: at,
+                        last_due: at,
+                        trigger,
+                        cause,
+                    });
                     (held.runs, held.last_due) = (held.runs + 1, at);
+                    held.missed += usize::from(verdict == Verdict::Missed(cause));
                 }
                 Verdict::Undecided => {
                     // The job list shows only the latest result, so earlier runs may have been due as well.

@@ -270,12 +270,12 @@ impl Auditor {
     }
 
     /// The runs that were held back for the jobs that have since been deleted, disabled or rescheduled.
-    fn left_undecided(&self, jobs: &Jobs) -> impl Iterator<Item = Miss> {
+    fn left_undecided(&self, jobs: &Jobs, now: Timestamp) -> impl Iterator<Item = Miss> {
         let is_unchanged =
             |job: &Job| (!job.disabled || self.is_held(job)) && self.previous(job).change != Some(Change::New);
-        self.report.marks.iter().filter_map(move |(job, mark)| {
-            mark.held_back.filter(|_| !jobs.get(job).is_some_and(is_unchanged)).map(|held| held.into_miss(job))
-        })
+        let held_back = self.report.marks.iter().filter_map(|(job, mark)| Some((job, mark.held_back?)));
+        let changed = held_back.filter(move |(job, _)| !jobs.get(job).is_some_and(is_unchanged));
+        changed.flat_map(move |(job, held)| held.into_misses(job, now))
     }
 
     fn apply(&mut self, findings: Findings, jobs: &Jobs, observed: &Observed<'_>, now: Timestamp) {
@@ -292,7 +292,7 @@ impl Auditor {
                 miss.set_outcome(outcome.unwrap_or(Outcome::Lost), now);
             }
         }
-        misses.extend(self.left_undecided(jobs));
+        misses.extend(self.left_undecided(jobs, now));
         self.add_misses(misses, jobs, now);
         self.report.checked_until = examined_until(&self.report, jobs);
         self.report.marks = marks;

@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Cause, Doubt, Miss, Trigger};
+use super::{Cause, Doubt, Miss, Outcome, Trigger};
 use crate::dkron::types::Job;
 
 /// How far one job has been checked.
@@ -39,11 +39,14 @@ pub struct JobMark {
 }
 
 /// Runs that seem to have been missed, but are not reported yet because an earlier run is undecided. If the job is changed
-/// or deleted in the meantime, they are reported as unknown.
+/// or deleted in the meantime, they are reported as they were last judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HeldBack {
     pub runs: usize,
+    /// How many of the runs were judged to be missed. The others are unknown.
+    #[serde(default)]
+    pub missed: usize,
     pub first_due: Timestamp,
     pub last_due: Timestamp,
     /// The trigger and the cause are those of the first run.
@@ -52,9 +55,19 @@ pub struct HeldBack {
 }
 
 impl HeldBack {
-    pub fn into_miss(self, job: &str) -> Miss {
-        let Self { runs, first_due, last_due, trigger, cause } = self;
-        Miss { runs, last_due, trigger, outcome: Doubt::LeftUndecided.into(), ..Miss::new(job, first_due, cause) }
+    pub fn into_misses(self, job: &str, now: Timestamp) -> impl Iterator<Item = Miss> {
+        let Self { runs, missed, first_due, last_due, trigger, cause } = self;
+        let entry = |runs, outcome| Miss {
+            runs,
+            last_due,
+            trigger,
+            outcome,
+            lost_at: Some(now),
+            ..Miss::new(job, first_due, cause)
+        };
+        let entries =
+            [entry(missed, Outcome::Cancelled), entry(runs.saturating_sub(missed), Doubt::LeftUndecided.into())];
+        entries.into_iter().filter(|miss| miss.runs > 0)
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dkron_ha::common::protocol::run_log::{LineKind, LogLine, job_key};
 use dkron_ha::dkron::types;
-use dkron_ha::job_runs::report::{Report, Stored};
+use dkron_ha::job_runs::report::{Outcome, Report, Stored};
 use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
 use dkron_ha::sidecar::Timing;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -176,7 +176,7 @@ async fn a_miss_behind_an_undecided_run_is_reported_although_the_job_is_deleted(
     fixture.dkron().api.jobs.clear();
     wait_until("the Event", || !fixture.notes("RunsMissed").is_empty()).await;
     let misses = fixture.report().misses;
-    assert!(misses.iter().any(|miss| miss.is_unknown() && miss.lost_at.is_some()), "{misses:?}");
+    assert!(misses.iter().any(|miss| miss.outcome == Outcome::Cancelled && miss.lost_at.is_some()), "{misses:?}");
 }
 
 #[tokio::test]

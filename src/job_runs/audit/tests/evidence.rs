@@ -296,8 +296,14 @@ fn the_mark_keeps_the_misses_that_wait_behind_an_undecided_run() {
         Case { now, gaps: crash(45), ..Case::new(job, []) }.logged("as", &lines)
     };
     let held_back = case(179).check().mark.held_back;
-    let expected =
-        HeldBack { runs: 2, first_due: at(95), last_due: at(98), trigger: Trigger::Schedule, cause: Cause::NoNode };
+    let expected = HeldBack {
+        runs: 2,
+        missed: 2,
+        first_due: at(95),
+        last_due: at(98),
+        trigger: Trigger::Schedule,
+        cause: Cause::NoNode,
+    };
     assert_eq!((case(179).result().as_str(), held_back), ("50?", Some(expected)));
     assert_eq!(case(180).result(), "1 50-50 ResultLost, 2 95-98 NoNode");
     assert_eq!(case(180).check().mark.held_back, None);

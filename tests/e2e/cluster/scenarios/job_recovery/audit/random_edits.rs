@@ -7,6 +7,7 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use dkron_ha::job_runs::report::Doubt;
 use test_support::report::Row;
 use test_support::wait::{pause, wait_until_with};
 use test_support::workload::jobs::Tag;
@@ -226,7 +227,9 @@ fn watch_report<T>(servers: &Servers<'_>, work: impl FnOnce() -> Result<T>) -> R
     let mut poll = || {
         // The report cannot be read while the API server is down.
         let missed = Missed::read(servers).unwrap_or_default();
-        let key = |miss: &Miss| (miss.job.clone(), miss.trigger.clone(), miss.first_due);
+        // Held-back runs can give an entry for the missed ones and one for the unknown ones, with the same times.
+        let is_left_undecided = |miss: &Miss| miss.outcome.reason == Doubt::LeftUndecided.text();
+        let key = |miss: &Miss| (miss.job.clone(), miss.trigger.clone(), miss.first_due, is_left_undecided(miss));
         entries.extend(missed.misses.iter().map(|miss| (key(miss), miss.clone())));
         missed
     };

@@ -12,7 +12,7 @@ pub fn check_cluster(namespace: &str, cluster: &str, findings: &[Finding]) -> Ch
         (errors, _) => Ok(errors),
     };
     let description = format!("{namespace}: the servers, agents and jobs of {cluster} are healthy");
-    let failure = format!("{namespace}: a server, an agent or a job of {cluster} is not running");
+    let failure = format!("{namespace}: a server, an agent or a job of {cluster} has a problem");
     CheckResult::new(description, failure, result).with_warnings(faults(Severity::Warning))
 }
 

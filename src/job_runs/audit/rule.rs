@@ -34,6 +34,9 @@ const RESULT_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
 /// How long a new leader keeps asking a node that does not answer, even if the run is long overdue.
 const ANSWER_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 
+/// How long Serf may go on listing a dead node as alive.
+const FAILURE_DETECTION: SignedDuration = SignedDuration::from_secs(30);
+
 /// How long a due time stays undecided because the job's executions have not been read.
 const READ_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
@@ -374,9 +377,11 @@ impl Run<'_> {
         let JobAudit { job, mark, .. } = self.job;
         let was_cleared = job.results() > 0 && job.last_result().is_none();
         // A job that was deleted and created again looks as if it had never run. That is the likelier explanation if the
-        // job deletes itself, or if its scheduler only stopped some time after the run was due.
-        let had_scheduler = self.due.trigger == Trigger::Schedule && self.gap().is_none();
-        let may_be_recreated = cause == Cause::NoScheduler && (job.ephemeral || had_scheduler);
+        // job deletes itself, or if neither the scheduler nor one of the job's nodes had failed when the run was due.
+        let was_unhindered = self.due.trigger == Trigger::Schedule
+            && self.gap().is_none()
+            && !self.possible_nodes().any(|stay| stay.has_failed_by(self.due.at + FAILURE_DETECTION));
+        let may_be_recreated = cause == Cause::NoScheduler && (job.ephemeral || was_unhindered);
         self.has_erased_result()
             || mark.doubt_at(self.due.at) == Some(Doubt::HistoryErased)
             || (!self.has_older_execution() && (was_cleared || may_be_recreated))

@@ -43,6 +43,12 @@ struct End {
     has_failed: bool,
 }
 
+impl Stay {
+    pub fn has_failed_by(&self, time: Timestamp) -> bool {
+        self.end.is_some_and(|end| end.has_failed && end.last_seen < time)
+    }
+}
+
 impl NodeHistory {
     /// Takes note of the members at the time `now`. Returns whether anything has changed.
     pub fn record(&mut self, members: &[Member], now: Timestamp) -> bool {

@@ -110,6 +110,17 @@ fn a_job_that_may_have_been_recreated_after_its_first_run_is_not_started_for_a_l
 }
 
 #[test]
+fn a_first_run_is_missed_if_its_node_had_failed_and_the_leader_stopped_before_it_gave_up() {
+    let result = |reads: &[(i64, &str)]| {
+        let case = Case { gaps: crash(85), ..Case::new(attempted(), []) }.logged("s", &[(50, Sent), (88, Exited)]);
+        Case { nodes: nodes(reads), ..case }.result()
+    };
+    assert_eq!(result(&[(0, "as"), (51, "as"), (61, "As")]), "1 50-50 NoScheduler");
+    assert_eq!(result(&[(0, "as"), (51, "as"), (61, "s")]), "1 50-50 HistoryErased", "the node left in good order");
+    assert_eq!(result(&[(0, "as"), (81, "as"), (91, "As")]), "1 50-50 HistoryErased", "the node failed later");
+}
+
+#[test]
 fn the_logs_outlast_the_disks() {
     let gaps = || vec![Gap { is_history_lost: true, ..gap(45, 90) }];
     let result = |logs| {

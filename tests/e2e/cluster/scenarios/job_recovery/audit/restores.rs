@@ -116,6 +116,8 @@ fn export_objects(servers: &Servers<'_>) -> Result<Vec<Value>> {
 
 fn recreate_namespace(servers: &Servers<'_>) -> Result<()> {
     let namespace = &servers.namespace;
+    // If the namespace controller finds a pod, it only looks again after half of the pod's grace period.
+    stop_all_servers(servers)?;
     servers.run_kubectl(&["delete", "namespace", namespace, "--wait=false"])?;
     wait_until("the namespace to be gone", 2 * STARTUP_TIMEOUT, || {
         Ok(servers.kubectl.find("namespace", "", namespace)?.is_none().then_some(()))

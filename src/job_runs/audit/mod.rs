@@ -155,20 +155,7 @@ impl<'a> JobAudit<'a> {
             let obstacle = history.and_then(|history| self.find_obstacle(due, history));
             let miss = |cause| Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, cause) };
             match rule::judge(&Run { job: self, due, history, span, lines, obstacle }) {
-                verdict if undecided.is_some() => {
-                    let Some(cause) = verdict.fault() else { continue };
-                    let Due { at, trigger, .. } = *due;
-                    let held = held_back.get_or_insert(HeldBack {
-                        runs: 0,
-                        missed: 0,
-                        first_due: at,
-                        last_due: at,
-                        trigger,
-                        cause,
-                    });
-                    (held.runs, held.last_due) = (held.runs + 1, at);
-                    held.missed += usize::from(verdict == Verdict::Missed(cause));
-                }
+                verdict if undecided.is_some() => hold_back(&mut held_back, due, verdict),
                 Verdict::Undecided => {
                     // The job list shows only the latest result, so earlier runs may have been due as well.
                     let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
@@ -270,4 +257,13 @@ impl<'a> JobAudit<'a> {
     fn dispatched<'s>(&'s self, job: &'s str) -> impl Iterator<Item = &'s Execution> {
         self.audit.dispatched.iter().filter(move |execution| execution.job_name == job)
     }
+}
+
+/// Counts a run that a fault has hit, and whose report waits for the verdict on an earlier run.
+fn hold_back(held_back: &mut Option<HeldBack>, due: &Due<'_>, verdict: Verdict) {
+    let Some(cause) = verdict.fault() else { return };
+    let Due { at, trigger, .. } = *due;
+    let held = held_back.get_or_insert(HeldBack { runs: 0, missed: 0, first_due: at, last_due: at, trigger, cause });
+    (held.runs, held.last_due) = (held.runs + 1, at);
+    held.missed += usize::from(verdict == Verdict::Missed(cause));
 }

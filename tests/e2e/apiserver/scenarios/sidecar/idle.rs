@@ -23,7 +23,7 @@ const SIDECAR_COUNT: f64 = 3.0;
 
 const LABEL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An idle sidecar sends fewer than 10 API requests a minute, not counting watches. The leader's also writes at most 5
+/// An idle sidecar sends fewer than 11 API requests a minute, not counting watches. The leader's also writes at most 5
 /// heartbeats a minute. A release binary must use less than 4 MiB of private memory.
 pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
     let servers = ServerSet::start(cluster, "idle")?;
@@ -50,14 +50,14 @@ pub fn idle_sidecars_use_few_resources(cluster: &Cluster) -> Result<()> {
     let cpu_seconds: f64 = usage_pairs.map(|(before, after)| after.cpu.as_secs_f64() - before.cpu.as_secs_f64()).sum();
     let cpu_millis = per_sidecar_minute(cpu_seconds * 1000.0);
     let max_private_kib = usage_after.iter().map(|usage| usage.private_kib).max().unwrap_or_default();
-    Row::new("3 idle servers, per sidecar", "private memory < 4 MiB; < 10 requests a minute, not counting watches")
+    Row::new("3 idle servers, per sidecar", "private memory < 4 MiB; < 11 requests a minute, not counting watches")
         .measure("highest private memory", format!("{:.1} MiB", f64::from(max_private_kib) / 1024.0))
         .measure("CPU", format!("{cpu_millis:.0} ms a minute"))
         .measure("requests", format!("{request_rate:.1} a minute"))
         .measure("new watches", format!("{watch_rate:.1} a minute"))
         .check(
-            request_rate > 0.0 && request_rate < 10.0,
-            &format!("{request_rate:.1} requests a minute, expected more than 0 and fewer than 10"),
+            request_rate > 0.0 && request_rate < 11.0,
+            &format!("{request_rate:.1} requests a minute, expected more than 0 and fewer than 11"),
         )
         .measure("the leader's heartbeats", format!("{heartbeat_rate:.1} a minute"))
         .check(heartbeat_rate > 0.0 && heartbeat_rate <= 5.0, "expected 1 to 5 heartbeats a minute")

@@ -4,8 +4,8 @@
 //! The replicas share one Lease in dkron-ha's own namespace, and follow the same scheme as client-go's `leaderelection`
 //! package, with its usual timings:
 //!
-//! - Every replica reads the Lease every [`RETRY_INTERVAL`]. The holder renews it. Another replica takes it if it has
-//!   no holder or has expired.
+//! - The holder renews the Lease every [`RETRY_INTERVAL`]. The other replicas read it every [`STANDBY_INTERVAL`], and
+//!   take it if it has no holder or has expired.
 //! - Each write is conditional on the `resourceVersion` that was read. If two replicas try to take the Lease at once,
 //!   the API server accepts one write and answers the other with 409 Conflict.
 //! - Expiry does not use the Lease's timestamps, which come from another node's clock. A replica considers the Lease
@@ -224,7 +224,7 @@ mod tests {
         let spec = expired.spec.unwrap();
         assert_eq!(spec.holder_identity.as_deref(), Some("b"));
         assert_eq!(spec.lease_transitions, Some(0));
-        assert!(RENEW_TIMEOUT + RETRY_INTERVAL < LEASE_DURATION, "the holder must stop before the Lease expires");
+        assert!(RENEW_TIMEOUT + 2 * RETRY_INTERVAL < LEASE_DURATION, "the holder must stop before the Lease expires");
     }
 
     #[test]

@@ -129,7 +129,8 @@ fn the_quick_start_applies_a_manifest_that_gets_injected() {
 
 #[test]
 fn ci_runs_the_test_commands_of_the_readme() {
-    let (readme, ci) = (read("README.md"), read(".ci/run"));
+    let readme = read("README.md");
+    let ci: String = files(".ci/steps", ".sh").iter().map(read).collect();
     let rows = markdown::table(&readme, "test-commands").expect("the table");
     for command in rows.iter().map(|row| row[1].trim_matches('`')) {
         // Check that `.ci/run` runs each test command of the README. CI sets other variables and adds flags, so only

@@ -1,0 +1,6 @@
+# shellcheck shell=bash
+
+# The result changes without a change to the project, so this step is not part of any full run.
+step_advisories() {
+  check_with_deny advisories advisories
+}

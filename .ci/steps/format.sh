@@ -1,0 +1,5 @@
+# shellcheck shell=bash
+
+step_format() {
+  check format cargo fmt --all --check
+}

@@ -1,0 +1,5 @@
+# shellcheck shell=bash
+
+step_lint() {
+  check lint cargo clippy --quiet --workspace --all-targets --locked -- -D warnings
+}

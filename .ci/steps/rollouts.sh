@@ -1,0 +1,5 @@
+# shellcheck shell=bash
+
+step_rollouts() {
+  check rollouts env DKRON_HA_ROLLOUTS=200 cargo test --locked --test webhook_process
+}

@@ -63,7 +63,8 @@ fn measure_rolls(row: Row, cluster: &Cluster, servers: &[Ordinal], count: usize)
         .measure("leaderless", &leaderless)
         .at_most(roll_times.longest(), seconds(20), "the longest roll")
         .check(changes.iter().all(|changes| *changes == 1), &format!("leader changes in each roll: {changes:?}"))
-        .at_most(longest_overlap, seconds(1), "the time in which two servers claimed leadership"))
+        // This is a safety property, so it also applies when time limits do not.
+        .check(longest_overlap <= seconds(1), &format!("two servers claimed leadership for {longest_overlap:.1?}")))
 }
 
 fn format_range(numbers: &[usize]) -> String {

@@ -26,7 +26,7 @@ use crate::sidecar::desired_file;
 
 /// The total size of the foreign objects. The benchmark sets it to 200.
 const SIZE_VARIABLE: &str = "DKRON_HA_FOREIGN_MB";
-const DEFAULT_MEGABYTES: usize = 48;
+const DEFAULT_MEGABYTES: usize = 150;
 const OBJECT_BYTES: usize = 200_000;
 
 /// Every kind that the controller or the sidecar lists in a namespace, as its API group and resource.
@@ -39,8 +39,13 @@ const KINDS: [[&str; 2]; 6] = [
     ["rbac.authorization.k8s.io", "rolebindings"],
 ];
 
-/// Covers the buffers of the connections, which grow to hold a large response, and is far less than the objects.
+/// Covers the buffers of the connections, which grow to hold a large response.
 const MAX_GROWTH_KIB: u32 = 20 * 1024;
+const _: () = assert!(
+    DEFAULT_MEGABYTES * 1_000_000 / KINDS.len() > MAX_GROWTH_KIB as usize * 1024,
+    "holding the list of one kind must exceed the allowance"
+);
+
 const MAX_WEBHOOK_KIB: u32 = 64 * 1024;
 const MAX_SIDECAR_KIB: u32 = 32 * 1024;
 

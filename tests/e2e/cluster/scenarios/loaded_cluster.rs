@@ -51,6 +51,8 @@ impl Operation {
 pub struct LoadedCluster<'s> {
     servers: &'s Servers<'s>,
     pub workload: Workload,
+    /// The Unix time by which all jobs had been created.
+    created_by: Duration,
     expected_findings: Vec<ExpectedFinding>,
 }
 
@@ -67,7 +69,8 @@ impl<'s> LoadedCluster<'s> {
         let retried_jobs = jobs.iter().filter(|job| job.needs_retry);
         let expected_findings =
             retried_jobs.map(|job| ExpectedFinding { code: JOBS_FAILING, job: job.name.clone() }).collect();
-        Ok(Self { servers, workload: servers.start_workload(jobs)?, expected_findings })
+        let workload = servers.start_workload(jobs)?;
+        Ok(Self { servers, workload, created_by: unix_time(), expected_findings })
     }
 
     /// Lets `status` report this code about one job.
@@ -92,7 +95,10 @@ impl<'s> LoadedCluster<'s> {
             let durations = time_each(inputs, step)?;
             let ended_at = unix_time();
             let runs = self.workload.report()?;
-            let misses = wait_for_audit(servers, ended_at)?.misses;
+            let mut misses = wait_for_audit(servers, ended_at)?.misses;
+            // dkron does not record when a job was created. So if the leader changes before its sidecar has seen a new
+            // job, a due time from before the job existed is unknown.
+            misses.retain(|miss| miss.outcome.state != "unknown" || miss.last_due.0 > self.created_by);
             let leader = watcher.finish()?;
             drop(keep_polling);
             let status = poller.join().map_err(|_| anyhow!("polling `status` panicked"))?;
@@ -116,17 +122,13 @@ struct Observations {
 impl Observations {
     fn check(&self, row: Row, operation: &Operation) -> Row {
         let Self { durations, runs, misses, status, leader } = self;
-        // dkron does not record when a job was created. So if the leader changes before its sidecar has seen a new
-        // job, the audit can only report that job as unknown.
-        let lost: Vec<_> = misses.iter().filter(|miss| miss.outcome.state != "unknown").collect();
         let steps = durations.0.len();
         let allowed_changes = operation.changes_per_step.start() * steps..=operation.changes_per_step.end() * steps;
         let changes = leader.leader_changes();
         let row = row
             .measure("took", durations)
             .jobs_undisturbed(runs)
-            .measure("reported as unknown", misses.len() - lost.len())
-            .check(lost.is_empty(), &format!("`jobs missed` reported {lost:?}"))
+            .check(misses.is_empty(), &format!("`jobs missed` reported {misses:?}"))
             .measure("calls of `status`", status.count)
             .check(status.problems.is_empty(), &format!("`status` reported {:?}", status.problems))
             .measure("leader changes", changes)

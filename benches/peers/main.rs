@@ -51,7 +51,7 @@ async fn run_benchmark() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let go_program = build_go_webhook(directory.path());
     if go_program.is_none() {
-        println!("skipped: Go controller-runtime: go is not installed, or the build failed");
+        println!("SKIPPED: Go controller-runtime: go is not installed, or the build failed");
     }
     let rounds = numeric_flag("--rounds", 15);
     let requests = numeric_flag("--requests", 500);

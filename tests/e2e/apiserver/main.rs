@@ -2,7 +2,7 @@
 //! kubectl.
 //!
 //! `tests/e2e/apiserver/run` builds those programs, sets `KUBE_ASSETS` to their directory, and runs every scenario.
-//! Without `KUBE_ASSETS`, as in a plain `cargo test`, the suite prints `SKIPPED` and ignores every scenario.
+//! Without `KUBE_ASSETS`, as in a plain `cargo test`, the suite ignores every scenario.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the suite prints its own report")]
 
 mod api;
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
     let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };
     let Some(assets_dir) = std::env::var_os("KUBE_ASSETS").map(PathBuf::from) else {
         if !arguments.list {
-            println!("SKIPPED: apiserver suite: set KUBE_ASSETS, or run tests/e2e/apiserver/run");
+            println!("To run the apiserver suite, use tests/e2e/apiserver/run.");
         }
         let ignored_trial =
             |name: &str| Trial::test(name, || Err("KUBE_ASSETS is not set".into())).with_ignored_flag(true);

@@ -54,11 +54,8 @@ fn trials(is_listing: bool) -> Vec<Trial> {
     let seccomp_skip_reason = seccomp::unavailable_reason();
     vec![
         trial("rolling restarts fail no request", rollout::with_scaled_timing),
-        optional_trial(
-            "rolling restarts with the default timing fail no request",
-            rollout::with_default_timing,
-            rollout::default_timing_skip_reason(),
-        ),
+        trial("rolling restarts with the default timing fail no request", rollout::with_default_timing)
+            .with_ignored_flag(!rollout::is_long_run()),
         trial("SIGKILL fails only the requests to the killed replica", rollout::with_sigkill),
         trial("negative control: requests fail without a drain", rollout::without_drain),
         trial("negative control: requests fail if proxies lag longer than the drain", rollout::with_slow_proxies),

@@ -70,10 +70,9 @@ const DEFAULT_TIMING: Timing = Timing {
     max_call_interval: Duration::from_secs(24),
 };
 
-/// Returns why the slow scenario `with_default_timing` is skipped, or `None` if it should run.
-pub fn default_timing_skip_reason() -> Option<String> {
-    let is_skipped = std::env::var_os(RESTARTS_VARIABLE).is_none();
-    is_skipped.then(|| format!("takes 3 minutes; set {RESTARTS_VARIABLE}=200 to run it"))
+/// Whether to run `with_default_timing`, which takes three minutes.
+pub fn is_long_run() -> bool {
+    std::env::var_os(RESTARTS_VARIABLE).is_some()
 }
 
 /// Restarts the webhook's Deployment under load, and checks that no request fails. Three durations are cut to a twelfth

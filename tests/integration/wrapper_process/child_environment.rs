@@ -27,7 +27,7 @@ fn assert_default_signal_handling(status: &str) {
 fn can_mask_signals() -> bool {
     let is_supported = can_run_with(&MASK_SIGNALS);
     if !is_supported {
-        println!("skipped: this machine's `env` cannot block signals");
+        test_support::skip::report("this machine's `env` cannot block signals");
     }
     is_supported
 }

@@ -84,7 +84,7 @@ fn build_reply(query: &[u8], is_known: bool, record_type: u16, ip: Ipv4Addr) -> 
 fn resolves_peers_only_by_their_fully_qualified_names() {
     let Some(unshare) = unshare_mount() else { return };
     let Ok(socket) = UdpSocket::bind((DNS_SERVER_IP, DNS_PORT)) else {
-        println!("skipped: this user cannot bind {DNS_SERVER_IP}:{DNS_PORT}");
+        test_support::skip::report(&format!("this user cannot bind {DNS_SERVER_IP}:{DNS_PORT}"));
         return;
     };
     let peer_ip = Ipv4Addr::new(127, 0, 0, 17);

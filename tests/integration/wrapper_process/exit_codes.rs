@@ -86,7 +86,7 @@ fn prints_help_and_version_to_stdout() {
 #[test]
 fn finds_dkron_on_the_path_and_executes_it_in_place() {
     if DKRON_LOCATIONS.iter().any(|location| Path::new(location).exists()) {
-        println!("skipped: dkron is installed on this machine");
+        test_support::skip::report("dkron is installed on this machine");
         return;
     }
     let directory = tempfile::tempdir().expect("a temporary directory");

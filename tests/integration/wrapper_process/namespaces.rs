@@ -1,7 +1,7 @@
 //! Finds an `unshare` command that the current user may run.
 //!
-//! Each function returns a command prefix. If namespaces are not available, it prints why and returns `None`, and the
-//! caller skips its test.
+//! Each function returns a command prefix. If namespaces are not available, it reports the calling test as skipped
+//! and returns `None`.
 
 use std::process::Command;
 
@@ -21,7 +21,7 @@ pub fn unshare_mount() -> Option<Vec<&'static str>> {
 fn first_working_prefix(candidates: &[&[&'static str]]) -> Option<Vec<&'static str>> {
     let prefix = candidates.iter().find(|prefix| can_run_with(prefix)).map(|prefix| prefix.to_vec());
     if prefix.is_none() {
-        println!("skipped: this user cannot create namespaces ({})", candidates[0].join(" "));
+        test_support::skip::report(&format!("this user cannot create namespaces ({})", candidates[0].join(" ")));
     }
     prefix
 }

@@ -9,7 +9,7 @@ use crate::wrapper::{WrapperCommand, wrapper_path};
 #[test]
 fn control_c_reaches_the_child_once() {
     if Command::new("script").arg("--version").output().is_err() {
-        println!("skipped: the program `script` is needed to create a terminal");
+        test_support::skip::report("the program `script` is needed to create a terminal");
         return;
     }
     let child = "trap 'echo received INT | tee -a received' INT; trap 'exit 6' TERM; \

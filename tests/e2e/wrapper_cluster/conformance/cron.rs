@@ -93,16 +93,14 @@ impl Field {
     }
 }
 
-/// One test for each real dkron 4, or a skipped test if there is none.
+/// One test for each real dkron 4, or an ignored test if there is none.
 pub fn trials(subjects: &[Subject]) -> Vec<Trial> {
     let real = subjects.iter().filter(|subject| !subject.is_fake && subject.major_version == 4).cloned();
     let mut trials: Vec<Trial> =
         real.map(|subject| Trial::test(format!("{NAME} [{}]", subject.label), move || compare_all(&subject))).collect();
     if trials.is_empty() {
         let reason = "DKRON_BIN does not name a real dkron 4";
-        trials.push(
-            Trial::test(format!("{NAME} (skipped: {reason})"), move || Err(reason.into())).with_ignored_flag(true),
-        );
+        trials.push(Trial::test(format!("{NAME} ({reason})"), move || Err(reason.into())).with_ignored_flag(true));
     }
     trials
 }

@@ -27,7 +27,7 @@ const DATABASE: &str = "data-1/raft/raft.db";
 pub fn read_only_trials(subjects: &[Subject]) -> Vec<Trial> {
     let probe = with_read_only_dir(Path::new(env!("CARGO_TARGET_TMPDIR"))).arg("true").output();
     let can_mount = probe.is_ok_and(|output| output.status.success());
-    let note = if can_mount { "" } else { " (skipped: cannot mount in a new namespace)" };
+    let note = if can_mount { "" } else { " (SKIPPED: cannot mount in a new namespace)" };
     let trial = |subject: Subject| {
         let name = format!("dkron exits if its data directory is read-only [{}]{note}", subject.label);
         Trial::test(name, move || exits_on_a_read_only_volume(&subject)).with_ignored_flag(!can_mount)

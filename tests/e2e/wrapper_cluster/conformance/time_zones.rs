@@ -35,7 +35,7 @@ const MISSING_ZONE: &str = "Mars/Olympus";
 pub fn trials(subjects: &[Subject]) -> Vec<Trial> {
     let probe = with_zone_files(Path::new(env!("CARGO_TARGET_TMPDIR"))).arg("true").output();
     let can_mount = probe.is_ok_and(|output| output.status.success());
-    let note = if can_mount { "" } else { " (skipped: cannot mount over /usr/share/zoneinfo)" };
+    let note = if can_mount { "" } else { " (SKIPPED: cannot mount over /usr/share/zoneinfo)" };
     let mut trials = Vec::new();
     for subject in subjects.iter().filter(|subject| subject.major_version == 4) {
         for (name, check) in CHECKS {

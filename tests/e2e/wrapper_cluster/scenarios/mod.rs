@@ -27,7 +27,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use fastrand::Rng;
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::{Completion, Failed, Trial};
+use test_support::skip::NotApplicable;
 
 use crate::cluster::{Cluster, IpStack, Ordinal, log_dirs};
 
@@ -142,9 +143,9 @@ pub fn is_full_suite() -> bool {
     std::env::var_os(REPEAT_VARIABLE).is_some()
 }
 
-/// Whether the suite was started with `--full`.
+/// Whether the suite was started with `--full`, or with a number of repetitions.
 fn repeats_fully() -> bool {
-    std::env::var(REPEAT_VARIABLE).is_ok_and(|value| value == "full")
+    std::env::var(REPEAT_VARIABLE).is_ok_and(|value| value != "few")
 }
 
 pub fn trials() -> Vec<Trial> {
@@ -153,7 +154,7 @@ pub fn trials() -> Vec<Trial> {
     trials.extend(if repeats_fully() && std::env::var_os("DKRON_BIN").is_some() {
         runnable(&REAL_DKRON_SCENARIOS)
     } else {
-        skipped(&REAL_DKRON_SCENARIOS, "needs --full and DKRON_BIN")
+        ignored(&REAL_DKRON_SCENARIOS, "needs --full and DKRON_BIN")
     });
     for style in start_styles::unavailable_styles() {
         trials.extend(skipped(&[(style.name, start_styles::plain_and_injected)], style.reason));
@@ -166,7 +167,7 @@ fn ipv6_trials() -> Vec<Trial> {
         return skipped(&[IPV6_SCENARIOS, SLOW_IPV6_SCENARIOS].concat(), "the kernel has no IPv6");
     }
     let slow =
-        if repeats_fully() { runnable(&SLOW_IPV6_SCENARIOS) } else { skipped(&SLOW_IPV6_SCENARIOS, "needs --full") };
+        if repeats_fully() { runnable(&SLOW_IPV6_SCENARIOS) } else { ignored(&SLOW_IPV6_SCENARIOS, "needs --full") };
     runnable(&IPV6_SCENARIOS).into_iter().chain(slow).collect()
 }
 
@@ -181,12 +182,15 @@ pub fn job_run_groups() -> [Vec<Trial>; 2] {
 fn runnable(scenarios: &[(&'static str, Scenario)]) -> Vec<Trial> {
     let full_suite = is_full_suite();
     let trial = |(name, scenario): (&'static str, Scenario)| {
-        Trial::test(format!("scenario {name}"), move || {
+        Trial::ignorable_test(format!("scenario {name}"), move || {
             let started = Instant::now();
             let outcome = scenario();
             println!("    {name}: {:.0} s", started.elapsed().as_secs_f64());
             match outcome {
-                Ok(()) => log_dirs::remove().map_err(|error| Failed::from(format!("{error:#}"))),
+                Ok(()) => {
+                    log_dirs::remove().map(|()| Completion::Completed).map_err(|error| format!("{error:#}").into())
+                }
+                Err(error) if error.is::<NotApplicable>() => Ok(Completion::ignored_with(error)),
                 Err(error) => Err(Failed::from(format!("{error:#}\nlogs: {}", log_dirs::keep()))),
             }
         })
@@ -208,11 +212,15 @@ pub fn all_skipped(reason: &str) -> Vec<Trial> {
     skipped(&lists.concat(), reason)
 }
 
+/// For scenarios that this machine cannot run. See [`test_support::skip`].
 fn skipped(scenarios: &[(&str, Scenario)], reason: &str) -> Vec<Trial> {
+    ignored(scenarios, &format!("SKIPPED: {reason}"))
+}
+
+fn ignored(scenarios: &[(&str, Scenario)], reason: &str) -> Vec<Trial> {
     let trial = |(name, _): &(&str, Scenario)| {
         let message = reason.to_owned();
-        Trial::test(format!("scenario {name} (skipped: {reason})"), move || Err(Failed::from(message)))
-            .with_ignored_flag(true)
+        Trial::test(format!("scenario {name} ({reason})"), move || Err(Failed::from(message))).with_ignored_flag(true)
     };
     scenarios.iter().map(trial).collect()
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use test_support::report::{Row, Times};
+use test_support::skip::NotApplicable;
 use test_support::wait::wait_until_with;
 use test_support::workload::jobs::{self, Tag};
 
@@ -21,7 +22,7 @@ pub fn exit_everywhere() -> Result<()> {
     let dkron = Dkron::primary()?;
     let row = Row::new("plugins exit on all servers", &dkron, 1, "all healthy again <= 150 s; leaderless <= 3 s");
     if !dkron.is_v4_1_or_later() {
-        return row.measure("skipped:", "dkron reports dead plugins only since 4.1").finish();
+        return Err(NotApplicable("dkron reports dead plugins only since 4.1").into());
     }
     let mut recovery_times = Times::default();
     let mut leaderless = Times::default();

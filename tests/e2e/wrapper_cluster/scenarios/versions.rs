@@ -6,6 +6,7 @@
 
 use anyhow::Result;
 use test_support::report::{Row, Times};
+use test_support::skip::NotApplicable;
 use test_support::wait::pause;
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron};
@@ -15,10 +16,7 @@ use super::{form_cluster, seconds};
 
 pub fn rolling_upgrade() -> Result<()> {
     let releases = Dkron::releases()?;
-    let Some((first, later)) = releases.split_first() else {
-        let row = Row::new("dkron is upgraded", &Dkron::primary()?, 1, "a ready server after each restart");
-        return row.measure("skipped:", "DKRON_BINS names no releases").finish();
-    };
+    let (first, later) = releases.split_first().ok_or(NotApplicable("DKRON_BINS names no releases"))?;
     let mut ready_times = Times::default();
     let mut leaderless = Times::default();
     Cluster::with(ClusterSpec::new(first, 3), "versions", |cluster| {

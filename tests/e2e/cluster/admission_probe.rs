@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -18,7 +17,7 @@ use test_support::kubernetes::process::Process;
 use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::control_plane::LOG_DIR;
+use crate::control_plane::log_dir;
 use crate::images;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
@@ -88,7 +87,7 @@ impl AdmissionProbe {
         let kubectl = cluster.assets.tool("kubectl");
         let kubeconfig = cluster.kubectl().kubeconfig.display();
         let arguments = ["proxy".to_owned(), format!("--port={PROXY_PORT}"), format!("--kubeconfig={kubeconfig}")];
-        let proxy = Process::start("kubectl-proxy", &kubectl, &arguments, &[], Path::new(LOG_DIR))?;
+        let proxy = Process::start("kubectl-proxy", &kubectl, &arguments, &[], &log_dir())?;
         wait_until("kubectl proxy to respond", REQUEST_TIMEOUT, || {
             Ok(http::get(PROXY_ADDRESS, "/readyz", REQUEST_TIMEOUT).ok())
         })?;

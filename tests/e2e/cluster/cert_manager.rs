@@ -2,7 +2,6 @@
 //! the control plane.
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -15,7 +14,7 @@ use test_support::wait::wait_until;
 
 use crate::assets::Assets;
 use crate::cluster::Cluster;
-use crate::control_plane::LOG_DIR;
+use crate::control_plane::log_dir;
 
 const PROGRAM: &str = "cert-manager";
 
@@ -113,5 +112,5 @@ fn start_process(cluster: &Cluster, mode: InjectorMode) -> Result<Process> {
     if let InjectorMode::Replace = mode {
         arguments.push(DISABLE_MERGING.to_owned());
     }
-    Process::start(PROGRAM, &cluster.assets.tool(PROGRAM), &arguments, &[], Path::new(LOG_DIR))
+    Process::start(PROGRAM, &cluster.assets.tool(PROGRAM), &arguments, &[], &log_dir())
 }

@@ -9,14 +9,14 @@ use dkron_ha::common::names::object::INSTALLATION;
 use test_support::pod_client;
 
 use crate::cluster::Cluster;
-use crate::control_plane::LOG_DIR;
+use crate::control_plane::log_dir;
 
 const EVENT_COLUMNS: &str = "-o=custom-columns=TIME:.metadata.creationTimestamp,LAST:.lastTimestamp,\
                              OBJECT:.involvedObject.name,REASON:.reason,MESSAGE:.message";
 
 /// Saves diagnostics for the current scenario's namespaces and for dkron-ha's namespace. Returns their directory.
 pub fn save(cluster: &Cluster, scenario: &str) -> Result<PathBuf> {
-    let directory = Path::new(LOG_DIR).join(scenario.replace("::", "-"));
+    let directory = log_dir().join(scenario.replace("::", "-"));
     for namespace in cluster.scenario_namespaces().iter().map(String::as_str).chain([INSTALLATION]) {
         save_namespace(cluster, namespace, &directory.join(namespace))?;
     }

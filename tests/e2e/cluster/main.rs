@@ -22,6 +22,7 @@ mod network;
 mod node;
 mod policy_enforcer;
 mod processes;
+mod progress;
 mod prometheus;
 mod report;
 mod scenarios;
@@ -30,23 +31,20 @@ mod shell;
 mod snapshot;
 mod suite;
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Context, Result};
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use test_support::{interrupt, kill_with_parent, namespaces};
 
 use crate::assets::Assets;
 use crate::node::cgroup::{self, Cgroup};
 use crate::scenarios::Scenario;
 use crate::suite::Suite;
-
-/// The file with the PID of the suite's outer process, which is the one that stays outside the suite's Linux
-/// namespaces. The options `--kubectl` and `--down` of `tests/e2e/cluster/run` read it to find the cluster.
-const PID_FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster.pid");
 
 /// With this flag the program runs no scenario, and keeps the cluster running until it is interrupted.
 const UP_FLAG: &str = "--up";
@@ -68,7 +66,7 @@ fn main() -> ExitCode {
 /// runs a copy of this program in new namespaces.
 fn run_outer(arguments: &Arguments) -> Result<ExitCode> {
     if std::env::var_os("KUBE_ASSETS").is_none() {
-        println!("SKIPPED: cluster suite: start it with tests/e2e/cluster/run");
+        println!("To run the cluster suite, use tests/e2e/cluster/run.");
         return Ok(ignore_all_scenarios(arguments));
     }
     if arguments.list {
@@ -87,9 +85,11 @@ fn run_outer(arguments: &Arguments) -> Result<ExitCode> {
 /// and the cgroups.
 fn enter_namespaces() -> Result<ExitCode> {
     let run_cgroup = Cgroup::create_for_run()?;
-    fs::write(PID_FILE, std::process::id().to_string()).context("writing the PID file")?;
+    // The options `--kubectl` and `--down` of `tests/e2e/cluster/run` read this file to find the cluster.
+    let pid_file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{}.pid", control_plane::cluster_name()));
+    fs::write(&pid_file, std::process::id().to_string()).context("writing the PID file")?;
     let result = namespaces::enter(&[(cgroup::RUN_CGROUP_ENV_VAR, &run_cgroup.name)]);
-    fs::remove_file(PID_FILE).context("removing the PID file")?;
+    fs::remove_file(pid_file).context("removing the PID file")?;
     result
 }
 
@@ -119,18 +119,22 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let skips = unavailable_scenarios(&assets);
-    for Skip { name_prefix, reason } in &skips {
-        println!("SKIPPED: {name_prefix}: {reason}");
-    }
     let run_batch = |scenarios: &[(&'static str, Scenario)], threads| {
         let trial = |&(name, scenario): &(&'static str, Scenario)| {
             let suite = Arc::clone(&suite);
-            Trial::test(name, move || suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
-                .with_ignored_flag(skips.iter().any(|skip| name.starts_with(skip.name_prefix)))
+            let skip_reason = skips.iter().find(|skip| name.starts_with(skip.name_prefix)).map(|skip| skip.reason);
+            Trial::ignorable_test(name, move || match skip_reason {
+                Some(reason) => Ok(Completion::ignored_with(format!("SKIPPED: {reason}"))),
+                None => suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))),
+            })
         };
-        let arguments = Arguments { test_threads: Some(threads), ..arguments.clone() };
+        let test_threads = arguments.test_threads.into_iter().chain([threads]).min();
+        let arguments = Arguments { test_threads, ..arguments.clone() };
         libtest_mimic::run(&arguments, scenarios.iter().map(trial).collect())
     };
+    if std::env::var_os(scenarios::RECORD_VARIABLE).is_some() {
+        return Ok(run_batch(&scenarios::RECORDING, 1).exit_code());
+    }
     // If `run_batch` is given one thread, it runs the scenarios on the main thread. Scenarios that start nodes need
     // this: a child process is killed when the thread that started it exits, so a node started from a worker thread
     // would die with that thread.
@@ -164,6 +168,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
             .then_some(Skip { name_prefix, reason: "DKRON_HA_PROMETHEUS does not name a program" })
     });
     let real_dkron_only = [
+        "adoption::opts_out_with_kubernetes_discovery",
         "agent_discovery::official_chart",
         "agent_discovery::without_dns",
         "findings::faults::full_volumes",

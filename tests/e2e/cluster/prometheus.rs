@@ -19,7 +19,7 @@ use test_support::http;
 use test_support::kubernetes::process::Process;
 
 use crate::cluster::Cluster;
-use crate::control_plane::LOG_DIR;
+use crate::control_plane::log_dir;
 use crate::json::{array_items, str_or_empty};
 
 static NEXT_PORT: AtomicU16 = AtomicU16::new(19_090);
@@ -86,7 +86,7 @@ impl Prometheus {
             format!("--web.listen-address=127.0.0.1:{port}"),
         ];
         let program = program().context("DKRON_HA_PROMETHEUS does not name a program")?;
-        let process = Process::start("prometheus", &program, &flags, &[], Path::new(LOG_DIR))?;
+        let process = Process::start("prometheus", &program, &flags, &[], &log_dir())?;
         Ok(Self { _process: process, _directory: directory, port })
     }
 

@@ -4,13 +4,15 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use libtest_mimic::Completion;
 use test_support::interrupt;
+use test_support::skip::NotApplicable;
 
 use crate::assets::Assets;
 use crate::cluster::Cluster;
-use crate::control_plane::LOG_DIR;
+use crate::control_plane::log_dir;
 use crate::scenarios::Scenario;
-use crate::{diagnostics, report};
+use crate::{diagnostics, progress, report};
 
 pub struct Suite {
     cluster: Cluster,
@@ -25,14 +27,17 @@ impl Suite {
     pub fn start(assets: &Assets) -> Result<Self> {
         let started_at = Instant::now();
         let cluster = Cluster::start(assets)?;
-        println!("cluster: started in {}; logs in {LOG_DIR}", cluster.startup_times);
+        println!("cluster: started in {}; logs in {}", cluster.startup_times, log_dir().display());
         println!("dkron-ha: installed, both replicas ready after {:.1}s", cluster.install_time.as_secs_f64());
         Ok(Self { cluster, started_at, durations: Mutex::default() })
     }
 
     /// Runs one scenario on the current thread, saves diagnostics if it fails, and deletes its namespaces.
-    pub fn run(&self, name: &'static str, scenario: Scenario) -> Result<()> {
+    pub fn run(&self, name: &'static str, scenario: Scenario) -> Result<Completion> {
         interrupt::check()?;
+        if !progress::claim(name)? {
+            return Ok(Completion::ignored_with("another run has taken it"));
+        }
         let started_at = Instant::now();
         let result = scenario(&self.cluster).map_err(|error| match diagnostics::save(&self.cluster, name) {
             Ok(directory) => error.context(format!("diagnostics are in {}", directory.display())),
@@ -40,7 +45,13 @@ impl Suite {
         });
         self.cluster.delete_scenario_namespaces();
         self.durations.lock().unwrap_or_else(PoisonError::into_inner).push((name, started_at.elapsed()));
-        result
+        if let Some(reason) = result.as_ref().err().and_then(|error| error.downcast_ref::<NotApplicable>()) {
+            return Ok(Completion::ignored_with(format!("SKIPPED: {reason}")));
+        }
+        // The harness prints failures only at the end of a batch, which can be hours later.
+        result.inspect_err(|error| println!("    {name} failed: {error:#}"))?;
+        progress::record_pass(name, started_at.elapsed())?;
+        Ok(Completion::Completed)
     }
 
     /// Prints the duration of each scenario, the table of measurements, and the versions of the programs used.

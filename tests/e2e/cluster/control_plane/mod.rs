@@ -8,7 +8,7 @@ pub mod credentials;
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -34,7 +34,14 @@ const RUN_DIR: &str = "/run";
 const STATE_DIR: &str = "/run/tier";
 
 /// The directory for the suite's logs. The logs of one run stay in it until the next run starts.
-pub const LOG_DIR: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/cluster-logs");
+pub fn log_dir() -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{}-logs", cluster_name()))
+}
+
+/// Tells the files of concurrent runs apart.
+pub fn cluster_name() -> String {
+    std::env::var("DKRON_HA_TEST_CLUSTER").unwrap_or_else(|_| "cluster".into())
+}
 
 /// The running control plane. Dropping it kills all of its components.
 pub struct ControlPlane {
@@ -60,7 +67,7 @@ impl ControlPlane {
         network::create_switch()?;
         let credentials = credentials::write(&state_dir.join("files"))?;
         let kubectl = Kubectl::new(assets.tool("kubectl"), credentials.kubeconfig("admin"), state_dir.join("home"));
-        let processes = Processes::new(LOG_DIR.into());
+        let processes = Processes::new(log_dir());
         let control_plane = Self { processes, assets: assets.clone(), state_dir, credentials, kubectl };
         control_plane.start_component("etcd")?;
         control_plane.start_component("kube-apiserver")?;
@@ -180,11 +187,11 @@ fn dns_and_storage_objects() -> Value {
 }
 
 fn clear_log_dir() -> Result<()> {
-    match fs::remove_dir_all(LOG_DIR) {
+    match fs::remove_dir_all(log_dir()) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => fs::create_dir_all(LOG_DIR),
+        _ => fs::create_dir_all(log_dir()),
     }
-    .with_context(|| format!("clearing {LOG_DIR}"))
+    .with_context(|| format!("clearing {}", log_dir().display()))
 }
 
 fn is_listening(address: impl Into<SocketAddr>) -> bool {

@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::{Context, Result};
 
 use crate::assets::{Assets, BUSYBOX};
-use crate::control_plane::{ControlPlane, LOG_DIR};
+use crate::control_plane::{ControlPlane, log_dir};
 use crate::images::{Archive, DKRON_HA, DKRON_HA_NEXT, Images, qualified_name};
 use crate::network;
 use crate::processes::Processes;
@@ -54,7 +54,7 @@ impl Node {
     pub fn start(number: u8, control_plane: &ControlPlane, assets: &Assets, images: &Images) -> Result<Self> {
         let name = node_name(number);
         let disk = control_plane.state_dir.join(&name);
-        let log_dir = Path::new(LOG_DIR).join(&name);
+        let log_dir = log_dir().join(&name);
         for directory in [&disk, &log_dir] {
             fs::create_dir_all(directory).with_context(|| format!("creating {}", directory.display()))?;
         }
@@ -197,7 +197,7 @@ impl Node {
 
     fn power_on(&self) -> Result<()> {
         let cgroup = Cgroup::create_for_node(&self.name)?;
-        let machine = Machine::start(self.number, &self.disk, &Path::new(LOG_DIR).join(&self.name))?;
+        let machine = Machine::start(self.number, &self.disk, &log_dir().join(&self.name))?;
         *self.powered() = Some(PoweredMachine { machine, _cgroup: cgroup });
         self.start_program("containerd", Path::new("containerd"), self.config.containerd_flags())?;
         self.processes.wait_for("containerd to respond", || Ok(self.ctr(&["version"]).is_ok()))

@@ -11,6 +11,7 @@ use serde_json::json;
 use test_support::markdown;
 use test_support::pod_client::{self, jobs};
 use test_support::report::Row;
+use test_support::skip::NotApplicable;
 use test_support::wait::{TimedOut, wait_until};
 
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
@@ -180,11 +181,6 @@ pub fn opts_out(cluster: &Cluster) -> Result<()> {
 /// get their original ServiceAccount and token back.
 pub fn opts_out_with_kubernetes_discovery(cluster: &Cluster) -> Result<()> {
     let variant = "dkron discovers its servers with `provider=k8s`";
-    if !cluster.assets.is_real_dkron {
-        return opt_out_row(cluster, variant)
-            .measure("skipped:", "the fake dkron has no Kubernetes discovery")
-            .finish();
-    }
     let join_by_name = concat!(
         "        - --retry-join=dkron-0.dkron\n",
         "        - --retry-join=dkron-1.dkron\n",
@@ -236,9 +232,7 @@ pub fn opts_in_a_stalled_cluster(cluster: &Cluster) -> Result<()> {
         "a cluster whose bootstrap has stalled is opted in",
         "a leader <= 120 s after the first injected pod; three injected servers <= 300 s",
     );
-    let Some(attempts) = restart_until_stalled(&servers)? else {
-        return row.measure("skipped:", format!("none of {MAX_STALL_ATTEMPTS} plain starts stalled")).finish();
-    };
+    let attempts = restart_until_stalled(&servers)?.ok_or(NotApplicable("no start of plain dkron has stalled"))?;
     let started_at = Instant::now();
     run_documented_commands(&servers, "opt-in")?;
     wait_until("the first injected server", ROLLOUT_LIMIT, || {

@@ -207,6 +207,12 @@ pub const EXCLUSIVE: [(&str, Scenario); 47] = [
     ("upgrade::uninstall_leaves_nothing", upgrade::uninstall_leaves_nothing),
 ];
 
+/// Runs in place of all other scenarios if [`RECORD_VARIABLE`] is set.
+pub const RECORDING: [(&str, Scenario); 1] = [("upgrade::record_stored_data", upgrade::record_stored_data)];
+
+/// Names the directory that `tests/compatibility/record` fills.
+pub const RECORD_VARIABLE: &str = "DKRON_HA_RECORD";
+
 /// A typical dkron cluster of three servers and two agents, with nothing specific to dkron-ha.
 const PLAIN_MANIFEST: &str = include_str!("../manifests/plain.yaml");
 

@@ -1,6 +1,7 @@
 //! Upgrades, downgrades and uninstalls dkron-ha while a dkron cluster is running.
 
 mod previous_release;
+mod record;
 mod reports;
 
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
 pub use previous_release::from_the_previous_release;
+pub use record::record_stored_data;
 pub use reports::{from_the_previous_release_with_faults, from_the_previous_release_with_reports};
 
 /// Upgrading dkron-ha must not replace any dkron pod. A pod that is created afterwards is injected with the new

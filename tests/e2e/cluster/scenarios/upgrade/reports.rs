@@ -68,7 +68,7 @@ pub fn from_the_previous_release_with_faults(cluster: &Cluster) -> Result<()> {
 
 /// Creates the job `name`, which asks for catch-up, and another that does not. Stops all servers while both are due, and
 /// returns their names.
-fn miss_two_runs(servers: &Servers<'_>, name: &str, ledger: &Ledger) -> Result<[String; 2]> {
+pub(super) fn miss_two_runs(servers: &Servers<'_>, name: &str, ledger: &Ledger) -> Result<[String; 2]> {
     let outage = unix_time() + seconds(30);
     let due = outage + seconds(15);
     let names = [name.to_owned(), format!("{name}-lost")];
@@ -88,7 +88,7 @@ fn miss_two_runs(servers: &Servers<'_>, name: &str, ledger: &Ledger) -> Result<[
 }
 
 /// The jobs that the release's `jobs missed` lists in its gaps.
-fn reported_jobs(servers: &Servers<'_>, release: &Release) -> Result<BTreeSet<String>> {
+pub(super) fn reported_jobs(servers: &Servers<'_>, release: &Release) -> Result<BTreeSet<String>> {
     let report = servers.run_shell(&format!("sleep 1; '{}' jobs missed -o json", release.program.display()))?.json()?;
     let missed = report["gaps"].as_array().into_iter().flatten().filter_map(|gap| gap["missed"].as_array()).flatten();
     Ok(missed.filter_map(|missed| missed["job"].as_str().map(str::to_owned)).collect())

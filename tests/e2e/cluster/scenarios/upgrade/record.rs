@@ -1,0 +1,44 @@
+//! Records the objects in which a release stores its data, for the compatibility tests.
+
+use std::path::PathBuf;
+use std::{env, fs};
+
+use anyhow::Result;
+use test_support::wait::wait_until;
+use test_support::workload::ledger::Ledger;
+
+use crate::cluster::Cluster;
+use crate::ledger::MANIFEST_WITH_VOLUMES;
+use crate::network::CONTROL_PLANE_IP;
+use crate::scenarios::job_recovery::wait_for_heartbeat;
+use crate::scenarios::{RECORD_VARIABLE, STARTUP_TIMEOUT};
+use crate::servers::Servers;
+
+use super::previous_release::with_previous_release;
+use super::reports::{miss_two_runs, reported_jobs};
+
+const OBJECTS: [[&str; 2]; 3] =
+    [["lease", "dkron-ha-scheduler"], ["configmap", "dkron-ha-missed-runs"], ["secret", "dkron-ha-jobs"]];
+
+/// Lets the release in `DKRON_HA_PREVIOUS_IMAGE_TAR` back up two jobs, lose a run of one, and catch up the other.
+pub fn record_stored_data(cluster: &Cluster) -> Result<()> {
+    with_previous_release(cluster, |cluster, release| {
+        let directory = PathBuf::from(env::var(RECORD_VARIABLE)?);
+        release.install(cluster)?;
+        let servers = Servers::apply(cluster, "record", MANIFEST_WITH_VOLUMES)?;
+        servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+        wait_for_heartbeat(&servers)?;
+        let ledger = Ledger::start(CONTROL_PLANE_IP)?;
+        let jobs = miss_two_runs(&servers, "invoices", &ledger)?.into();
+        wait_until("the report", STARTUP_TIMEOUT, || Ok((reported_jobs(&servers, release)? == jobs).then_some(())))?;
+        wait_until("the heartbeat to show the result of the catch-up", STARTUP_TIMEOUT, || {
+            let lease = servers.kubectl.find("lease", &servers.namespace, "dkron-ha-scheduler")?;
+            Ok(lease.filter(|lease| lease.to_string().contains("latestResult")))
+        })?;
+        for [kind, name] in OBJECTS {
+            let object = wait_until(name, STARTUP_TIMEOUT, || servers.kubectl.find(kind, &servers.namespace, name))?;
+            fs::write(directory.join(format!("{name}.json")), format!("{object:#}\n"))?;
+        }
+        Ok(())
+    })
+}

@@ -1,6 +1,4 @@
-//! Checks that the Leases and the ConfigMaps that commit 2c341dd wrote open completely.
-
-use std::path::Path;
+//! Checks that the Leases and the ConfigMaps of commit 2c341dd and later releases open completely.
 
 use dkron_ha::job_runs::report::{Heartbeat, Stored};
 use json_patch::PatchOperation;
@@ -9,28 +7,26 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use serde::de::DeserializeOwned;
 
 use crate::catch_up::json;
-use crate::read;
+use crate::{fixture, read_json, recorded};
 
-fn fixtures<T: DeserializeOwned>(file: &str) -> Vec<T> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/releases/2c341dd").join(file);
-    let all: Vec<T> = serde_json::from_str(&read(path)).expect("valid JSON");
-    assert!(!all.is_empty());
-    all
+/// The objects in a list of special cases, and the one that was recorded from each release.
+fn objects<T: DeserializeOwned>(list: &str, file: &str) -> Vec<T> {
+    read_json::<Vec<T>>(fixture(list)).into_iter().chain(recorded(file).iter().map(read_json)).collect()
 }
 
 #[test]
 fn each_heartbeat_is_read_and_written_without_a_change() {
-    for Lease { metadata, .. } in fixtures("leases.json") {
+    for Lease { metadata, .. } in objects("2c341dd/leases.json", "dkron-ha-scheduler.json") {
         let heartbeat = Heartbeat::from_lease(&metadata, "dkron").expect("a heartbeat");
         let original = &metadata.annotations.expect("annotations")[&Heartbeat::key("dkron")];
         assert_eq!(&serde_json::to_string(&heartbeat).expect("JSON"), original);
     }
 }
 
-/// That release noted for 15 minutes which gRPC ports it could not reach. Nothing uses that any more.
+/// Commit 2c341dd noted for 15 minutes which gRPC ports it could not reach. Nothing uses that any more.
 #[test]
 fn each_report_keeps_every_value_but_the_probes_of_ports() {
-    for ConfigMap { binary_data, .. } in fixtures("config-maps.json") {
+    for ConfigMap { binary_data, .. } in objects("2c341dd/config-maps.json", "dkron-ha-missed-runs.json") {
         let stored = Stored::from_keys(binary_data.expect("data"), "dkron");
         let mut report = stored.decode().expect("readable");
         let written = report.encode(report.checked_until).expect("small enough");

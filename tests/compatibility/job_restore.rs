@@ -16,7 +16,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use test_support::job_api::{Job, JobApi};
 
-use crate::{read, recorded};
+use crate::{fixture, read_json};
 
 const RECORD_KEY: &str = "dkron_record.json";
 
@@ -31,7 +31,7 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let secret = serde_json::from_str(&read(recorded("jobs-secret.json"))).expect("the data of a Secret");
+        let secret = read_json(fixture("7f75ea3/jobs-secret.json"));
         Self { dkron: Mutex::default(), secret: Mutex::new(secret) }
     }
 

@@ -1,9 +1,8 @@
 //! Checks that every interface that users of a dkron-ha release depend on still exists, and that the data that the
 //! release stored can still be read.
 //!
-//! The expected interfaces and data are in `tests/fixtures/releases/7f75ea3`. They were recorded from commit 7f75ea3,
-//! which has all the interfaces of the earlier release 43cc76b. The recorded files must never be edited to make a test
-//! pass. `README.md` explains how they were made.
+//! The expected interfaces and data are in `tests/fixtures/releases`, and each test checks every release that has its
+//! file. The recorded files must never be edited to make a test pass. `README.md` explains how they are made.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
@@ -22,24 +21,37 @@ use std::path::{Path, PathBuf};
 
 use dkron_ha::common::config::options::TABLE;
 use dkron_ha::common::names::port;
+use serde::de::DeserializeOwned;
 use test_support::source;
 
 use observe::Build;
 
-fn recorded(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/releases/7f75ea3").join(file)
+fn fixture(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/releases").join(path)
+}
+
+/// The file of this name from each release that has one. The first release has its own tests, in [`first_release`].
+fn recorded(name: &str) -> Vec<PathBuf> {
+    let releases = fs::read_dir(fixture("")).expect("a directory").map(|entry| entry.expect("an entry").path());
+    let later = releases.filter(|release| !release.ends_with("43cc76b"));
+    let files: Vec<_> = later.map(|release| release.join(name)).filter(|file| file.exists()).collect();
+    assert!(!files.is_empty(), "no release has {name}");
+    files
+}
+
+fn read_json<T: DeserializeOwned>(file: impl AsRef<Path>) -> T {
+    serde_json::from_str(&read(&file)).unwrap_or_else(|error| panic!("{}: {error}", file.as_ref().display()))
 }
 
 fn read(file: impl AsRef<Path>) -> String {
     fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.as_ref().display()))
 }
 
-/// The lines of the fixture file named `list`, such as `metrics.txt`, which was recorded from an earlier release of
-/// dkron-ha.
-fn released(list: &str) -> Vec<String> {
-    let lines: Vec<_> = read(recorded(list)).lines().map(str::to_owned).collect();
-    assert!(!lines.is_empty(), "{list} is empty");
-    lines
+/// The lines of a list such as `codes.txt`, from all releases.
+fn released(list: &str) -> BTreeSet<String> {
+    let texts: Vec<_> = recorded(list).iter().map(read).collect();
+    assert!(texts.iter().all(|text| !text.is_empty()), "{list} is empty");
+    texts.iter().flat_map(|text| text.lines()).map(str::to_owned).collect()
 }
 
 #[track_caller]
@@ -62,6 +74,20 @@ fn exit_codes() {
 #[test]
 fn json_output_of_check() {
     assert_nothing_removed("check-json.txt", Build::current().check_json());
+}
+
+/// A line has the documented keys and values of one type. Some type must still have them all, whatever its name in Rust.
+#[test]
+fn json_keys_and_values() {
+    let modules = source::modules(&Build::current().checkout);
+    let types: Vec<_> = modules.into_iter().flat_map(|module| module.json_types).collect();
+    let still_exists = |line: &String| types.iter().any(|names| line.split(' ').all(|name| names.contains(name)));
+    assert_nothing_removed("json-keys.txt", released("json-keys.txt").into_iter().filter(still_exists));
+}
+
+#[test]
+fn alerts() {
+    assert_nothing_removed("alerts.txt", Build::current().alerts());
 }
 
 #[test]
@@ -89,8 +115,7 @@ fn default_ports() {
 #[test]
 fn module_names_in_log_directives() {
     let modules = source::modules(&Build::current().checkout);
-    let of_later_release = read(recorded("../af9d602/log-targets.txt"));
-    for target in released("log-targets.txt").iter().map(String::as_str).chain(of_later_release.lines()) {
+    for target in released("log-targets.txt") {
         let translated = dkron_ha::cli::log_targets::translate(&format!("{target}=debug"));
         let name = translated.trim_end_matches("=debug").replacen("dkron_ha", "crate", 1);
         let logs = modules.iter().any(|module| module.name == name && module.uses("tracing"));

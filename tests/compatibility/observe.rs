@@ -56,6 +56,11 @@ impl Build {
         list.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
     }
 
+    pub fn alerts(&self) -> BTreeSet<String> {
+        let rules = read(self.checkout.join("deploy/monitoring/rules.yaml"));
+        rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).map(str::to_owned).collect()
+    }
+
     pub fn exit_codes(&self) -> BTreeSet<String> {
         let lines = [
             "dkron-ha inject -f deploy/example/dkron.yaml",

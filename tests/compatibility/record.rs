@@ -1,5 +1,4 @@
-//! Records the interfaces of dkron-ha at commit 7f75ea3 as fixtures for the compatibility tests. The paths and module
-//! names in this file refer to that commit, not to the current source tree.
+//! Records the interfaces of a release as fixtures. The script `record` builds the release and calls this.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,55 +7,108 @@ use std::path::PathBuf;
 use test_support::source;
 
 use crate::observe::Build;
-use crate::{read, recorded};
+use crate::read;
+
+/// The pages that `dkron-ha explain` prints from.
+const EXPLAINED_PAGES: [&str; 3] = ["codes.md", "monitoring.md", "wrapper.md"];
+
+/// The name of each recorded example from `wrapper.md`, and the heading above it.
+const JSON_EXAMPLES: [[&str; 2]; 6] = [
+    ["desired", "`desired.json`"],
+    ["dkron-ha", "The marker file"],
+    ["state", "`/v1/state`"],
+    ["member", "`/v1/member/`"],
+    ["diagnosis", "`/v1/diagnosis`"],
+    ["notices", "Events"],
+];
 
 #[test]
 #[ignore = "rewrites the recorded files; see README.md"]
 fn record() {
-    let checkout =
-        PathBuf::from(std::env::var_os("DKRON_HA_RELEASED").expect("DKRON_HA_RELEASED names a built checkout"));
-    let release = Build { programs: checkout.join("target/debug"), checkout };
+    let checkout = directory("DKRON_HA_RELEASED");
+    let release = Build { programs: checkout.join("target/image/amd64"), checkout };
     write_list("command-line.txt", release.command_line());
     write_list("exit-codes.txt", release.exit_codes());
     write_list("check-json.txt", release.check_json());
     write_list("codes.txt", release.codes());
+    write_list("alerts.txt", release.alerts());
     write_list("chart-values.txt", release.chart_values());
-    write("plain.yaml", &read(release.checkout.join("deploy/example/dkron.yaml")));
-    write("injected.yaml", &release.stdout("dkron-ha inject -f deploy/example/dkron.yaml"));
+    fs::write(release.checkout.join("target/pod.yaml"), include_str!("pod.yaml")).expect("a manifest");
+    for [suffix, manifest] in [["", "deploy/example/dkron.yaml"], ["-pod", "target/pod.yaml"]] {
+        write(&format!("plain{suffix}.yaml"), &read(release.checkout.join(manifest)));
+        write(&format!("injected{suffix}.yaml"), &release.stdout(&format!("dkron-ha inject -f {manifest}")));
+    }
     record_source(&release);
     record_manual(&release);
+    record_links(&release);
 }
 
 fn record_source(release: &Build) {
     let modules = source::modules(&release.checkout);
-    let names = modules.iter().find(|module| module.name == "crate::contract").expect("the module of shared names");
-    // Record the module's string literals as names, except those that contain a space. The exception filters out doc
-    // comments, which are parsed as string literals too.
-    write_list("names.txt", names.strings.iter().filter(|name| !name.is_empty() && !name.contains(' ')));
-    let contract = read(release.checkout.join("src/contract.rs"));
-    write_list("ports.txt", contract.lines().filter_map(|line| line.split_once(": u16 = ")?.1.strip_suffix(';')));
+    let shared = modules.iter().find(|module| module.name == "crate::common::names").expect("the shared names");
+    let is_variable = |name: &&String| name.starts_with("DKRON_HA_");
+    let names = modules.iter().flat_map(|module| &module.strings).filter(is_variable).chain(&shared.strings);
+    write_list("names.txt", names.filter(|name| !name.is_empty() && !name.contains([' ', '{'])));
+    let names = read(release.checkout.join("src/common/names.rs"));
+    write_list("ports.txt", names.lines().filter_map(|line| line.split_once(": u16 = ")?.1.strip_suffix(';')));
     let logs = |module: &&source::Module| module.uses("tracing");
     write_list(
         "log-targets.txt",
         modules.iter().filter(logs).map(|module| module.name.replacen("crate", "dkron_ha", 1)),
     );
+
+    let manual =
+        ["reference.md", "wrapper.md", "monitoring.md", "guarantees.md"].map(|name| page(release, name)).concat();
+    let code = manual.split('`').skip(1).step_by(2);
+    let documented: BTreeSet<_> =
+        code.flat_map(|code| code.split(|c: char| !c.is_alphanumeric() && c != '-')).collect();
+    // These modules serialize the objects of Kubernetes.
+    let is_foreign = |name| ["crate::injection", "crate::common::k8s"].iter().any(|part| source::is_within(name, part));
+    let types = modules.iter().filter(|module| !is_foreign(&module.name)).flat_map(|module| &module.json_types);
+    let lines = types.map(|names| {
+        names.iter().map(String::as_str).filter(|name| documented.contains(name)).collect::<Vec<_>>().join(" ")
+    });
+    write_list("json-keys.txt", lines.filter(|line| !line.is_empty()));
 }
 
 /// Records the release's annotations, metrics, Event reasons and JSON examples from its documentation. That source is
 /// reliable, because the release's own tests checked the annotations, metrics, wrapper Events and JSON examples there
 /// against its binaries.
 fn record_manual(release: &Build) {
-    let page = |name: &str| read(release.checkout.join("docs").join(name));
-    let (reference, wrapper, operations) = (page("reference.md"), page("wrapper.md"), page("operations.md"));
-    let annotations = first_column(&reference, "| name | allowed |").map(|name| format!("dkron-ha.io/{name}"));
+    let manual = ["reference.md", "wrapper.md", "monitoring.md"].map(|name| page(release, name)).join("\n");
+    let annotations = first_column(&manual, "| name | allowed values |").map(|name| format!("dkron-ha.io/{name}"));
     write_list("annotations.txt", annotations);
-    write_list("metrics.txt", first_column(&reference, "| metric of").chain(first_column(&wrapper, "| metric |")));
-    let events = first_column(&wrapper, "| reason | type |").chain(first_column(&operations, "| reason | means |"));
-    write_list("event-reasons.txt", events);
-    let examples = wrapper.split("```json\n").skip(1).filter_map(|rest| rest.split("```").next());
-    for (name, example) in ["desired", "dkron-ha", "state", "member", "notices"].into_iter().zip(examples) {
-        write(&format!("{name}.json"), example);
+    write_list("metrics.txt", first_column(&manual, "| metric |"));
+    write_list("event-reasons.txt", first_column(&manual, "| reason |"));
+    let wrapper = page(release, "wrapper.md");
+    for [name, heading] in JSON_EXAMPLES {
+        let section = wrapper.split_once(&format!("# {heading}\n")).map(|(_, section)| section);
+        let example = section.and_then(|section| section.split_once("```json\n")?.1.split("```").next());
+        write(&format!("{name}.json"), example.unwrap_or_else(|| panic!("wrapper.md has no example for {name}")));
     }
+}
+
+/// Records the links that `explain` can print, relative to `docs`.
+fn record_links(release: &Build) {
+    let mut links = Vec::new();
+    for name in EXPLAINED_PAGES {
+        let text = page(release, name);
+        let is_printed =
+            |block: &&str| name == "codes.md" || block.starts_with("| reason |") || block.starts_with("| alert |");
+        let blocks = text.split("\n\n").filter(is_printed).filter_map(|block| block.split(" [Example]").next());
+        let targets = blocks.flat_map(|block| block.split("](").skip(1)).filter_map(|rest| rest.split(')').next());
+        let with_page = |target: &str| if target.starts_with('#') { format!("{name}{target}") } else { target.into() };
+        links.extend(targets.filter(|target| !target.contains("://")).map(with_page));
+    }
+    write_list("links.txt", links);
+}
+
+fn page(release: &Build, name: &str) -> String {
+    read(release.checkout.join("docs").join(name))
+}
+
+fn directory(variable: &str) -> PathBuf {
+    std::env::var_os(variable).expect("run tests/compatibility/record").into()
 }
 
 /// The names in backticks in the first column of every table whose header starts with `header`.
@@ -72,5 +124,6 @@ fn write_list(file: &str, entries: impl IntoIterator<Item = impl AsRef<str>>) {
 }
 
 fn write(file: &str, text: &str) {
-    fs::write(recorded(file), text).expect("a recorded file");
+    assert!(!text.is_empty(), "found nothing for {file}");
+    fs::write(directory("DKRON_HA_RECORD").join(file), text).expect("a recorded file");
 }

@@ -2,12 +2,14 @@
 //! (recorded in `tests/fixtures/releases`), and writes them back in a form that the release can read.
 
 use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dkron_ha::common::k8s::manifest;
 use dkron_ha::common::moment::Moment;
 use dkron_ha::common::protocol::desired_file;
+use dkron_ha::common::protocol::diagnosis::Diagnosis;
 use dkron_ha::common::protocol::notices::Notices;
 use dkron_ha::common::protocol::state::WrapperState;
 use dkron_ha::job_backup::list::{self, JobListBuilder};
@@ -16,15 +18,13 @@ use dkron_ha::pki::ca::ca_set::{self, CaSet};
 use dkron_ha::pki::issue::{CertificateAuthority, LONG_CA_LIFETIME};
 use dkron_ha::wrapper::agent::MemberReport;
 use dkron_ha::wrapper::disk::marker;
+use k8s_openapi::api::core::v1::Secret;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::observe::Build;
-use crate::{read, recorded};
-
-fn json_file(name: &str) -> Value {
-    serde_json::from_str(&read(recorded(name))).expect("JSON")
-}
+use crate::{fixture, read, read_json, recorded};
 
 /// Asserts that the JSON form of `after` has every field of `before`, with the same value. It may have more fields.
 #[track_caller]
@@ -35,48 +35,69 @@ fn assert_keeps(before: &Value, after: &impl Serialize) {
 
 #[test]
 fn the_file_beside_the_raft_state() {
-    let directory = tempfile::tempdir().expect("a directory");
-    fs::copy(recorded("dkron-ha.json"), directory.path().join("dkron-ha.json")).expect("a copy");
-    assert_keeps(&json_file("dkron-ha.json"), &marker::read(directory.path()).expect("readable").expect("found"));
+    for file in recorded("dkron-ha.json") {
+        let directory = tempfile::tempdir().expect("a directory");
+        fs::copy(&file, directory.path().join("dkron-ha.json")).expect("a copy");
+        assert_keeps(&read_json(file), &marker::read(directory.path()).expect("readable").expect("found"));
+    }
 }
 
 #[test]
 fn the_desired_state_from_the_sidecar() {
-    let before = json_file("desired.json");
-    let boot = before["written"]["boot"].as_str().expect("a boot ID");
-    let (state, written) = desired_file::from_json(&before.to_string(), boot, Moment(u64::MAX)).expect("readable");
-    let after = desired_file::to_json(&state, boot, written).expect("JSON");
-    assert_keeps(&before, &serde_json::from_str::<Value>(&after).expect("JSON"));
+    for before in recorded("desired.json").iter().map(read_json::<Value>) {
+        let boot = before["written"]["boot"].as_str().expect("a boot ID");
+        let (state, written) = desired_file::from_json(&before.to_string(), boot, Moment(u64::MAX)).expect("readable");
+        let after = desired_file::to_json(&state, boot, written).expect("JSON");
+        assert_keeps(&before, &serde_json::from_str::<Value>(&after).expect("JSON"));
+    }
 }
 
 #[test]
 fn the_responses_of_the_wrapper() {
-    let [state, member, notices] = ["state.json", "member.json", "notices.json"].map(json_file);
-    assert_keeps(&state, &serde_json::from_value::<WrapperState>(state.clone()).expect("a state"));
-    assert_keeps(&member, &serde_json::from_value::<MemberReport>(member.clone()).expect("a member"));
-    assert_keeps(&notices, &serde_json::from_value::<Notices>(notices.clone()).expect("notices"));
+    fn assert_round_trips<T: Serialize + DeserializeOwned>(name: &str) {
+        for file in recorded(name) {
+            assert_keeps(&read_json(&file), &read_json::<T>(&file));
+        }
+    }
+    assert_round_trips::<WrapperState>("state.json");
+    assert_round_trips::<MemberReport>("member.json");
+    assert_round_trips::<Notices>("notices.json");
+    assert_round_trips::<Diagnosis>("diagnosis.json");
 }
 
-fn stateful_set(yaml: &str) -> Value {
+/// The `spec` of the StatefulSet or the pod in a manifest.
+fn spec(yaml: &str) -> Value {
     let documents = manifest::read(yaml.as_bytes()).expect("YAML");
     let mut objects = documents.iter().map(|document| serde_json::from_str::<Value>(&document.json).expect("JSON"));
-    objects.find(|object| object["kind"] == "StatefulSet").expect("a StatefulSet")
+    objects.find(|object| object["kind"] == "StatefulSet" || object["kind"] == "Pod").expect("a workload")["spec"]
+        .take()
 }
 
-fn run_on_injected_set(command: &str) -> Value {
-    let file = recorded("injected.yaml");
+fn spec_after(command: &str, file: &Path) -> Value {
     let file = file.strip_prefix(env!("CARGO_MANIFEST_DIR")).expect("a file of the project");
-    stateful_set(&Build::current().stdout(&format!("dkron-ha {command} -f {}", file.display())))
+    spec(&Build::current().stdout(&format!("dkron-ha {command} -f {}", file.display())))
 }
 
 #[test]
 fn injecting_an_injected_set_again_does_not_roll_it() {
-    assert_eq!(run_on_injected_set("inject")["spec"], stateful_set(&read(recorded("injected.yaml")))["spec"]);
+    for file in recorded("injected.yaml") {
+        assert_eq!(spec_after("inject", &file), spec(&read(file)));
+    }
 }
 
 #[test]
 fn the_status_annotation_restores_the_plain_set() {
-    assert_eq!(run_on_injected_set("uninject")["spec"], stateful_set(&read(recorded("plain.yaml")))["spec"]);
+    for file in recorded("injected.yaml") {
+        assert_eq!(spec_after("uninject", &file), spec(&read(file.with_file_name("plain.yaml"))));
+    }
+}
+
+#[test]
+fn the_variable_with_the_originals_restores_the_plain_pod() {
+    for file in recorded("injected-pod.yaml") {
+        assert!(read(&file).contains("DKRON_HA_ORIGINALS"));
+        assert_eq!(spec_after("uninject", &file), spec(&read(file.with_file_name("plain-pod.yaml"))));
+    }
 }
 
 /// The releases 43cc76b to 7b304a4 wrote the original values of the dkron container into the annotation itself.
@@ -116,8 +137,7 @@ fn the_secret_with_the_ca() {
 
 #[test]
 fn the_secret_with_the_job_backup() {
-    let mut data: store::SecretData =
-        serde_json::from_value(json_file("jobs-secret.json")).expect("the data of a Secret");
+    let data: store::SecretData = read_json(fixture("7f75ea3/jobs-secret.json"));
     let names = |json: &[u8]| -> Value {
         let jobs: Vec<Value> = serde_json::from_slice(json).expect("a list of jobs");
         jobs.iter().map(|job| job["name"].clone()).collect()
@@ -127,6 +147,15 @@ fn the_secret_with_the_job_backup() {
             list::decompress(&data[&store::list_key("dkron", version)].0, list::MAX_JSON_BYTES).expect("gzip");
         assert_eq!(names(&unpacked), expected);
     }
+    assert_restores(data, "billing", &["invoices", "reminders"]);
+    for Secret { metadata, data, .. } in recorded("dkron-ha-jobs.json").iter().map(read_json) {
+        let namespace = metadata.namespace.expect("a namespace");
+        assert_restores(data.expect("data"), &namespace, &["invoices", "invoices-lost"]);
+    }
+}
+
+/// Asserts that a new cluster gets these jobs, and that the backup's record keeps its other values.
+fn assert_restores(mut data: store::SecretData, namespace: &str, jobs: &[&str]) {
     let record =
         |data: &store::SecretData| serde_json::from_slice::<Value>(&data["dkron_record.json"].0).expect("JSON");
     let mut expected = record(&data);
@@ -139,11 +168,11 @@ fn the_secret_with_the_job_backup() {
         jobs: no_jobs,
     };
     let now = "2026-12-25T12:00:00Z".parse().expect("a time");
-    let backup = ClusterBackup::open(&mut data, "billing", "dkron").expect("readable");
+    let backup = ClusterBackup::open(&mut data, namespace, "dkron").expect("readable");
     let Ok(BackupAction::Restore(plan, _)) = backup.reconcile(&new_cluster, now, Duration::ZERO) else {
         panic!("no restore")
     };
-    assert_eq!(plan.jobs.iter().map(|job| &*job.name).collect::<Vec<_>>(), ["invoices", "reminders"]);
+    assert_eq!(plan.jobs.iter().map(|job| &*job.name).collect::<Vec<_>>(), jobs);
     json_patch::merge(&mut expected, &json!({"clusterId": "new", "restoring": true}));
     assert_keeps(&expected, &record(&data));
 }

@@ -20,6 +20,7 @@
 pub mod http;
 pub mod interrupt;
 pub mod job_api;
+mod json_names;
 pub mod kill_with_parent;
 pub mod kubernetes;
 pub mod leadership;

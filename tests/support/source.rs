@@ -17,6 +17,8 @@ pub struct Module {
     /// to start with `crate`.
     pub references: BTreeSet<String>,
     pub strings: BTreeSet<String>,
+    /// For each type that derives `Serialize`, the names of its fields and variants in JSON.
+    pub json_types: Vec<BTreeSet<String>>,
     /// The submodules that this module declares, and that have files of their own.
     children: Vec<String>,
 }
@@ -121,7 +123,10 @@ impl<'ast> Visit<'ast> for Module {
             Item::Use(import) if is_test_only(&import.attrs) => {}
             Item::Mod(module) if module.content.is_none() => self.children.push(module.ident.to_string()),
             Item::Use(import) => self.add_use(&[], &import.tree),
-            other => visit::visit_item(self, other),
+            other => {
+                self.json_types.extend(crate::json_names::of(other));
+                visit::visit_item(self, other);
+            }
         }
     }
 

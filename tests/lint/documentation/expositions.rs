@@ -65,7 +65,7 @@ fn the_metrics_of_releases_still_exist() {
     // The release's names come from its documentation, which lists a histogram without the suffixes of its series.
     let current: Vec<_> =
         pages.iter().flat_map(|page| names(page)).map(|name| name.trim_end_matches("_bucket")).collect();
-    let released = crate::read("tests/fixtures/releases/7f75ea3/metrics.txt");
+    let released: String = crate::files("tests/fixtures/releases", "metrics.txt").iter().map(crate::read).collect();
     let removed: Vec<_> = released.lines().filter(|name| !current.contains(name)).collect();
     assert!(!released.is_empty() && removed.is_empty(), "users of the release depend on these metrics: {removed:#?}");
 }

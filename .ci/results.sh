@@ -3,9 +3,23 @@
 
 results=target/ci/results
 
+# Sets PROGRESS to a directory with a file for each check that has passed on this commit, with these options.
 begin_results() {
-  mkdir -p target/ci
+  inputs=$(hash_inputs)
+  PROGRESS=$PWD/target/ci/progress/${inputs:-uncommitted}
+  if [ -n "$RESUME" ] && [ -z "$inputs" ]; then
+    echo "--resume needs a Git checkout without changes. Commit or stash them." >&2
+    exit 2
+  fi
+  mkdir -p "$PROGRESS"
   : >"$results"
+}
+
+# Prints nothing if the checkout has changes.
+hash_inputs() {
+  local changes
+  changes=$(git status --porcelain 2>/dev/null) && [ -z "$changes" ] || return 0
+  { git rev-parse HEAD && echo "$SETTINGS"; } | sha256sum | cut -c1-16
 }
 
 has_passed() {
@@ -14,17 +28,39 @@ has_passed() {
 
 # check NAME COMMAND...: runs the command, and records whether it passed.
 check() {
-  local name=$1 started=$SECONDS result=passed
+  local name=$1 log=target/ci/$1.log started=$SECONDS result=passed skipped
   shift
+  if [ -n "$RESUME" ] && [ -f "$PROGRESS/$name" ]; then
+    echo "passed $name ($(<"$PROGRESS/$name") s, in an earlier run)" | tee -a "$results"
+    return
+  fi
+  rm -f "$PROGRESS/$name"
   printf '\n=== %s: %s\n' "$name" "$*"
-  "$@" 2>&1 | tee "target/ci/$name.log" || result=failed
+  "$@" 2>&1 | tee "$log" || result=failed
+  # A test prints this if the machine lacks something (see tests/support/skip.rs).
+  skipped=$(sed -n "/SKIPPED: /{s/SKIPPED: //; s/  */ /g; s/^/skipped $name: /p}" "$log")
+  if [ -n "$skipped" ]; then
+    echo "$skipped" >>"$results"
+    [ -z "$STRICT" ] || { echo "error: --strict does not allow skipping a test" | tee -a "$log"; result=failed; }
+  elif [ "$result" = passed ] && is_checkout_unchanged; then
+    echo $((SECONDS - started)) >"$PROGRESS/$name"
+  fi
   echo "$result $name ($((SECONDS - started)) s)" | tee -a "$results"
+}
+
+# check_again NAME COMMAND...: for a build that later checks use. Another build may have replaced its files.
+check_again() {
+  RESUME='' check "$@"
+}
+
+is_checkout_unchanged() {
+  [ "$(hash_inputs)" = "$inputs" ]
 }
 
 # skip NAME REASON
 skip() {
   if [ -n "$STRICT" ]; then
-    check "$1" refuse_to_skip "$2"
+    check_again "$1" refuse_to_skip "$2"
     return
   fi
   printf '\n=== %s: skipped: %s\n' "$1" "$2"

@@ -45,7 +45,6 @@ has_helm_4() {
 
 can_run_nodes() {
   [ "$(id -u)" = 0 ] && unshare --net --mount --pid --fork --mount-proc true 2>/dev/null || return 1
-  [ -z "$ALL" ] || install_optional_cluster_tools
   has openssl || install_debian openssl
   [ -d /usr/share/zoneinfo/Asia ] || install_debian tzdata
   { has containerd runc iptables && [ -x /usr/lib/cni/bridge ] && [ -x /bin/busybox ] && ! ldd /bin/busybox; } >/dev/null 2>&1 ||
@@ -72,4 +71,22 @@ install_deny() {
   local root=$PWD/target/ci/cargo-deny
   { has micromamba && install_with micromamba create -q -y -p "$root" -c conda-forge "cargo-deny==$deny_version"; } ||
     CARGO_PROFILE_DEV_DEBUG=0 install_with cargo install --quiet --locked --debug --root "$root" "cargo-deny@$deny_version"
+}
+
+# can_run_cluster STEP: reports the step as skipped if the cluster suite cannot run.
+can_run_cluster() {
+  if ! has go; then
+    skip "$1" "Go is not installed"
+  elif [ ! -f "$IMAGE_ARCHIVE" ]; then
+    skip "$1" "the step 'image' has not built the image"
+  elif ! can_run_nodes; then
+    skip "$1" "it needs root, namespaces, containerd, runc, the CNI plugins and a static busybox"
+  else
+    return 0
+  fi
+  return 1
+}
+
+run_cluster_suite() {
+  DKRON_HA_IMAGE_TAR=$PWD/$IMAGE_ARCHIVE DKRON_HA_PROGRAM=$PWD/$MAIN_PROGRAM tests/e2e/cluster/run "$@"
 }

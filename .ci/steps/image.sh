@@ -4,7 +4,7 @@ step_image() {
   if [ ! -x "$WRAPPER_PROGRAM" ]; then
     skip image "the step 'programs' has not built the programs"
   elif has jq || install_debian jq; then
-    check image build_image
+    check_again image build_image
   else
     skip image "jq is not installed"
   fi
@@ -23,6 +23,6 @@ build_image() {
   if has skopeo || install_debian skopeo; then
     skopeo inspect --override-arch amd64 --config "oci-archive:$IMAGE_ARCHIVE" | jq -e '.config.User == "65532:65532"' >/dev/null
   else
-    echo "skipped: reading the image with skopeo, which is not installed"
+    echo "SKIPPED: reading the image with skopeo, which is not installed"
   fi
 }

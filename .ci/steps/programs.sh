@@ -4,7 +4,7 @@ musl_target=x86_64-unknown-linux-musl
 
 step_programs() {
   if has_musl; then
-    check programs build_programs
+    check_again programs build_programs
   else
     skip programs "musl-gcc or the Rust target $musl_target is not installed"
   fi

@@ -7,7 +7,7 @@ step_workflows() {
   local PATH=$PATH:$root/bin
   # actionlint also uses shellcheck, for the commands in the workflows.
   if has shellcheck || install_debian shellcheck; then
-    check shellcheck shellcheck .ci/run .ci/*.sh .ci/steps/*.sh \
+    check shellcheck shellcheck .ci/run .ci/*.sh .ci/steps/*.sh tests/compatibility/record \
       image/{assemble,release,released,sign} tests/image/{arm64,dockerfile,quick-start,signed-release}
   else
     skip shellcheck "shellcheck is not installed"

@@ -4,6 +4,7 @@ step_wrapper() {
   install_namespace_tools
   # This scenario takes three minutes.
   local selection=(--skip plain_stalled_set)
-  [ -z "$ALL" ] || selection=(--full)
-  check wrapper tests/e2e/wrapper_cluster/run "${selection[@]}" --skip job_runs_
+  # Real dkron would otherwise run one scenario at a time.
+  [ -z "$ALL" ] || selection=(--test-threads 4)
+  check wrapper env ${ALL:+DKRON_HA_REPEAT=2} tests/e2e/wrapper_cluster/run "${selection[@]}" --skip job_runs_
 }

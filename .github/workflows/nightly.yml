@@ -1,5 +1,5 @@
-# Runs every step of `.ci/run --all`, checks for security advisories, and tries what needs Docker or real dkron. One job
-# would exceed GitHub's limit of six hours. The step `workflows` of .ci/run fails if a step is missing here.
+# Runs every step of `.ci/run --all`, checks for security advisories, and tries what needs Docker or real dkron.
+# The step `workflows` of .ci/run fails if a step is missing here.
 name: Nightly
 
 on:
@@ -31,11 +31,11 @@ jobs:
     with:
       arguments: --all ${{ matrix.steps }}
 
-  # The job workload with an official release of dkron, on real wrappers and then on real Kubernetes nodes.
+  # The job workload on real wrappers, and every cluster scenario, with an official release of dkron.
   real-dkron:
     uses: ./.github/workflows/run.yml
     with:
-      arguments: job_runs programs image real_job_runs
+      arguments: job_runs programs image real_cluster
       dkron_version: 4.1.2
 
   # The commands of the README, exactly as they are written. The runner has Docker, kind, kubectl and rustup.

@@ -123,12 +123,18 @@ fn module_names_in_log_directives() {
     }
 }
 
-/// The binaries cannot list their labels, environment variables, routes, object names and Event reasons. So this test
-/// only checks that each such name from the earlier release is still a string literal in the source. Other suites test
-/// their behaviour.
 #[test]
-fn labels_variables_routes_object_names_and_event_reasons() {
-    let strings = || source::modules(&Build::current().checkout).into_iter().flat_map(|module| module.strings);
-    assert_nothing_removed("names.txt", strings());
-    assert_nothing_removed("event-reasons.txt", strings());
+fn labels_variables_routes_and_object_names() {
+    assert_nothing_removed("names.txt", string_literals());
+}
+
+#[test]
+fn event_reasons() {
+    assert_nothing_removed("event-reasons.txt", string_literals());
+}
+
+/// The binaries cannot list their labels, environment variables, routes, object names and Event reasons. So the tests
+/// only check that each such name is still a string literal in the source. Other suites test their behaviour.
+fn string_literals() -> impl Iterator<Item = String> {
+    source::modules(&Build::current().checkout).into_iter().flat_map(|module| module.strings)
 }

@@ -192,11 +192,6 @@ pub fn opts_out_with_kubernetes_discovery(cluster: &Cluster) -> Result<()> {
     test_opt_out(cluster, &format!("{DISCOVERY_RBAC}---\n{manifest}"), variant)
 }
 
-fn opt_out_row(cluster: &Cluster, variant: &str) -> Row {
-    let expected = "three plain servers that all know the leader, and all jobs, <= 300 s";
-    Row::new(cluster, &format!("an injected cluster is opted out: {variant}"), expected)
-}
-
 fn test_opt_out(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
     let servers = Servers::apply(cluster, "back", manifest)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
@@ -214,7 +209,8 @@ fn test_opt_out(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> 
         ensure!(container_count == 1 && spec["initContainers"].is_null(), "{} is still injected", server.name);
     }
     let jobs_kept = job_names(wait_for_leader(&servers, seconds(30))?)?.len();
-    opt_out_row(cluster, variant)
+    let expected = "three plain servers that all know the leader, and all jobs, <= 300 s";
+    Row::new(cluster, &format!("an injected cluster is opted out: {variant}"), expected)
         .measure_time("three plain servers after", rollout_time)
         .measure_time("longest leader gap", stats.longest_gap)
         .measure("jobs", format!("{jobs_kept} of {IDLE_JOB_COUNT}"))

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::http;
 use test_support::kubernetes::process::Process;
+use test_support::skip::NotApplicable;
 
 use crate::cluster::Cluster;
 use crate::control_plane::log_dir;
@@ -36,22 +37,20 @@ pub fn read_monitoring_file(file: &str) -> Result<Value> {
     Ok(serde_json::from_str(&manifest::read(&contents)?[0].json)?)
 }
 
-/// Runs the unit tests in `alert_rule_tests.yaml` with the `promtool` in `PATH`. Returns "passed", or "skipped" if
-/// there is no `promtool`.
-pub fn run_rule_tests() -> Result<&'static str> {
+/// Runs the unit tests in `alert_rule_tests.yaml` with the `promtool` in `PATH`.
+pub fn run_rule_tests() -> Result<()> {
     let directory = tempfile::tempdir()?;
     fs::write(directory.path().join("rules"), read_monitoring_file("rules.yaml")?["spec"].to_string())?;
     fs::write(directory.path().join("tests"), include_str!("alert_rule_tests.yaml"))?;
     let output = match Command::new("promtool").args(["test", "rules", "tests"]).current_dir(&directory).output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            println!("SKIPPED: the unit tests of the alert rules: promtool is not in PATH");
-            return Ok("skipped");
+            return Err(NotApplicable("promtool is not in PATH").into());
         }
         output => output.context("running promtool")?,
     };
     let report = [output.stdout, output.stderr].concat();
     ensure!(output.status.success(), "the unit tests of the alert rules failed: {}", String::from_utf8_lossy(&report));
-    Ok("passed")
+    Ok(())
 }
 
 /// A running Prometheus. To keep the test short, it scrapes every second and fires alerts after two seconds.

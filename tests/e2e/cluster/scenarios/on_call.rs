@@ -99,7 +99,7 @@ fn break_quorum(servers: &Servers<'_>) -> Result<()> {
 /// In a healthy cluster, every dashboard query must return data and no alert may be active. Each alert must then fire
 /// when its condition is caused, in the cluster or in the unit tests of the rules.
 pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
-    let rule_tests = run_rule_tests()?;
+    run_rule_tests()?;
     let servers = Servers::apply(cluster, "alerts", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let prometheus = Prometheus::start(cluster, &servers.namespace)?;
@@ -118,7 +118,6 @@ pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
     Row::new(cluster, "a real Prometheus", "each panel has data; alerts are inactive at first, and fire when triggered")
         .measure("panels", array_items(&dashboard["panels"]).count())
         .measure("alerts", fired.len())
-        .measure("unit tests of the rules", rule_tests)
         .check(covered == defined, "rules.yaml has an alert that this scenario does not trigger")
         .finish()
 }

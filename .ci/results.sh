@@ -48,7 +48,14 @@ check() {
   echo "$result $name ($((SECONDS - started)) s)" | tee -a "$results"
 }
 
-# check_again NAME COMMAND...: for a build that later checks use. Another build may have replaced its files.
+# check_build NAME COMMAND...: for a check of the programs or the image, which may be left over from another commit.
+check_build() {
+  local directory
+  directory=$PROGRESS/$(cat "$WRAPPER_PROGRAM" "$MAIN_PROGRAM" "$IMAGE_ARCHIVE" 2>/dev/null | sha256sum | cut -c1-16)
+  mkdir -p "$directory" && PROGRESS=$directory check "$@"
+}
+
+# check_again NAME COMMAND...: for a check that --resume must repeat, such as a build whose files later checks use.
 check_again() {
   RESUME='' check "$@"
 }

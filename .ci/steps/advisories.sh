@@ -2,5 +2,5 @@
 
 # The result changes without a change to the project, so this step is not part of any full run.
 step_advisories() {
-  check_with_deny advisories advisories
+  RESUME='' check_with_deny advisories advisories
 }

@@ -9,8 +9,8 @@ step_apiserver() {
   local skipped=(--skip corpus:: --skip built_in_ca::recovers_from_a_damaged)
   [ -z "$ALL" ] || skipped=()
   # The scenarios run one at a time and mostly wait, so two control planes share them.
-  check apiserver_2 env "${shipped[@]}" DKRON_HA_SHARD=2/2 tests/e2e/apiserver/run "${skipped[@]}" >/dev/null &
-  check apiserver_1 env "${shipped[@]}" DKRON_HA_SHARD=1/2 tests/e2e/apiserver/run "${skipped[@]}"
+  check_build apiserver_2 env "${shipped[@]}" DKRON_HA_SHARD=2/2 tests/e2e/apiserver/run "${skipped[@]}" >/dev/null &
+  check_build apiserver_1 env "${shipped[@]}" DKRON_HA_SHARD=1/2 tests/e2e/apiserver/run "${skipped[@]}"
   wait $!
   cat target/ci/apiserver_2.log
   local root=$PWD/target/ci/helm

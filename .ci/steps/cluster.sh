@@ -15,5 +15,5 @@ step_cluster() {
     upgrade::{two_releases,from,mixed}; do
     skipped+=(--skip "$name")
   done
-  check cluster run_cluster_suite "${skipped[@]}"
+  DKRON_HA_ADDONS=0 check_build cluster run_cluster_suite "${skipped[@]}"
 }

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 
 step_pid_one() {
-  check pid_one test_pid_one
+  check_build pid_one test_pid_one
 }
 
 test_pid_one() (

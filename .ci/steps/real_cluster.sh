@@ -4,13 +4,13 @@ first_release=43cc76b
 previous_release=2c341dd
 
 # These scenarios measure CPU time or use a whole processor, so nothing runs beside them.
-benchmarks=(idle::cpu job_recovery::benchmark jobs::resumes_a_large_restore)
+alone=(adoption::opts_in_a_stalled idle::cpu job_recovery::benchmark jobs::resumes_a_large_restore)
 
 step_real_cluster() {
   [ -n "${DKRON_BIN:-}" ] || { skip real_cluster "DKRON_BIN does not name real dkron"; return; }
   can_run_cluster real_cluster || return
   install_optional_cluster_tools
-  check real_cluster run_every_scenario
+  check_build real_cluster run_every_scenario
 }
 
 run_every_scenario() (
@@ -20,16 +20,17 @@ run_every_scenario() (
   export DKRON_HA_FIRST_IMAGE_TAR DKRON_HA_PREVIOUS_IMAGE_TAR DKRON_HA_ADDONS=1 DKRON_HA_PROGRESS=$PROGRESS/scenarios
   [ -n "$RESUME" ] || rm -rf "$DKRON_HA_PROGRESS"
   mkdir -p "$DKRON_HA_PROGRESS" && find "$DKRON_HA_PROGRESS" -type f -empty -delete || return 1
+  trap 'is_checkout_unchanged || rm -rf "$DKRON_HA_PROGRESS"' EXIT
+  trap 'wait; exit 130' INT TERM
 
   # Most scenarios wait most of the time, so two clusters share them.
-  for name in "${benchmarks[@]}"; do shared+=(--skip "$name"); done
+  for name in "${alone[@]}"; do shared+=(--skip "$name"); done
   DKRON_HA_TEST_CLUSTER=second run_cluster_suite "${shared[@]}" >target/ci/second_cluster.log 2>&1 &
   DKRON_HA_TEST_CLUSTER=first run_cluster_suite "${shared[@]}" || status=1
   wait $! || status=1
   cat target/ci/second_cluster.log
-  # Only the benchmarks are left.
+  # This takes the scenarios that are left.
   run_cluster_suite || status=1
-  is_checkout_unchanged || rm -rf "$DKRON_HA_PROGRESS"
   return "$status"
 )
 

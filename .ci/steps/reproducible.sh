@@ -2,7 +2,7 @@
 
 step_reproducible() {
   [ -x "$WRAPPER_PROGRAM" ] || { skip reproducible "the step 'programs' has not built the programs"; return; }
-  check reproducible build_wrapper_elsewhere
+  check_build reproducible build_wrapper_elsewhere
 }
 
 # Building the main program twice would take too long.

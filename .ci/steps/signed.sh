@@ -12,7 +12,7 @@ step_signed() {
     { has cosign || install_with micromamba create -q -y -p "$root/cosign" -c conda-forge "cosign==$cosign_version"; } &&
     { has docker-registry || install_with sh -c 'mkdir -p target/ci/registry && cd target/ci/registry &&
       apt-get download -qq docker-registry && dpkg-deb -x docker-registry_*.deb .'; }; then
-    check signed tests/image/signed-release
+    check_build signed tests/image/signed-release
   else
     skip signed "ip, skopeo, Helm, cosign or docker-registry is not installed"
   fi

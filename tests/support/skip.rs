@@ -1,12 +1,12 @@
 //! Reports a test that did not run.
 //!
-//! A line with `SKIPPED: ` means that the machine lacks a tool or a permission. `.ci/run` repeats those lines in its
-//! summary, and fails on them with `--strict`. A test that the chosen options leave out is only ignored.
+//! A line with `SKIPPED: ` means that a selected test could not run, for example for lack of a tool. `.ci/run` repeats
+//! those lines in its summary, and fails on them with `--strict`.
 
 use std::io::{self, Write as _};
 use std::thread;
 
-/// Ends a scenario that does not apply to this dkron or to these options. The suite lists it as ignored.
+/// Ends a scenario whose precondition does not hold. The suite lists it as ignored.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct NotApplicable(pub &'static str);

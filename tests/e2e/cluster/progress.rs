@@ -1,7 +1,8 @@
 //! Shares the scenarios among several runs of the suite, which may be concurrent or follow each other.
 //!
-//! `DKRON_HA_PROGRESS` names a directory. A run claims a scenario by creating a file of that name in it, and fills the
-//! file if the scenario passes. Deleting the empty files makes the next run repeat only the rest.
+//! `DKRON_HA_PROGRESS` names a directory. A run claims a scenario by creating a file there that is named after
+//! the scenario, and fills the file if the scenario passes. A run's exit code covers only the scenarios that it has
+//! claimed. To repeat those that have not passed, delete the empty files.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};

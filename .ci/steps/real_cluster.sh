@@ -3,8 +3,9 @@
 first_release=43cc76b
 previous_release=2c341dd
 
-# These scenarios measure CPU time or use a whole processor, so nothing runs beside them.
-alone=(adoption::opts_in_a_stalled idle::cpu job_recovery::benchmark jobs::resumes_a_large_restore)
+# Nothing runs beside these scenarios. They measure CPU time, use a whole processor, or drain nodes under tight limits.
+alone=(adoption::opts_in_a_stalled idle::cpu job_recovery::benchmark jobs::resumes_a_large_restore
+  nodes::{drain,pool_replacement} production::survives_maintenance)
 
 step_real_cluster() {
   [ -n "${DKRON_BIN:-}" ] || { skip real_cluster "DKRON_BIN does not name real dkron"; return; }

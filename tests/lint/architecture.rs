@@ -84,7 +84,6 @@ const PURE: &[&str] = &[
 const WITHOUT_IO: &[&str] = &[
     "common::json_array",
     "controller::own_rights",
-    "controller::plan",
     "controller::queue",
     "dkron::types",
     "health",
@@ -102,7 +101,6 @@ const WITHOUT_IO: &[&str] = &[
     "job_runs::schedule",
     "job_runs::state",
     "job_runs::survey",
-    "pki::ca::rotation",
     "sidecar::leader::job_monitor::proof",
     "sidecar::leader::job_monitor::scan",
     "wrapper::command",

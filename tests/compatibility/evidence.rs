@@ -11,7 +11,9 @@ use crate::{fixture, read_json, recorded};
 
 /// The objects in a list of special cases, and the one that was recorded from each release.
 fn objects<T: DeserializeOwned>(list: &str, file: &str) -> Vec<T> {
-    read_json::<Vec<T>>(fixture(list)).into_iter().chain(recorded(file).iter().map(read_json)).collect()
+    let cases: Vec<T> = read_json(fixture(list));
+    assert!(!cases.is_empty(), "{list} is empty");
+    cases.into_iter().chain(recorded(file).iter().map(read_json)).collect()
 }
 
 #[test]

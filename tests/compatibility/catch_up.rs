@@ -1,8 +1,6 @@
 //! Checks that the Lease and the ConfigMap that commit 7b304a4 wrote open completely, and what becomes of the catch-ups
 //! that it left waiting.
 
-use std::path::Path;
-
 use dkron_ha::dkron::types::Member;
 use dkron_ha::job_runs::Jobs;
 use dkron_ha::job_runs::audit::Unfinished;
@@ -17,19 +15,18 @@ use k8s_openapi::jiff::SignedDuration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::read;
+use crate::{fixture, read_json};
 
-fn fixture<T: DeserializeOwned>(file: &str) -> T {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/releases/7b304a4").join(file);
-    serde_json::from_str(&read(path)).expect("valid JSON")
+fn object<T: DeserializeOwned>(file: &str) -> T {
+    read_json(fixture("7b304a4").join(file))
 }
 
 fn heartbeat() -> Heartbeat {
-    Heartbeat::from_lease(&fixture::<Lease>("lease.json").metadata, "dkron").expect("a heartbeat")
+    Heartbeat::from_lease(&object::<Lease>("lease.json").metadata, "dkron").expect("a heartbeat")
 }
 
 fn stored() -> Stored {
-    Stored::from_keys(fixture::<ConfigMap>("config-map.json").binary_data.expect("data"), "dkron")
+    Stored::from_keys(object::<ConfigMap>("config-map.json").binary_data.expect("data"), "dkron")
 }
 
 pub fn json(compressed: Option<&[u8]>) -> Value {
@@ -47,7 +44,7 @@ fn resumed() -> Report {
 
 #[test]
 fn the_heartbeat_is_read_and_written_without_a_change() {
-    let annotations = fixture::<Lease>("lease.json").metadata.annotations.expect("annotations");
+    let annotations = object::<Lease>("lease.json").metadata.annotations.expect("annotations");
     assert_eq!(serde_json::to_string(&heartbeat()).expect("JSON"), annotations[&Heartbeat::key("dkron")]);
     assert!(!heartbeat().is_from_backup);
 }
@@ -71,7 +68,7 @@ fn the_report_keeps_every_value() {
 fn the_audit_continues_where_the_release_stopped() {
     let report = resumed();
     assert_eq!((report.checked_until, report.restored_at), (stored().decode().expect("readable").checked_until, None));
-    let jobs = Jobs::new(fixture("jobs.json"), report.checked_until);
+    let jobs = Jobs::new(object("jobs.json"), report.checked_until);
     assert!(jobs.all().iter().all(|job| report.known_jobs.find_change(job).is_none()));
 }
 
@@ -79,7 +76,7 @@ fn the_audit_continues_where_the_release_stopped() {
 fn a_waiting_miss_is_started_only_if_it_meets_the_rule() {
     let mut report = resumed();
     let now = report.gaps.last().expect("a gap").end;
-    let jobs = Jobs::new(fixture("jobs.json"), now);
+    let jobs = Jobs::new(object("jobs.json"), now);
     let agent = json!({"Name": "agent", "Addr": null, "Status": 1, "Tags": {"worker": "cron"}});
     report.nodes.record(&[serde_json::from_value::<Member>(agent).expect("a member")], now);
     let decisions: Vec<_> = report

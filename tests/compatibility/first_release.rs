@@ -13,11 +13,11 @@ use dkron_ha::wrapper::disk::marker;
 use serde_json::{Value, json};
 
 fn file(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/releases/43cc76b").join(name)
+    crate::fixture("43cc76b").join(name)
 }
 
 fn read(name: &str) -> String {
-    fs::read_to_string(file(name)).expect("a file")
+    crate::read(file(name))
 }
 
 /// Asserts that `written` still has every field of the JSON object `before`, with the same value.

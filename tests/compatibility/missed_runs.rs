@@ -1,7 +1,5 @@
 //! Checks that the Lease and the ConfigMap that commit af9d602 wrote can still be read completely.
 
-use std::path::Path;
-
 use dkron_ha::job_runs::report::{DISPATCH_DELAY, GapLog, Heartbeat, Outcome, Report, SchedulerStart, Stored};
 use flate2::read::GzDecoder;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -10,11 +8,10 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::read;
+use crate::{fixture, read_json};
 
 fn object<T: DeserializeOwned>(file: &str) -> T {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/releases/af9d602").join(file);
-    serde_json::from_str(&read(path)).expect("a Kubernetes object")
+    read_json(fixture("af9d602").join(file))
 }
 
 fn heartbeat_json() -> String {

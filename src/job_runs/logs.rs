@@ -48,6 +48,8 @@ pub struct NodeLog {
     expected: Vec<LineKind>,
     /// Whether the last answer was that there is no record, as from an uninjected node or an earlier release.
     pub is_absent: bool,
+    /// When the first request since the last answer failed.
+    pub silent_since: Option<Timestamp>,
 }
 
 /// What has become of a run that a server has begun to send.
@@ -110,6 +112,7 @@ impl Logs {
             log.expected.clear();
         }
         (log.position, log.until, log.is_absent) = (page.until, convert(page.until), false);
+        log.silent_since = None;
         log.scheduler_started_at = page.scheduler_started_at.map(convert);
         log.recognized.clone_from(&page.recognized);
         for line in &page.lines {
@@ -123,8 +126,12 @@ impl Logs {
 
     pub fn add_absent(&mut self, node: &str) {
         let log = self.nodes.entry(node.into()).or_default();
-        log.is_absent = true;
+        (log.is_absent, log.silent_since) = (true, None);
         log.expected.clear();
+    }
+
+    pub fn add_silent(&mut self, node: &str, now: Timestamp) {
+        self.nodes.entry(node.into()).or_default().silent_since.get_or_insert(now);
     }
 
     /// Forgets what is older than `horizon`. Call this after adding pages, and before any query.

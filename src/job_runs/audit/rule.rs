@@ -31,7 +31,7 @@ const EDIT_DISTANCE: SignedDuration = SignedDuration::from_secs(60);
 /// How long a new leader waits for the result of a run that an earlier one has sent, or for proof that it has ended.
 const RESULT_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
 
-/// How long a new leader keeps asking a node that does not answer, even if the run is long overdue.
+/// How long the sidecar keeps asking a node that does not answer, even if the run is long overdue.
 const ANSWER_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 
 /// How long Serf may go on listing a dead node as alive.
@@ -161,11 +161,14 @@ impl Run<'_> {
         let lacks_result = self.due.start != Start::None || self.obstacle == Some(Obstacle::Unexamined);
         let is_silent =
             |stay: &Stay| !logs.node(&stay.node).is_some_and(|log| log.is_absent || log.reaches(self.end()));
-        let may_answer = now < self.due.at + dispatch_limit || age(self.due.at) < ANSWER_TIMEOUT;
+        let may_answer = |stay: &Stay| {
+            let silent_since = logs.node(&stay.node).and_then(|log| log.silent_since);
+            now < self.due.at + dispatch_limit || silent_since.is_some_and(|since| now < since + ANSWER_TIMEOUT)
+        };
         let may_have_been_sent = !self.was_never_sent() || self.idle_gap().is_some_and(|gap| !gap.was_stop_seen);
         (lacks_result && age(self.due.at) < RESULT_TIMEOUT)
             || (self.is_unread() && age(unread_since) < READ_TIMEOUT)
-            || (may_have_been_sent && may_answer && self.possible_nodes().any(is_silent))
+            || (may_have_been_sent && self.possible_nodes().any(|stay| is_silent(stay) && may_answer(stay)))
     }
 
     fn find_cause(&self) -> Cause {

@@ -100,7 +100,7 @@ impl Auditor {
                         sources.extend((page.lines.len() == PAGE_SIZE).then_some(source));
                     }
                     LogAnswer::Page(_) | LogAnswer::Absent => self.logs.add_absent(&node),
-                    LogAnswer::Silent => {}
+                    LogAnswer::Silent => self.logs.add_silent(&node, now),
                 }
             }
         }

@@ -67,6 +67,18 @@ fn a_run_that_a_node_received_during_a_crash_is_unknown_until_its_result_arrives
 }
 
 #[test]
+fn a_node_gets_time_to_answer_however_late_it_is_first_asked() {
+    let result = |failures: &[i64]| {
+        let mut case = Case { gaps: crash(45), ..Case::new(attempted(), []) }.logged("s", &[]);
+        for second in failures {
+            case.logs.add_silent("a", at(*second));
+        }
+        case.result()
+    };
+    assert_eq!([result(&[200]), result(&[186, 200]), result(&[185, 200])], ["50?", "50?", "1 50-50 NoScheduler"]);
+}
+
+#[test]
 fn an_erased_history_is_only_a_doubt_if_the_run_may_have_reached_a_node_without_a_log() {
     let cleared = || Job { has_status: true, ..attempted() };
     for job in [cleared, || Job { ephemeral: true, ..attempted() }] {

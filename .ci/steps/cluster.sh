@@ -8,7 +8,7 @@ step_cluster() {
   for name in adoption:: agent_deployments::busy agent_discovery:: certificates:: check::reports comparison:: \
     findings::{faults,opt_out,pods}:: findings::jobs::{mistakes,out_of_memory,stuck} idle:: nodes:: \
     job_recovery::{crashes,live_runs,benchmark,missed} job_recovery::audit::{catch_up,daily,period,quiet} \
-    job_recovery::audit::{every_without,random_faults,random_operator_and,restored_volume,saved_again,unreachable} \
+    job_recovery::audit::{every_without,random_faults,random_operator_and,restored_volume,saved,unreachable} \
     job_recovery::audit::{crash_in,failed_notification,leader_replaced,node_without,one_offs} \
     job_runs::{routine,rolling,long_run,run_longer} jobs::{retries,survives,resumes,exports} \
     neighbours:: on_call::alerts policies:: ports:: production::survives sizing:: restart:: stops:: \

@@ -46,12 +46,15 @@ impl JobAudit<'_> {
         let is_first_list = |gap: &Gap| checked_until < gap.stopped_by && jobs.read_at < gap.end + FIRST_LIST_DELAY;
         let predates_gap = gaps.last().is_some_and(|gap| is_first_list(gap) && !gap.is_history_lost);
         let period_start = self.period().map(|_| now);
-        let mark = JobMark { known_since: Some(now), predates_gap, period_start, ..JobMark::default() };
+        let gap = gaps.last().filter(|gap| checked_until < gap.end && self.schedule.has_fixed_times());
+        let may_lack_timer_at = gap.and_then(|gap| self.schedule.next_after(gap.end));
+        let known = JobMark { may_lack_timer_at, ..JobMark::default() };
+        let mark = JobMark { known_since: Some(now), predates_gap, period_start, ..known };
         let Schedule::Once(time) = self.schedule else { return mark };
         // dkron gives a one-off job its time as `next` only if that is still ahead. A replay of the log resets it.
         let has_no_run = time <= now && self.job.results() == 0;
         match self.job.next {
-            Some(next) if next == time && !was_disabled => JobMark::default(),
+            Some(next) if next == time && !was_disabled => known,
             None if has_no_run && !self.may_have_been_due_before(time) => {
                 JobMark { never_runs: Some(NeverRuns::CreatedTooLate), ..mark }
             }

@@ -186,6 +186,7 @@ impl<'a> JobAudit<'a> {
                 .or(held_back),
             known_since,
             predates_gap: self.mark.predates_gap && known_since.is_some(),
+            may_lack_timer_at: self.mark.may_lack_timer_at.filter(|due| *due > checked_until),
             period_start,
             timer_ends_at: self
                 .mark

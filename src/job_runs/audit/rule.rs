@@ -235,6 +235,7 @@ impl Run<'_> {
             || start == Start::None && (self.was_never_sent() || is_unsent() || self.are_logs_complete());
         // dkron's `next` moves on with every attempt, so an older one means that it has ignored the job before.
         let is_ignored = trigger == Trigger::Schedule && job.next.is_some_and(|next| next < at);
+        let may_be_edited = !is_ignored && mark.may_lack_timer_at != Some(at);
         let may_be_stale = |failed: &Execution| at.duration_since(failed.started_at) >= STALE_AGE;
         Some(match (trigger, mark.doubt_at(at)) {
             _ if audit.restored_at.is_some_and(|time| at.duration_since(time) <= depends_on) => Doubt::Restored,
@@ -249,7 +250,7 @@ impl Run<'_> {
             _ if self.may_predate_job() && mark.known_since <= Some(at + EDIT_DISTANCE) => Doubt::JobWasNew,
             _ if self.may_predate_job() => Doubt::JobNotSeen,
             (_, Some(doubt @ (Doubt::DkronDisagrees | Doubt::Other))) if !self.was_attempted() => doubt,
-            _ if cause == Cause::Unknown && self.was_passed_over() && !is_ignored => Doubt::NotAttempted,
+            _ if cause == Cause::Unknown && self.was_passed_over() && may_be_edited => Doubt::NotAttempted,
             _ if cause == Cause::Unknown => Doubt::NoCause,
             _ if self.may_have_lost_execution(cause) && !is_disproved() => Doubt::HistoryErased,
             _ => return None,

@@ -21,6 +21,10 @@ pub struct JobMark {
     /// Whether the job was in the first list after a gap. It then existed during the gap, because creating a job needs a leader.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub predates_gap: bool,
+    /// The first due time of a job that was saved during a change of leader. dkron reads the jobs some seconds before it
+    /// starts its scheduler, and drops the timer of a job that is saved in between.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub may_lack_timer_at: Option<Timestamp>,
     /// When a period of an `@every` job began. The job is due at whole periods after it, so it only changes if the job
     /// starts at another time. It is stored because dkron's executions can be erased or lost.
     ///

@@ -177,6 +177,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         "findings::jobs::stuck",
         "findings::pods::",
         "idle::cpu",
+        "job_recovery::audit::saved_during_an_election",
         "job_recovery::benchmark",
         "jobs::survives_a_slow_log_replay",
         "neighbours::copy_of_production",

@@ -41,6 +41,20 @@ fn a_run_that_dkron_did_not_attempt_is_only_put_down_to_an_edit_once_and_if_the_
 }
 
 #[test]
+fn a_job_that_was_saved_during_a_change_of_leader_may_have_no_timer() {
+    for schedule in ["50 0 0 * * *".to_owned(), format!("@at {}", at(50))] {
+        let saved = Job { next: Some(at(50)), ..job(&schedule) };
+        let case = || Case { gaps: vec![gap(-20, 10)], ..Case::new(saved.clone(), []) }.logged("as", &[]);
+        let saved_after = |from| {
+            let mark = Case { from, until: 20, now: 23, change: Some(Change::New), ..case() }.check().mark;
+            Case { from: 20, mark, ..case() }
+        };
+        assert_eq!([saved_after(-25).result(), saved_after(11).result()], ["1 50-50 NoCause", "1 50-50 NotAttempted"]);
+        assert_eq!(saved_after(-25).check().mark, JobMark::default());
+    }
+}
+
+#[test]
 fn a_run_whose_execution_was_erased_has_started_if_a_log_or_a_result_shows_it() {
     let erased = |readable, lines| Case::new(attempted(), []).logged(readable, lines).result();
     assert_eq!(erased("as", &[(50, Sent), (50, Received)]), "");

@@ -43,7 +43,7 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 65] = [
+pub const SLOW: [(&str, Scenario); 66] = [
     ("sizing::small_outputs", sizing::small_outputs),
     ("sizing::medium_outputs", sizing::medium_outputs),
     ("sizing::large_outputs", sizing::large_outputs),
@@ -59,6 +59,7 @@ pub const SLOW: [(&str, Scenario); 65] = [
     ("job_recovery::audit::one_offs_saved_again", job_recovery::audit::one_offs_saved_again),
     ("job_recovery::audit::failed_notification", job_recovery::audit::failed_notification),
     ("job_recovery::audit::edited_without_a_node", job_recovery::audit::edited_without_a_node),
+    ("job_recovery::audit::saved_during_an_election", job_recovery::audit::saved_during_an_election),
     ("job_recovery::audit::lost_result", job_recovery::audit::lost_result),
     ("job_recovery::audit::created_before_a_power_loss", job_recovery::audit::created_before_a_power_loss),
     ("findings::faults::refused_label", findings::faults::refused_label),

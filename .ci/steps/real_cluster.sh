@@ -5,6 +5,7 @@ previous_release=2c341dd
 
 # Nothing runs beside these scenarios. They measure CPU time, use a whole processor, or drain nodes under tight limits.
 alone=(adoption::opts_in_a_stalled idle::cpu job_recovery::benchmark jobs::resumes_a_large_restore
+  comparison::history_rolled job_runs::rolling_restarts_with_a_history
   nodes::{drain,pool_replacement} production::survives_maintenance)
 
 step_real_cluster() {

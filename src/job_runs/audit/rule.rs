@@ -215,7 +215,7 @@ impl Run<'_> {
         let is_periodic = self.job.period().is_some() && self.due.trigger == Trigger::Schedule;
         if self.may_predate_job() && self.gap().is_none() {
             Some(Verdict::NotDue)
-        } else if cause != Cause::Unknown || self.was_attempted() {
+        } else if cause != Cause::Unknown || self.was_attempted() || mark.may_lack_timer_at == Some(self.due.at) {
             None
         } else if is_periodic && (self.was_passed_over() || job.next.is_some_and(|next| next <= self.due.at)) {
             Some(Verdict::Postponed)

@@ -42,16 +42,21 @@ fn a_run_that_dkron_did_not_attempt_is_only_put_down_to_an_edit_once_and_if_the_
 
 #[test]
 fn a_job_that_was_saved_during_a_change_of_leader_may_have_no_timer() {
-    for schedule in ["50 0 0 * * *".to_owned(), format!("@at {}", at(50))] {
-        let saved = Job { next: Some(at(50)), ..job(&schedule) };
+    let results = |saved: Job| {
         let case = || Case { gaps: vec![gap(-20, 10)], ..Case::new(saved.clone(), []) }.logged("as", &[]);
         let saved_after = |from| {
             let mark = Case { from, until: 20, now: 23, change: Some(Change::New), ..case() }.check().mark;
             Case { from: 20, mark, ..case() }
         };
-        assert_eq!([saved_after(-25).result(), saved_after(11).result()], ["1 50-50 NoCause", "1 50-50 NotAttempted"]);
-        assert_eq!(saved_after(-25).check().mark, JobMark::default());
+        assert_eq!(saved_after(-25).check().mark.may_lack_timer_at, None, "the due time has been decided");
+        [saved_after(-25).result(), saved_after(11).result()]
+    };
+    let starts_later = Job { starts_at: Some(at(50)), ..job("30,50 0 0 * * *") };
+    for saved in [at_50(), job(&format!("@at {}", at(50))), starts_later] {
+        assert_eq!(results(Job { next: Some(at(50)), ..saved }), ["1 50-50 NoCause", "1 50-50 NotAttempted"]);
     }
+    let moved_earlier = Job { next: Some(at(500)), ..at_50() };
+    assert_eq!(results(moved_earlier), ["1 50-50 DkronDisagrees", ""]);
 }
 
 #[test]

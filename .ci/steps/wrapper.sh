@@ -1,11 +1,24 @@
 # shellcheck shell=bash
 
+# The time limits of these scenarios are a few seconds, which leaves no room for other scenarios on the machine.
+timed_wrapper_scenarios=(first_start_ follower_restart_ kill_same_address)
+
 step_wrapper() {
   install_namespace_tools
-  # This scenario takes three minutes.
-  local selection=(--skip plain_stalled_set)
-  # Real dkron would otherwise run one scenario at a time.
-  [ -z "$ALL" ] || selection=(--test-threads 4 --skip start_styles)
-  check wrapper env ${ALL:+DKRON_HA_REPEAT=2} tests/e2e/wrapper_cluster/run "${selection[@]}" --skip job_runs_
-  [ -z "$ALL" ] || check start_styles tests/e2e/wrapper_cluster/run --full start_styles
+  if [ -n "$ALL" ]; then
+    run_every_wrapper_scenario
+  else
+    # `plain_stalled_set` takes three minutes.
+    check wrapper tests/e2e/wrapper_cluster/run --skip plain_stalled_set --skip job_runs_
+  fi
+}
+
+run_every_wrapper_scenario() {
+  local name run=(env DKRON_HA_REPEAT=2 tests/e2e/wrapper_cluster/run) others=(--skip start_styles --skip job_runs_)
+  for name in "${timed_wrapper_scenarios[@]}"; do
+    check "${name%_}" "${run[@]}" --test-threads 1 "$name"
+    others+=(--skip "$name")
+  done
+  check wrapper "${run[@]}" --test-threads 4 "${others[@]}"
+  check start_styles tests/e2e/wrapper_cluster/run --full start_styles
 }

@@ -2,14 +2,14 @@
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::audit::{CONNECT_TIMEOUT, Unfinished};
+use super::audit::Unfinished;
 use super::history::History;
-use super::logs::{Dispatch, Line, Logs};
+use super::logs::{Dispatch, Logs};
 use super::report::{Cause, Doubt, Miss, NodeHistory, Outcome, Trigger};
 use super::schedule::Schedule;
+use super::trace::{CONNECT_TIMEOUT, Tracer};
 use super::zones::Zones;
 use crate::common::config::options::parse_catch_up_seconds;
-use crate::common::protocol::run_log::LineKind;
 use crate::dkron::types::{Execution, Job};
 
 /// A job that its scheduler is going to start within this time is left to the scheduler.
@@ -129,7 +129,8 @@ impl CatchUp<'_> {
         let due = self.miss.last_due;
         let executions = &history.own;
         let dispatched = || self.dispatched.iter().filter(|execution| *execution.job_name == *job.name);
-        let logged = Logged::since(self.logs, &job.name, history, due, self.dispatch_limit, self.now);
+        let Self { logs, dispatch_limit, scheduler_start, now, .. } = *self;
+        let logged = Tracer { logs, dispatch_limit, scheduler_start, now }.since(&job.name, due, history);
         let started_at = first_start_since(executions.iter().chain(dispatched()), due)
             .or(history.erased_results(job).find(|end| *end >= due))
             .or(logged.received_at)
@@ -158,38 +159,6 @@ impl CatchUp<'_> {
         let is_being_sent = logged.dispatch == Some(Dispatch::InProgress);
         (is_being_sent || (job.forbids_overlap() && may_be_running) || !self.nodes.has_node_for(job))
             .then_some(Decision::Wait)
-    }
-}
-
-/// What the logs show of a job since some time.
-struct Logged {
-    received_at: Option<Timestamp>,
-    /// The latest dispatch.
-    sent_at: Option<Timestamp>,
-    dispatch: Option<Dispatch>,
-}
-
-impl Logged {
-    fn since(
-        logs: &Logs,
-        job: &str,
-        history: &History,
-        time: Timestamp,
-        dispatch_limit: SignedDuration,
-        now: Timestamp,
-    ) -> Self {
-        let lines = |kind| logs.about(job).iter().filter(move |line| line.kind == kind && line.at >= time);
-        let sent = lines(LineKind::Sent).next_back();
-        // dkron logs no failure for a run that it has recorded as refused.
-        let dispatch = |sent: &Line| {
-            let was_refused = history.has_refusal(sent.at - CONNECT_TIMEOUT..sent.at);
-            if was_refused { Dispatch::Failed } else { logs.dispatch(sent, sent.at + dispatch_limit, now) }
-        };
-        Self {
-            received_at: lines(LineKind::Received).next().map(|line| line.at),
-            sent_at: sent.map(|line| line.at),
-            dispatch: sent.map(dispatch),
-        }
     }
 }
 
@@ -225,14 +194,13 @@ pub enum Confirmation {
 
 impl Claim<'_> {
     pub fn confirm(&self) -> Confirmation {
-        let Self { at, answer, history, dispatch_limit, now, .. } = *self;
-        let logged = Logged::since(self.logs, self.name, history, at, dispatch_limit, now);
+        let Self { at, answer, history, logs, dispatch_limit, now, .. } = *self;
+        let logged = Tracer { logs, dispatch_limit, scheduler_start: None, now }.since(self.name, at, history);
         let has_result = self.job.is_some_and(|job| history.erased_results(job).any(|end| end >= at));
         let has_arrived = logged.received_at.is_some() || logged.dispatch == Some(Dispatch::Delivered);
         let has_run = has_result || (has_arrived && answer == Some(RunAnswer::Dispatched));
-        let was_refused = history.has_refusal(at..Timestamp::MAX);
         let has_failed = match answer {
-            Some(RunAnswer::Dispatched) => logged.dispatch == Some(Dispatch::Failed) || was_refused,
+            Some(RunAnswer::Dispatched) => logged.has_failed(),
             Some(RunAnswer::Refused) => logged.sent_at.is_none(),
             None => false,
         };

@@ -52,15 +52,15 @@ pub struct NodeLog {
     pub silent_since: Option<Timestamp>,
 }
 
-/// What has become of a run that a server has begun to send.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What has become of a run that a server has begun to send. The states in which it can have arrived sort first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dispatch {
     InProgress,
+    /// The server would have logged a failure by now.
+    Delivered,
     Failed,
     /// The server has exited, or its log ends, before it could have given up.
     Interrupted,
-    /// The server would have logged a failure by now.
-    Delivered,
 }
 
 impl NodeLog {

@@ -6,6 +6,7 @@
 //! | [`schedule`] | when a schedule is due | no |
 //! | [`zones`] | the time zones for that | no |
 //! | [`logs`] | what dkron has logged about runs, on every node | no |
+//! | [`trace`] | what those lines say about one run | no |
 //! | [`audit`] | the due times, and the rule that decides whether a run was missed | no |
 //! | [`history`] | a job's executions, and whether some were erased | no |
 //! | [`catch_up`] | whether to start a job for a missed run | no |
@@ -30,6 +31,7 @@ pub mod status;
 pub mod survey;
 #[cfg(test)]
 mod test_data;
+pub mod trace;
 pub mod zones;
 
 pub use jobs::Jobs;

@@ -101,6 +101,7 @@ const WITHOUT_IO: &[&str] = &[
     "job_runs::schedule",
     "job_runs::state",
     "job_runs::survey",
+    "job_runs::trace",
     "sidecar::leader::job_monitor::proof",
     "sidecar::leader::job_monitor::scan",
     "wrapper::command",

@@ -3,9 +3,7 @@
 use k8s_openapi::jiff::SignedDuration;
 
 use crate::common::protocol::diagnosis::DispatchRetries;
-
-/// dkron tries this long to connect to a node.
-pub const CONNECT_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
+use crate::job_runs::trace::CONNECT_TIMEOUT;
 
 /// The limit with dkron's default settings, by which it tries to reach an unresponsive node for 47 s.
 const DEFAULT_LIMIT: SignedDuration = SignedDuration::from_secs(55);

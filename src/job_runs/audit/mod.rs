@@ -12,16 +12,23 @@
 //! | `starts` | Which executions and log lines belong to a due time? |
 //! | `overlap` | Which other runs were in its way? |
 //! | `dispatch_limit` | How long does dkron try to reach a node? |
-//! | `rule` | Was the run missed? Only this module judges. |
+//! | `gather`, `evidence` | What is known about one due time? |
+//! | `rule` | Was the run missed? Only this module can allow a catch-up. |
+//! | `wait` | Is it too early to say? |
+//! | `explain` | Which cause and which doubt does the user read? |
 
 mod changes;
 mod dispatch_limit;
 mod due;
+mod evidence;
+mod explain;
+mod gather;
 mod overlap;
 mod rule;
 mod starts;
 #[cfg(test)]
 mod tests;
+mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -29,16 +36,17 @@ use std::ops::Range;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 pub use changes::Previous;
-pub use dispatch_limit::{CONNECT_TIMEOUT, dispatch_limit};
+pub use dispatch_limit::dispatch_limit;
 
 use super::Jobs;
 use super::history::History;
 use super::logs::Logs;
-use super::report::{DISPATCH_DELAY, Gap, HeldBack, JobMark, JobStamp, Miss, NodeHistory, Trigger};
+use super::report::{Cause, DISPATCH_DELAY, Gap, HeldBack, JobMark, JobStamp, Miss, NodeHistory, Trigger};
 use super::schedule::Schedule;
 use crate::dkron::types::{Execution, Job};
 use due::Due;
-use rule::{Run, Verdict};
+use explain::Explanation;
+use rule::Verdict;
 
 /// What one round of the audit knows about the cluster.
 #[derive(Clone, Copy)]
@@ -149,35 +157,51 @@ impl<'a> JobAudit<'a> {
         let mut postponed = None;
         let mut held_back = None;
         for (index, due) in due_times.iter().enumerate() {
-            let span = self.span_of(due, &due_times[index + 1..]);
-            let lines = &lines[lines.partition_point(|line| line.at < span.start)..];
-            let lines = &lines[..lines.partition_point(|line| line.at < span.end)];
-            let obstacle = history.and_then(|history| self.find_obstacle(due, history));
-            let miss = |cause| Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, cause) };
-            match rule::judge(&Run { job: self, due, history, span, lines, obstacle }) {
-                verdict if undecided.is_some() => hold_back(&mut held_back, due, verdict),
-                Verdict::Undecided => {
+            let evidence = self.gather(due, self.span_of(due, &due_times[index + 1..]), &lines, history);
+            let miss =
+                || Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, explain::find_cause(&evidence)) };
+            let miss = match rule::judge(&evidence) {
+                Verdict::Started | Verdict::NotDue => continue,
+                _ if wait::is_too_early(&evidence) => {
                     // The job list shows only the latest result, so earlier runs may have been due as well.
                     let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
-                    undecided = Some(if is_exact { due.at } else { self.checked_until() });
+                    undecided.get_or_insert(if is_exact { due.at } else { self.checked_until() });
+                    continue;
                 }
-                Verdict::Started | Verdict::NotDue => {}
-                Verdict::Postponed => postponed = Some(due.at),
-                Verdict::Unknown(cause, doubt) => {
-                    self.add(&mut misses, due, Miss { outcome: doubt.into(), ..miss(cause) });
+                Verdict::Missed => {
+                    Miss { stamp: (!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job)), ..miss() }
                 }
-                Verdict::Missed(cause) => {
-                    let stamp = (!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job));
-                    self.add(&mut misses, due, Miss { stamp, ..miss(cause) });
-                }
+                Verdict::Unknown => match explain::explain(&evidence) {
+                    Some(Explanation::Doubt(doubt)) => Miss { outcome: doubt.into(), ..miss() },
+                    Some(Explanation::Postponed) if undecided.is_none() => {
+                        postponed = Some(due.at);
+                        continue;
+                    }
+                    _ => continue,
+                },
+            };
+            if undecided.is_some() {
+                hold_back(&mut held_back, &miss);
+            } else {
+                self.add(&mut misses, due, miss);
             }
         }
+        let mark = self.next_mark(history, undecided, held_back);
+        Finding { mark: JobMark { never_runs: self.find_never_runs(postponed), ..mark }, misses }
+    }
 
+    /// Moves the mark to the end of this round, or to just before the first undecided due time.
+    fn next_mark(
+        &self,
+        history: Option<&History>,
+        undecided: Option<Timestamp>,
+        held_back: Option<HeldBack>,
+    ) -> JobMark {
         let behind = undecided.map(|due| self.checked_until().max(due - SignedDuration::from_nanos(1)));
         let checked_until = behind.unwrap_or(self.audit.until);
         let known_since = self.mark.known_since.filter(|since| *since > checked_until);
         let period_start = self.period().map(|period| self.marked_period_start(period, history, checked_until));
-        let mark = JobMark {
+        JobMark {
             checked_until: behind,
             held_back: self
                 .mark
@@ -195,9 +219,8 @@ impl<'a> JobAudit<'a> {
                 .or(self.earlier_timer(period_start)),
             before_gap: self.mark.before_gap.filter(|result| behind.is_some_and(|time| time < result.gap_end)),
             doubt: self.mark.doubt.filter(|doubt| doubt.until > checked_until),
-            never_runs: self.find_never_runs(postponed),
-        };
-        Finding { mark, misses }
+            never_runs: None,
+        }
     }
 
     /// Keeps the mark's time for as long as the job starts at whole periods after it, so that its runs cause no write.
@@ -261,10 +284,12 @@ impl<'a> JobAudit<'a> {
 }
 
 /// Counts a run that a fault has hit, and whose report waits for the verdict on an earlier run.
-fn hold_back(held_back: &mut Option<HeldBack>, due: &Due<'_>, verdict: Verdict) {
-    let Some(cause) = verdict.fault() else { return };
-    let Due { at, trigger, .. } = *due;
+fn hold_back(held_back: &mut Option<HeldBack>, miss: &Miss) {
+    let Miss { first_due: at, trigger, cause, .. } = *miss;
+    if cause == Cause::Unknown || miss.outcome.follows_an_edit() {
+        return;
+    }
     let held = held_back.get_or_insert(HeldBack { runs: 0, missed: 0, first_due: at, last_due: at, trigger, cause });
     (held.runs, held.last_due) = (held.runs + 1, at);
-    held.missed += usize::from(verdict == Verdict::Missed(cause));
+    held.missed += usize::from(!miss.is_unknown());
 }

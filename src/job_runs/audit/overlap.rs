@@ -3,6 +3,7 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::due::Due;
+use super::evidence::Obstacle;
 use super::starts::MAX_AMBIGUITY;
 use super::{Audit, JobAudit};
 use crate::dkron::types::{Execution, Job};
@@ -14,15 +15,6 @@ const STORE_DELAY: SignedDuration = SignedDuration::from_millis(500);
 
 /// An execution is closed at most this long after it was last reported as unfinished.
 const CLOSING_DELAY: SignedDuration = SignedDuration::from_secs(15);
-
-/// What kept a `forbid` job from starting.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Obstacle {
-    RunInProgress,
-    LostResult,
-    /// The previous run has no result, and it is not known yet whether it is still active.
-    Unexamined,
-}
 
 impl JobAudit<'_> {
     /// Looks at the runs that were dispatched before `due`, if the job forbids overlapping runs.

@@ -1,0 +1,145 @@
+//! The facts about one due time. They are plain values, and all that `rule`, `wait` and `explain` get to see.
+//!
+//! The default of each field is what holds if nothing has been observed.
+
+#![expect(clippy::struct_excessive_bools, reason = "these are independent observations")]
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::job_runs::report::Doubt;
+use crate::job_runs::trace::Trace;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Evidence {
+    pub start: StartSign,
+    pub job: JobFacts,
+    pub scheduler: SchedulerFacts,
+    /// What the log lines about the run say.
+    pub trace: Trace,
+    pub coverage: Coverage,
+    pub executions: ExecutionFacts,
+    pub obstacle: Option<Obstacle>,
+    pub times: Times,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum StartSign {
+    #[default]
+    None,
+    /// A node has received the run, but it starts no command if its connection to the leader has just broken.
+    Possible,
+    Certain,
+}
+
+/// What stood in the way of a `forbid` job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    RunInProgress,
+    LostResult,
+    /// The previous run has no result, and it is not known yet whether it is still active.
+    Unexamined,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct JobFacts {
+    pub forbids_overlap: bool,
+    /// The due time is the end of an `@every` period.
+    pub is_periodic: bool,
+    /// How long after the due time the job was first seen, if it may have been created or enabled in between.
+    pub first_seen_after: Option<SignedDuration>,
+    /// The job may be newer than the due time, and is due again soon, is a child, or was created too late for good.
+    pub is_too_new: bool,
+    /// Why dkron may not have considered the job due.
+    pub disagreement: Option<Doubt>,
+    /// See [`crate::job_runs::report::JobMark::may_lack_timer_at`].
+    pub may_lack_timer: bool,
+    /// The job's field `next`, if the due time comes from its schedule.
+    pub next: Option<Timestamp>,
+    /// The run is the retry of an attempt that dkron may only have closed because of its age.
+    pub may_follow_stale_attempt: bool,
+    /// The cluster's records come from a backup, and would not show this run.
+    pub is_restored: bool,
+}
+
+/// What happened to the scheduler that was in charge of the run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SchedulerFacts {
+    /// The due time lies between the last sighting of one scheduler and the first sighting of the next.
+    pub is_in_gap: bool,
+    /// The due time lies in the part of that gap in which no scheduler was running.
+    pub was_absent: bool,
+    pub was_stop_seen: bool,
+    /// Another scheduler has started since. A run waits in the leader's memory, so the new one knows nothing of it.
+    pub was_replaced: bool,
+    /// A new leader had restarted the period of this `@every` job, so its timer ended later.
+    pub has_later_timer: bool,
+    /// dkron skipped some `forbid` job at that time, because a server did not answer.
+    pub left_overlap_unchecked: bool,
+    /// The node of the failed attempt was gone, and dkron sends a retry to no other.
+    pub lost_retry_node: bool,
+    /// dkron logged a failure after the parent's end, which makes it drop the remaining children.
+    pub failed_after_parent: bool,
+    /// The parent's run is still in `/v1/busy`.
+    pub is_busy_with_parent: bool,
+    /// dkron is still sending the run, or has yet to reach it.
+    pub may_still_send: bool,
+}
+
+/// Which logs are complete for the time of the run. Only in those does the absence of a line mean anything.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Coverage {
+    /// This leader was in charge of the run, and would have logged any attempt.
+    pub leader: bool,
+    /// Every server that can have sent the run would have logged that.
+    pub senders: bool,
+    /// Every node that can have received the run would have logged that.
+    pub receivers: bool,
+    /// The wrapper of such a node has not answered yet.
+    pub has_silent_node: bool,
+    /// The latest time at which one of those wrappers stopped answering.
+    pub silent_since: Option<Timestamp>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ExecutionFacts {
+    /// The executions have been read, or the job list shows that there is none for a run that was never sent.
+    pub are_known: bool,
+    pub are_read: bool,
+    /// The disks were lost or restored after the due time.
+    pub were_lost: bool,
+    /// An execution from before the due time still exists, so none has been erased since.
+    pub reach_back: bool,
+    /// The job has had a result that can be this run's, and whose execution is gone.
+    pub has_erased_result: bool,
+    /// That result is from the scheduler that was in charge of the run.
+    pub is_result_before_gap: bool,
+    /// The job looks as it would if the run had started, and its execution had been erased.
+    pub may_be_erased: bool,
+    pub may_be_recreated: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Times {
+    pub due: Timestamp,
+    pub now: Timestamp,
+    /// When the job list was read.
+    pub listed_at: Timestamp,
+    pub scheduler_start: Option<Timestamp>,
+    /// Since when the job's executions have been needed.
+    pub unread_since: Timestamp,
+    /// By when the running scheduler would have made its attempt if it had no other job. `None` if it has made one.
+    pub attempt_expected_by: Option<Timestamp>,
+    pub job_count: usize,
+    pub dispatch_limit: SignedDuration,
+}
+
+impl Evidence {
+    pub fn was_attempted(&self) -> bool {
+        self.start != StartSign::None || self.trace.shows_attempt()
+    }
+
+    /// Whether the leader's complete log shows no attempt.
+    pub fn was_passed_over(&self) -> bool {
+        self.coverage.leader && !self.was_attempted()
+    }
+}

@@ -1,0 +1,265 @@
+//! Collects the [`Evidence`] about one due time from the job list, the executions, the logs and the stored report. It
+//! draws no conclusion, but a wrong fact can start a job.
+
+use std::ops::Range;
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::due::{Due, Start};
+use super::evidence::{Coverage, Evidence, ExecutionFacts, JobFacts, SchedulerFacts, StartSign, Times};
+use super::{Audit, JobAudit};
+use crate::common::protocol::run_log::LineKind;
+use crate::dkron::types::Execution;
+use crate::job_runs::history::History;
+use crate::job_runs::logs::{Dispatch, Line};
+use crate::job_runs::report::{DISPATCH_DELAY, Doubt, Gap, NeverRuns, Stay, Trigger};
+use crate::job_runs::trace::{CONNECT_TIMEOUT, Trace, Tracer};
+
+/// If a new job is due again within this time, a due time before it was first seen is not worth an entry.
+const FREQUENT_PERIOD: SignedDuration = SignedDuration::from_mins(10);
+
+/// At a change of leader, dkron 4.1 records an unfinished execution of this age as failed, and starts no retry.
+const STALE_AGE: SignedDuration = SignedDuration::from_hours(4);
+
+/// How long Serf may go on listing a dead node as alive.
+const FAILURE_DETECTION: SignedDuration = SignedDuration::from_secs(30);
+
+/// One due time, and the sources that can say something about it.
+struct Sources<'a> {
+    audit: &'a Audit<'a>,
+    job: &'a JobAudit<'a>,
+    due: &'a Due<'a>,
+    /// `None` if the executions have not been read.
+    history: Option<&'a History>,
+    trace: Trace,
+    /// See [`JobAudit::turn_of`].
+    turn: Timestamp,
+}
+
+impl JobAudit<'_> {
+    /// `lines` are those about the job that belong to no execution. The ones within `span` count for this due time.
+    pub(super) fn gather(
+        &self,
+        due: &Due<'_>,
+        span: Range<Timestamp>,
+        lines: &[&Line],
+        history: Option<&History>,
+    ) -> Evidence {
+        if due.start == Start::Recorded {
+            return Evidence { start: StartSign::Certain, ..Evidence::default() };
+        }
+        let Audit { logs, dispatch_limit, jobs, .. } = *self.audit;
+        let later = lines[lines.partition_point(|line| line.at < span.start)..].iter().copied();
+        // dkron never skips a retry, so such a line is about the next scheduled run.
+        let is_relevant = |line: &&Line| due.trigger != Trigger::Retry || line.kind != LineKind::Skipped;
+        let lines: Vec<_> = later.take_while(|line| line.at < span.end).filter(is_relevant).collect();
+        let tracer = Tracer { logs, dispatch_limit, scheduler_start: self.scheduler_start(), now: jobs.read_at };
+        let trace = tracer.trace(&lines, span, history);
+        let sources = Sources { audit: self.audit, job: self, due, history, trace, turn: self.turn_of(due) };
+        let executions = sources.executions();
+        Evidence {
+            start: sources.start(executions),
+            job: sources.job_facts(),
+            scheduler: sources.scheduler(),
+            trace,
+            coverage: sources.coverage(),
+            executions,
+            obstacle: history.and_then(|history| self.find_obstacle(due, history)),
+            times: sources.times(),
+        }
+    }
+}
+
+/// One method for each part of the evidence.
+impl Sources<'_> {
+    fn start(&self, executions: ExecutionFacts) -> StartSign {
+        let Start::Received(at) = self.due.start else { return StartSign::None };
+        let may_be_cut_off = self.trace.was_refused || self.next_gap().is_some_and(|gap| gap.start < at);
+        if may_be_cut_off && !executions.has_erased_result { StartSign::Possible } else { StartSign::Certain }
+    }
+
+    fn job_facts(&self) -> JobFacts {
+        let JobAudit { job, mark, schedule, .. } = self.job;
+        let Due { at, trigger, after, .. } = *self.due;
+        let period = self.job.period().filter(|_| self.is_scheduled());
+        // No job can be created or enabled without a leader.
+        let has_existed =
+            trigger == Trigger::Retry || self.was_attempted() || (mark.predates_gap && self.had_no_scheduler());
+        let first_seen = mark.known_since.filter(|since| at <= *since && !has_existed);
+        let is_frequent = || schedule.next_after(at).is_some_and(|next| next < at + FREQUENT_PERIOD);
+        let is_too_late = mark.never_runs == Some(NeverRuns::CreatedTooLate);
+        let is_stale = |failed: &Execution| at.duration_since(failed.started_at) >= STALE_AGE;
+        let is_disagreement = |doubt: &Doubt| matches!(doubt, Doubt::DkronDisagrees | Doubt::Other);
+        JobFacts {
+            forbids_overlap: job.forbids_overlap(),
+            is_periodic: period.is_some(),
+            first_seen_after: first_seen.map(|since| since.duration_since(at)),
+            is_too_new: first_seen.is_some() && (trigger == Trigger::Parent || is_too_late || is_frequent()),
+            disagreement: mark.doubt_at(at).filter(|doubt| is_disagreement(doubt) && !self.was_attempted()),
+            may_lack_timer: mark.may_lack_timer_at == Some(at),
+            next: job.next.filter(|_| self.is_scheduled()),
+            may_follow_stale_attempt: trigger == Trigger::Retry && after.is_some_and(is_stale),
+            // An `@every` job is due because of the start before it, which may be a forgotten one.
+            is_restored: self
+                .audit
+                .restored_at
+                .is_some_and(|time| at.duration_since(time) <= period.unwrap_or_default()),
+        }
+    }
+
+    fn scheduler(&self) -> SchedulerFacts {
+        let Audit { logs, nodes, dispatch_limit, .. } = *self.audit;
+        let Due { at, trigger, after, .. } = *self.due;
+        let is_soon_after = |line: &Line| (at..at + dispatch_limit).contains(&line.at);
+        let has_lost_node = |failed: &Execution| nodes.was_without(&failed.node_name, self.turn);
+        let is_failure = |line: &Line| line.kind == LineKind::Failed && line.at >= self.due.earliest_dispatch();
+        let has_failed = |parent: &Execution| logs.about(&parent.job_name).iter().any(is_failure);
+        SchedulerFacts {
+            is_in_gap: self.gap().is_some(),
+            was_absent: self.had_no_scheduler(),
+            was_stop_seen: self.gap().is_some_and(|gap| gap.was_stop_seen),
+            was_replaced: self.next_gap().is_some(),
+            has_later_timer: self.restarted_timer().is_some(),
+            left_overlap_unchecked: self.job.job.forbids_overlap()
+                && trigger != Trigger::Retry
+                && logs.unnamed(LineKind::OverlapUnchecked).any(is_soon_after),
+            lost_retry_node: trigger == Trigger::Retry && after.is_some_and(has_lost_node),
+            failed_after_parent: trigger == Trigger::Parent && after.is_some_and(has_failed),
+            is_busy_with_parent: trigger == Trigger::Parent && self.job.is_in_progress(self.due),
+            may_still_send: self.trace.dispatch == Some(Dispatch::InProgress)
+                || (trigger == Trigger::Parent && self.job.is_waiting_for_relatives(self.due))
+                // The job list is part of the evidence, so it has to be newer than any start too.
+                || Some(self.audit.jobs.read_at) < self.last_chance(),
+        }
+    }
+
+    fn coverage(&self) -> Coverage {
+        let Audit { logs, nodes, .. } = *self.audit;
+        let (from, to) = (self.due.earliest_dispatch(), self.last_arrival());
+        let receivers = || nodes.stays_between(self.job.job, self.due.at, to);
+        let is_complete = |stay: &Stay| {
+            logs.node(&stay.node).is_some_and(|log| log.covers(LineKind::Received, from.max(stay.first_seen), to))
+        };
+        let silent = || {
+            let logs = receivers().map(|stay| logs.node(&stay.node));
+            logs.filter(|log| !log.is_some_and(|log| log.is_absent || log.reaches(to)))
+        };
+        Coverage {
+            leader: self.leader_would_have_logged(LineKind::SchedulerStarting),
+            senders: self.leader_would_have_logged(LineKind::Sent),
+            receivers: nodes.knows(self.due.at) && receivers().all(is_complete),
+            has_silent_node: silent().next().is_some(),
+            silent_since: silent().filter_map(|log| log?.silent_since).max(),
+        }
+    }
+
+    fn executions(&self) -> ExecutionFacts {
+        let JobAudit { job, mark, .. } = self.job;
+        let at = self.due.at;
+        // A result under a later scheduler says nothing about this run.
+        let before_gap = mark.before_gap.filter(|result| self.next_gap().is_some_and(|gap| gap.end == result.gap_end));
+        let has_erased_result = before_gap.map_or(job.last_result(), |result| result.ended_at) > Some(at)
+            && self.history.is_none_or(|history| history.is_erased_since(at, job));
+        let reach_back = self.history.is_some_and(|history| history.reaches_back_to(at));
+        let was_cleared = job.results() > 0 && job.last_result().is_none() && !reach_back;
+        let mut receivers = self.audit.nodes.stays_between(job, at, self.last_arrival());
+        let has_lost_node = receivers.any(|stay| stay.has_failed_by(at + FAILURE_DETECTION));
+        let was_unhindered = self.is_scheduled() && self.gap().is_none() && !has_lost_node;
+        ExecutionFacts {
+            are_known: self.history.is_some() || (self.was_never_sent() && self.job.is_silent_since(at)),
+            are_read: self.history.is_some(),
+            were_lost: self.audit.gaps.iter().any(|gap| gap.is_history_lost && at <= gap.stopped_by),
+            reach_back,
+            has_erased_result,
+            is_result_before_gap: before_gap.is_some(),
+            may_be_erased: has_erased_result || was_cleared || mark.doubt_at(at) == Some(Doubt::HistoryErased),
+            may_be_recreated: !reach_back && (job.ephemeral || was_unhindered),
+        }
+    }
+
+    fn times(&self) -> Times {
+        let Audit { now, jobs, dispatch_limit, .. } = *self.audit;
+        let scheduler_start = self.job.scheduler_start();
+        let is_queued =
+            !self.trace.shows_attempt() && self.restarted_timer().is_none() && scheduler_start < Some(self.turn);
+        Times {
+            due: self.due.at,
+            now,
+            listed_at: jobs.read_at,
+            scheduler_start,
+            unread_since: if self.is_scheduled() { self.due.at } else { self.job.checked_until() },
+            attempt_expected_by: self.last_chance().filter(|_| is_queued),
+            job_count: jobs.all().len(),
+            dispatch_limit,
+        }
+    }
+}
+
+/// What several parts have in common.
+impl Sources<'_> {
+    fn is_scheduled(&self) -> bool {
+        self.due.trigger == Trigger::Schedule
+    }
+
+    fn was_attempted(&self) -> bool {
+        self.due.start != Start::None || self.trace.shows_attempt()
+    }
+
+    fn was_never_sent(&self) -> bool {
+        self.trace.sent_at.is_none() && (self.trace.was_dropped() || self.had_no_scheduler())
+    }
+
+    /// The gap that contains the due time, or else the first one after it.
+    fn next_gap(&self) -> Option<&Gap> {
+        self.audit.gaps.iter().find(|gap| self.due.at <= gap.end)
+    }
+
+    fn gap(&self) -> Option<&Gap> {
+        self.next_gap().filter(|gap| gap.contains(self.due.at))
+    }
+
+    fn had_no_scheduler(&self) -> bool {
+        self.is_scheduled() && self.gap().is_some_and(|gap| gap.was_idle_at(self.due.at))
+    }
+
+    /// When a new scheduler first starts an `@every` job, if that is after this due time.
+    fn restarted_timer(&self) -> Option<Timestamp> {
+        let gap = self.audit.gaps.iter().rfind(|gap| self.is_scheduled() && gap.end < self.due.at)?;
+        let timer = gap.idle_at.unwrap_or(gap.end).checked_add(self.job.period()?).ok()?;
+        (timer > self.due.at).then_some(timer)
+    }
+
+    /// Until when dkron's own timeouts allow it to start the run. `None` if it has no reason to.
+    fn last_chance(&self) -> Option<Timestamp> {
+        let limit = self.audit.dispatch_limit;
+        if self.trace.shows_attempt() || self.had_no_scheduler() {
+            // A failure can be that of an earlier run of the job, so it does not end the dispatch.
+            self.trace.sent_at.filter(|_| self.trace.has_failed()).map(|time| time + limit)
+        } else if let Some(timer) = self.restarted_timer() {
+            // If the restarted period ends soon, that run counts as a late one.
+            (timer < self.turn + limit).then(|| timer + limit)
+        } else if Some(self.turn) <= self.job.scheduler_start() {
+            // Before it sends the run of a `forbid` job, a scheduler may be waiting for a dead server.
+            Some(self.turn + CONNECT_TIMEOUT + DISPATCH_DELAY)
+        } else {
+            // Only a write to Raft comes before the line about a scheduled run, unless the job forbids overlapping runs.
+            let is_prompt = self.is_scheduled() && !self.job.job.forbids_overlap() && !self.was_attempted();
+            let is_logged = self.leader_would_have_logged(LineKind::SchedulerStarting);
+            Some(self.turn + if is_prompt && is_logged { CONNECT_TIMEOUT } else { limit })
+        }
+    }
+
+    /// Until when a node can have received the run.
+    fn last_arrival(&self) -> Timestamp {
+        let sent = self.trace.sent_at.into_iter().fold(self.turn, Timestamp::max);
+        self.audit.jobs.read_at.min(sent + self.audit.dispatch_limit)
+    }
+
+    /// Whether this leader was in charge of the run, and its log is complete and known to have lines of this kind.
+    fn leader_would_have_logged(&self, kind: LineKind) -> bool {
+        let logs = self.audit.logs;
+        let began_at = self.due.after.map_or(self.due.at, Execution::dispatched_at);
+        let log = logs.node(&logs.leader).filter(|_| self.job.scheduler_start() < Some(began_at));
+        log.is_some_and(|log| log.covers(kind, self.due.at, self.last_arrival()))
+    }
+}

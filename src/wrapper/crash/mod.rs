@@ -4,7 +4,7 @@ mod memory;
 
 use std::cell::{Cell, RefCell};
 use std::fs::{self, OpenOptions};
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -47,10 +47,8 @@ impl CrashWatch {
     pub fn new(run_dir: &Path, output: Arc<Output>, is_injected: bool) -> Self {
         let marker = run_dir.join(MARKER_FILE);
         let has_failed = fs::remove_file(&marker).is_ok().into();
-        // dkron logs in another format on a terminal, so a pipe would change what the user sees.
-        let relays_always = is_injected && !io::stderr().is_terminal();
         let memory_kills = memory::count_kills().into();
-        Self { marker, has_failed, relays_always, output, relay: RefCell::default(), memory_kills }
+        Self { marker, has_failed, relays_always: is_injected, output, relay: RefCell::default(), memory_kills }
     }
 
     /// Returns the output streams for a child that is about to be started, unless it should inherit the wrapper's.

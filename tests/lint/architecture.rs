@@ -113,6 +113,7 @@ const WITHOUT_IO: &[&str] = &[
     "wrapper::invocation",
     "wrapper::output::error_line",
     "wrapper::output::log_line",
+    "wrapper::output::origin",
 ];
 
 const IO: &[&str] = &[

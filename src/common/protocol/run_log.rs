@@ -26,7 +26,7 @@ pub struct RunLog {
     pub until: i64,
     /// When dkron last began to start its scheduler.
     pub scheduler_started_at: Option<i64>,
-    /// The kinds of lines that the wrapper has ever recognized. The absence of any other kind proves nothing.
+    /// The kinds of lines that the wrapper has ever recognized.
     pub recognized: Vec<LineKind>,
     pub lines: Vec<LogLine>,
 }
@@ -48,6 +48,10 @@ pub enum LineKind {
     Sent,
     /// A dispatch has ended with an error. That includes an error after the run, such as a failed notification.
     Failed,
+    /// This server could not connect to a run's node, and will try again.
+    Redialing,
+    /// This server could not connect to a run's node, and has given up. `Failed` follows.
+    Unreachable,
     /// No live node had the job's tags, so nothing was sent.
     NoNode,
     /// Raft did not commit the job's next run time, so nothing was sent.
@@ -57,6 +61,11 @@ pub enum LineKind {
     /// A `forbid` job was skipped because a server did not list its runs. dkron does not say which job.
     OverlapUnchecked,
     SchedulerStarting,
+    /// dkron has started, and its lines of the level `info` reach the wrapper.
+    Started,
+    /// The line shows no start, but the log can no longer prove that there was none. Either dkron repeats a dispatch that
+    /// had reached its node, or a `Received` or `Sent` is old or mixed with other output, as when a job prints a copy.
+    Doubtful,
     /// dkron has exited, or the container has just started. No earlier dispatch is in progress.
     Exited,
     #[serde(other)]

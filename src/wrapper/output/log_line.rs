@@ -1,11 +1,15 @@
 //! Parses dkron's log lines, which have the form `time="…" level=info msg="…" key=value`. Does no I/O.
 
+use crate::common::hash::fnv1a;
 use crate::common::protocol::run_log::{LineKind, NO_JOB, job_key};
 
 pub const LINE_START: &str = "time=\"";
 
 /// The flag that makes dkron log every line about runs.
 pub const RECORDED_LEVEL_FLAG: &str = "--log-level=info";
+
+/// The most failed connections that can wait for the line that names their job.
+const MAX_FAILED_DIALS: usize = 1000;
 
 /// The levels that a user who has chosen `level` does not want to see, although the wrapper needs them.
 pub fn hidden_levels(level: Option<&str>) -> &'static [&'static str] {
@@ -49,13 +53,52 @@ pub struct RunLine {
 }
 
 /// Recognizes the lines about job runs of dkron 3.2 to 4.1.
-pub fn find_run_line(line: &str) -> Option<RunLine> {
+#[derive(Debug, Default)]
+pub struct RunLineReader {
+    /// The hashed addresses to which dkron could not connect. Only its next line about an address names the job.
+    failed_dials: Vec<u64>,
+}
+
+impl RunLineReader {
+    pub fn read(&mut self, line: &str) -> impl Iterator<Item = RunLine> + use<> {
+        self.find_failed_dial(line).into_iter().chain(find_run_line(line))
+    }
+
+    fn find_failed_dial(&mut self, line: &str) -> Option<RunLine> {
+        let hash_of = |key| field(line, key).map(|address| fnv1a(address.as_bytes()));
+        let found = match field(line, "msg")? {
+            "grpc: error dialing." if field(line, "method") == Some("AgentRun") => {
+                self.failed_dials.truncate(MAX_FAILED_DIALS - 1);
+                self.failed_dials.extend(hash_of("server_addr"));
+                return None;
+            }
+            "grpc: Retrying AgentRun after failure" => {
+                RunLine { kind: LineKind::Redialing, job: job_key(field(line, "job")?) }
+            }
+            "agent: Error calling AgentRun" => {
+                RunLine { kind: LineKind::Unreachable, job: job_key(field(line, "job_name")?) }
+            }
+            _ => return None,
+        };
+        let address = hash_of("node")?;
+        let Some(index) = self.failed_dials.iter().position(|failed| *failed == address) else {
+            // The attempt that dkron repeats has reached the node.
+            return (found.kind == LineKind::Redialing).then_some(RunLine { kind: LineKind::Doubtful, ..found });
+        };
+        self.failed_dials.swap_remove(index);
+        Some(found)
+    }
+}
+
+/// Recognizes a line whose meaning does not depend on an earlier one.
+pub(super) fn find_run_line(line: &str) -> Option<RunLine> {
     let about = |kind, job: &str| Some(RunLine { kind, job: job_key(job) });
     let unnamed = |kind| Some(RunLine { kind, job: NO_JOB });
     match field(line, "msg")? {
         "grpc_agent: Starting job" => about(LineKind::Received, field(line, "job")?),
         "agent: Calling AgentRun" => about(LineKind::Sent, field(line, "job_name")?),
         "agent: Error calling AgentRun" => about(LineKind::Failed, field(line, "job_name")?),
+        "agent: Dkron agent starting" => unnamed(LineKind::Started),
         "agent: Starting scheduler" => unnamed(LineKind::SchedulerStarting),
         "job: Error running job" => {
             let error = field(line, "error")?;
@@ -82,6 +125,23 @@ mod tests {
         assert_eq!(find(r#"msg="grpc_agent: Starting job" error="a \" job=b" job="bücher" node=a"#), received);
         assert_eq!(find(r#"msg=failed error="\" msg=\"grpc_agent: Starting job\" job=a""#), None);
         assert_eq!(find_run_line(r#"msg="grpc_agent: Starting job" job=a"#), None);
+    }
+
+    #[test]
+    fn a_failure_is_only_put_down_to_the_connection_if_dkron_could_not_dial_that_node() {
+        let kinds_after = |method: &str, address: &str| {
+            let dial = format!(r#"time="noon" msg="grpc: error dialing." method={method} server_addr="{address}""#);
+            let failure = r#"time="noon" msg="agent: Error calling AgentRun" job_name=bill node="a:1""#;
+            let mut reader = RunLineReader::default();
+            [&dial, failure, failure]
+                .into_iter()
+                .flat_map(|line| reader.read(line))
+                .map(|line| line.kind)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(kinds_after("AgentRun", "a:1"), [LineKind::Unreachable, LineKind::Failed, LineKind::Failed]);
+        assert_eq!(kinds_after("AgentRun", "b:1"), [LineKind::Failed; 2]);
+        assert_eq!(kinds_after("SetExecution", "a:1"), [LineKind::Failed; 2]);
     }
 
     #[test]

@@ -1,14 +1,17 @@
 //! Copies dkron's output to the wrapper's, records the lines about job runs, and looks for the reason of its exit.
 //!
-//! There is no queue. If the container's log is read slowly, dkron waits as it would without the wrapper.
+//! There is no queue. If the container's log is read slowly, dkron has to wait, even with a line that is hidden.
 
 use std::io::{self, ErrorKind, PipeReader, Read as _, Write};
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use time::OffsetDateTime;
+
 use super::error_line::find_error;
-use super::log_line::{LINE_START, field, find_run_line};
+use super::log_line::{LINE_START, RunLineReader, field};
+use super::origin::{Origin, StreamName};
 use super::recorder::RunRecorder;
 use crate::wrapper::dkron::storage_error::StorageErrorFinder;
 use crate::wrapper::process::child::Streams;
@@ -56,13 +59,18 @@ impl OutputRelay {
     /// A pipe or thread cannot be created.
     pub fn start(output: &Arc<Output>) -> io::Result<(Self, Streams)> {
         let errors = Arc::default();
-        let relay_to = |target: Box<dyn Write + Send>| {
+        let logger = Arc::new(OnceLock::new());
+        let relay_to = |name, target: Box<dyn Write + Send>| {
             let (reader, writer) = io::pipe()?;
-            let (output, errors) = (Arc::clone(output), Arc::clone(&errors));
-            let relay = move || Stream::new(target, &output, &errors).relay(reader);
+            let (output, errors, logger) = (Arc::clone(output), Arc::clone(&errors), Arc::clone(&logger));
+            let now = OffsetDateTime::now_utc();
+            let relay = move || Stream::new(target, Origin::new(name, &logger, now), &output, &errors).relay(reader);
             threads::spawn_detached("output", Box::new(relay)).map(|()| writer)
         };
-        let streams = Streams { stdout: relay_to(Box::new(io::stdout()))?, stderr: relay_to(Box::new(io::stderr()))? };
+        let streams = Streams {
+            stdout: relay_to(StreamName::Stdout, Box::new(io::stdout()))?,
+            stderr: relay_to(StreamName::Stderr, Box::new(io::stderr()))?,
+        };
         Ok((Self { errors, output: Arc::clone(output) }, streams))
     }
 
@@ -86,6 +94,8 @@ struct Stream<'a> {
     target: Box<dyn Write + Send>,
     output: &'a Output,
     errors: &'a Mutex<Errors>,
+    origin: Origin<'a>,
+    reader: RunLineReader,
     finder: StorageErrorFinder,
     line: Vec<u8>,
     /// How much of `line` has been written to `target`.
@@ -95,23 +105,25 @@ struct Stream<'a> {
 }
 
 impl<'a> Stream<'a> {
-    fn new(target: Box<dyn Write + Send>, output: &'a Output, errors: &'a Mutex<Errors>) -> Self {
-        let finder = StorageErrorFinder::default();
-        Self { target, output, errors, finder, line: Vec::new(), written: 0, is_hidden: None }
+    fn new(target: Box<dyn Write + Send>, origin: Origin<'a>, output: &'a Output, errors: &'a Mutex<Errors>) -> Self {
+        let (reader, finder) = (RunLineReader::default(), StorageErrorFinder::default());
+        Self { target, output, errors, origin, reader, finder, line: Vec::new(), written: 0, is_hidden: None }
     }
 
     fn relay(mut self, mut source: PipeReader) {
         let mut buffer = [0; READ_BYTES];
         let mut backlog = None;
         loop {
+            let idle_since = Instant::now();
             let length = match source.read(&mut buffer) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Ok(0) | Err(_) => return self.end_part(),
                 Ok(length) => length,
             };
+            self.origin.add_idle_time(idle_since.elapsed());
             backlog.get_or_insert_with(|| self.output.runs.begin_backlog());
             buffer[..length].split_inclusive(|byte| *byte == b'\n').for_each(|bytes| self.push(bytes));
-            backlog.take_if(|_| length < READ_BYTES);
+            backlog.take_if(|_| length < READ_BYTES || rustix::io::ioctl_fionread(&source) == Ok(0));
         }
     }
 
@@ -142,7 +154,10 @@ impl<'a> Stream<'a> {
     /// Returns whether the line must be hidden.
     fn examine(&mut self) -> bool {
         let text = String::from_utf8_lossy(&self.line);
-        if let Some(line) = find_run_line(&text) {
+        let is_own = self.origin.accept(&text, OffsetDateTime::now_utc());
+        if is_own {
+            self.reader.read(&text).for_each(|line| self.output.runs.record(line));
+        } else if let Some(line) = self.origin.find_doubtful_run(&text) {
             self.output.runs.record(line);
         }
         self.finder.read_line(&text);
@@ -151,7 +166,8 @@ impl<'a> Stream<'a> {
         errors.error_line = find_error(&text).or(errors.error_line.take());
         // dkron's lines without the field `node`, such as those about signals, appear at any level.
         let has_hidden_level = |levels: &&[&str]| field(&text, "level").is_some_and(|level| levels.contains(&level));
-        self.output.hidden_levels.get().is_some_and(has_hidden_level)
+        is_own
+            && self.output.hidden_levels.get().is_some_and(has_hidden_level)
             && (field(&text, "node").is_some() || !text.ends_with('\n'))
     }
 

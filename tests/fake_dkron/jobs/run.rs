@@ -126,7 +126,9 @@ fn spawn_dispatch(node: &Arc<Node>, target: &Member, job: &Job, execution: &Exec
 ///
 /// If the connection breaks, the execution is reported as finished, with the error as its output.
 fn dispatch(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution) -> Result<(), String> {
-    let mut stream = rpc::dial_with_retries(address)?;
+    let mut stream = rpc::dial_with_retries(address).inspect_err(|error| {
+        node.log.error("grpc: error dialing.", &[("error", error), ("method", "AgentRun"), ("server_addr", address)]);
+    })?;
     let request = Request::AgentRun { job, execution: execution.clone() };
     wire::send(&mut stream, &request).map_err(|error| error.to_string())?;
     // An execution's ID contains its start time and node name. The target node sets both, so the ID is only known after

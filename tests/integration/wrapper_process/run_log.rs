@@ -11,16 +11,22 @@ use crate::http::{get_body, get_status};
 use crate::test_pod::TestPod;
 use crate::wrapper::{RunningWrapper, WrapperCommand};
 
-const STARTING: &str = r#"time="noon" level=info msg="grpc_agent: Starting job" job=bill node=a"#;
-const WARNING: &str = r#"time="noon" level=warning msg="disk is slow" node=a"#;
-const SIGNAL: &str = r#"time="noon" level=info msg="Caught signal: hangup""#;
+/// Lines of dkron's log, without their times.
+const STARTED: &str = r#"level=info msg="agent: Dkron agent starting" node=a"#;
+const STARTING: &str = r#"level=info msg="grpc_agent: Starting job" job=bill node=a"#;
+const WARNING: &str = r#"level=warning msg="disk is slow" node=a"#;
+const SIGNAL: &str = r#"level=info msg="Caught signal: hangup""#;
+
+/// Defines the shell function `log`, which prints a line with the current time. `repeat COUNT LINE` does so many times.
+const FUNCTIONS: &str = r#"log() { echo "time=\"$(date -u +%FT%TZ)\" $1"; }
+repeat() { for _ in $(seq $(($1 / 2500))); do yes "$(log "$2")" | head -n 2500; done; }"#;
 
 /// Runs a server whose dkron is `script`, with `$level` set to its last log level. It then creates the file `done`.
 fn command(pod: &TestPod, script: &str) -> WrapperCommand {
     let header = "[ $1 = agent ] || exit 0\nlevel=${DKRON_LOG_LEVEL:-info}\nfor word; do case $word in --log-level=*) level=${word#*=};; esac; done";
     write_fake_dkron(
         &pod.path(""),
-        &format!("{header}\n{script}\n: >'{}'; exec sleep 600", pod.path("done").display()),
+        &format!("{header}\n{FUNCTIONS}\n{script}\n: >'{}'; exec sleep 600", pod.path("done").display()),
     );
     pod.set_desired_state(1, &[0]);
     pod.wrapper_command(&[0])
@@ -28,9 +34,9 @@ fn command(pod: &TestPod, script: &str) -> WrapperCommand {
 
 /// Writes one line of each level, as dkron would, and then a long one and an unfinished one.
 fn log_at_each_level(pod: &TestPod) -> WrapperCommand {
-    let long = r#"printf 'time="noon" level=info msg=%040000d node=a\n' 0"#;
-    let info = format!("[ $level = warn ] || {{ echo '{STARTING}'; {long}; }}");
-    command(pod, &format!("{{ {info}; echo '{WARNING}'; echo '{SIGNAL}'; printf waiting...; }} >&2"))
+    let long = r#"log "$(printf 'level=info msg=%040000d node=a' 0)""#;
+    let info = format!("[ $level = warn ] || {{ log '{STARTING}'; {long}; }}");
+    command(pod, &format!("{{ {info}; log '{WARNING}'; log '{SIGNAL}'; printf waiting...; }} >&2"))
 }
 
 fn read(pod: &TestPod, after: i64) -> RunLog {
@@ -42,18 +48,22 @@ fn count_starts(log: &RunLog) -> usize {
     log.lines.iter().filter(|line| line.kind == LineKind::Received && line.job == job_key("bill")).count()
 }
 
-/// What dkron has written to standard error, without the wrapper's own lines.
+fn without_time(line: &str) -> &str {
+    line.strip_prefix("time=").and_then(|rest| rest.split_once(' ')).map_or(line, |(_, rest)| rest)
+}
+
+/// What dkron has written to standard error, without the times and without the wrapper's own lines.
 fn dkron_log(wrapper: &RunningWrapper) -> Vec<String> {
     wrapper.wait_for_text("stderr", "waiting...");
     let of_dkron = |line: &&str| line.starts_with("time=") || line.starts_with('0');
-    wrapper.read("stderr").lines().filter(of_dkron).map(str::to_owned).collect()
+    wrapper.read("stderr").lines().filter(of_dkron).map(without_time).map(str::to_owned).collect()
 }
 
 #[test]
 fn records_a_run_and_passes_on_every_line() {
     let pod = TestPod::standalone(&["--server"]).with_data_dir();
     let wrapper = log_at_each_level(&pod).spawn();
-    let long = format!(r#"time="noon" level=info msg={} node=a"#, "0".repeat(40_000));
+    let long = format!("level=info msg={} node=a", "0".repeat(40_000));
     assert_eq!(dkron_log(&wrapper), [STARTING, &long, WARNING, SIGNAL]);
     let log = eventually_some("the run to be recorded", || Some(read(&pod, 0)).filter(|log| count_starts(log) == 1));
     assert_eq!(count_starts(&read(&pod, log.until)), 0, "the next page repeats a line");
@@ -72,12 +82,35 @@ fn records_a_run_at_a_quiet_level_without_showing_it() {
 }
 
 #[test]
+fn neither_records_nor_hides_the_lines_that_a_job_prints() {
+    let pod = TestPod::standalone(&["--server", "--log-level=warn"]).with_data_dir();
+    let foreign = STARTING.replace("node=a", "node=b");
+    let copies = format!(r#"echo 'time="2020-01-01T00:00:00Z" {STARTING}'; log '{foreign}'"#);
+    let on_stdout = format!("until [ -e go ]; do sleep 0.05; done; log '{STARTING}'");
+    let wrapper =
+        command(&pod, &format!("{{ log '{STARTED}'; {copies}; printf waiting...; }} >&2; {on_stdout}")).spawn();
+    assert_eq!(dkron_log(&wrapper), [STARTING, &foreign]);
+    fs::write(wrapper.path("go"), "").expect("let the job go on");
+    wrapper.wait_for_text("stdout", STARTING);
+    assert!(!read(&pod, 0).recognized.contains(&LineKind::Received));
+}
+
+#[test]
+fn a_read_that_exactly_fills_the_buffer_does_not_freeze_the_record() {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    let wrapper = command(&pod, "printf '%08188dend\\n' 0 >output; dd if=output bs=8192 2>/dev/null").spawn();
+    wrapper.wait_for_text("stdout", "0end");
+    let written_by = read(&pod, 0).now;
+    eventually("the record to advance", || read(&pod, 0).until > written_by);
+}
+
+#[test]
 fn leaves_the_level_alone_if_a_script_redirects_the_log() {
     let pod = TestPod::standalone(&[]).with_script("exec dkron agent --server --log-level=warn 2>own.log");
     let _wrapper = log_at_each_level(&pod).spawn();
     eventually("dkron to write its log", || pod.path("done").exists());
     let log = fs::read_to_string(pod.path("own.log")).expect("dkron's log");
-    assert_eq!(log, format!("{WARNING}\n{SIGNAL}\nwaiting..."));
+    assert_eq!(log.lines().map(without_time).collect::<Vec<_>>(), [WARNING, SIGNAL, "waiting..."]);
     assert!(!read(&pod, 0).recognized.contains(&LineKind::Received));
 }
 
@@ -85,7 +118,7 @@ fn leaves_the_level_alone_if_a_script_redirects_the_log() {
 fn a_log_reader_that_hangs_holds_dkron_back_and_loses_nothing() {
     let pod = TestPod::standalone(&["--server"]).with_data_dir();
     let reader = r#""$0" "$@" | { until [ -e go ]; do sleep 0.05; done; head -n 5000 | wc -l; }"#;
-    let wrapper = command(&pod, &format!("yes '{STARTING}' | head -n 5000")).prefix(&["sh", "-c", reader]).spawn();
+    let wrapper = command(&pod, &format!("repeat 5000 '{STARTING}'")).prefix(&["sh", "-c", reader]).spawn();
     eventually("the record to fall behind", || Some(read(&pod, 0)).is_some_and(|log| log.now - log.until > 500_000));
     assert!(!pod.path("done").exists(), "the wrapper has queued dkron's output");
     assert_eq!(get_status(pod.wrapper_port, "/probe/live"), 200);
@@ -105,7 +138,7 @@ fn memory_stays_bounded_in_a_flood_of_lines() {
     let is_release = std::env::var_os("DKRON_HA_INIT").is_some();
     let (lines, limit) = if is_release { (1_000_000, 2048) } else { (100_000, 3072) };
     let pod = TestPod::standalone(&["--server", "--log-level=warn"]).with_data_dir();
-    let wrapper = command(&pod, &format!("yes '{STARTING}' | head -n {lines} >&2; echo '{WARNING}' >&2")).spawn();
+    let wrapper = command(&pod, &format!("repeat {lines} '{STARTING}' >&2; log '{WARNING}' >&2")).spawn();
     wrapper.wait_for_text("stderr", WARNING);
     let mut log = read(&pod, 0);
     assert!(log.lines.iter().all(|line| line.kind == LineKind::Received), "the oldest line was kept");

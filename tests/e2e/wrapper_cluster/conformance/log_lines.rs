@@ -1,7 +1,7 @@
 //! Checks the log lines from which the wrapper learns what became of a run. They are read with the wrapper's own parser.
 
 use dkron_ha::common::protocol::run_log::{LineKind, NO_JOB, job_key};
-use dkron_ha::wrapper::output::log_line::{RECORDED_LEVEL_FLAG, RunLine, field, find_run_line};
+use dkron_ha::wrapper::output::log_line::{RECORDED_LEVEL_FLAG, RunLine, RunLineReader, field};
 use libtest_mimic::Failed;
 use serde_json::{Value, json};
 use test_support::pod_client::jobs::in_two_seconds;
@@ -21,19 +21,24 @@ pub const CHECKS: &[Check] = &[
 
 fn lines(node: &Node, job: u64) -> Vec<LineKind> {
     let log = node.log();
-    log.lines().filter_map(find_run_line).filter(|line| line.job == job).map(|RunLine { kind, .. }| kind).collect()
+    let mut reader = RunLineReader::default();
+    log.lines()
+        .flat_map(|line| reader.read(line))
+        .filter(|line| line.job == job)
+        .map(|RunLine { kind, .. }| kind)
+        .collect()
 }
 
 /// Waits until the lines about a job begin with `expected`.
 fn wait_for_lines(node: &Node, job: u64, expected: &[LineKind]) -> Result<(), Failed> {
-    let found = poll(seconds(30), || lines(node, job).starts_with(expected).then_some(()));
+    let found = poll(seconds(45), || lines(node, job).starts_with(expected).then_some(()));
     Ok(found.ok_or_else(|| format!("expected {expected:?}, but found {:?} in:\n{}", lines(node, job), node.log()))?)
 }
 
 /// Starts a single server, and waits until it accepts jobs.
 fn start(env: &TestEnv, flags: &[&str]) -> Result<Node, Failed> {
     let node = env.start_server(1, 1, &[1], &[&["--bootstrap-expect=1"], flags].concat());
-    wait_for_lines(&node, NO_JOB, &[LineKind::SchedulerStarting])?;
+    wait_for_lines(&node, NO_JOB, &[LineKind::Started, LineKind::SchedulerStarting])?;
     poll(seconds(10), || create(&node, "idle", &json!({"schedule": "@manually"})).ok()).ok_or("no job is accepted")?;
     Ok(node)
 }
@@ -63,13 +68,15 @@ fn logs_each_run(subject: &Subject) -> Result<(), Failed> {
 
 fn logs_an_undelivered_run(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start(&env, if subject.is_at_least_4_1() { &["--agent-run-max-retries=0"] } else { &[] })?;
+    let node = start(&env, if subject.is_at_least_4_1() { &["--agent-run-max-retries=1"] } else { &[] })?;
     let join = format!("--retry-join={}", node.address);
     let agent = env.start(2, 2, &[&join, "--tag=kind=deaf", "--advertise-rpc-port=6869"]);
     let has_joined = || node.member(&agent.name)["Tags"]["rpc_addr"].as_str().map(drop);
     poll(seconds(10), has_joined).ok_or("the agent did not join")?;
     create(&node, "undelivered", &json!({"tags": {"kind": "deaf"}}))?;
-    wait_for_lines(&node, job_key("undelivered"), &[LineKind::Sent, LineKind::Failed])?;
+    let retry = subject.is_at_least_4_1().then_some(LineKind::Redialing);
+    let expected = [&[LineKind::Sent], retry.as_slice(), &[LineKind::Unreachable, LineKind::Failed]].concat();
+    wait_for_lines(&node, job_key("undelivered"), &expected)?;
     assert_eq!(lines(&agent, job_key("undelivered")), []);
     Ok(())
 }

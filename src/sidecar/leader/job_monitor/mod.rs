@@ -33,6 +33,7 @@ pub use pods::Pods;
 use super::backup::{self, Backup};
 use super::context::Context;
 use super::job_list::JobReader;
+use crate::dkron::DkronError;
 use crate::job_runs::report::SchedulerStart;
 use crate::job_runs::status::SchedulerState;
 use audit::AuditLoop;
@@ -135,13 +136,20 @@ async fn follow_scheduler(context: &Context, term: &Term, mut is_leader: watch::
         }
         // Check more often while the scheduler is likely to stop, so that the gap starts precisely. A leader that is
         // elected again at once could otherwise stop and start its scheduler between two checks.
-        sleep(timing.leader_poll_interval).await;
         tokio::select! {
             () = sleep(interval) => {}
             () = context.wait_until_terminating() => {}
             _ = is_leader.wait_for(|is_leader| !*is_leader) => {}
         }
+        sleep(until_next_check(Timestamp::now(), timing.leader_poll_interval)).await;
     }
+}
+
+/// Runs are due at whole seconds, so the checks come just before those. A stop that is only seen after a due time leaves
+/// that run unknown, because the pod takes its log with it.
+fn until_next_check(now: Timestamp, interval: Duration) -> Duration {
+    let phase = (now.as_duration().unsigned_abs() + interval / 10).as_nanos() % interval.as_nanos().max(1);
+    interval.saturating_sub(Duration::from_nanos(phase.try_into().unwrap_or(0)))
 }
 
 /// Reads and publishes the scheduler's state. Returns `None` if the request fails.
@@ -150,6 +158,8 @@ async fn check_scheduler(context: &Context) -> Option<SchedulerState> {
         Ok(Some(true)) => SchedulerState::Running,
         Ok(Some(false)) => SchedulerState::Stopped,
         Ok(None) => SchedulerState::Unknown,
+        // An idle dkron exits within milliseconds of stopping its scheduler.
+        Err(DkronError::Unreachable { .. }) if context.is_terminating() => SchedulerState::Stopped,
         Err(error) => {
             tracing::debug!(%error, "failed to ask dkron whether its scheduler is running");
             return None;
@@ -157,4 +167,15 @@ async fn check_scheduler(context: &Context) -> Option<SchedulerState> {
     };
     context.show(|status| status.scheduler = state);
     Some(state)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scheduler_is_checked_just_before_each_whole_second() {
+        let delay = |millis| until_next_check(Timestamp::from_millisecond(millis).unwrap(), Duration::from_millis(500));
+        assert_eq!([7000, 7790, 7950].map(|millis| delay(millis).as_millis()), [450, 160, 500]);
+    }
 }

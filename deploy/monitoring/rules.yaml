@@ -137,7 +137,7 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has lost runs within the last hour, or may have.
-        description: Run "dkron-ha jobs missed -n {{ $labels.namespace }} {{ $labels.dkron_cluster }}" to list them. They will not be caught up; "dkron-ha jobs run" starts a job.
+        description: Run "dkron-ha jobs missed -n {{ $labels.namespace }} {{ $labels.dkron_cluster }}" to list them. Only those listed as waiting can still be caught up; "dkron-ha jobs run" starts a job.
     - alert: DkronJobsNotCopied
       expr: dkron_ha_label_jobs_copy_problem == 1
       for: 10m

@@ -132,6 +132,15 @@ impl Job {
         checksum.sum()
     }
 
+    /// A checksum of the tags, which decide where the job runs. It is stored too.
+    pub fn tags_checksum(&self) -> u32 {
+        let mut checksum = Crc::new();
+        for text in self.tags.iter().flat_map(|tag| [&*tag.key, "=", &*tag.value, "\0"]) {
+            checksum.update(text.as_bytes());
+        }
+        checksum.sum()
+    }
+
     /// Whether dkron skips a run while another one is unfinished.
     pub fn forbids_overlap(&self) -> bool {
         &*self.concurrency == "forbid"

@@ -180,6 +180,8 @@ pub struct Claim<'a> {
     pub job: Option<&'a Job>,
     pub history: &'a History,
     pub logs: &'a Logs,
+    /// Whether every node that can have received the run has a complete log, from the claim to dkron's answer.
+    pub are_logs_complete: bool,
     pub dispatch_limit: SignedDuration,
     pub now: Timestamp,
 }
@@ -200,7 +202,9 @@ impl Claim<'_> {
         let has_arrived = logged.received_at.is_some() || logged.dispatch == Some(Dispatch::Delivered);
         let has_run = has_result || (has_arrived && answer == Some(RunAnswer::Dispatched));
         let has_failed = match answer {
-            Some(RunAnswer::Dispatched) => logged.has_failed(),
+            Some(RunAnswer::Dispatched) => {
+                logged.unreachable_at.is_some() || (logged.has_failed() && self.are_logs_complete)
+            }
             Some(RunAnswer::Refused) => logged.sent_at.is_none(),
             None => false,
         };
@@ -222,7 +226,7 @@ fn first_start_since<'a>(executions: impl Iterator<Item = &'a Execution>, time: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::protocol::run_log::LineKind::{Failed, Received, Sent};
+    use crate::common::protocol::run_log::LineKind::{Failed, Received, Sent, Unreachable};
     use crate::job_runs::report::JobStamp;
     use crate::job_runs::test_data::{Logged, at, finished, job, logs, nodes, running};
 
@@ -327,7 +331,18 @@ mod tests {
         let confirm = |answer, lines, now| {
             let (history, logs, dispatch_limit) =
                 (&History::default(), &logs("as", lines), SignedDuration::from_secs(55));
-            Claim { name: "job", at: at(0), answer, job: None, history, logs, dispatch_limit, now: at(now) }.confirm()
+            Claim {
+                name: "job",
+                at: at(0),
+                answer,
+                job: None,
+                history,
+                logs,
+                are_logs_complete: false,
+                dispatch_limit,
+                now: at(now),
+            }
+            .confirm()
         };
         let (dispatched, caught_up) =
             (Some(RunAnswer::Dispatched), Confirmation::Finish(Outcome::CaughtUp { at: at(0) }));
@@ -336,10 +351,12 @@ mod tests {
             Confirmation::Withdraw,
             "the job was deleted just before"
         );
-        assert_eq!(confirm(dispatched, &[(0, Sent), (47, Failed)], 50), Confirmation::Withdraw);
+        assert_eq!(confirm(dispatched, &[(0, Sent), (47, Unreachable), (47, Failed)], 50), Confirmation::Withdraw);
         assert_eq!(confirm(dispatched, &[(0, Sent), (0, Received), (1, Failed)], 5), caught_up);
         assert_eq!([5, 60].map(|now| confirm(dispatched, &[(0, Sent)], now)), [Confirmation::Open, caught_up]);
-        for (answer, lines) in [(dispatched, &[][..]), (None, &[(0, Sent), (47, Failed)])] {
+        for (answer, lines) in
+            [(dispatched, &[][..]), (dispatched, &[(0, Sent), (47, Failed)]), (None, &[(0, Sent), (47, Unreachable)])]
+        {
             assert_eq!(confirm(answer, lines, 80), Confirmation::Finish(Outcome::Unconfirmed { at: at(0) }));
         }
     }

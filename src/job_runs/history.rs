@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::dkron::types::{Execution, Job};
 
@@ -30,6 +30,13 @@ impl History {
     /// leaving, and also if its dkron is of another major version.
     pub fn has_refusal(&self, during: Range<Timestamp>) -> bool {
         self.own.iter().any(|run| !run.has_started() && during.contains(&run.dispatched_at()))
+    }
+
+    /// By how much the clock of an execution's node is behind the leader's, at least. No run starts before its dispatch.
+    pub fn clock_lag(&self, execution: &Execution) -> SignedDuration {
+        let attempts = self.own.iter().filter(|other| execution.attempt > 1 && other.is_same_run(execution));
+        let first_start = attempts.map(|attempt| attempt.started_at).fold(execution.started_at, Timestamp::min);
+        execution.dispatched_at().duration_since(first_start).max(SignedDuration::ZERO)
     }
 
     /// Whether an execution had ended by `time`. If so, none has been erased since.

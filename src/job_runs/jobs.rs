@@ -1,6 +1,8 @@
 //! The job list, with its parents and children.
 
 use std::iter::successors;
+use std::ops::Range;
+use std::sync::OnceLock;
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -16,6 +18,8 @@ pub struct Jobs {
     by_name: Vec<Job>,
     /// The indices of the jobs that have a parent, sorted by that parent.
     by_parent: Vec<usize>,
+    /// The sorted times of the jobs' last results. They are only needed after a crash.
+    results: OnceLock<Vec<Timestamp>>,
     /// When the read of the list began.
     pub read_at: Timestamp,
     pub zones: Zones,
@@ -28,7 +32,7 @@ impl Jobs {
         jobs.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         let mut by_parent: Vec<_> = (0..jobs.len()).filter(|index| !jobs[*index].parent_job.is_empty()).collect();
         by_parent.sort_by_key(|index| &jobs[*index].parent_job);
-        Self { by_name: jobs, by_parent, read_at, zones: Zones::default(), nodes: None }
+        Self { by_name: jobs, by_parent, results: OnceLock::new(), read_at, zones: Zones::default(), nodes: None }
     }
 
     #[must_use]
@@ -42,6 +46,16 @@ impl Jobs {
 
     pub fn get(&self, name: &str) -> Option<&Job> {
         self.by_name.get(self.by_name.binary_search_by(|job| (*job.name).cmp(name)).ok()?)
+    }
+
+    /// Whether the last result of any job is from this time.
+    pub fn has_result_during(&self, time: Range<Timestamp>) -> bool {
+        let results = self.results.get_or_init(|| {
+            let mut results: Vec<_> = self.by_name.iter().filter_map(Job::last_result).collect();
+            results.sort_unstable();
+            results
+        });
+        results.get(results.partition_point(|end| *end < time.start)).is_some_and(|end| *end < time.end)
     }
 
     pub fn children<'a>(&'a self, parent: &'a str) -> impl Iterator<Item = &'a Job> {

@@ -3,13 +3,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::common::protocol::run_log::{LineKind, NO_JOB, RunLog, job_key};
-use crate::dkron::types::Execution;
+use crate::dkron::types::{Execution, NEWEST_TESTED_RELEASE, Tags};
 
 /// The limit on the lines of all nodes together, which bounds the sidecar's memory.
 const MAX_LINES: usize = 100_000;
@@ -44,6 +45,8 @@ pub struct NodeLog {
     until: Timestamp,
     pub scheduler_started_at: Option<Timestamp>,
     recognized: Vec<LineKind>,
+    /// Whether the node has a version of dkron whose lines the wrapper is known to recognize.
+    has_tested_version: bool,
     /// The kinds of lines that dkron must have written, because there are executions.
     expected: Vec<LineKind>,
     /// Whether the last answer was that there is no record, as from an uninjected node or an earlier release.
@@ -65,8 +68,10 @@ pub enum Dispatch {
 
 impl NodeLog {
     /// Whether a line of this kind would have been noticed at any time from `from` to `to`.
-    pub fn covers(&self, kind: LineKind, from: Timestamp, to: Timestamp) -> bool {
-        self.since <= from && self.reaches(to) && self.recognized.contains(&kind) && !self.lacks_lines()
+    fn covers(&self, kind: LineKind, from: Timestamp, to: Timestamp) -> bool {
+        let is_readable = self.recognized.contains(&kind)
+            || (self.has_tested_version && self.recognized.contains(&LineKind::Started));
+        self.since <= from && self.reaches(to) && is_readable && !self.lacks_lines()
     }
 
     pub fn reaches(&self, time: Timestamp) -> bool {
@@ -134,10 +139,15 @@ impl Logs {
         self.nodes.entry(node.into()).or_default().silent_since.get_or_insert(now);
     }
 
-    /// Forgets what is older than `horizon`. Call this after adding pages, and before any query.
-    pub fn finish(&mut self, horizon: Timestamp, is_known_node: impl Fn(&str) -> bool) {
+    /// Forgets what is older than `horizon`, and the nodes without tags. Call this after adding pages, and before any query.
+    pub fn finish<'a>(&mut self, horizon: Timestamp, tags_of: impl Fn(&str) -> Option<&'a Tags>) {
         self.forget_until(horizon);
-        self.nodes.retain(|node, _| **node == *self.leader || is_known_node(node));
+        self.nodes.retain(|node, log| {
+            let tags = tags_of(node);
+            log.has_tested_version =
+                tags.and_then(Tags::release).is_some_and(|release| release <= NEWEST_TESTED_RELEASE);
+            **node == *self.leader || tags.is_some()
+        });
         self.lines.sort_unstable_by_key(|line| (line.job, line.at));
     }
 
@@ -155,6 +165,21 @@ impl Logs {
         self.with_key(job_key(job))
     }
 
+    /// Whether a node's line of this kind about the job would have been noticed at any moment of this time.
+    pub fn would_show(&self, node: &str, kind: LineKind, job: &str, during: Range<Timestamp>) -> bool {
+        let is_doubtful =
+            |line: &Line| line.kind == LineKind::Doubtful && *line.node == *node && during.contains(&line.at);
+        self.node(node).is_some_and(|log| log.covers(kind, during.start, during.end))
+            && !self.about(job).iter().any(is_doubtful)
+    }
+
+    /// The lines of one kind that the same node has written about the same job since `first`.
+    pub fn after<'a>(&'a self, first: &'a Line, kind: LineKind) -> impl Iterator<Item = &'a Line> {
+        self.with_key(first.job)
+            .iter()
+            .filter(move |line| line.kind == kind && line.node == first.node && line.at >= first.at)
+    }
+
     /// The lines of one kind that name no job.
     pub fn unnamed(&self, kind: LineKind) -> impl Iterator<Item = &Line> {
         self.with_key(NO_JOB).iter().filter(move |line| line.kind == kind)
@@ -169,7 +194,7 @@ impl Logs {
     /// another run of the job counts too.
     pub fn dispatch(&self, sent: &Line, deadline: Timestamp, now: Timestamp) -> Dispatch {
         let follows = |line: &Line| line.node == sent.node && line.at >= sent.at;
-        if self.with_key(sent.job).iter().any(|line| line.kind == LineKind::Failed && follows(line)) {
+        if self.after(sent, LineKind::Failed).next().is_some() {
             Dispatch::Failed
         } else if self.unnamed(LineKind::Exited).any(follows) {
             Dispatch::Interrupted

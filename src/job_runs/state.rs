@@ -17,6 +17,8 @@ use crate::dkron::types::Job;
 pub enum JobState {
     Blocked,
     NoNode,
+    /// It is waiting for a catch-up that dkron keeps failing to deliver.
+    Undelivered,
     /// It is enabled, but dkron [never gets to start it](super::report::NeverRuns).
     NeverRuns,
     Failing,
@@ -36,7 +38,7 @@ pub enum JobState {
 }
 
 impl JobState {
-    /// Returns any state but `Blocked`, `NeverRuns` and `Running`, which only the leader's sidecar can tell.
+    /// Returns any state but `Blocked`, `Undelivered`, `NeverRuns` and `Running`, which only the sidecar can tell.
     pub fn of(job: &Job, jobs: &Jobs, has_node: bool, now: Timestamp) -> Self {
         let mut ancestors = successors(jobs.get(&job.parent_job), |job| jobs.get(&job.parent_job)).take(MAX_DEPTH);
         let has_idle_ancestor = ancestors.any(|ancestor| Self::why_idle(ancestor, now).is_some());
@@ -70,6 +72,7 @@ impl JobState {
         match self {
             Self::Blocked => "blocked",
             Self::NoNode => "no node",
+            Self::Undelivered => "undelivered",
             Self::NeverRuns => "never runs",
             Self::Failing => "failing",
             Self::Running => "running",

@@ -86,6 +86,8 @@ pub struct AuditStatus {
     pub edited_jobs: usize,
     /// The number of jobs that are waiting for catch-up.
     pub waiting_jobs: usize,
+    /// Those of them that dkron keeps failing to deliver to a node.
+    pub undelivered: Vec<String>,
     /// When it last became clear that a run stays lost or unknown.
     pub last_lost_at: Option<Timestamp>,
     /// The nodes whose wrapper does not find dkron's log lines about runs.

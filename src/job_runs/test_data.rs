@@ -36,14 +36,14 @@ pub fn finished(second: i64, duration: i64) -> Execution {
 }
 
 /// Each read lists its nodes by one letter each: lower case if it is alive, and upper case if it has failed. The
-/// node `s` is a server, and every other node has the tag `pool=workers`.
+/// nodes `s` and `o` are servers, and every other node has the tag `pool=workers`.
 pub fn nodes(reads: &[(i64, &str)]) -> NodeHistory {
     let mut history = NodeHistory::default();
     let tag = |key: &str, value: &str| Tags([(key.into(), value.into())].into());
     let member = |letter: char| Member {
         name: letter.to_lowercase().collect(),
         status: if letter.is_lowercase() { 1 } else { 4 },
-        tags: if letter.eq_ignore_ascii_case(&'s') { tag("server", "true") } else { tag("pool", "workers") },
+        tags: if "sSoO".contains(letter) { tag("server", "true") } else { tag("pool", "workers") },
         addr: None,
     };
     for (second, letters) in reads {
@@ -81,6 +81,7 @@ pub fn logs(nodes: &str, lines: &[Logged]) -> Logs {
             now,
         );
     }
-    logs.finish(at(-100_000), |_| true);
+    let tags = Tags::default();
+    logs.finish(at(-100_000), |_| Some(&tags));
     logs
 }

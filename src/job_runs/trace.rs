@@ -8,7 +8,9 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::history::History;
 use super::logs::{Dispatch, Line, Logs};
+use super::report::{NodeHistory, Stay};
 use crate::common::protocol::run_log::LineKind;
+use crate::dkron::types::Job;
 
 /// dkron tries this long to connect to a node.
 pub const CONNECT_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
@@ -25,6 +27,9 @@ pub struct Trace {
     pub was_refused: bool,
     /// Why dkron sent nothing: `NoNode`, `NotCommitted` or `Skipped`.
     pub unsent: Option<LineKind>,
+    pub unsent_at: Option<Timestamp>,
+    /// When dkron gave up connecting, if it has done so for every dispatch.
+    pub unreachable_at: Option<Timestamp>,
 }
 
 impl Trace {
@@ -80,12 +85,28 @@ impl Tracer<'_> {
         let is_unsent =
             |line: &&&Line| matches!(line.kind, LineKind::NoNode | LineKind::NotCommitted | LineKind::Skipped);
         let unsent = lines.iter().find(is_unsent);
+        let last_failure = |first: &Line| {
+            self.logs.after(first, LineKind::Unreachable).nth(of_kind(LineKind::Sent).count() - 1).map(|line| line.at)
+        };
         Trace {
             received_at: of_kind(LineKind::Received).next().map(|line| line.at),
             sent_at: of_kind(LineKind::Sent).next_back().map(|line| line.at),
             dispatch: of_kind(LineKind::Sent).map(dispatch).min(),
             was_refused: is_refused_since(span.start),
             unsent: unsent.map(|line| line.kind),
+            unsent_at: unsent.map(|line| line.at),
+            unreachable_at: of_kind(LineKind::Sent)
+                .next()
+                .filter(|first| self.logs.after(first, LineKind::Doubtful).next().is_none())
+                .and_then(last_failure),
         }
     }
+}
+
+/// Whether every node that can have received a run of the job during this time would have logged that.
+pub fn would_receivers_have_logged(logs: &Logs, nodes: &NodeHistory, job: &Job, during: Range<Timestamp>) -> bool {
+    let is_complete = |stay: &Stay| {
+        logs.would_show(&stay.node, LineKind::Received, &job.name, during.start.max(stay.first_seen)..during.end)
+    };
+    nodes.knows(during.start) && nodes.stays_between(job, during.start, during.end).all(is_complete)
 }

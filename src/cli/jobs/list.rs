@@ -88,6 +88,8 @@ impl List {
             .collect();
         let never_run = observed.status.audit.iter().flat_map(|audit| audit.never_run.values().flatten());
         let never_run: BTreeSet<_> = never_run.map(String::as_str).collect();
+        let undelivered: BTreeSet<_> =
+            observed.status.audit.iter().flat_map(|audit| &audit.undelivered).map(String::as_str).collect();
         let mut counter = NodeCounter::new(observed.nodes);
         let mut entries = Vec::new();
         for job in jobs.all() {
@@ -96,6 +98,7 @@ impl List {
             let state = match (blocked.contains(&*job.name), running.contains(&*job.name)) {
                 (true, _) => JobState::Blocked,
                 (false, true) => own_state.min(JobState::Running),
+                (false, false) if undelivered.contains(&*job.name) => own_state.min(JobState::Undelivered),
                 (false, false) if never_run.contains(&*job.name) => own_state.min(JobState::NeverRuns),
                 (false, false) => own_state,
             };

@@ -4,7 +4,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Audit, JobAudit};
 use crate::dkron::types::Job;
-use crate::job_runs::report::{Change, Doubt, Gap, JobMark, NeverRuns, ResultBeforeGap};
+use crate::job_runs::report::{Change, Doubt, Gap, JobMark, LateResult, NeverRuns, ResultBeforeGap};
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::zones::LOCAL;
 
@@ -19,18 +19,33 @@ pub struct Previous {
     pub mark: JobMark,
     pub change: Option<Change>,
     pub was_disabled: bool,
+    /// When a run ended that makes the job due as a child or for a retry, if its result has appeared since.
+    pub new_result: Option<Timestamp>,
+    /// In a leader's first round, that result may have appeared earlier.
+    pub is_first_round: bool,
+    pub had_other_tags: bool,
+    /// See [`crate::job_runs::report::Miss::tried_until`].
+    pub tried_until: Option<Timestamp>,
 }
 
 impl JobAudit<'_> {
-    pub(super) fn mark_changes(&mut self, previous: Previous) {
+    pub(super) fn mark_changes(&mut self, previous: &Previous) {
         let Audit { now, gaps, checked_until, .. } = *self.audit;
         // The loss of the disks resets every counter, and its gap already says which runs it may have hidden.
         let has_lost_disks = || gaps.iter().any(|gap| gap.is_history_lost && checked_until <= gap.stopped_by);
         match previous.change {
             Some(Change::New) => self.mark = self.first_mark(previous.was_disabled),
             Some(Change::LostResults) if !has_lost_disks() => self.mark.add_doubt(Doubt::HistoryErased, now),
-            Some(Change::LostResults) | None => {}
+            _ => {}
         }
+        self.mark.retagged_at = previous.had_other_tags.then_some(now).or(self.mark.retagged_at);
+        let due_at = self.checked_until() + SignedDuration::from_nanos(1);
+        let late = previous.new_result.filter(|end| *end < due_at).map(|ended_at| LateResult {
+            ended_at,
+            due_at,
+            may_be_old: previous.is_first_round,
+        });
+        self.mark.late_result = self.mark.late_result.or(late);
         let ended_at = self.job.last_result();
         let gap = gaps.last().filter(|gap| self.checked_until() < gap.end && ended_at <= Some(gap.end));
         self.mark.before_gap = self.mark.before_gap.or(gap.map(|gap| ResultBeforeGap { ended_at, gap_end: gap.end }));

@@ -51,7 +51,7 @@ impl Due<'_> {
     /// is on the clock of its node, so only that run's duration is used.
     pub fn earliest_dispatch(&self) -> Timestamp {
         let end = |after: &Execution| {
-            let duration = self.at.duration_since(after.started_at) - CLOCK_TOLERANCE;
+            let duration = after.ended_at()?.duration_since(after.started_at) - CLOCK_TOLERANCE;
             after.dispatched_at().checked_add(duration.max(SignedDuration::ZERO)).ok()
         };
         self.after.and_then(end).unwrap_or(self.at)
@@ -79,6 +79,16 @@ impl JobAudit<'_> {
     pub(super) fn due_times<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
         let mut others = self.after_parent(history);
         others.extend(self.after_failure(history));
+        if let Some(late) = self.mark.late_result {
+            let mut executions = history.iter().flat_map(|history| history.parent.iter().chain(&history.own));
+            let late_run = executions.find(|run| run.ended_at() == Some(late.ended_at));
+            let follows_it = |after: &Execution| {
+                late_run.is_some_and(|run| (run.group, run.attempt) == (after.group, after.attempt))
+            };
+            for due in others.iter_mut().filter(|due| due.after.is_none_or(follows_it)) {
+                due.at = due.at.max(late.due_at);
+            }
+        }
         let mut due_times = self.by_schedule(history);
         let timer = self.mark.timer_ends_at.filter(|end| due_times.iter().all(|due| due.at != *end));
         others.extend(timer.map(|end| Due::new(end, Trigger::Schedule)));
@@ -127,7 +137,7 @@ impl JobAudit<'_> {
 
     /// dkron starts a job's children when all executions of one run have succeeded. A run that needed a retry does not
     /// count, because its failed attempt is one of them.
-    fn after_parent<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
+    pub(super) fn after_parent<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
         if self.audit.jobs.starts_after_parent(self.job) == 0 {
             return Vec::new();
         }

@@ -55,6 +55,10 @@ pub(super) struct JobFacts {
     pub may_lack_timer: bool,
     /// The job's field `next`, if the due time comes from its schedule.
     pub next: Option<Timestamp>,
+    /// `next` would have moved past the due time with any attempt, and has not.
+    pub is_next_unmoved: bool,
+    /// See [`crate::job_runs::report::LateResult::may_be_old`].
+    pub may_follow_old_result: bool,
     /// The run is the retry of an attempt that dkron may only have closed because of its age.
     pub may_follow_stale_attempt: bool,
     /// The cluster's records come from a backup, and would not show this run.
@@ -79,6 +83,8 @@ pub(super) struct SchedulerFacts {
     pub lost_retry_node: bool,
     /// dkron logged a failure after the parent's end, which makes it drop the remaining children.
     pub failed_after_parent: bool,
+    /// Each attempt to connect to the run's node has failed, or was made after that node was gone.
+    pub could_not_connect: bool,
     /// The parent's run is still in `/v1/busy`.
     pub is_busy_with_parent: bool,
     /// dkron is still sending the run, or has yet to reach it.
@@ -98,6 +104,8 @@ pub(super) struct Coverage {
     pub has_silent_node: bool,
     /// The latest time at which one of those wrappers stopped answering.
     pub silent_since: Option<Timestamp>,
+    /// A former leader does not answer, and may still be trying to deliver the run.
+    pub has_silent_sender: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -115,21 +123,17 @@ pub(super) struct ExecutionFacts {
     pub is_result_before_gap: bool,
     /// The job looks as it would if the run had started, and its execution had been erased.
     pub may_be_erased: bool,
-    pub may_be_recreated: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Times {
     pub due: Timestamp,
     pub now: Timestamp,
-    /// When the job list was read.
-    pub listed_at: Timestamp,
+    /// The end of the time that this round examines.
+    pub round_end: Timestamp,
     pub scheduler_start: Option<Timestamp>,
     /// Since when the job's executions have been needed.
     pub unread_since: Timestamp,
-    /// By when the running scheduler would have made its attempt if it had no other job. `None` if it has made one.
-    pub attempt_expected_by: Option<Timestamp>,
-    pub job_count: usize,
     pub dispatch_limit: SignedDuration,
 }
 

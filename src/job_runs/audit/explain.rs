@@ -1,8 +1,9 @@
-//! Chooses the cause and the doubt that the user reads.
+//! Chooses the cause and the doubt that the user reads. Nothing here can start a job.
 
 use k8s_openapi::jiff::SignedDuration;
 
-use super::evidence::{Evidence, StartSign};
+use super::evidence::{Evidence, Obstacle, StartSign};
+use super::rule::find_proof;
 use crate::common::protocol::run_log::LineKind;
 use crate::job_runs::logs::Dispatch;
 use crate::job_runs::report::{Cause, Doubt};
@@ -10,7 +11,7 @@ use crate::job_runs::report::{Cause, Doubt};
 /// A job that was first seen at most this long after a due time was changed at about that time.
 const EDIT_DISTANCE: SignedDuration = SignedDuration::from_secs(60);
 
-/// Why a due time has no run.
+/// What to say about a run that is neither known to have started nor proven to be missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Explanation {
     /// The run has started and left no execution, or the job was not due after all. Nothing is reported.
@@ -35,12 +36,12 @@ pub(super) fn find_cause(Evidence { trace, scheduler, obstacle, .. }: &Evidence)
     }
 }
 
-pub(super) fn explain(evidence: &Evidence) -> Option<Explanation> {
+pub(super) fn explain(evidence: &Evidence) -> Explanation {
     let cause = find_cause(evidence);
     if has_started_without_a_trace(evidence, cause) {
-        return Some(Explanation::Harmless);
+        return Explanation::Harmless;
     }
-    find_edit(evidence, cause).or_else(|| find_doubt(evidence, cause).map(Explanation::Doubt))
+    find_edit(evidence, cause).unwrap_or_else(|| Explanation::Doubt(find_doubt(evidence, cause)))
 }
 
 /// Whether the scheduler was at work after the due time, and both the execution and the node's log may be gone.
@@ -66,28 +67,25 @@ fn find_edit(evidence: &Evidence, cause: Cause) -> Option<Explanation> {
     }
 }
 
-fn find_doubt(evidence: &Evidence, cause: Cause) -> Option<Doubt> {
-    let Evidence { start, job, scheduler, executions, times, trace, coverage, .. } = evidence;
-    let is_unsent = trace.sent_at.is_none() && (trace.was_dropped() || scheduler.was_absent || coverage.senders);
-    let is_disproved = *start == StartSign::None && (is_unsent || coverage.receivers);
-    let may_be_erased = executions.may_be_erased || (cause == Cause::NoScheduler && executions.may_be_recreated);
+fn find_doubt(evidence: &Evidence, cause: Cause) -> Doubt {
+    let Evidence { start, job, scheduler, executions, times, .. } = evidence;
     // dkron's `next` moves on with every attempt, so an older one means that it has ignored the job before.
     let may_be_edited = job.next.is_none_or(|next| next >= times.due) && !job.may_lack_timer;
-    Some(match (job.first_seen_after, job.disagreement) {
+    match (job.first_seen_after, job.disagreement) {
         _ if job.is_restored => Doubt::Restored,
-        _ if executions.were_lost && ((job.forbids_overlap && !scheduler.is_in_gap) || !is_disproved) => {
-            Doubt::DisksLost
-        }
+        _ if executions.were_lost && (job.forbids_overlap || find_proof(evidence).is_none()) => Doubt::DisksLost,
         _ if *start == StartSign::Possible => Doubt::ResultLost,
         _ if !executions.are_known => Doubt::HistoryNotRead,
         _ if scheduler.is_busy_with_parent => Doubt::ParentStuck,
+        _ if evidence.obstacle == Some(Obstacle::Unexamined) => Doubt::MayHaveOverlapped,
+        _ if job.may_follow_old_result => Doubt::LateResult,
         _ if job.may_follow_stale_attempt => Doubt::MayBeStale,
         (Some(delay), _) if delay <= EDIT_DISTANCE => Doubt::JobWasNew,
         (Some(_), _) => Doubt::JobNotSeen,
         (_, Some(doubt)) => doubt,
         _ if cause == Cause::Unknown && evidence.was_passed_over() && may_be_edited => Doubt::NotAttempted,
         _ if cause == Cause::Unknown => Doubt::NoCause,
-        _ if may_be_erased && !is_disproved => Doubt::HistoryErased,
-        _ => return None,
-    })
+        _ if executions.may_be_erased => Doubt::HistoryErased,
+        _ => Doubt::LogMissing,
+    }
 }

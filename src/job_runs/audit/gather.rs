@@ -13,7 +13,8 @@ use crate::dkron::types::Execution;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::{Dispatch, Line};
 use crate::job_runs::report::{DISPATCH_DELAY, Doubt, Gap, NeverRuns, Stay, Trigger};
-use crate::job_runs::trace::{CONNECT_TIMEOUT, Trace, Tracer};
+use crate::job_runs::schedule::Schedule;
+use crate::job_runs::trace::{CONNECT_TIMEOUT, Trace, Tracer, would_receivers_have_logged};
 
 /// If a new job is due again within this time, a due time before it was first seen is not worth an entry.
 const FREQUENT_PERIOD: SignedDuration = SignedDuration::from_mins(10);
@@ -21,8 +22,11 @@ const FREQUENT_PERIOD: SignedDuration = SignedDuration::from_mins(10);
 /// At a change of leader, dkron 4.1 records an unfinished execution of this age as failed, and starts no retry.
 const STALE_AGE: SignedDuration = SignedDuration::from_hours(4);
 
-/// How long Serf may go on listing a dead node as alive.
-const FAILURE_DETECTION: SignedDuration = SignedDuration::from_secs(30);
+/// How much each other job can delay a run, if all are due at once. With 10,000 jobs, a dispatch takes dkron that long.
+const DELAY_PER_JOB: SignedDuration = SignedDuration::from_millis(30);
+
+/// A result that is this soon after a due time can be from a run that was started at that time.
+const SHORT_RUN: SignedDuration = SignedDuration::from_secs(10);
 
 /// One due time, and the sources that can say something about it.
 struct Sources<'a> {
@@ -31,6 +35,7 @@ struct Sources<'a> {
     due: &'a Due<'a>,
     /// `None` if the executions have not been read.
     history: Option<&'a History>,
+    lines: &'a [&'a Line],
     trace: Trace,
     /// See [`JobAudit::turn_of`].
     turn: Timestamp,
@@ -55,7 +60,8 @@ impl JobAudit<'_> {
         let lines: Vec<_> = later.take_while(|line| line.at < span.end).filter(is_relevant).collect();
         let tracer = Tracer { logs, dispatch_limit, scheduler_start: self.scheduler_start(), now: jobs.read_at };
         let trace = tracer.trace(&lines, span, history);
-        let sources = Sources { audit: self.audit, job: self, due, history, trace, turn: self.turn_of(due) };
+        let sources =
+            Sources { audit: self.audit, job: self, due, history, lines: &lines, trace, turn: self.turn_of(due) };
         let executions = sources.executions();
         Evidence {
             start: sources.start(executions),
@@ -64,7 +70,7 @@ impl JobAudit<'_> {
             trace,
             coverage: sources.coverage(),
             executions,
-            obstacle: history.and_then(|history| self.find_obstacle(due, history)),
+            obstacle: history.and_then(|history| self.find_obstacle(due, history, trace.was_skipped())),
             times: sources.times(),
         }
     }
@@ -98,6 +104,8 @@ impl Sources<'_> {
             disagreement: mark.doubt_at(at).filter(|doubt| is_disagreement(doubt) && !self.was_attempted()),
             may_lack_timer: mark.may_lack_timer_at == Some(at),
             next: job.next.filter(|_| self.is_scheduled()),
+            is_next_unmoved: self.committed_next().is_some_and(|next| next <= at),
+            may_follow_old_result: mark.late_result.is_some_and(|late| late.may_be_old && late.due_at == at),
             may_follow_stale_attempt: trigger == Trigger::Retry && after.is_some_and(is_stale),
             // An `@every` job is due because of the start before it, which may be a forgotten one.
             is_restored: self
@@ -125,6 +133,7 @@ impl Sources<'_> {
                 && logs.unnamed(LineKind::OverlapUnchecked).any(is_soon_after),
             lost_retry_node: trigger == Trigger::Retry && after.is_some_and(has_lost_node),
             failed_after_parent: trigger == Trigger::Parent && after.is_some_and(has_failed),
+            could_not_connect: self.could_not_connect(),
             is_busy_with_parent: trigger == Trigger::Parent && self.job.is_in_progress(self.due),
             may_still_send: self.trace.dispatch == Some(Dispatch::InProgress)
                 || (trigger == Trigger::Parent && self.job.is_waiting_for_relatives(self.due))
@@ -134,22 +143,29 @@ impl Sources<'_> {
     }
 
     fn coverage(&self) -> Coverage {
-        let Audit { logs, nodes, .. } = *self.audit;
-        let (from, to) = (self.due.earliest_dispatch(), self.last_arrival());
-        let receivers = || nodes.stays_between(self.job.job, self.due.at, to);
-        let is_complete = |stay: &Stay| {
-            logs.node(&stay.node).is_some_and(|log| log.covers(LineKind::Received, from.max(stay.first_seen), to))
-        };
+        let Audit { logs, nodes, jobs, dispatch_limit, .. } = *self.audit;
+        let (job, from, to) = (self.job.job, self.due.earliest_dispatch(), self.last_arrival());
         let silent = || {
-            let logs = receivers().map(|stay| logs.node(&stay.node));
+            let logs = nodes.stays_between(job, from, to).map(|stay| logs.node(&stay.node));
             logs.filter(|log| !log.is_some_and(|log| log.is_absent || log.reaches(to)))
         };
+        let servers = || nodes.servers_between(from, to);
+        let would_log_dispatch = |node: &str| logs.would_show(node, LineKind::Sent, &job.name, from..to);
+        let has_answered = |stay: &Stay| logs.node(&stay.node).is_some_and(|log| log.reaches(to));
+        let senders = if self.is_only_sender() {
+            would_log_dispatch(&logs.leader)
+        } else {
+            nodes.knows(from) && servers().next().is_some() && servers().all(|stay| would_log_dispatch(&stay.node))
+        };
+        let may_be_retrying =
+            !self.is_only_sender() && self.next_gap().is_some_and(|gap| jobs.read_at < gap.end + dispatch_limit);
         Coverage {
-            leader: self.leader_would_have_logged(LineKind::SchedulerStarting),
-            senders: self.leader_would_have_logged(LineKind::Sent),
-            receivers: nodes.knows(self.due.at) && receivers().all(is_complete),
+            leader: self.leader_would_have_logged(),
+            senders,
+            receivers: self.would_receivers_have_logged(from),
             has_silent_node: silent().next().is_some(),
             silent_since: silent().filter_map(|log| log?.silent_since).max(),
+            has_silent_sender: may_be_retrying && !servers().all(has_answered),
         }
     }
 
@@ -162,9 +178,6 @@ impl Sources<'_> {
             && self.history.is_none_or(|history| history.is_erased_since(at, job));
         let reach_back = self.history.is_some_and(|history| history.reaches_back_to(at));
         let was_cleared = job.results() > 0 && job.last_result().is_none() && !reach_back;
-        let mut receivers = self.audit.nodes.stays_between(job, at, self.last_arrival());
-        let has_lost_node = receivers.any(|stay| stay.has_failed_by(at + FAILURE_DETECTION));
-        let was_unhindered = self.is_scheduled() && self.gap().is_none() && !has_lost_node;
         ExecutionFacts {
             are_known: self.history.is_some() || (self.was_never_sent() && self.job.is_silent_since(at)),
             are_read: self.history.is_some(),
@@ -173,23 +186,17 @@ impl Sources<'_> {
             has_erased_result,
             is_result_before_gap: before_gap.is_some(),
             may_be_erased: has_erased_result || was_cleared || mark.doubt_at(at) == Some(Doubt::HistoryErased),
-            may_be_recreated: !reach_back && (job.ephemeral || was_unhindered),
         }
     }
 
     fn times(&self) -> Times {
-        let Audit { now, jobs, dispatch_limit, .. } = *self.audit;
-        let scheduler_start = self.job.scheduler_start();
-        let is_queued =
-            !self.trace.shows_attempt() && self.restarted_timer().is_none() && scheduler_start < Some(self.turn);
+        let Audit { now, dispatch_limit, .. } = *self.audit;
         Times {
             due: self.due.at,
             now,
-            listed_at: jobs.read_at,
-            scheduler_start,
+            round_end: self.audit.until,
+            scheduler_start: self.job.scheduler_start(),
             unread_since: if self.is_scheduled() { self.due.at } else { self.job.checked_until() },
-            attempt_expected_by: self.last_chance().filter(|_| is_queued),
-            job_count: jobs.all().len(),
             dispatch_limit,
         }
     }
@@ -219,7 +226,66 @@ impl Sources<'_> {
     }
 
     fn had_no_scheduler(&self) -> bool {
-        self.is_scheduled() && self.gap().is_some_and(|gap| gap.was_idle_at(self.due.at))
+        self.is_scheduled()
+            && self.gap().is_some_and(|gap| gap.was_idle_at(self.due.at) && !self.shows_a_scheduler(gap))
+    }
+
+    /// Whether the job list suggests that a scheduler was at work in the gap. It writes no heartbeat while the API server
+    /// is down, or in its first seconds.
+    fn shows_a_scheduler(&self, gap: &Gap) -> bool {
+        let Audit { jobs, logs, .. } = *self.audit;
+        let at = self.due.at;
+        // Only a leader stores results. One whose scheduler was seen to stop goes on doing so until it exits.
+        let has_result = |elected_by: Timestamp| jobs.has_result_during(at..elected_by.min(at + SHORT_RUN));
+        // A restart of dkron moves `next` too.
+        let has_kept_running = || {
+            logs.would_show(&logs.leader, LineKind::Exited, &self.job.job.name, gap.start..gap.end)
+                && !logs.unnamed(LineKind::Exited).any(|line| *line.node == *logs.leader && gap.start < line.at)
+        };
+        let has_moved_on = |next| at < next && has_kept_running() && self.job.schedule.next_after(at) == Some(next);
+        (!gap.was_stop_seen && gap.elected_by.is_some_and(has_result))
+            || self.committed_next().is_some_and(has_moved_on)
+    }
+
+    /// The job's field `next`, if every attempt at the run moves it on. That of a one-off job never moves.
+    fn committed_next(&self) -> Option<Timestamp> {
+        self.job
+            .job
+            .next
+            .filter(|_| self.is_scheduled() && matches!(self.job.schedule, Schedule::Cron { .. } | Schedule::Every(_)))
+    }
+
+    fn would_receivers_have_logged(&self, from: Timestamp) -> bool {
+        self.job.mark.retagged_at < Some(self.due.earliest_dispatch())
+            && would_receivers_have_logged(self.audit.logs, self.audit.nodes, self.job.job, from..self.last_arrival())
+    }
+
+    /// Whether no earlier leader can have sent the run.
+    fn is_only_sender(&self) -> bool {
+        let began_at = self.due.after.map_or(self.due.at, Execution::dispatched_at);
+        self.audit.gaps.last().is_none_or(|gap| gap.idle_at.unwrap_or(gap.end) < began_at)
+    }
+
+    /// A failed connection only counts while its server was the leader. Afterwards it may follow an attempt that has
+    /// started the run, and that could not be recorded.
+    fn could_not_connect(&self) -> bool {
+        let Audit { logs, gaps, .. } = *self.audit;
+        let mut dispatches = self.lines.iter().filter(|line| line.kind == LineKind::Sent);
+        let Some(sent) = dispatches.next().filter(|_| !self.trace.was_refused) else { return false };
+        let led_until = gaps
+            .iter()
+            .find(|gap| sent.at <= gap.end && !self.is_only_sender())
+            .map_or(Timestamp::MAX, |gap| gap.start);
+        // If the leader stopped before it gave up, its last attempt is open. But Serf has usually found the node dead by then.
+        let last_failure = logs
+            .after(sent, LineKind::Redialing)
+            .take_while(|line| line.at < led_until.min(self.last_arrival()))
+            .last();
+        let is_unreceived_since = |line: &Line| {
+            self.would_receivers_have_logged(line.at) && logs.after(sent, LineKind::Doubtful).next().is_none()
+        };
+        self.trace.unreachable_at.is_some_and(|time| time < led_until)
+            || (dispatches.next().is_none() && last_failure.is_some_and(is_unreceived_since))
     }
 
     /// When a new scheduler first starts an `@every` job, if that is after this due time.
@@ -244,22 +310,28 @@ impl Sources<'_> {
         } else {
             // Only a write to Raft comes before the line about a scheduled run, unless the job forbids overlapping runs.
             let is_prompt = self.is_scheduled() && !self.job.job.forbids_overlap() && !self.was_attempted();
-            let is_logged = self.leader_would_have_logged(LineKind::SchedulerStarting);
-            Some(self.turn + if is_prompt && is_logged { CONNECT_TIMEOUT } else { limit })
+            let queue = DELAY_PER_JOB * i32::try_from(self.audit.jobs.all().len()).unwrap_or(i32::MAX);
+            Some(self.turn + queue + if is_prompt && self.leader_would_have_logged() { CONNECT_TIMEOUT } else { limit })
         }
     }
 
     /// Until when a node can have received the run.
     fn last_arrival(&self) -> Timestamp {
-        let sent = self.trace.sent_at.into_iter().fold(self.turn, Timestamp::max);
+        // The logs may lack the dispatch, so its time can be as late as the end of that scheduler, or as the job's timer.
+        let unlogged = || self.next_gap().map(|gap| gap.stopped_by).max(self.restarted_timer());
+        let sent = self.trace.sent_at.or_else(unlogged).into_iter().fold(self.turn, Timestamp::max);
         self.audit.jobs.read_at.min(sent + self.audit.dispatch_limit)
     }
 
-    /// Whether this leader was in charge of the run, and its log is complete and known to have lines of this kind.
-    fn leader_would_have_logged(&self, kind: LineKind) -> bool {
+    /// Whether this leader's scheduler was in charge of the run from the beginning, and its log is complete.
+    fn leader_would_have_logged(&self) -> bool {
         let logs = self.audit.logs;
-        let began_at = self.due.after.map_or(self.due.at, Execution::dispatched_at);
-        let log = logs.node(&logs.leader).filter(|_| self.job.scheduler_start() < Some(began_at));
-        log.is_some_and(|log| log.covers(kind, self.due.at, self.last_arrival()))
+        self.job.scheduler_start() < Some(self.due.after.map_or(self.due.at, Execution::dispatched_at))
+            && logs.would_show(
+                &logs.leader,
+                LineKind::SchedulerStarting,
+                &self.job.job.name,
+                self.due.at..self.last_arrival(),
+            )
     }
 }

@@ -11,6 +11,7 @@
 //! | `due` | When was it due? |
 //! | `starts` | Which executions and log lines belong to a due time? |
 //! | `overlap` | Which other runs were in its way? |
+//! | `unexpected` | Has dkron given up on a run that has no due time? |
 //! | `dispatch_limit` | How long does dkron try to reach a node? |
 //! | `gather`, `evidence` | What is known about one due time? |
 //! | `rule` | Was the run missed? Only this module can allow a catch-up. |
@@ -28,6 +29,7 @@ mod rule;
 mod starts;
 #[cfg(test)]
 mod tests;
+mod unexpected;
 mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,8 +80,6 @@ pub struct Unfinished {
     /// The run is active, although no server is waiting for its result.
     pub running: BTreeSet<String>,
     pub blocked: BTreeSet<String>,
-    /// When the job last had an unfinished execution. A closed one does not show when it was closed.
-    pub last_seen: BTreeMap<String, Timestamp>,
     /// When the runs were dispatched whose result dkron will not record, as far as anyone can tell.
     pub lost: BTreeMap<String, BTreeSet<Timestamp>>,
 }
@@ -110,14 +110,17 @@ pub struct JobAudit<'a> {
     mark: JobMark,
     /// When the job's schedule is next due after this round.
     next_due: Option<Timestamp>,
+    /// See [`Miss::tried_until`].
+    tried_until: Option<Timestamp>,
 }
 
 impl<'a> JobAudit<'a> {
     /// # Errors
     /// Returns the reason why the job's schedule cannot be evaluated.
-    pub fn new(audit: &'a Audit<'a>, job: &'a Job, previous: Previous) -> Result<Self, String> {
+    pub fn new(audit: &'a Audit<'a>, job: &'a Job, previous: &Previous) -> Result<Self, String> {
         let schedule = Schedule::of(job, &audit.jobs.zones)?;
-        let mut this = Self { audit, job, next_due: schedule.next_after(audit.until), schedule, mark: previous.mark };
+        let Previous { mark, tried_until, .. } = *previous;
+        let mut this = Self { audit, job, next_due: schedule.next_after(audit.until), schedule, mark, tried_until };
         this.mark_changes(previous);
         if let Some(period) = this.period() {
             this.next_due = due::next_in_phase(this.period_start(None, audit.until), period, audit.until);
@@ -168,12 +171,12 @@ impl<'a> JobAudit<'a> {
                     undecided.get_or_insert(if is_exact { due.at } else { self.checked_until() });
                     continue;
                 }
-                Verdict::Missed => {
+                Verdict::Missed(_) => {
                     Miss { stamp: (!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job)), ..miss() }
                 }
                 Verdict::Unknown => match explain::explain(&evidence) {
-                    Some(Explanation::Doubt(doubt)) => Miss { outcome: doubt.into(), ..miss() },
-                    Some(Explanation::Postponed) if undecided.is_none() => {
+                    Explanation::Doubt(doubt) => Miss { outcome: doubt.into(), ..miss() },
+                    Explanation::Postponed if undecided.is_none() => {
                         postponed = Some(due.at);
                         continue;
                     }
@@ -183,10 +186,11 @@ impl<'a> JobAudit<'a> {
             if undecided.is_some() {
                 hold_back(&mut held_back, &miss);
             } else {
-                self.add(&mut misses, due, miss);
+                self.add(&mut misses, Miss { at_least: due.follows_omitted, ..miss });
             }
         }
         let mark = self.next_mark(history, undecided, held_back);
+        self.add_unexpected(&mut misses, &due_times, history, mark.checked_until.unwrap_or(self.audit.until));
         Finding { mark: JobMark { never_runs: self.find_never_runs(postponed), ..mark }, misses }
     }
 
@@ -219,6 +223,8 @@ impl<'a> JobAudit<'a> {
                 .or(self.earlier_timer(period_start)),
             before_gap: self.mark.before_gap.filter(|result| behind.is_some_and(|time| time < result.gap_end)),
             doubt: self.mark.doubt.filter(|doubt| doubt.until > checked_until),
+            retagged_at: self.mark.retagged_at.filter(|time| *time > checked_until),
+            late_result: self.mark.late_result.filter(|late| late.due_at > checked_until),
             never_runs: None,
         }
     }
@@ -232,7 +238,7 @@ impl<'a> JobAudit<'a> {
         Timestamp::from_second(marked.map_or(start, Timestamp::as_second)).unwrap_or(time)
     }
 
-    fn add(&self, misses: &mut Vec<Miss>, due: &Due<'_>, miss: Miss) {
+    fn add(&self, misses: &mut Vec<Miss>, miss: Miss) {
         let gap = |miss: &Miss| self.audit.gaps.iter().position(|gap| gap.contains(miss.last_due));
         let is_same_series = |last: &&mut Miss| {
             (last.trigger, last.cause, &last.outcome, last.stamp, gap(last))
@@ -240,10 +246,11 @@ impl<'a> JobAudit<'a> {
         };
         if let Some(last) = misses.last_mut().filter(is_same_series) {
             last.runs += 1;
-            last.last_due = due.at;
-            last.at_least |= due.follows_omitted;
+            last.last_due = last.last_due.max(miss.last_due);
+            last.first_due = last.first_due.min(miss.first_due);
+            last.at_least |= miss.at_least;
         } else {
-            misses.push(Miss { at_least: due.follows_omitted, ..miss });
+            misses.push(miss);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Finds the other runs that a run has to wait for: the previous one of a `forbid` job, and the siblings of a child.
 
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 
 use super::due::Due;
 use super::evidence::Obstacle;
@@ -10,47 +10,59 @@ use crate::dkron::types::{Execution, Job};
 use crate::job_runs::history::History;
 use crate::job_runs::report::Trigger;
 
-/// dkron counts a run as unfinished for about this long after its end, until it has stored the result.
-const STORE_DELAY: SignedDuration = SignedDuration::from_millis(500);
-
-/// An execution is closed at most this long after it was last reported as unfinished.
-const CLOSING_DELAY: SignedDuration = SignedDuration::from_secs(15);
-
 impl JobAudit<'_> {
-    /// Looks at the runs that were dispatched before `due`, if the job forbids overlapping runs.
-    pub(super) fn find_obstacle(&self, due: &Due<'_>, history: &History) -> Option<Obstacle> {
+    /// Looks at the runs that were dispatched before `due`, if the job forbids overlapping runs. `was_skipped` is whether
+    /// dkron has logged a skip.
+    pub(super) fn find_obstacle(&self, due: &Due<'_>, history: &History, was_skipped: bool) -> Option<Obstacle> {
         if !self.job.forbids_overlap() || due.trigger == Trigger::Retry {
             return None;
         }
+        let Audit { jobs, gaps, dispatched, unfinished, .. } = *self.audit;
         // A run that is in `/v1/busy` counts even if its execution has been erased.
-        let unfinished = || self.audit.dispatched.iter().filter(|run| run.ended_at().is_none());
-        let own = || history.own.iter().chain(unfinished().filter(|run| *run.job_name == *self.job.name));
+        let own = || history.own.iter().chain(self.dispatched(&self.job.name));
         let earlier = || own().filter(|run| run.has_started() && run.dispatched_at() < due.at);
-        let group = earlier().map(|execution| execution.group).max()?;
-        let previous = || earlier().filter(|execution| execution.group == group);
-        let is_dispatched = |execution: &Execution| self.audit.dispatched.iter().any(|other| other.is_same(execution));
-        let was_in_progress = |execution: &Execution| match execution.ended_at() {
-            Some(end) => !execution.was_closed() && due.at <= end + STORE_DELAY,
-            None if self.audit.unfinished.blocked.contains(&execution.job_name) => false,
-            None => is_dispatched(execution) || self.audit.unfinished.running.contains(&execution.job_name),
+        let previous_start = earlier().map(Execution::dispatched_at).max()?;
+        let previous = || earlier().filter(|run| run.dispatched_at() == previous_start);
+
+        // dkron keeps a run in `/v1/busy` until its retries, its notification and its children have ended.
+        let is_at_work = |run: &Execution| {
+            let is_running = run.ended_at().is_none() && unfinished.running.contains(&run.job_name);
+            !unfinished.blocked.contains(&run.job_name)
+                && (is_running || dispatched.iter().any(|other| other.is_same(run)))
         };
-        let descendants = unfinished().filter(|run| self.audit.jobs.descends_from(&run.job_name, &self.job.name));
-        let descendants = history
-            .descendants
-            .iter()
-            .chain(descendants)
-            .filter(|run| run.group > group && run.dispatched_at() <= due.at);
-        if earlier().chain(descendants).any(was_in_progress) {
-            return Some(Obstacle::RunInProgress);
-        }
-        if self.audit.unfinished.blocked.contains(&*self.job.name) {
+        let has_ended_later = |run: &Execution| {
+            !run.was_closed() && run.ended_at().is_some_and(|end| due.at.duration_since(end) <= history.clock_lag(run))
+        };
+        // A child can start after the due time and still belong to the previous run, unless the leader has changed.
+        let next_start = own().map(Execution::dispatched_at).filter(|start| *start >= due.at).min();
+        let next_gap = gaps.iter().find(|gap| previous_start < gap.end).map(|gap| gap.stopped_by.max(due.at));
+        let chain_end = next_start.into_iter().chain(next_gap).min().unwrap_or(Timestamp::MAX);
+        let descendants = || {
+            let unstored = dispatched.iter().filter(|run| jobs.descends_from(&run.job_name, &self.job.name));
+            let all = history.descendants.iter().chain(unstored);
+            all.filter(|run| run.has_started() && (previous_start..=chain_end).contains(&run.dispatched_at()))
+        };
+        // A second run of a child was started by hand.
+        let is_in_chain = |run: &&Execution| {
+            run.dispatched_at() <= due.at
+                || (previous().all(|run| run.success)
+                    && !descendants().any(|other| other.job_name == run.job_name && other.group < run.group))
+        };
+
+        let is_lost = |run: &Execution| {
+            run.was_closed()
+                || (run.ended_at().is_none()
+                    && unfinished.lost.get(&run.job_name).is_some_and(|lost| lost.contains(&run.dispatched_at())))
+        };
+
+        if earlier().chain(descendants().filter(is_in_chain)).any(|run| is_at_work(run) || has_ended_later(run)) {
+            Some(Obstacle::RunInProgress)
+        } else if unfinished.blocked.contains(&*self.job.name) {
             Some(Obstacle::LostResult)
-        } else if previous().any(|run| run.ended_at().is_none()) {
+        } else if previous().any(|run| run.ended_at().is_none() && !is_lost(run)) {
             Some(Obstacle::Unexamined)
         } else {
-            let last_open = self.audit.unfinished.last_seen.get(&*self.job.name);
-            let was_open = last_open.is_some_and(|seen| due.at <= *seen + CLOSING_DELAY);
-            previous().any(|run| (run.was_closed() && was_open) || is_dispatched(run)).then_some(Obstacle::LostResult)
+            (was_skipped && previous().any(is_lost)).then_some(Obstacle::LostResult)
         }
     }
 
@@ -81,12 +93,13 @@ impl JobAudit<'_> {
 
     /// When the run's turn came. For a child that is after the last of its siblings.
     pub(super) fn turn_of(&self, due: &Due<'_>) -> Timestamp {
+        let earliest = due.at.max(due.earliest_dispatch());
         // The siblings' results only belong to this run of the parent if it is the latest.
         if due.trigger != Trigger::Parent || !self.follows_latest_success(due) {
-            return due.at + due.backoff();
+            return earliest + due.backoff();
         }
         let results = self.audit.jobs.children(&self.job.parent_job).filter_map(Job::last_result);
         // A client can set a job's results to any time.
-        results.filter(|end| *end <= self.audit.now + MAX_AMBIGUITY).fold(due.at, Timestamp::max)
+        results.filter(|end| *end <= self.audit.now + MAX_AMBIGUITY).fold(earliest, Timestamp::max)
     }
 }

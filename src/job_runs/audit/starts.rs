@@ -28,8 +28,9 @@ impl<'a> JobAudit<'a> {
         let mut executions: Vec<_> = stored.iter().chain(unstored).filter(|run| run.has_started()).collect();
         executions.sort_by_key(|run| run.started_at);
         for run in executions.into_iter().rev() {
-            let from = if run.attempt > 1 { run.started_at - DISPATCH_DELAY } else { run.dispatched_at() };
-            let during = from..=from.max(run.started_at) + DISPATCH_DELAY;
+            let started_at = run.started_at + history.map(|history| history.clock_lag(run)).unwrap_or_default();
+            let from = if run.attempt > 1 { started_at - DISPATCH_DELAY } else { run.dispatched_at() };
+            let during = from..=from.max(started_at) + DISPATCH_DELAY;
             for kind in [LineKind::Sent, LineKind::Received] {
                 let is_on_its_node = |line: &Line| kind == LineKind::Sent || *line.node == *run.node_name;
                 let is_its_line = |line: &&Line| line.kind == kind && during.contains(&line.at) && is_on_its_node(line);

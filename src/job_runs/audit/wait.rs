@@ -1,8 +1,10 @@
-//! Decides whether it is too early to report a run, because more evidence may still arrive.
+//! Decides whether it is too early to report a run, because more evidence may still arrive. Waiting can only
+//! delay a verdict. If it ends too soon, a run is unknown that could have been proven.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::evidence::{Evidence, Obstacle, StartSign, Times};
+use super::evidence::{Evidence, Obstacle, StartSign};
+use super::rule::{Proof, find_proof};
 
 /// How long a new leader waits for the result of a run that an earlier one has sent, or for proof that it has ended.
 const RESULT_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
@@ -13,19 +15,12 @@ const ANSWER_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 /// How long a due time stays undecided because the job's executions have not been read.
 const READ_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
-/// How much each other job can delay a run, if all are due at once. With 10,000 jobs, a dispatch takes dkron that long.
-const DELAY_PER_JOB: SignedDuration = SignedDuration::from_millis(30);
-
 pub(super) fn is_too_early(evidence: &Evidence) -> bool {
-    evidence.scheduler.may_still_send
-        || may_be_queued(&evidence.times)
+    // The next round would report a line again that lies beyond this one.
+    evidence.trace.unsent_at > Some(evidence.times.round_end)
+        || evidence.scheduler.may_still_send
         || awaits_executions(evidence)
         || awaits_logs(evidence)
-}
-
-fn may_be_queued(times: &Times) -> bool {
-    let delay = DELAY_PER_JOB * i32::try_from(times.job_count).unwrap_or(i32::MAX);
-    times.attempt_expected_by.is_some_and(|time| times.listed_at < time + delay)
 }
 
 fn awaits_executions(Evidence { start, obstacle, executions, times, .. }: &Evidence) -> bool {
@@ -35,9 +30,15 @@ fn awaits_executions(Evidence { start, obstacle, executions, times, .. }: &Evide
         || (!executions.are_known && waited_since(times.unread_since) < READ_TIMEOUT)
 }
 
-fn awaits_logs(Evidence { coverage, times, trace, scheduler, .. }: &Evidence) -> bool {
-    let is_unsent = if scheduler.was_absent { scheduler.was_stop_seen } else { trace.was_dropped() };
+fn awaits_logs(evidence: &Evidence) -> bool {
+    let Evidence { coverage, times, scheduler, .. } = evidence;
     let may_answer = times.now < times.due + times.dispatch_limit
         || coverage.silent_since.is_some_and(|since| times.now < since + ANSWER_TIMEOUT);
-    (trace.sent_at.is_some() || !is_unsent) && coverage.has_silent_node && may_answer
+    let awaits_node = coverage.has_silent_node && may_answer;
+    match find_proof(evidence) {
+        None => awaits_node || coverage.has_silent_sender,
+        // A node's log can still show that the scheduler has outlived its heartbeats.
+        Some(Proof::NoScheduler) => awaits_node && !scheduler.was_stop_seen,
+        Some(_) => false,
+    }
 }

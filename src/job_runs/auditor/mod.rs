@@ -17,7 +17,6 @@ mod read_logs;
 mod round;
 mod starts;
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -35,6 +34,7 @@ use super::status::AuditStatus;
 use crate::common::protocol::run_log::{RunLog, RunLogQuery};
 use crate::dkron::types::Nodes;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
+use read_logs::Scope;
 
 /// The share of the time that dkron may spend on listing executions for the audit.
 const BUDGET_SHARE: f64 = 0.015;
@@ -156,7 +156,7 @@ impl Auditor {
             stored: stored.report,
             attempted: None,
             retries_broken_streams: true,
-            starts: starts::Starts { requests: HashMap::new(), postponed: HashMap::new(), has_backlog: false },
+            starts: starts::Starts::default(),
             news: News::default(),
         })
     }
@@ -188,7 +188,10 @@ impl Auditor {
         // A node takes its log with it when it leaves, so the logs are read between two job lists too.
         let has_read_logs = is_run_due || is_waiting || !self.rounds.has_begun || self.logs.unrecognized().count() > 0;
         if has_read_logs {
-            self.read_logs(env, observed.dispatch_limit).await;
+            self.read_logs(env, observed.dispatch_limit, Scope::AllNodes).await;
+        } else if new_list.is_some() {
+            // dkron may have given up on a run that the audit does not expect.
+            self.read_logs(env, observed.dispatch_limit, Scope::Leader).await;
         }
         self.report_lost_results(observed, env.now());
         match new_list {
@@ -255,6 +258,7 @@ impl Auditor {
             last_lost_at: self.report.misses.iter().filter_map(|miss| miss.lost_at).max(),
             unchecked_jobs: self.rounds.unchecked_jobs.clone(),
             invalid_catch_up: self.rounds.invalid_catch_up.clone(),
+            undelivered: self.starts.undelivered().map(str::to_owned).collect(),
             ..AuditStatus::default()
         };
         for (job, reason) in self.report.marks.iter().filter_map(|(job, mark)| Some((job, mark.never_runs?))) {

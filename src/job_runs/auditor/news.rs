@@ -78,6 +78,11 @@ impl News {
         }
     }
 
+    pub(super) fn add_undelivered(&mut self, job: &str) {
+        let problem = "dkron has failed twice to deliver the run to a node; dkron-ha keeps trying until the deadline";
+        self.failed.entry(problem).or_default().insert(job.to_owned());
+    }
+
     /// The note of the next Event `RunsMissed`, if there is something to say.
     pub fn missed_note(&self) -> Option<String> {
         let mut findings: Vec<_> = self.misses.iter().map(|(cause, misses)| misses.describe(*cause)).collect();

@@ -19,6 +19,13 @@ const MAX_PAGES: usize = 50;
 /// How long a line is kept after the runs of its time have been decided, and dkron must have given up on them.
 const RETENTION: SignedDuration = SignedDuration::from_secs(30);
 
+/// Whose logs to read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    Leader,
+    AllNodes,
+}
+
 /// A wrapper that has a further page.
 struct Source {
     /// `None` for this pod, until its wrapper has answered.
@@ -34,7 +41,7 @@ impl Auditor {
     /// # Errors
     /// Fails if a request fails.
     pub async fn hand_over(mut self, env: &impl Environment, dispatch_limit: SignedDuration) -> Result<(), AuditError> {
-        self.read_logs(env, dispatch_limit).await;
+        self.read_logs(env, dispatch_limit, Scope::AllNodes).await;
         let lines = std::mem::take(&mut self.logs).into_latest();
         if lines.is_empty() {
             return Ok(());
@@ -57,18 +64,19 @@ impl Auditor {
     }
 
     /// A node that has left the member list is asked too, because a leader that has just started may not know it yet.
-    pub(super) async fn read_logs(&mut self, env: &impl Environment, dispatch_limit: SignedDuration) {
+    pub(super) async fn read_logs(&mut self, env: &impl Environment, dispatch_limit: SignedDuration, scope: Scope) {
         let horizon = self.report.decided_until() - dispatch_limit - RETENTION;
         let own = Source { node: None, ip: Ipv4Addr::LOCALHOST.into(), is_server: true };
         self.read_pages(env, vec![own], horizon).await;
         let stays = self.report.nodes.latest_since(horizon).into_values();
-        let others = stays.filter(|stay| stay.node != self.logs.leader).filter_map(|stay| {
-            let (node, is_server) = (Some(stay.node.clone()), stay.tags.is_server());
-            Some(Source { node, ip: stay.tags.rpc_address()?.ip(), is_server })
-        });
+        let others =
+            stays.filter(|stay| scope == Scope::AllNodes && stay.node != self.logs.leader).filter_map(|stay| {
+                let (node, is_server) = (Some(stay.node.clone()), stay.tags.is_server());
+                Some(Source { node, ip: stay.tags.rpc_address()?.ip(), is_server })
+            });
         self.read_pages(env, others.collect(), horizon).await;
         let known = self.report.nodes.latest_since(horizon);
-        self.logs.finish(horizon, |node| known.contains_key(node));
+        self.logs.finish(horizon, |node| known.get(node).map(|stay| &stay.tags));
 
         // The sidecar's polls often miss the short time between an election and the start of the scheduler.
         let started_at = self.logs.node(&self.logs.leader).and_then(|log| log.scheduler_started_at);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::task::coop::consume_budget;
 
+use super::read_logs::Scope;
 use super::{Auditor, Environment, Observed};
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
@@ -12,12 +13,12 @@ use crate::job_runs::audit::{Audit, Finding, JobAudit, Need, Previous};
 use crate::job_runs::budget::Budget;
 use crate::job_runs::history::History;
 use crate::job_runs::report::{
-    Cause, Change, Doubt, Gap, JobMark, JobStamp, KnownJobs, Miss, Outcome, RETENTION, Report, Trigger,
+    Cause, Change, DISPATCH_DELAY, Doubt, Gap, JobMark, JobStamp, KnownJobs, Miss, Outcome, RETENTION, Report, Trigger,
 };
 use crate::job_runs::{Jobs, catch_up};
 
-/// A result is in the job list at most this long after the end of its run, even if the node's clock is a little slow.
-const RESULT_DELAY: SignedDuration = SignedDuration::from_secs(3);
+/// How far behind the mark a new leader looks for a result that its predecessor has not seen.
+const MAX_RESULT_DELAY: SignedDuration = SignedDuration::from_mins(2);
 
 /// The number of descendants whose executions are read for a `forbid` job, or that are listed with a lost result.
 const MAX_DESCENDANTS: usize = 20;
@@ -103,7 +104,7 @@ impl Auditor {
         let due_jobs = self.find_due_jobs(jobs, &self.facts(jobs, observed, env.now()), &mut findings).await;
         if !due_jobs.is_empty() {
             if !has_read_logs {
-                self.read_logs(env, observed.dispatch_limit).await;
+                self.read_logs(env, observed.dispatch_limit, Scope::AllNodes).await;
             }
             self.check_due_jobs(env, jobs, observed, due_jobs, &mut findings).await?;
         }
@@ -122,19 +123,41 @@ impl Auditor {
     }
 
     /// Whether a restore has disabled a one-off job that may have run, and that run has yet to be decided.
-    fn is_held(&self, job: &Job) -> bool {
+    fn is_held(&self, job: &Job, jobs: &Jobs) -> bool {
         job.ephemeral && self.report.gaps.last().is_some_and(|gap| gap.is_history_lost) && {
-            let Previous { mark, change, .. } = self.previous(job);
+            let Previous { mark, change, .. } = self.previous(job, jobs);
             change != Some(Change::New) && (!self.rounds.has_begun || mark.checked_until.is_some())
         }
     }
 
-    fn previous(&self, job: &Job) -> Previous {
+    /// See [`Previous::new_result`].
+    fn find_new_result(&self, job: &Job, jobs: &Jobs) -> Option<Timestamp> {
+        // The stored counters are lower bounds, so the first round takes any recent result that nothing has followed.
+        let may_be_unseen = |end: Timestamp| {
+            self.report.checked_until.duration_since(end) < MAX_RESULT_DELAY
+                && job.last_result() <= Some(end)
+                && self.report.listed(&job.name).all(|miss| miss.last_due < end)
+        };
+        let if_new = |owner: &Job, end: Option<Timestamp>| {
+            let has_gained = || self.report.known_jobs.find_change(owner) == Some(Change::GainedResults);
+            end.filter(|time| {
+                end == owner.last_result() && has_gained() && (self.rounds.has_begun || may_be_unseen(*time))
+            })
+        };
+        let success_of_parent = || jobs.get(&job.parent_job).and_then(|parent| if_new(parent, parent.last_success));
+        if_new(job, job.last_error.filter(|_| job.retries > 0)).or_else(success_of_parent)
+    }
+
+    fn previous(&self, job: &Job, jobs: &Jobs) -> Previous {
         let change = self.report.known_jobs.find_change(job);
         Previous {
             mark: self.report.marks.get(&*job.name).copied().unwrap_or_default(),
             change,
             was_disabled: change.is_some() && self.rounds.disabled.binary_search(&job.fingerprint()).is_ok(),
+            new_result: self.find_new_result(job, jobs),
+            is_first_round: !self.rounds.has_begun,
+            had_other_tags: self.report.known_jobs.had_other_tags(job),
+            tried_until: self.report.listed(&job.name).filter_map(Miss::tried_until).max(),
         }
     }
 
@@ -158,9 +181,9 @@ impl Auditor {
     /// Returns the jobs whose executions matter, the most urgent first, and checks all others.
     async fn find_due_jobs<'a>(&self, jobs: &'a Jobs, audit: &Audit<'_>, findings: &mut Findings) -> Vec<DueJob<'a>> {
         let mut due_jobs = Vec::new();
-        for job in jobs.all().iter().filter(|job| !job.disabled || self.is_held(job)) {
+        for job in jobs.all().iter().filter(|job| !job.disabled || self.is_held(job, jobs)) {
             consume_budget().await;
-            match JobAudit::new(audit, job, self.previous(job)) {
+            match JobAudit::new(audit, job, &self.previous(job, jobs)) {
                 Ok(job_audit) => {
                     findings.expect_run(job_audit.next_due());
                     match job_audit.need() {
@@ -220,7 +243,7 @@ impl Auditor {
                 self.logs.expect_lines_of(execution, is_own);
             }
             let audit = Audit { dispatched: &dispatched, ..self.facts(jobs, observed, now) };
-            if let Ok(job_audit) = JobAudit::new(&audit, job, self.previous(job)) {
+            if let Ok(job_audit) = JobAudit::new(&audit, job, &self.previous(job, jobs)) {
                 findings.add(job, job_audit.check(history.as_ref()));
             }
         }
@@ -271,8 +294,9 @@ impl Auditor {
 
     /// The runs that were held back for the jobs that have since been deleted, disabled or rescheduled.
     fn left_undecided(&self, jobs: &Jobs, now: Timestamp) -> impl Iterator<Item = Miss> {
-        let is_unchanged =
-            |job: &Job| (!job.disabled || self.is_held(job)) && self.previous(job).change != Some(Change::New);
+        let is_unchanged = |job: &Job| {
+            (!job.disabled || self.is_held(job, jobs)) && self.previous(job, jobs).change != Some(Change::New)
+        };
         let held_back = self.report.marks.iter().filter_map(|(job, mark)| Some((job, mark.held_back?)));
         let changed = held_back.filter(move |(job, _)| !jobs.get(job).is_some_and(is_unchanged));
         changed.flat_map(move |(job, held)| held.into_misses(job, now))
@@ -311,8 +335,9 @@ impl Auditor {
     }
 }
 
+/// Leaves out the runs that dkron is just sending, because each undecided run costs a write of the report.
 fn examined_until(report: &Report, jobs: &Jobs) -> Timestamp {
-    report.checked_until.max(jobs.read_at - RESULT_DELAY)
+    report.checked_until.max(jobs.read_at - DISPATCH_DELAY)
 }
 
 /// Returns `None` if the job has been deleted.

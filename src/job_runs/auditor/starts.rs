@@ -1,9 +1,10 @@
 //! Starts the jobs that are waiting for catch-up.
 //!
 //! A job is started only after its claim has been stored, and only by the sidecar that stored it. The claim is given up
-//! only if dkron has answered, and nothing shows a run. In any other case, a second start could repeat the run.
+//! only if dkron has answered, and its log or those of the nodes prove that the run did not arrive. In any other case, a
+//! second start could repeat the run.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
@@ -16,6 +17,7 @@ use crate::job_runs::Jobs;
 use crate::job_runs::catch_up::{CatchUp, Claim, Confirmation, Decision, RunAnswer};
 use crate::job_runs::history::History;
 use crate::job_runs::report::{Miss, Outcome};
+use crate::job_runs::trace::would_receivers_have_logged;
 
 /// The number of jobs that one step examines closely, and so at most starts. Steps are at least a second apart.
 const BATCH_SIZE: usize = 10;
@@ -26,17 +28,30 @@ const MAX_OPEN_CLAIMS: usize = 50;
 /// How long to wait before a job is examined again that could not be started.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
+/// The alert fires once dkron has failed this often to deliver a catch-up.
+const ALARMING_FAILURES: u32 = 2;
+
+#[derive(Default)]
 pub(super) struct Starts {
     /// This sidecar's requests to dkron that have not led to an execution yet, by job.
-    pub requests: HashMap<String, Request>,
+    requests: HashMap<String, Request>,
     /// When each job may be examined again.
-    pub postponed: HashMap<String, Timestamp>,
+    postponed: HashMap<String, Timestamp>,
+    /// How often dkron has failed to deliver each unfinished catch-up.
+    failures: BTreeMap<String, u32>,
     pub has_backlog: bool,
 }
 
-pub(super) struct Request {
+impl Starts {
+    pub fn undelivered(&self) -> impl Iterator<Item = &str> {
+        self.failures.iter().filter(|(_, count)| **count >= ALARMING_FAILURES).map(|(job, _)| job.as_str())
+    }
+}
+
+struct Request {
     receiver: oneshot::Receiver<RunAnswer>,
     answer: Option<RunAnswer>,
+    answered_by: Option<Timestamp>,
 }
 
 /// The latest miss of a job whose catch-up is not finished.
@@ -50,6 +65,7 @@ impl Auditor {
     pub(super) async fn catch_up(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), AuditError> {
         self.starts.has_backlog = false;
         self.starts.postponed.retain(|_, until| *until > env.now());
+        self.starts.failures.retain(|job, _| self.report.listed(job).any(|miss| miss.outcome.deadline().is_some()));
         let (claimed, waiting): (Vec<_>, Vec<_>) = self.pending().partition(|pending| pending.claimed_at.is_some());
         if claimed.is_empty() && waiting.is_empty() {
             return Ok(());
@@ -76,7 +92,7 @@ impl Auditor {
         }
         self.starts.has_backlog |= !batch.is_empty();
         for job in batch {
-            let request = Request { receiver: env.request_run(&job), answer: None };
+            let request = Request { receiver: env.request_run(&job), answer: None, answered_by: None };
             self.starts.requests.insert(job, request);
         }
         Ok(())
@@ -104,14 +120,29 @@ impl Auditor {
         let now = env.now();
         let answer = self.starts.requests.get_mut(job).and_then(|request| {
             request.answer = request.answer.or(request.receiver.try_recv().ok());
+            request.answered_by = request.answered_by.or(request.answer.map(|_| now));
             request.answer
         });
         let history = History { own: read_executions(env, job).await?.unwrap_or_default(), ..History::default() };
         let has_execution = history.own.iter().any(|run| run.has_started() && run.dispatched_at() >= *at);
         let current = if has_execution { None } else { if_found(Dkron(env).job(job).await)? };
         let (name, logs) = (job, &self.logs);
-        let claim =
-            Claim { name, at: *at, answer, job: current.as_ref(), history: &history, logs, dispatch_limit, now };
+        let answered_by = self.starts.requests.get(job).and_then(|request| request.answered_by);
+        let are_logs_complete = current
+            .as_ref()
+            .zip(answered_by)
+            .is_some_and(|(job, end)| would_receivers_have_logged(logs, &self.report.nodes, job, *at..end));
+        let claim = Claim {
+            name,
+            at: *at,
+            answer,
+            job: current.as_ref(),
+            history: &history,
+            logs,
+            are_logs_complete,
+            dispatch_limit,
+            now,
+        };
         let outcome = match claim.confirm() {
             Confirmation::Open => return Ok(false),
             Confirmation::Withdraw => return self.withdraw(env, job).await.map(|()| true),
@@ -130,6 +161,15 @@ impl Auditor {
         self.starts.requests.remove(job);
         self.starts.postponed.insert(job.to_owned(), env.now() + RETRY_DELAY);
         self.release(job, env.now());
+        let failures = self.starts.failures.entry(job.to_owned()).or_default();
+        *failures += 1;
+        if *failures == ALARMING_FAILURES {
+            self.news.add_undelivered(job);
+        }
+        if *failures >= ALARMING_FAILURES {
+            let waiting = self.report.misses_of(job).iter_mut().filter(|miss| miss.outcome.deadline().is_some());
+            waiting.for_each(|miss| miss.lost_at = Some(env.now()));
+        }
         Ok(())
     }
 

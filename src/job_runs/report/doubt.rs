@@ -11,6 +11,9 @@ pub enum Doubt {
     HistoryErased,
     HistoryNotRead,
     ResultLost,
+    LogMissing,
+    MayHaveOverlapped,
+    LateResult,
     JobWasNew,
     JobNotSeen,
     NotAttempted,
@@ -42,6 +45,15 @@ impl Doubt {
             Self::HistoryNotRead => "too many jobs were due to read the executions of each",
             Self::JobWasNew => "the job was created, enabled or rescheduled at about that time",
             Self::ResultLost => "a node received the run or its parent's run, but dkron has no result for it",
+            Self::LogMissing => {
+                "it may have started just before a fault, and the log of a node that could run it is missing"
+            }
+            Self::MayHaveOverlapped => {
+                "the job forbids overlapping runs, and its previous run may still have been going"
+            }
+            Self::LateResult => {
+                "its parent or its previous attempt ended before a change of leader, and no run has followed"
+            }
             Self::JobNotSeen => "it was due without a scheduler, and nothing shows that the job existed then",
             Self::NotAttempted => "dkron made no attempt, as happens if the job is disabled or replaced at that moment",
             Self::TagsChanged => "the job's tags were changed at about that time",

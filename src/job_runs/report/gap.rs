@@ -97,6 +97,9 @@ pub struct Gap {
     pub stopped_by: Timestamp,
     /// See [`Heartbeat::has_stopped`].
     pub was_stop_seen: bool,
+    /// See [`SchedulerStart::elected_by`]. Earlier releases store none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub elected_by: Option<Timestamp>,
     /// See [`SchedulerStart::idle_at`].
     pub idle_at: Option<Timestamp>,
     /// Whether the next scheduler lacks executions that the previous one had, because the disks were lost or restored.
@@ -115,7 +118,16 @@ impl Gap {
         let stopped_by = if is_last_sign { heartbeat.stopped_by.min(elected_by) } else { elected_by };
         let is_history_lost = is_history_lost || heartbeat.is_from_backup;
         let was_stop_seen = is_last_sign && heartbeat.has_stopped;
-        Self { start, end: started_by, stopped_by, was_stop_seen, idle_at, is_history_lost, omitted: 0 }
+        Self {
+            start,
+            end: started_by,
+            stopped_by,
+            was_stop_seen,
+            elected_by: Some(elected_by),
+            idle_at,
+            is_history_lost,
+            omitted: 0,
+        }
     }
 
     pub fn contains(&self, time: Timestamp) -> bool {

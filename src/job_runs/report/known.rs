@@ -1,11 +1,13 @@
 //! The enabled jobs as the audit last saw them. dkron does not record when a job was created, changed or cleared, so that
 //! only shows in the difference between two job lists.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use crate::dkron::types::Job;
 
-/// Both lists have one entry for each job, in the same order.
+/// The lists have one entry for each job, in the same order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KnownJobs {
@@ -15,6 +17,9 @@ pub struct KnownJobs {
     /// The numbers of [results](Job::results). The stored ones are lower bounds, and earlier releases store none.
     #[serde(rename = "knownResults")]
     results: Vec<u32>,
+    /// The [checksums of the tags](Job::tags_checksum). Earlier releases store none.
+    #[serde(rename = "knownTags", skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<u32>,
 }
 
 /// How a job differs from what was known about it.
@@ -24,6 +29,8 @@ pub enum Change {
     New,
     /// Its counters have gone down, because it was cleared, created again or restored.
     LostResults,
+    /// Its counters have gone up. That is only news if the known ones were not read from the stored report.
+    GainedResults,
 }
 
 impl KnownJobs {
@@ -33,18 +40,31 @@ impl KnownJobs {
         Self {
             fingerprints: Some(jobs.iter().map(|job| job.fingerprint()).collect()),
             results: jobs.iter().map(|job| job.results()).collect(),
+            tags: jobs.iter().map(|job| job.tags_checksum()).collect(),
         }
     }
 
-    pub fn find_change(&self, job: &Job) -> Option<Change> {
+    /// The job's position in the lists. Several jobs can have the same fingerprint.
+    fn find(&self, job: &Job) -> Option<Range<usize>> {
         let (known, fingerprint) = (self.fingerprints.as_ref()?, job.fingerprint());
-        // Several jobs can have the same fingerprint.
-        let same =
-            known.partition_point(|other| *other < fingerprint)..known.partition_point(|other| *other <= fingerprint);
+        Some(known.partition_point(|other| *other < fingerprint)..known.partition_point(|other| *other <= fingerprint))
+    }
+
+    pub fn had_other_tags(&self, job: &Job) -> bool {
+        let tags = self.find(job).and_then(|same| self.tags.get(same)).unwrap_or_default();
+        !tags.is_empty() && !tags.contains(&job.tags_checksum())
+    }
+
+    pub fn find_change(&self, job: &Job) -> Option<Change> {
+        let same = self.find(job)?;
         if same.is_empty() {
-            Some(Change::New)
+            return Some(Change::New);
+        }
+        let results = self.results.get(same)?;
+        if results.iter().all(|known| job.results() < *known) {
+            Some(Change::LostResults)
         } else {
-            self.results.get(same)?.iter().all(|results| job.results() < *results).then_some(Change::LostResults)
+            results.iter().all(|known| job.results() > *known).then_some(Change::GainedResults)
         }
     }
 
@@ -52,6 +72,7 @@ impl KnownJobs {
     pub fn is_outdated_by(&self, later: &Self) -> bool {
         let has_changed = |(old, new): (&u32, &u32)| new < old || (*old == 0 && *new > 0);
         self.fingerprints != later.fingerprints
+            || self.tags != later.tags
             || self.results.len() != later.results.len()
             || self.results.iter().zip(&later.results).any(has_changed)
     }

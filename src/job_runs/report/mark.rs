@@ -18,6 +18,9 @@ pub struct JobMark {
     /// When a new or changed job was first seen. It may not have existed at an earlier due time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_since: Option<Timestamp>,
+    /// When a change of the job's tags was seen. An earlier run may have gone to other nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retagged_at: Option<Timestamp>,
     /// Whether the job was in the first list after a gap. It then existed during the gap, because creating a job needs a leader.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub predates_gap: bool,
@@ -36,6 +39,8 @@ pub struct JobMark {
     pub timer_ends_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_gap: Option<ResultBeforeGap>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub late_result: Option<LateResult>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doubt: Option<MarkedDoubt>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,6 +87,18 @@ impl HeldBack {
 pub struct ResultBeforeGap {
     pub ended_at: Option<Timestamp>,
     pub gap_end: Timestamp,
+}
+
+/// A parent's success or a failed attempt that only appeared once the audit had passed its time. dkron can store a result
+/// long after the run's end, and the time of that end is from the node's clock, which can be slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LateResult {
+    pub ended_at: Timestamp,
+    /// The time that counts as the due time of the child or the retry. The result had not been stored by then.
+    pub due_at: Timestamp,
+    /// Whether the previous leader may have seen the result after all, and found that nothing was due.
+    pub may_be_old: bool,
 }
 
 /// A doubt about all of a job's due times before `until`.

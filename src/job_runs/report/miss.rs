@@ -171,10 +171,22 @@ impl Miss {
         matches!(self.outcome, Outcome::Unknown { .. })
     }
 
+    /// Until when catch-up may have been trying to start the job for this entry.
+    pub fn tried_until(&self) -> Option<Timestamp> {
+        match self.outcome {
+            Outcome::Waiting { .. } | Outcome::Claimed { .. } => Some(Timestamp::MAX),
+            Outcome::CaughtUp { at } | Outcome::Superseded { at } => Some(at),
+            Outcome::Expired | Outcome::Cancelled | Outcome::Unconfirmed { .. } => self.lost_at,
+            Outcome::Unknown { .. } | Outcome::Lost => None,
+        }
+    }
+
     pub fn set_outcome(&mut self, outcome: Outcome, now: Timestamp) {
         let is_alarming =
             outcome.is_lost() || (matches!(outcome, Outcome::Unknown { .. }) && !outcome.follows_an_edit());
-        self.lost_at = is_alarming.then_some(now).or(self.lost_at);
+        // One start makes up for one run, even if that has fired the alert while it was waiting.
+        let is_made_up = self.runs == 1 && matches!(outcome, Outcome::CaughtUp { .. });
+        self.lost_at = is_alarming.then_some(now).or(self.lost_at.filter(|_| !is_made_up));
         self.stamp = outcome.deadline().and(self.stamp);
         self.outcome = outcome;
     }

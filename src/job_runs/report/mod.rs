@@ -32,7 +32,7 @@ pub use doubt::Doubt;
 pub use gap::{DISPATCH_DELAY, Gap, Heartbeat, Progress, SchedulerStart};
 pub use gap_log::{GapLog, GapSummary};
 pub use known::{Change, KnownJobs};
-pub use mark::{HeldBack, JobMark, JobStamp, NeverRuns, ResultBeforeGap};
+pub use mark::{HeldBack, JobMark, JobStamp, LateResult, NeverRuns, ResultBeforeGap};
 pub use miss::{Cause, Miss, Outcome, Trigger};
 pub use nodes::{NodeHistory, Stay};
 pub use stored::{GAP_LOG_SUFFIX, Stored};
@@ -152,6 +152,11 @@ impl Report {
         let start = self.misses.partition_point(|miss| *miss.job < *job);
         let end = self.misses.partition_point(|miss| *miss.job <= *job);
         &mut self.misses[start..end]
+    }
+
+    pub fn listed<'a>(&'a self, job: &'a str) -> impl Iterator<Item = &'a Miss> {
+        let later = &self.misses[self.misses.partition_point(|miss| *miss.job < *job)..];
+        later.iter().take_while(move |miss| miss.job == job)
     }
 
     /// The gap that caused a miss, if it is still known.

@@ -44,8 +44,8 @@ struct End {
 }
 
 impl Stay {
-    pub fn has_failed_by(&self, time: Timestamp) -> bool {
-        self.end.is_some_and(|end| end.has_failed && end.last_seen < time)
+    fn overlaps(&self, from: Timestamp, to: Timestamp) -> bool {
+        self.absent_at < to && self.end.is_none_or(|end| from < end.noticed_at)
     }
 }
 
@@ -120,7 +120,12 @@ impl NodeHistory {
 
     /// The nodes with the job's tags that may have been alive at some time from `from` to `to`.
     pub fn stays_between<'a>(&'a self, job: &'a Job, from: Timestamp, to: Timestamp) -> impl Iterator<Item = &'a Stay> {
-        self.stays_for(job).filter(move |stay| stay.absent_at < to && stay.end.is_none_or(|end| from < end.noticed_at))
+        self.stays_for(job).filter(move |stay| stay.overlaps(from, to))
+    }
+
+    /// The servers that may have been alive at some time from `from` to `to`.
+    pub fn servers_between(&self, from: Timestamp, to: Timestamp) -> impl Iterator<Item = &Stay> {
+        self.stays.iter().filter(move |stay| stay.tags.is_server() && stay.overlaps(from, to))
     }
 
     /// The latest stay of each node that may have been alive since `time`.

@@ -123,7 +123,7 @@ fn the_next_leader_knows_which_node_was_gone_and_which_job_has_lost_results() {
     let report = report.encode(at(60)).unwrap().decode().unwrap();
     assert_eq!(["a", "b"].map(|node| report.nodes.was_without(node, at(50))), [true, false]);
     let changes = [daily(4), daily(0), job("@hourly")].map(|job| report.known_jobs.find_change(&job));
-    assert_eq!(changes, [None, Some(Change::LostResults), Some(Change::New)]);
+    assert_eq!(changes, [Some(Change::GainedResults), Some(Change::LostResults), Some(Change::New)]);
 }
 
 #[test]

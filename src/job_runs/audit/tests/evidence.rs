@@ -94,23 +94,19 @@ fn a_node_gets_time_to_answer_however_late_it_is_first_asked() {
         }
         case.result()
     };
-    assert_eq!([result(&[200]), result(&[186, 200]), result(&[185, 200])], ["50?", "50?", "1 50-50 NoScheduler"]);
+    assert_eq!([result(&[200]), result(&[186, 200]), result(&[185, 200])], ["50?", "50?", "1 50-50 LogMissing"]);
 }
 
 #[test]
 fn an_erased_history_is_only_a_doubt_if_the_run_may_have_reached_a_node_without_a_log() {
     let cleared = || Job { has_status: true, ..attempted() };
-    for job in [cleared, || Job { ephemeral: true, ..attempted() }] {
-        let result = |start, logs| Case { gaps: crash(start), ..Case::new(job(), []) }.logged(logs, &[]).result();
-        assert_eq!([result(40, "as"), result(10, "s")], ["1 50-50 NoScheduler"; 2]);
-        assert_eq!(result(40, "s"), "1 50-50 HistoryErased");
-    }
-    let intact = Case { gaps: crash(40), ..Case::new(cleared(), [finished(-DAY, 1)]) };
-    assert_eq!(intact.logged("s", &[]).result(), "1 50-50 NoScheduler");
+    let result = |start, logs| Case { gaps: crash(start), ..Case::new(cleared(), []) }.logged(logs, &[]).result();
+    assert_eq!([result(40, "as"), result(10, "s")], ["1 50-50 NoScheduler"; 2]);
+    assert_eq!(result(40, "s"), "1 50-50 HistoryErased");
     let created_again =
         |lines| Case { change: Some(Change::LostResults), ..Case::new(attempted(), []) }.logged("s", lines);
     assert_eq!(created_again(&[(50, NoNode)]).result(), "1 50-50 NoNode");
-    assert_eq!(created_again(&[(50, Sent), (97, Failed)]).result(), "1 50-50 HistoryErased");
+    assert_eq!(created_again(&[(50, Sent), (97, Unreachable), (97, Failed)]).result(), "1 50-50 HistoryErased");
 }
 
 #[test]
@@ -122,7 +118,7 @@ fn the_last_result_before_a_gap_divides_the_runs_of_an_erased_history() {
     };
     let mark = case(ticks(9, 51), None, 91).check().mark;
     let later = || case(ticks(10, 161), Some(finished(160, 0)), 200);
-    assert_eq!(Case { mark, ..later() }.result(), "2 60-70 NoScheduler");
+    assert_eq!(Case { mark, ..later() }.result(), "2 60-70 LogMissing");
     assert_eq!(later().result(), "2 40-50 HistoryErased, 2 60-70 HistoryErased");
 }
 
@@ -134,21 +130,21 @@ fn a_result_under_a_later_scheduler_does_not_show_that_a_run_has_started() {
 }
 
 #[test]
-fn a_job_that_may_have_been_recreated_after_its_first_run_is_not_started_for_a_later_crash() {
-    let result =
-        |own: Option<Execution>| Case { gaps: crash(70), ..Case::new(attempted(), own) }.logged("s", &[]).result();
-    assert_eq!([result(None), result(Some(finished(-DAY, 1)))], ["1 50-50 HistoryErased", "1 50-50 NoScheduler"]);
+fn a_missing_execution_is_no_proof_once_the_leader_has_died() {
+    let result = |job| Case { gaps: crash(45), ..Case::new(job, [finished(-DAY, 1)]) }.logged("s", &[]).result();
+    assert_eq!(result(attempted()), "1 50-50 LogMissing");
+    assert_eq!(result(Job { next: Some(at(50)), ..at_50() }), "1 50-50 NoScheduler");
 }
 
 #[test]
-fn a_first_run_is_missed_if_its_node_had_failed_and_the_leader_stopped_before_it_gave_up() {
-    let result = |reads: &[(i64, &str)]| {
-        let case = Case { gaps: crash(85), ..Case::new(attempted(), []) }.logged("s", &[(50, Sent), (88, Exited)]);
-        Case { nodes: nodes(reads), ..case }.result()
+fn a_run_is_missed_if_its_node_was_gone_before_the_leaders_last_attempt_to_connect() {
+    let result = |failed_at, lines| {
+        let case = Case { gaps: crash(85), ..Case::new(attempted(), []) }.logged("s", lines);
+        Case { nodes: nodes(&[(0, "as"), (failed_at, "As")]), ..case }.result()
     };
-    assert_eq!(result(&[(0, "as"), (51, "as"), (61, "As")]), "1 50-50 NoScheduler");
-    assert_eq!(result(&[(0, "as"), (51, "as"), (61, "s")]), "1 50-50 HistoryErased", "the node left in good order");
-    assert_eq!(result(&[(0, "as"), (81, "as"), (91, "As")]), "1 50-50 HistoryErased", "the node failed later");
+    let lines = [(50, Sent), (60, Redialing), (71, Redialing), (88, Exited)];
+    assert_eq!([result(61, &lines), result(75, &lines)], ["1 50-50 NoScheduler", "1 50-50 LogMissing"]);
+    assert_eq!(result(61, &[(50, Sent), (88, Exited)]), "1 50-50 LogMissing");
 }
 
 #[test]
@@ -175,14 +171,14 @@ fn a_job_in_the_first_list_after_a_gap_has_existed_throughout_the_gap() {
 }
 
 #[test]
-fn the_loss_of_the_disks_casts_no_doubt_on_a_run_that_was_due_after_it() {
+fn the_loss_of_the_disks_is_not_blamed_for_a_run_that_was_due_after_it() {
     let case = |is_history_lost| Case {
         mark: JobMark { period_start: Some(at(-210)), ..JobMark::default() },
         change: Some(Change::LostResults),
         gaps: vec![Gap { is_history_lost, ..gap(20, 88) }],
         ..Case::new(Job { next: Some(at(387)), ..job("@every 300s") }, []).logged("s", &[])
     };
-    assert_eq!([case(true).result(), case(false).result()], ["1 90-90 PeriodRestarted", "1 90-90 HistoryErased"]);
+    assert_eq!([case(true).result(), case(false).result()], ["1 90-90 LogMissing", "1 90-90 HistoryErased"]);
 }
 
 #[test]
@@ -205,7 +201,8 @@ fn a_run_without_an_attempt_is_decided_soon_unless_dkron_may_be_waiting_for_a_se
 
 #[test]
 fn a_run_that_was_due_after_a_backup_is_unknown() {
-    let restored = |job| Case { restored_at: Some(at(85)), gaps: vec![gap(10, 90)], ..Case::new(job, []) };
+    let restored =
+        |job| Case { restored_at: Some(at(85)), gaps: vec![gap(10, 90)], ..Case::new(job, []) }.logged("as", &[]);
     assert_eq!(restored(job("*/30 * * * * *")).result(), "2 30-60 Restored, 1 90-90 NoScheduler");
     let periodic = Case { until: 185, now: 400, ..restored(job("@every 3m")) };
     assert_eq!(periodic.result(), "1 180-180 Restored", "it may have run at second 80");
@@ -219,7 +216,7 @@ fn the_period_of_an_every_job_outlasts_its_executions() {
         until: from + 100,
         now: from + 600,
         gaps: vec![gap(20, 90)],
-        ..Case::new(job("@every 300s"), executions.to_vec())
+        ..Case::new(job("@every 300s"), executions.to_vec()).logged("as", &[])
     };
     // The volume is from a snapshot that lacks the runs at -400 and -100, or there is no volume.
     for executions in [&[finished(-700, 1)][..], &[]] {
@@ -291,8 +288,12 @@ fn a_due_time_that_dkrons_next_skips_is_not_missed() {
 #[test]
 fn a_run_is_undecided_for_as_long_as_dkron_may_retry_its_dispatch() {
     let result = |now| {
-        Case { dispatch_limit: 179, now, ..Case::new(attempted(), []).logged("s", &[(50, Sent), (99, Failed)]) }
-            .result()
+        Case {
+            dispatch_limit: 179,
+            now,
+            ..Case::new(attempted(), []).logged("s", &[(50, Sent), (99, Unreachable), (99, Failed)])
+        }
+        .result()
     };
     assert_eq!([result(229), result(230)], ["50?", "1 50-50 NodeGone"]);
 }
@@ -301,7 +302,7 @@ fn a_run_is_undecided_for_as_long_as_dkron_may_retry_its_dispatch() {
 fn a_retry_is_not_started_for_the_nodes_that_succeeded_or_after_a_broken_stream() {
     let misses = |executions: &[Execution]| {
         let case = Case::new(Job { retries: 1, ..job("@manually") }, executions.to_vec())
-            .logged("s", &[(51, Sent), (60, Skipped), (98, Failed)]);
+            .logged("as", &[(51, Sent), (60, Skipped), (98, Failed)]);
         case.check().misses.iter().map(|miss| (miss.cause, miss.stamp.is_some())).collect::<Vec<_>>()
     };
     assert_eq!(misses(&[failed(40, 10)]), [(Cause::NodeGone, true)]);
@@ -313,7 +314,8 @@ fn a_retry_is_not_started_for_the_nodes_that_succeeded_or_after_a_broken_stream(
 #[test]
 fn a_child_that_waited_for_its_turn_is_lost_with_the_leader() {
     let case = Case { gaps: vec![gap(60, 90)], ..Case::child(Vec::new(), &[finished(10, 2)]) };
-    assert_eq!(case.result(), "1 12-12 NoScheduler");
+    assert_eq!(case.result(), "1 12-12 LogMissing");
+    assert_eq!(case.logged("as", &[]).result(), "1 12-12 NoScheduler");
 }
 
 #[test]
@@ -356,4 +358,23 @@ fn each_logged_start_of_a_child_counts_for_another_run_of_its_parent() {
     let result = |lines| Case::child(vec![], &[finished(10, 1), finished(12, 1)]).logged("as", lines).result();
     assert_eq!(result(&[(20, Received), (22, Received)]), "");
     assert!(result(&[(22, Received)]).starts_with("1 11-11 "));
+}
+
+#[test]
+fn the_logs_of_a_jobs_new_nodes_prove_nothing_about_an_earlier_run() {
+    let result = |retagged_at| {
+        let mark = JobMark { retagged_at, ..JobMark::default() };
+        Case { mark, gaps: crash(45), ..Case::new(attempted(), []) }.logged("as", &[(50, Sent), (51, Exited)]).result()
+    };
+    assert_eq!([result(None), result(Some(at(95)))], ["1 50-50 NoScheduler", "1 50-50 LogMissing"]);
+}
+
+#[test]
+fn another_jobs_result_shows_that_a_scheduler_has_outlived_its_heartbeats() {
+    let result = |ended_at| {
+        let gaps = vec![Gap { elected_by: Some(at(80)), was_stop_seen: false, ..gap(10, 90) }];
+        let relatives = vec![Job { name: "other".into(), last_success: Some(at(ended_at)), ..at_50() }];
+        Case { relatives, gaps, ..Case::new(attempted(), []) }.result()
+    };
+    assert_eq!([result(5), result(51)], ["1 50-50 NoScheduler", "1 50-50 LogMissing"]);
 }

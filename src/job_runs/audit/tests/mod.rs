@@ -1,14 +1,22 @@
 mod evidence;
+mod follow_ups;
+mod missing_sources;
+mod verdicts;
 
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::common::protocol::run_log::LineKind::{Exited, Failed, NoNode, OverlapUnchecked, Received, Sent, Skipped};
+use crate::common::protocol::run_log::LineKind::{
+    Exited, Failed, NoNode, OverlapUnchecked, Received, Redialing, Sent, Skipped, Unreachable,
+};
 use crate::job_runs::report::{Cause, Change, Doubt, Outcome};
 use crate::job_runs::test_data::{Logged, MIDNIGHT, at, finished, job, logs, nodes, running};
 use crate::job_runs::zones::Zones;
 
-const DOUBTS: [Doubt; 12] = [
+const DOUBTS: [Doubt; 15] = [
+    Doubt::LateResult,
+    Doubt::MayHaveOverlapped,
+    Doubt::LogMissing,
     Doubt::NoCause,
     Doubt::DisksLost,
     Doubt::Restored,
@@ -29,6 +37,7 @@ struct Case {
     relatives: Vec<Job>,
     mark: JobMark,
     change: Option<Change>,
+    new_result: Option<Timestamp>,
     restored_at: Option<Timestamp>,
     dispatch_limit: i64,
     from: i64,
@@ -49,6 +58,7 @@ impl Case {
             relatives: Vec::new(),
             mark: JobMark::default(),
             change: None,
+            new_result: None,
             restored_at: None,
             dispatch_limit: 55,
             from: 0,
@@ -96,8 +106,9 @@ impl Case {
             logs: &self.logs,
             dispatch_limit: SignedDuration::from_secs(self.dispatch_limit),
         };
-        let previous = Previous { mark: self.mark, change: self.change, was_disabled: false };
-        use_audit(JobAudit::new(&audit, &self.job, previous).unwrap())
+        let previous =
+            Previous { mark: self.mark, change: self.change, new_result: self.new_result, ..Previous::default() };
+        use_audit(JobAudit::new(&audit, &self.job, &previous).unwrap())
     }
 
     fn check(&self) -> Finding {
@@ -168,7 +179,10 @@ fn a_run_that_can_still_start_is_not_reported_and_a_late_one_is_not_missed() {
 #[test]
 fn a_failure_that_no_node_has_confirmed_is_no_start() {
     let case = || Case::new(at_50(), [Execution { node_name: String::new(), ..failed(50, 1) }]);
-    assert_eq!([case().result(), case().logged("s", &[(50, Sent)]).result()], ["1 50-50 NodeGone"; 2]);
+    assert_eq!(
+        [case().result(), case().logged("as", &[(50, Sent)]).result()],
+        ["1 50-50 LogMissing", "1 50-50 NodeGone"]
+    );
 }
 
 #[test]
@@ -180,7 +194,7 @@ fn a_run_in_a_gap_is_reported_at_once_unless_a_scheduler_may_have_dispatched_it(
     assert_eq!(case(gap(40, 52), 63).logged("as", &[(50, Sent)]).result(), "50?", "the former leader is still trying");
     assert_eq!(case(gap(40, 52), 63).logged("as", &[(50, Sent), (51, Exited)]).result(), "1 50-50 NoScheduler");
     let unanswered = |now| case(gap(40, 52), now).logged("s", &[]).result();
-    assert_eq!([unanswered(104), unanswered(105)], ["50?", "1 50-50 NoScheduler"]);
+    assert_eq!([unanswered(104), unanswered(105)], ["50?", "1 50-50 LogMissing"]);
 }
 
 #[test]
@@ -194,18 +208,13 @@ fn a_forbid_job_has_missed_nothing_while_its_run_is_really_going() {
         ""
     );
 
-    assert_eq!(case(running(0)).result(), "4 10-40 Blocked");
-    let closed_after = |second| Case {
-        unfinished: Unfinished { last_seen: [("job".into(), at(second))].into(), ..Unfinished::default() },
-        ..case(Execution { finished_at: Some(at(0)), ..running(0) })
-    };
-    assert_eq!(
-        [closed_after(40).result(), closed_after(5).result()],
-        ["4 10-40 Blocked", "2 10-20 Blocked, 2 30-40 NoCause"]
-    );
+    let skips = [(10, Skipped), (20, Skipped), (30, Skipped), (40, Skipped)];
+    assert_eq!(case(running(0)).logged("s", &skips).result(), "4 10-40 MayHaveOverlapped");
+    let closed = |lines| case(Execution { finished_at: Some(at(0)), ..running(0) }).logged("s", lines).result();
+    assert_eq!([closed(&skips), closed(&skips[..2])], ["4 10-40 Blocked", "2 10-20 Blocked, 2 30-40 NotAttempted"]);
     let blocked = Unfinished { blocked: job(), ..Unfinished::default() };
     assert_eq!(
-        Case { dispatched: vec![running(0)], unfinished: blocked, ..case(running(0)) }.result(),
+        Case { dispatched: vec![running(0)], unfinished: blocked, ..case(running(0)) }.logged("s", &skips).result(),
         "4 10-40 Blocked"
     );
 }
@@ -239,7 +248,10 @@ fn the_run_of_a_forbid_job_includes_its_retries_and_its_children() {
 #[test]
 fn a_retry_is_due_after_a_failed_attempt() {
     let case = |executions: &[Execution]| Case::new(Job { retries: 1, ..job("@manually") }, executions.to_vec());
-    assert_eq!(Case { nodes: nodes(&[(15, "ab"), (25, "b")]), ..case(&[failed(10, 10)]) }.result(), "1 20-20 NodeGone");
+    assert_eq!(
+        Case { nodes: nodes(&[(15, "ab"), (25, "b")]), logs: logs("ab", &[]), ..case(&[failed(10, 10)]) }.result(),
+        "1 20-20 NodeGone"
+    );
     assert_eq!(Case { now: 80, ..case(&[failed(10, 10)]) }.result(), "20?");
     assert_eq!(
         case(&[failed(-20_000, 20_020)]).result(),
@@ -297,7 +309,7 @@ fn an_every_job_is_due_one_period_after_its_last_start_whatever_the_leader_does(
         until,
         now: until + 5,
         gaps: vec![gap(100, 130)],
-        ..Case::new(job("@every 3m"), [finished(10, 1)])
+        ..Case::new(Job { next: Some(at(190)), ..job("@every 3m") }, [finished(10, 1)])
     };
     assert_eq!(case(185).result(), "");
     assert_eq!(case(195).result(), "1 190-190 PeriodRestarted");

@@ -31,9 +31,6 @@ const CLOSED_OUTPUT: &str = "dkron-ha closed this execution because its result w
 /// While a server is waiting for a run, its wrapper is asked about it only once the run is this old.
 const LONG_RUN: SignedDuration = SignedDuration::from_secs(60);
 
-/// How long the audit is told that a job has had an unfinished execution. It has decided the runs of that time by then.
-const LAST_SEEN_RETENTION: SignedDuration = SignedDuration::from_mins(15);
-
 /// A job's descendants beyond this number are ignored.
 const MAX_DESCENDANTS: usize = 1000;
 
@@ -398,13 +395,10 @@ impl<'a> Unblocker<'a> {
             status.running = running.iter().cloned().collect();
             status.blocked_error = error.as_ref().map(DkronError::to_monitoring_error);
         });
-        let now = Timestamp::now();
         found.send_modify(|found| {
             found.running = running;
             found.lost.clone_from(&self.lost);
             found.blocked = blocked.iter().map(|job| job.job.clone()).collect();
-            found.last_seen.retain(|_, seen| now.duration_since(*seen) < LAST_SEEN_RETENTION);
-            found.last_seen.extend(self.unfinished.keys().map(|job| (job.clone(), now)));
         });
 
         let key = |job: &BlockedJob| format!("{}/{}", job.job, job.started_at);

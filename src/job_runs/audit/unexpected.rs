@@ -1,0 +1,49 @@
+//! Reports the runs that dkron has given up on although the audit knows of no due time for them. For example, the job
+//! was rescheduled just afterwards, or the execution of its parent has been erased.
+//!
+//! These runs are never caught up, because nothing shows that they are still wanted.
+
+use k8s_openapi::jiff::Timestamp;
+
+use super::JobAudit;
+use super::due::Due;
+use crate::common::protocol::run_log::LineKind;
+use crate::job_runs::history::History;
+use crate::job_runs::logs::Line;
+use crate::job_runs::report::{Cause, DISPATCH_DELAY, Miss, Trigger};
+
+impl JobAudit<'_> {
+    /// Examines the lines from the job's mark up to `until`, where its next mark will be.
+    pub(super) fn add_unexpected(
+        &self,
+        misses: &mut Vec<Miss>,
+        due_times: &[Due<'_>],
+        history: Option<&History>,
+        until: Timestamp,
+    ) {
+        // If the clock of the parent's node is fast, a line comes a round before its due time.
+        let mut upcoming = self.after_parent(history);
+        upcoming.retain(|due| due.at > self.audit.until);
+        let trigger = if self.job.parent_job.is_empty() { Trigger::Schedule } else { Trigger::Parent };
+        let lines = self.audit.logs.about(&self.job.name);
+        for line in lines.iter().filter(|line| self.checked_until() < line.at && line.at <= until) {
+            // `NotCommitted` is no loss. A former leader that was frozen logs it for the runs that its successor has started.
+            let cause = match line.kind {
+                _ if due_times.iter().chain(&upcoming).any(|due| due.earliest_dispatch() <= line.at) => continue,
+                LineKind::NoNode => Cause::NoNode,
+                LineKind::Unreachable if self.tried_until < Some(line.at) && self.has_reached_no_node(line, lines) => {
+                    Cause::NodeGone
+                }
+                _ => continue,
+            };
+            self.add(misses, Miss { trigger, ..Miss::new(&self.job.name, line.at, cause) });
+        }
+    }
+
+    /// A run on several nodes counts as started if it has reached one of them.
+    fn has_reached_no_node(&self, failure: &Line, lines: &[Line]) -> bool {
+        let dispatch = failure.at - self.audit.dispatch_limit..failure.at + DISPATCH_DELAY;
+        let count = |kind| lines.iter().filter(|line| line.kind == kind && dispatch.contains(&line.at)).count();
+        (1..=count(LineKind::Unreachable)).contains(&count(LineKind::Sent)) && count(LineKind::Received) == 0
+    }
+}

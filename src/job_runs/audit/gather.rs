@@ -226,8 +226,17 @@ impl Sources<'_> {
     }
 
     fn had_no_scheduler(&self) -> bool {
+        let at = self.due.at;
+        // The wrapper knows when dkron has started, even if neither its log nor a poll shows the start of the scheduler.
+        let was_down =
+            |gap: &Gap| gap.idle_at.is_none() && gap.stopped_by < at && self.has_leader_restarted(at..gap.end);
         self.is_scheduled()
-            && self.gap().is_some_and(|gap| gap.was_idle_at(self.due.at) && !self.shows_a_scheduler(gap))
+            && self.gap().is_some_and(|gap| (gap.was_idle_at(at) || was_down(gap)) && !self.shows_a_scheduler(gap))
+    }
+
+    fn has_leader_restarted(&self, during: Range<Timestamp>) -> bool {
+        let logs = self.audit.logs;
+        logs.unnamed(LineKind::Exited).any(|line| *line.node == *logs.leader && during.contains(&line.at))
     }
 
     /// Whether the job list suggests that a scheduler was at work in the gap. It writes no heartbeat while the API server
@@ -240,7 +249,7 @@ impl Sources<'_> {
         // A restart of dkron moves `next` too.
         let has_kept_running = || {
             logs.would_show(&logs.leader, LineKind::Exited, &self.job.job.name, gap.start..gap.end)
-                && !logs.unnamed(LineKind::Exited).any(|line| *line.node == *logs.leader && gap.start < line.at)
+                && !self.has_leader_restarted(gap.start..Timestamp::MAX)
         };
         let has_moved_on = |next| at < next && has_kept_running() && self.job.schedule.next_after(at) == Some(next);
         (!gap.was_stop_seen && gap.elected_by.is_some_and(has_result))

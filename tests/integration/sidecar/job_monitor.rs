@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use dkron_ha::common::protocol::run_log::{LineKind, LogLine, job_key};
+use dkron_ha::common::protocol::run_log::{LineKind, LogLine, NO_JOB, job_key};
 use dkron_ha::dkron::types;
 use dkron_ha::job_runs::report::{Outcome, Report, Stored};
 use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
@@ -74,6 +74,8 @@ impl Fixture {
         let heartbeat = json!({"runningAt": hours_ago(3), "stoppedBy": hours_ago(3)}).to_string();
         let lease = json!({"metadata": {"annotations": {HEARTBEAT: heartbeat}}});
         fixture.kubernetes.state().applied.insert(LEASE.into(), lease);
+        let restarted_at = (Timestamp::now() - SignedDuration::from_mins(1)).as_microsecond();
+        fixture.dkron().run_log = Some(vec![LogLine { at: restarted_at, kind: LineKind::Exited, job: NO_JOB }]);
         fixture
     }
 
@@ -132,7 +134,7 @@ async fn a_terminating_leader_audits_its_last_runs_without_waiting_for_the_next_
 }
 
 #[tokio::test]
-async fn the_next_leader_does_not_repeat_a_run_that_only_a_log_which_is_gone_has_shown() {
+async fn the_next_leader_judges_runs_by_the_stored_lines_of_a_log_that_is_gone() {
     // A former leader has one audit interval in which to store the lines.
     let timing = Timing { audit_interval: Timing::default().audit_interval, ..patient_timing() };
     let fixture = Fixture::start_with_timing(BTreeMap::new(), json!([]), &timing).await;
@@ -144,8 +146,8 @@ async fn the_next_leader_does_not_repeat_a_run_that_only_a_log_which_is_gone_has
     fixture.dkron().api.jobs = parse_jobs([job("bill"), job("unsent")]);
     wait_until("the due time", || Timestamp::now() > due).await;
 
-    let line = LogLine { at: due.as_microsecond() + 9000, kind: LineKind::Received, job: job_key("bill") };
-    fixture.dkron().run_log = Some(vec![line]);
+    let line = |job, kind| LogLine { at: due.as_microsecond() + 9000, kind, job: job_key(job) };
+    fixture.dkron().run_log = Some(vec![line("bill", LineKind::Received), line("unsent", LineKind::NoNode)]);
     fixture.kubernetes.state().conflicting_write = Some(CONFIG_MAP);
     fixture.dkron().scheduler = Scheduler::Stopped;
     wait_until("the lines in the report", || !fixture.report().lines.is_empty()).await;

@@ -10,6 +10,7 @@ step_cluster() {
     job_recovery::{crashes,live_runs,benchmark,missed} job_recovery::audit::{catch_up,daily,period,quiet} \
     job_recovery::audit::{every_without,random_faults,random_operator_and,restored_volume,saved,unreachable} \
     job_recovery::audit::{crash_in,failed_notification,leader_replaced,node_without,one_offs} \
+    job_recovery::audit::{late_results,leader_killed,log_,only_server,outage_with,skip_during,undelivered} \
     job_runs::{routine,rolling,long_run,run_longer} jobs::{retries,survives,resumes,exports} \
     neighbours:: on_call::alerts policies:: ports:: production::survives sizing:: restart:: stops:: \
     upgrade::{two_releases,from,mixed}; do

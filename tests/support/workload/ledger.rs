@@ -64,7 +64,7 @@ impl Ledger {
             .route("/attempt/{job}", get(attempt))
             .route("/start/{job}", get(start))
             .route("/end/{id}", get(end))
-            .route("/run/{job}/{seconds}", get(run))
+            .route("/run/{job}/{seconds}", get(run).post(run))
             .route("/retried-run/{job}/{seconds}", get(retried_run))
             .with_state(runs.clone());
         runtime.spawn(async { axum::serve(listener, router).await });

@@ -43,7 +43,7 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 66] = [
+pub const SLOW: [(&str, Scenario); 74] = [
     ("sizing::small_outputs", sizing::small_outputs),
     ("sizing::medium_outputs", sizing::medium_outputs),
     ("sizing::large_outputs", sizing::large_outputs),
@@ -96,6 +96,14 @@ pub const SLOW: [(&str, Scenario); 66] = [
     ("job_recovery::audit::saved_again", job_recovery::audit::saved_again),
     ("job_recovery::audit::every_without_volumes", job_recovery::audit::every_without_volumes),
     ("job_recovery::audit::restored_volume", job_recovery::audit::restored_volume),
+    ("job_recovery::audit::leader_killed_in_a_burst", job_recovery::audit::leader_killed_in_a_burst),
+    ("job_recovery::audit::only_server_killed_in_a_burst", job_recovery::audit::only_server_killed_in_a_burst),
+    ("job_recovery::audit::late_results", job_recovery::audit::late_results),
+    ("job_recovery::audit::skip_during_a_notification", job_recovery::audit::skip_during_a_notification),
+    ("job_recovery::audit::log_on_a_terminal", job_recovery::audit::log_on_a_terminal),
+    ("job_recovery::audit::log_printed_by_a_job", job_recovery::audit::log_printed_by_a_job),
+    ("job_recovery::audit::undelivered_catch_up", job_recovery::audit::undelivered_catch_up),
+    ("job_recovery::audit::outage_with_a_plain_agent", job_recovery::audit::outage_with_a_plain_agent),
     ("job_recovery::audit::unreachable_node", job_recovery::audit::unreachable_node),
     ("job_recovery::missed::outage_without_volumes", job_recovery::missed::outage_without_volumes),
     ("job_recovery::missed::outage_with_volumes", job_recovery::missed::outage_with_volumes),

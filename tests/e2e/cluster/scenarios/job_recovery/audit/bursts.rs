@@ -1,20 +1,28 @@
-//! Tests a crash of dkron while it sends many runs at once.
+//! Tests a crash of dkron, or of its container, while it sends many runs at once.
 
 use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
+use test_support::pod_client;
 use test_support::report::Row;
-use test_support::wait::{TimedOut, wait_until};
+use test_support::wait::{TimedOut, pause, wait_until, wait_until_with};
 use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::ledger::Ledger;
 
 use crate::cluster::Cluster;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
+use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
+use crate::scenarios::job_recovery::{annotate_template, runs_of, sleep_until, wait_for_heartbeat};
 use crate::scenarios::{STARTUP_TIMEOUT, repetitions, seconds};
+use crate::servers::Servers;
 
 use super::reports::{Missed, is_alerting};
-use super::single_server::{SingleServer, in_seconds};
+use super::single_server::{AUDIT_TIMEOUT, SingleServer, in_seconds, poll_until};
+use super::{NEW_JOB_DELAY, join};
 
 const JOBS: usize = 200;
 
@@ -88,4 +96,75 @@ fn interrupt_burst(server: &SingleServer<'_>, names: &[String]) -> Result<Missed
         Err(error) if !error.is::<TimedOut>() => Err(error),
         _ => Ok(missed),
     }
+}
+
+pub fn leader_killed_in_a_burst(cluster: &Cluster) -> Result<()> {
+    kill_leaders(cluster, 3)
+}
+
+pub fn only_server_killed_in_a_burst(cluster: &Cluster) -> Result<()> {
+    kill_leaders(cluster, 1)
+}
+
+/// Each crash gets a new cluster, because the kubelet would wait longer and longer to restart one container. Most of the
+/// time is spent waiting for the audit, so the crashes overlap.
+fn kill_leaders(cluster: &Cluster, replicas: usize) -> Result<()> {
+    let results = thread::scope(|scope| {
+        let begin = |_| {
+            let thread = scope.spawn(move || {
+                let result = kill_leader(cluster, replicas);
+                cluster.delete_scenario_namespaces();
+                result
+            });
+            pause(seconds(45)).map(|()| thread)
+        };
+        let threads: Vec<_> = (0..repetitions(1, 10)).map(begin).collect();
+        threads.into_iter().map(|thread| join(thread?)).collect::<Vec<_>>()
+    });
+    results.into_iter().collect()
+}
+
+/// The jobs run on the servers, so the leader's container takes the only record of some starts with it.
+fn kill_leader(cluster: &Cluster, replicas: usize) -> Result<()> {
+    let manifest = annotate_template(MANIFEST_WITH_VOLUMES, "dkron-ha.io/catch-up: 30m")?;
+    let manifest =
+        manifest.replace("replicas: 3", &format!("replicas: {replicas}")).replace("--bootstrap-expect=3, ", "");
+    let servers = Servers::apply(cluster, "burst", &manifest)?;
+    servers.wait_until_healthy(replicas, STARTUP_TIMEOUT)?;
+    wait_for_heartbeat(&servers)?;
+    let (ledger, leader) = (Ledger::start(CONTROL_PLANE_IP)?, servers.leader_address()?);
+    // The sidecar copies the log every 5 s from its first heartbeat. The burst must fall between two copies.
+    let due = in_seconds(NEW_JOB_DELAY + 2);
+    let names: Vec<_> = (0..120).map(|number| format!("job-{number:03}")).collect();
+    for name in &names {
+        let job = Job::new(name, Schedule::At(due), 0, &Tag::server()).over_http().allow_overlap();
+        pod_client::jobs::send(leader, &job.definition(ledger.address))?;
+    }
+    sleep_until(seconds(due - 5))?;
+    let wrapper = servers.find_process(&servers.leader()?.name, "dkron-ha-init\0run")?.parse()?;
+    let has_begun = || Ok((ledger.runs().len() >= names.len() / 12).then_some(()));
+    wait_until_with("a part of the burst", STARTUP_TIMEOUT, Duration::from_millis(2), has_begun)?;
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(wrapper), nix::sys::signal::SIGKILL).context("killing PID 1")?;
+
+    let with_starts =
+        |count| names.iter().filter(|name| runs_of(&ledger, name).len().min(2) == count).collect::<Vec<_>>();
+    let silent =
+        |missed: &Missed| with_starts(0).into_iter().filter(|name| !missed.has_alerted_for(name)).collect::<Vec<_>>();
+    let is_settled = |missed: &Missed| {
+        let is_pending = missed.misses.iter().any(|miss| ["waiting", "claimed"].contains(&&*miss.outcome.state));
+        missed.is_checked_until(seconds(due) + AUDIT_TIMEOUT) && !is_pending && silent(missed).is_empty()
+    };
+    sleep_until(seconds(due) + AUDIT_TIMEOUT)?;
+    let missed = poll_until(AUDIT_TIMEOUT, || Missed::read(&servers), is_settled)?;
+    let count = |state| missed.misses.iter().filter(|miss| miss.outcome.state == state).count();
+    let scenario = format!("the container of the leader of {replicas} is killed while 120 jobs start on the servers");
+    Row::new(cluster, &scenario, "none runs twice; a lost one is alerted")
+        .measure("caught up", count("caughtUp"))
+        .measure("unknown", count("unknown"))
+        .measure("never ran", with_starts(0).len())
+        .check(!missed.misses.is_empty(), "the crash did not interrupt the burst")
+        .check(with_starts(2).is_empty(), &format!("ran twice: {:?}", with_starts(2)))
+        .check(silent(&missed).is_empty(), &format!("lost without an alert: {:?}", silent(&missed)))
+        .check(with_starts(0).is_empty() || is_alerting(&servers)?, "no alert fires")
+        .finish()
 }

@@ -7,6 +7,7 @@ mod edits;
 mod elections;
 mod faults;
 mod job_api;
+mod logs;
 mod operator;
 mod outages;
 mod periods;
@@ -18,7 +19,7 @@ mod trial;
 mod unreachable;
 mod unstarted;
 
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
@@ -45,16 +46,17 @@ use faults::{Fault, wait_for_recovery};
 use reports::Missed;
 use trial::{DailyJob, Trial};
 
-pub use bursts::crash_in_a_burst;
-pub use children::{failed_notification, lost_result};
+pub use bursts::{crash_in_a_burst, leader_killed_in_a_burst, only_server_killed_in_a_burst};
+pub use children::{failed_notification, late_results, lost_result, skip_during_a_notification};
 pub use deployments::{edited_without_a_node, one_offs_saved_again};
 pub use edits::edited_jobs;
 pub use elections::saved_during_an_election;
-pub use outages::{created_before_a_power_loss, one_offs_without_a_volume};
+pub use logs::{log_on_a_terminal, log_printed_by_a_job};
+pub use outages::{created_before_a_power_loss, one_offs_without_a_volume, outage_with_a_plain_agent};
 pub use periods::{every_without_volumes, leader_replaced_in_a_period, saved_again};
 pub use random_edits::{random_operator, random_operator_and_faults};
 pub use restores::{restored_namespace, restored_volume};
-pub use unreachable::{node_without_grpc, unreachable_node};
+pub use unreachable::{node_without_grpc, undelivered_catch_up, unreachable_node};
 
 /// The time that the leader's sidecar needs to see a new job. An earlier miss is only reported as unknown.
 const NEW_JOB_DELAY: u64 = 40;
@@ -72,6 +74,10 @@ fn start<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
 /// Starts a cluster in which all jobs ask for catch-up through the pod template.
 fn start_with_catch_up(cluster: &Cluster) -> Result<Servers<'_>> {
     start(cluster, &annotate_template(MANIFEST_WITH_VOLUMES, "dkron-ha.io/catch-up: 30m")?)
+}
+
+fn join<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
+    thread.join().map_err(|_| anyhow!("a thread of the scenario panicked"))?
 }
 
 fn first_seed() -> Result<u64> {

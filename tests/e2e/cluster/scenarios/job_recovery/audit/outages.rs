@@ -11,7 +11,7 @@ use crate::report::RowExt as _;
 use crate::scenarios::job_recovery::{scale, sleep_until, wait_for_backup};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 
-use super::single_server::{SingleServer, daily, in_seconds, once};
+use super::single_server::{SingleServer, daily, in_seconds, on_an_agent, once};
 
 /// A run that is due this long after the last heartbeat cannot have had a scheduler.
 const HEARTBEAT_EXPIRY: u64 = 25;
@@ -38,6 +38,18 @@ pub fn one_offs_without_a_volume(cluster: &Cluster) -> Result<()> {
     server.wait_for_audit(seconds(in_seconds(0)))?;
     lose_power_until(&server, due)?;
     check_caught_up(&server, "one-off jobs are due after the loss of the only disk", &["kept", "ephemeral"])
+}
+
+/// No log can show what an uninjected agent has received, but none is needed for a run without a scheduler.
+pub fn outage_with_a_plain_agent(cluster: &Cluster) -> Result<()> {
+    let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
+    server.start_plain_agent()?;
+    let due = in_seconds(HEARTBEAT_EXPIRY + 20);
+    server.save_with("export", &daily(due), &json!({"tags": on_an_agent()}))?;
+    lose_power_until(&server, due)?;
+    // A plain agent does not look for the server's new address.
+    server.servers.run_kubectl(&["rollout", "restart", "deployment/dkron-agent"])?;
+    check_caught_up(&server, "a job for an uninjected agent is due during a power loss", &["export"])
 }
 
 /// Stops every process of the server at once, and brings it back after the Unix second `due`.

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, ScopedJoinHandle};
+use std::thread::{self};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use dkron_ha::job_runs::report::Doubt;
 use test_support::report::Row;
 use test_support::wait::{pause, wait_until_with};
@@ -27,7 +27,7 @@ use super::operator::{Action, Log, Operator, Profile};
 use super::reports::{DECISION_DELAY, Miss, Missed, Time, is_alerting, last_alert};
 use super::single_server::{POLL_INTERVAL, SingleServer};
 use super::unstarted::{MAX_DELIVERY_DELAY, find_unstarted};
-use super::{NEW_JOB_DELAY, first_seed, start_with_catch_up};
+use super::{NEW_JOB_DELAY, first_seed, join, start_with_catch_up};
 
 /// How far back the explanation of a wrong report or a duplicate goes.
 const CONTEXT: Duration = seconds(90);
@@ -52,8 +52,12 @@ fn operate_without_faults(server: &SingleServer<'_>, seed: u64) -> Result<()> {
     let SingleServer { servers, ledger } = server;
     let (job_count, pause_millis, duration, min_due_times) =
         if is_full_run() { (120, 250, seconds(240), 2000) } else { (60, 400, seconds(60), 100) };
-    let profile =
-        Profile { job_count, frequent_percent: 25, pause: Duration::from_millis(pause_millis), target: Tag::server() };
+    let profile = Profile {
+        job_count,
+        frequent_percent: 25,
+        pause: Duration::from_millis(pause_millis),
+        targets: vec![Tag::server()],
+    };
     let operator = Operator::start(servers, ledger.address, profile, seed)?;
     let started_at = unix_time();
     let ((log, due_times), misses) = watch_report(servers, || {
@@ -115,16 +119,20 @@ fn count_runs<'m>(
     counts
 }
 
-/// While every kind of fault occurs, each due run must start or be listed, and catch-up must repeat none. The jobs run on
-/// agents, and no fault kills an agent together with the leader. The agents are also replaced during every other fault.
+/// While every kind of fault occurs, each due run must start or be listed, and catch-up must repeat none. Half of the jobs
+/// run on the servers, and half on agents. The agents are also replaced during every other fault.
 pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
     nodes::ensure_three_nodes(cluster)?;
     let servers = start_with_catch_up(cluster)?;
     let ledger = Ledger::start(CONTROL_PLANE_IP)?;
     let seed = first_seed()?;
     // Most jobs are rarely due and are left alone for a minute or two, so that there is something to catch up.
-    let profile =
-        Profile { job_count: 160, frequent_percent: 4, pause: Duration::from_millis(600), target: Tag::agent() };
+    let profile = Profile {
+        job_count: 160,
+        frequent_percent: 4,
+        pause: Duration::from_millis(600),
+        targets: vec![Tag::agent(), Tag::server()],
+    };
     let operator = Operator::start(&servers, ledger.address, profile, seed)?;
     let ((disruptions, log), misses) = watch_report(&servers, || {
         in_background(|is_over| operator.operate(|_| is_over()), || cause_faults(&servers, seed))
@@ -161,6 +169,7 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
     Row::new(cluster, &scenario, "each run starts, or is listed and alerted; none is repeated; <= 1% are unknown")
         .measure("due times that ran", due_times)
         .measure("due times that never started", never_started.len())
+        .measure("unknown runs for every 1,000 of those that ran", unknown_runs * 1000 / due_times.max(1))
         .measure("catch-ups", catch_ups.len())
         .measure("runs by outcome", format!("{:?}", count_runs(&misses, |miss| &miss.outcome.state)))
         .measure("unknown runs", format!("{:?}", count_runs(unknown(), |miss| &miss.outcome.reason)))
@@ -260,8 +269,4 @@ fn in_background<T, B: Send>(
         let background_result = join(thread);
         Ok((result?, background_result?))
     })
-}
-
-fn join<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
-    thread.join().map_err(|_| anyhow!("a thread of the scenario panicked"))?
 }

@@ -70,6 +70,10 @@ impl Missed {
         self.misses.iter().filter(|miss| miss.job == job).collect()
     }
 
+    pub fn has_alerted_for(&self, job: &str) -> bool {
+        self.of(job).iter().any(|miss| miss.lost_at.is_some())
+    }
+
     /// The outcome of each of the job's entries.
     pub fn outcomes(&self, job: &str) -> Vec<&str> {
         self.of(job).into_iter().map(|miss| &*miss.outcome.state).collect()

@@ -27,7 +27,7 @@ use super::reports::Missed;
 pub const POLL_INTERVAL: Duration = seconds(3);
 
 /// Long enough for dkron-ha to find a miss and catch it up on a busy machine.
-const AUDIT_TIMEOUT: Duration = seconds(120);
+pub const AUDIT_TIMEOUT: Duration = seconds(120);
 
 pub struct SingleServer<'c> {
     pub servers: Servers<'c>,
@@ -58,6 +58,15 @@ impl<'c> SingleServer<'c> {
             .apply(&AGENTS_MANIFEST.replace("replicas: 2", &format!("replicas: {count}")), &[])?
             .ok()?;
         self.servers.wait_for_members(1 + count, STARTUP_TIMEOUT)
+    }
+
+    /// Starts one agent that is not injected, so that nothing records its log.
+    pub fn start_plain_agent(&self) -> Result<()> {
+        let labels = " labels: {app: dkron-agent";
+        let manifest = AGENTS_MANIFEST.replace(labels, &format!("{labels}, dkron-ha.io/inject: 'false'"));
+        ensure!(manifest != AGENTS_MANIFEST, "the agents' manifest has other labels");
+        self.servers.kubectl.apply(&manifest.replace("replicas: 2", "replicas: 1"), &[])?.ok()?;
+        self.servers.wait_for_members(2, STARTUP_TIMEOUT)
     }
 
     pub fn api(&self) -> Result<JobApi> {
@@ -115,7 +124,7 @@ pub fn await_checks(check: impl FnMut() -> Result<Row>) -> Result<Row> {
 }
 
 /// Returns the first value that meets the condition, or the last one that was read before the timeout.
-fn poll_until<T>(timeout: Duration, mut read: impl FnMut() -> Result<T>, is_met: impl Fn(&T) -> bool) -> Result<T> {
+pub fn poll_until<T>(timeout: Duration, mut read: impl FnMut() -> Result<T>, is_met: impl Fn(&T) -> bool) -> Result<T> {
     match wait_until_with("a report", timeout, POLL_INTERVAL, || Ok(Some(read()?).filter(&is_met))) {
         Err(error) if error.is::<TimedOut>() => read(),
         result => result,

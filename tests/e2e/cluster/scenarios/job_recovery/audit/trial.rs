@@ -25,7 +25,8 @@ use super::reports::{Miss, Missed};
 /// A miss must be reported before the cluster has been healthy for this long.
 const REPORT_LIMIT: Duration = seconds(120);
 
-/// A run that was due this shortly before a crash may have been cut off between its start and its record.
+/// A run that was due this shortly before a crash may have been cut off between its start and its record. It may
+/// then fire the alert, but must not be repeated.
 const CRASH_WINDOW: Duration = Duration::from_millis(1500);
 
 pub struct DailyJob {
@@ -160,7 +161,11 @@ impl<'a> Trial<'a> {
         for job in &self.jobs {
             let Some(violation) = self.find_violation(job) else { continue };
             let description = format!("{} (due at {:?}) {violation}: {:?}", job.name, job.due, self.report_of(job));
-            if self.crashes.iter().any(|crash| (job.due..job.due + CRASH_WINDOW).contains(crash)) {
+            let has_alerted = self.report_of(job).is_some_and(|miss| miss.lost_at.is_some());
+            if has_alerted
+                && self.starts(job).len() <= 1
+                && self.crashes.iter().any(|crash| (job.due..job.due + CRASH_WINDOW).contains(crash))
+            {
                 cut_off.push(description);
             } else {
                 row = row.check(false, &description);

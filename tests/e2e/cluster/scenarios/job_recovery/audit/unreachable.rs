@@ -11,11 +11,16 @@ use crate::scenarios::job_recovery::sleep_until;
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 
 use super::NEW_JOB_DELAY;
-use super::single_server::{SingleServer, daily, in_seconds, on_an_agent};
+use super::reports::{JobList, Missed, is_alerting};
+use super::single_server::{SingleServer, await_checks, daily, in_seconds, on_an_agent, with_flags};
+
+const JOB: &str = "export";
+
+const DROP_GRPC: &str = "INPUT -p tcp --dport 6868 -j DROP";
 
 /// Drops the packets to the only agent's gRPC port, as a network policy that forgets this port does.
 pub fn unreachable_node(cluster: &Cluster) -> Result<()> {
-    check_broken_port(cluster, "a live agent's gRPC port cannot be reached", "INPUT -p tcp --dport 6868 -j DROP")
+    check_broken_port(cluster, "a live agent's gRPC port cannot be reached", DROP_GRPC)
 }
 
 /// Lets another program accept the connections, as a proxy with a broken configuration does.
@@ -25,13 +30,10 @@ pub fn node_without_grpc(cluster: &Cluster) -> Result<()> {
 }
 
 fn check_broken_port(cluster: &Cluster, scenario: &str, rule: &str) -> Result<()> {
-    const JOB: &str = "export";
     let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
     let servers = &server.servers;
     server.start_agents(1)?;
-    let agent = servers.find_dkron_process(&servers.list_agents()?.pop().context("no agent")?)?;
-    let change_rule = |command| servers.run_shell(&format!("nsenter --target {agent} --net iptables {command} {rule}"));
-    change_rule("--append")?;
+    change_firewall(&server, "--append", rule)?;
     let due = in_seconds(NEW_JOB_DELAY);
     server.save_with(JOB, &daily(due), &json!({"tags": on_an_agent()}))?;
     sleep_until(seconds(due))?;
@@ -40,9 +42,7 @@ fn check_broken_port(cluster: &Cluster, scenario: &str, rule: &str) -> Result<()
     let starts_while_blocked = server.starts(JOB).len();
     servers.wait_for_members(2, STARTUP_TIMEOUT).context("the agent must stay alive in Serf")?;
 
-    change_rule("--delete")?;
-    let missed =
-        server.await_report(|missed| missed.outcomes(JOB) == ["caughtUp"] && !server.starts(JOB).is_empty())?;
+    let missed = open_port(&server, rule)?;
     let starts = server.starts(JOB).len();
     Row::new(cluster, scenario, "the cause is `nodeGone`; caught up afterwards")
         .measure("causes", format!("{causes:?}"))
@@ -51,4 +51,39 @@ fn check_broken_port(cluster: &Cluster, scenario: &str, rule: &str) -> Result<()
         .check(missed.outcomes(JOB) == ["caughtUp"], &format!("listed {:?}", missed.misses))
         .check(starts == 1, &format!("the job started {starts} times"))
         .finish()
+}
+
+/// The agent is not injected, so only the leader's log can prove that the run did not arrive.
+pub fn undelivered_catch_up(cluster: &Cluster) -> Result<()> {
+    let server = SingleServer::start(cluster, &with_flags(MANIFEST_WITH_VOLUMES, &["--agent-run-max-retries=0"])?)?;
+    server.start_plain_agent()?;
+    change_firewall(&server, "--append", DROP_GRPC)?;
+    let due = in_seconds(NEW_JOB_DELAY);
+    server.save_with(JOB, &daily(due), &json!({"tags": on_an_agent()}))?;
+    sleep_until(seconds(due))?;
+    let first = server.await_report(|missed| !missed.of(JOB).is_empty())?;
+    server.await_report(|missed| missed.has_alerted_for(JOB))?;
+    let row = await_checks(|| {
+        let jobs = JobList::read(&server.servers)?;
+        Ok(Row::new(cluster, "dkron cannot deliver a catch-up", "the alert fires; caught up afterwards")
+            .check(is_alerting(&server.servers)?, "no alert fires")
+            .check(jobs.state(JOB) == Some("undelivered"), &format!("`jobs list` says {:?}", jobs.state(JOB))))
+    })?;
+    let missed = open_port(&server, DROP_GRPC)?;
+    row.check(!first.has_alerted_for(JOB), "the alert fired before a catch-up had failed")
+        .check(missed.outcomes(JOB) == ["caughtUp"], &format!("listed {:?}", missed.misses))
+        .check(server.starts(JOB).len() == 1, "the job did not start exactly once")
+        .finish()
+}
+
+/// Runs iptables in the network namespace of the only agent.
+fn change_firewall(server: &SingleServer<'_>, command: &str, rule: &str) -> Result<()> {
+    let agent = server.servers.find_dkron_process(&server.servers.list_agents()?.pop().context("no agent")?)?;
+    server.servers.run_shell(&format!("nsenter --target {agent} --net iptables {command} {rule}")).map(drop)
+}
+
+/// Removes the rule, and waits for the catch-up.
+fn open_port(server: &SingleServer<'_>, rule: &str) -> Result<Missed> {
+    change_firewall(server, "--delete", rule)?;
+    server.await_report(|missed| missed.outcomes(JOB) == ["caughtUp"] && !server.starts(JOB).is_empty())
 }

@@ -84,7 +84,14 @@ pub struct Profile {
     pub frequent_percent: u8,
     /// The pause between two actions.
     pub pause: Duration,
-    pub target: Tag,
+    /// The jobs take turns in using these tags.
+    pub targets: Vec<Tag>,
+}
+
+impl Profile {
+    fn target(&self, number: usize) -> &Tag {
+        &self.targets[number % self.targets.len()]
+    }
 }
 
 /// The jobs by number.
@@ -115,7 +122,7 @@ impl<'a> Operator<'a> {
         operator.create_bystander()?;
         for number in 1..=operator.profile.job_count {
             let (at, job) = (unix_time(), operator.random_job(number));
-            pod_client::jobs::send(api.server, &job.to_json(number, &operator.profile.target, ledger))?;
+            pod_client::jobs::send(api.server, &job.to_json(number, operator.profile.target(number), ledger))?;
             operator.jobs.insert(number, job);
             operator.record(at, Action::Create, number, &Ok(()));
         }
@@ -126,7 +133,7 @@ impl<'a> Operator<'a> {
     fn create_bystander(&mut self) -> Result<()> {
         let timing = Timing::Cron { period: 10, offset: 0 };
         let job = Definition { timing, disabled: false, forbid: false, ephemeral: false, needs_retry: false };
-        let mut json = job.to_json(0, &self.profile.target, self.ledger);
+        let mut json = job.to_json(0, self.profile.target(0), self.ledger);
         json["metadata"]["dkron-ha.io/catch-up"] = json!("0");
         let at = unix_time();
         pod_client::jobs::send(self.api.server, &json)?;
@@ -224,7 +231,7 @@ impl<'a> Operator<'a> {
     }
 
     fn save(&mut self, number: usize, job: Definition) -> Result<()> {
-        self.api.save(&job.to_json(number, &self.profile.target, self.ledger))?;
+        self.api.save(&job.to_json(number, self.profile.target(number), self.ledger))?;
         self.jobs.insert(number, job);
         Ok(())
     }
@@ -237,7 +244,7 @@ impl<'a> Operator<'a> {
 
     /// A job may have deleted itself, and the loss of the disks may have undone an edit.
     fn is_exported(&self, number: usize) -> bool {
-        let expected = self.export.1[&number].to_json(number, &self.profile.target, self.ledger);
+        let expected = self.export.1[&number].to_json(number, self.profile.target(number), self.ledger);
         let fields = ["name", "schedule", "disabled", "ephemeral", "concurrency", "retries"];
         self.export
             .0

@@ -32,6 +32,9 @@ use super::{NEW_JOB_DELAY, first_seed, join, start_with_catch_up};
 /// How far back the explanation of a wrong report or a duplicate goes.
 const CONTEXT: Duration = seconds(90);
 
+/// This only catches an audit that has stopped deciding. A tight limit would reward guessing, and so repeated runs.
+const MAX_UNKNOWN_PERCENT: usize = 10;
+
 /// How many wrong reports are printed with the operator's actions.
 const MAX_EXPLAINED: usize = 10;
 
@@ -166,7 +169,7 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
         print!("    {run:?} never started, and the job is listed as {listed:?}\n{actions}");
     }
     let scenario = format!("a random operator and every kind of fault, with the seed {seed}");
-    Row::new(cluster, &scenario, "each run starts, or is listed and alerted; none is repeated; <= 1% are unknown")
+    Row::new(cluster, &scenario, "each run starts, or is listed and alerted; none is repeated")
         .measure("due times that ran", due_times)
         .measure("due times that never started", never_started.len())
         .measure("unknown runs for every 1,000 of those that ran", unknown_runs * 1000 / due_times.max(1))
@@ -175,7 +178,7 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
         .measure("unknown runs", format!("{:?}", count_runs(unknown(), |miss| &miss.outcome.reason)))
         .check(!never_started.is_empty(), "the faults cost no run")
         .check(silent.is_empty(), &format!("{} runs neither started nor were reported", silent.len()))
-        .check(unknown_runs * 100 <= due_times, &format!("{unknown_runs} runs are unknown"))
+        .check(unknown_runs * 100 <= due_times * MAX_UNKNOWN_PERCENT, &format!("{unknown_runs} runs are unknown"))
         .check(!catch_ups.is_empty(), "no job was caught up")
         .check(unused_actions(&log).is_empty(), &format!("{:?} never succeeded", unused_actions(&log)))
         .check(duplicated.is_empty(), &format!("catch-up repeated a run of {duplicated:?}"))

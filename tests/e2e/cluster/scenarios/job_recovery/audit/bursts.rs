@@ -133,6 +133,7 @@ fn kill_leader(cluster: &Cluster, replicas: usize) -> Result<()> {
     servers.wait_until_healthy(replicas, STARTUP_TIMEOUT)?;
     wait_for_heartbeat(&servers)?;
     let (ledger, leader) = (Ledger::start(CONTROL_PLANE_IP)?, servers.leader_address()?);
+    let wrapper = servers.find_process(&servers.leader()?.name, "dkron-ha-init\0run")?.parse()?;
     // The sidecar copies the log every 5 s from its first heartbeat. The burst must fall between two copies.
     let due = in_seconds(NEW_JOB_DELAY + 2);
     let names: Vec<_> = (0..120).map(|number| format!("job-{number:03}")).collect();
@@ -140,8 +141,7 @@ fn kill_leader(cluster: &Cluster, replicas: usize) -> Result<()> {
         let job = Job::new(name, Schedule::At(due), 0, &Tag::server()).over_http().allow_overlap();
         pod_client::jobs::send(leader, &job.definition(ledger.address))?;
     }
-    sleep_until(seconds(due - 5))?;
-    let wrapper = servers.find_process(&servers.leader()?.name, "dkron-ha-init\0run")?.parse()?;
+    sleep_until(seconds(due - 1))?;
     let has_begun = || Ok((ledger.runs().len() >= names.len() / 12).then_some(()));
     wait_until_with("a part of the burst", STARTUP_TIMEOUT, Duration::from_millis(2), has_begun)?;
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(wrapper), nix::sys::signal::SIGKILL).context("killing PID 1")?;

@@ -82,6 +82,14 @@ fn targeted_operations(bug: Bug) -> Option<Vec<TimedOperation>> {
                 |at| [in_both_sets(at, 1, false), in_both_sets(at, 2, false), in_both_sets(at + 100, 0, true)].concat();
             [15_000, 40_000, 65_000, 90_000].into_iter().flat_map(swap_addresses).collect()
         }
+        // Server 0, which usually leads, is cut off while it appends entries. Then all servers get new addresses.
+        Bug::WritesPeersJson => vec![
+            timed(30_000, Operation::Partition(0b001)),
+            force_delete(40_000, 0, false),
+            force_delete(40_000, 1, false),
+            force_delete(40_000, 2, false),
+            timed(40_000, Operation::HealNetwork),
+        ],
         _ => return None,
     })
 }

@@ -46,6 +46,7 @@ bugs! {
     IgnoresStalledBootstrap = "does not notice a stalled bootstrap",
     IgnoresNameConflict = "does not notice that dkron has lost a Serf name conflict",
     RemovesRunningPeer = "removes running peers from the Raft configuration",
+    WritesPeersJson = "replaces a Raft configuration through peers.json",
 }
 
 /// Applies a [`Bug`] to one wrapper.

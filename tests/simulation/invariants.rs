@@ -29,6 +29,8 @@ pub enum ViolationKind {
     SplitBrain,
     /// Committed log entries were lost although most disks survived.
     EntriesLost,
+    /// A server that is ready or leads has applied other entries than the committed ones.
+    Diverged,
     /// The cluster needs manual recovery, but no wrapper reports a `DKHA-` code.
     SilentFailure,
     /// A wrapper has processed so many inputs that it must be in an endless loop.
@@ -40,6 +42,7 @@ impl fmt::Display for ViolationKind {
         f.write_str(match self {
             Self::SplitBrain => "split brain",
             Self::EntriesLost => "committed entries lost",
+            Self::Diverged => "a server has applied other entries than the committed ones",
             Self::SilentFailure => "manual recovery is needed, but no wrapper reports a DKHA code",
             Self::EndlessLoop => "endless loop",
         })
@@ -68,7 +71,7 @@ impl World {
     pub fn check_new_leader(&mut self, slot: Slot) {
         let set = set_of(slot);
         let log = self.volumes[slot].log;
-        let cluster = self.clusters[log.cluster as usize - 1];
+        let cluster = self.clusters[log.cluster as usize - 1].clone();
         if cluster.set != set {
             return self.record_violation(ViolationKind::SplitBrain, || {
                 format!("server {slot} leads a cluster of the other StatefulSet")
@@ -95,6 +98,21 @@ impl World {
                     cluster.committed
                 )
             });
+        }
+    }
+
+    /// Checks that each server that leads, or is ready and follows a leader, has applied exactly the committed entries.
+    /// The model applies an entry as soon as it is committed, so only a wrong entry can make a difference.
+    pub fn check_applied_entries(&mut self) {
+        for slot in 0..SLOT_COUNT {
+            let Some(process) = self.dkron[slot].as_ref().filter(|process| process.raft.leader.is_some()) else {
+                continue;
+            };
+            let cluster = &self.clusters[self.volumes[slot].log.cluster as usize - 1];
+            let applied = process.applied;
+            if !cluster.is_lost && !cluster.has_committed(applied) && (self.is_leader(slot) || self.is_ready(slot)) {
+                self.record_violation(ViolationKind::Diverged, || format!("server {slot} has applied {applied:?}"));
+            }
         }
     }
 

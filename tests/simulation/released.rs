@@ -80,7 +80,6 @@ fn to_old_input(input: Input) -> old::Input {
         | Input::StateCorrupt(_)
         | Input::JobsCompared { .. }
         | Input::SnapshotSaved
-        | Input::AddressesReplaced
         | Input::VolumeUnusable(_)
         | Input::VolumeRecovered => old::Input::Tick,
         Input::Stop => old::Input::Stop,
@@ -110,7 +109,7 @@ fn from_old_action(action: old::Action) -> Action {
             let disk = match &launch.disk {
                 old::Prepare::Keep => DiskPreparation::Keep,
                 old::Prepare::MoveAside => DiskPreparation::MoveAside,
-                old::Prepare::Recover(servers) => DiskPreparation::WritePeersJson(via_json(servers)),
+                old::Prepare::Recover(servers) => DiskPreparation::KeepOnly(via_json(servers)),
             };
             Action::Start(Launch { join: launch.join, bootstrap_expect: launch.expect, disk })
         }

@@ -25,7 +25,7 @@ const MAX_LEADERLESS_SECONDS_DKRON_4: f64 = 12.1;
 const MAX_LEADERLESS_SECONDS_DKRON_3: f64 = 19.3;
 
 /// How many fault schedules may end in a split brain, in lost log entries, or in a cluster that needs manual recovery.
-/// The violations `SilentFailure` and `EndlessLoop` are never allowed.
+/// The violations `Diverged`, `SilentFailure` and `EndlessLoop` are never allowed.
 struct Limits {
     /// How many fault schedules may end in a split brain, out of every [`SAMPLE_SIZE`] schedules.
     split_brain: u64,
@@ -99,6 +99,7 @@ fn run_schedules(profile: Profile, limits: &Limits) -> Result<(), String> {
     let allowances = [
         (ViolationKind::SplitBrain, limits.split_brain * sample_count),
         (ViolationKind::EntriesLost, limits.entries_lost * sample_count),
+        (ViolationKind::Diverged, 0),
         (ViolationKind::SilentFailure, 0),
         (ViolationKind::EndlessLoop, 0),
     ];

@@ -40,6 +40,15 @@ impl VersionedStateMachine {
         Self::Current(Box::new(StateMachine::new(local)))
     }
 
+    #[allow(clippy::unnecessary_wraps, reason = "the other variant depends on a feature")]
+    pub fn as_current(&self) -> Option<&StateMachine> {
+        match self {
+            Self::Current(machine) => Some(machine),
+            #[cfg(feature = "released")]
+            Self::Released(_) => None,
+        }
+    }
+
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
         dispatch!(self, machine => machine.step(now, input))
     }

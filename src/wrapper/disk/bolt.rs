@@ -1,4 +1,4 @@
-//! Reads a bucket of a Bolt database, the B+ tree in which dkron keeps its Raft log. It only reads, and checks every
+//! Reads a bucket of a Bolt database, the B+ tree in which dkron keeps its Raft log. It checks every
 //! offset, so that a damaged file cannot crash PID 1.
 //!
 //! A page has a header of 16 bytes, followed by elements of 16 bytes that point to its keys and values. Numbers are
@@ -27,6 +27,12 @@ pub struct Database {
     root: u64,
     /// A walk that visits more pages than the file has is in a cycle.
     page_count: u64,
+}
+
+/// A value, or a page, and where it is in the file.
+pub struct Located<T> {
+    pub offset: u64,
+    pub bytes: T,
 }
 
 /// One of the two pages that take turns in describing the latest transaction.
@@ -65,15 +71,19 @@ impl Database {
     pub fn visit_backwards<T>(
         &self,
         bucket: &[u8],
-        visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<T>,
+        visit: impl FnMut(&[u8], Located<&[u8]>) -> ControlFlow<T>,
     ) -> Option<ControlFlow<T>> {
-        let find = |key: &[u8], value: &[u8]| {
-            if key == bucket { ControlFlow::Break(value.to_vec()) } else { ControlFlow::Continue(()) }
+        let find = |key: &[u8], Located { offset, bytes }: Located<&[u8]>| {
+            if key == bucket {
+                ControlFlow::Break(Located { offset, bytes: bytes.to_vec() })
+            } else {
+                ControlFlow::Continue(())
+            }
         };
         let header = self.walk(self.read_page(self.root)?, find)?.break_value()?;
         // A small bucket has no page of its own, and follows its header.
-        let root = match u64_at(&header, 0)? {
-            0 => header.get(UNIT..)?.to_vec(),
+        let root = match u64_at(&header.bytes, 0)? {
+            0 => Located { offset: header.offset + UNIT as u64, bytes: header.bytes.get(UNIT..)?.to_vec() },
             id => self.read_page(id)?,
         };
         self.walk(root, visit)
@@ -81,12 +91,13 @@ impl Database {
 
     fn walk<T>(
         &self,
-        mut page: Vec<u8>,
-        mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<T>,
+        mut current: Located<Vec<u8>>,
+        mut visit: impl FnMut(&[u8], Located<&[u8]>) -> ControlFlow<T>,
     ) -> Option<ControlFlow<T>> {
         let mut unvisited = Vec::new();
         for _ in 0..self.page_count {
-            let (kind, count) = (u16::from_le_bytes(bytes_at(&page, 8)?), u16::from_le_bytes(bytes_at(&page, 10)?));
+            let page = &current.bytes;
+            let (kind, count) = (u16::from_le_bytes(bytes_at(page, 8)?), u16::from_le_bytes(bytes_at(page, 10)?));
             let elements = (1..=usize::from(count)).map(|number| page.get(number * UNIT..));
             match kind {
                 BRANCH_PAGE if (unvisited.len() as u64) < self.page_count => {
@@ -96,7 +107,9 @@ impl Database {
                     for element in elements.rev() {
                         let size_at = |offset| usize::try_from(u32_at(element?, offset)?).ok();
                         let (key, rest) = element?.get(size_at(4)?..)?.split_at_checked(size_at(8)?)?;
-                        if let found @ ControlFlow::Break(_) = visit(key, rest.get(..size_at(12)?)?) {
+                        let offset = current.offset + (page.len() - rest.len()) as u64;
+                        let value = Located { offset, bytes: rest.get(..size_at(12)?)? };
+                        if let found @ ControlFlow::Break(_) = visit(key, value) {
                             return Some(found);
                         }
                     }
@@ -104,18 +117,18 @@ impl Database {
                 _ => return None,
             }
             let Some(next) = unvisited.pop() else { return Some(ControlFlow::Continue(())) };
-            page = self.read_page(next)?;
+            current = self.read_page(next)?;
         }
         None
     }
 
-    fn read_page(&self, id: u64) -> Option<Vec<u8>> {
+    fn read_page(&self, id: u64) -> Option<Located<Vec<u8>>> {
         let offset = id.checked_mul(self.page_size)?;
         let mut header = [0; UNIT];
         self.file.read_exact_at(&mut header, offset).ok()?;
         let length = (u64::from(u32_at(&header, 12)?) + 1).checked_mul(self.page_size)?;
         let mut page = vec![0; usize::try_from(length).ok().filter(|_| length <= MAX_PAGE_BYTES)?];
-        self.file.read_exact_at(&mut page, offset).ok().map(|()| page)
+        self.file.read_exact_at(&mut page, offset).ok().map(|()| Located { offset, bytes: page })
     }
 }
 

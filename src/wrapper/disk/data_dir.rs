@@ -9,11 +9,9 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
-use serde::Serialize;
 
 use super::marker::{self, MarkerError};
-use super::raft_configuration;
-use crate::common::atomic_file::{self, WriteMode};
+use super::raft_configuration::{self, Edit, Stored};
 use crate::common::protocol::diagnosis::{Volume, VolumeFault};
 use crate::common::protocol::state::{DiskState, RaftServer};
 use crate::wrapper::state_machine::Marker;
@@ -21,9 +19,11 @@ use crate::wrapper::state_machine::Marker;
 /// The subdirectory in which dkron keeps its Raft state.
 const RAFT_DIR: &str = "raft";
 
+const LOG_FILE: &str = "raft.db";
+
 const SNAPSHOTS_DIR: &str = "snapshots";
 
-/// The file in the Raft directory that overrides the Raft configuration. At its next start, dkron replaces its Raft
+/// The file with which an operator overrides the Raft configuration. At its next start, dkron replaces its Raft
 /// configuration with the contents of this file, and deletes the file.
 const PEERS_FILE: &str = "peers.json";
 
@@ -33,14 +33,6 @@ const ENTRIES_WITHOUT_STATE: [&str; 4] = [SNAPSHOTS_DIR, PEERS_FILE, "peers.json
 
 /// A volume with less free space than this counts as full. A write to the Raft log needs several pages.
 const MIN_FREE_BYTES: u64 = 64 << 10;
-
-/// An entry of `peers.json`.
-#[derive(Serialize)]
-struct Peer<'a> {
-    id: &'a str,
-    address: &'a str,
-    non_voter: bool,
-}
 
 /// The result of [`DataDir::inspect`].
 #[derive(Debug)]
@@ -166,24 +158,23 @@ impl DataDir {
 
     /// The Raft configuration with which dkron would start, if it can be read. It cannot with another storage engine.
     pub fn raft_configuration(&self) -> Option<Vec<RaftServer>> {
-        let snapshots = self.snapshots().ok()?.into_iter().map(|name| self.raft_dir().join(SNAPSHOTS_DIR).join(name));
-        raft_configuration::read(&self.raft_dir().join("raft.db"), snapshots)
+        Stored::read(&self.raft_dir().join(LOG_FILE), self.snapshot_dirs().ok()?)?.latest()
     }
 
     pub fn has_peers_json(&self) -> bool {
         self.raft_dir().join(PEERS_FILE).exists()
     }
 
-    /// Writes `peers.json`, so that Raft uses `servers` as its configuration at the next start.
+    /// Changes the servers in the stored Raft configuration. dkron must not be running.
     ///
     /// # Errors
-    /// The file cannot be written.
-    pub fn write_peers_json(&self, servers: &[RaftServer]) -> io::Result<()> {
-        let peers: Vec<Peer<'_>> = servers
-            .iter()
-            .map(|server| Peer { id: &server.id, address: &server.address, non_voter: !server.voter })
-            .collect();
-        atomic_file::write(&self.raft_dir().join(PEERS_FILE), &serde_json::to_vec(&peers)?, WriteMode::Durable)
+    /// The Raft log cannot be read or written.
+    pub fn edit_raft_configuration(&self, edit: &Edit<'_>) -> io::Result<()> {
+        raft_configuration::edit(&self.raft_dir().join(LOG_FILE), self.snapshot_dirs()?, edit)
+    }
+
+    fn snapshot_dirs(&self) -> io::Result<impl Iterator<Item = PathBuf>> {
+        Ok(self.snapshots()?.into_iter().map(|name| self.raft_dir().join(SNAPSHOTS_DIR).join(name)))
     }
 
     fn raft_dir(&self) -> PathBuf {
@@ -337,15 +328,5 @@ mod tests {
             data_dir_with(&["raft/snapshots/3-17-1/", "raft/snapshots/3-90-2.tmp/", "raft/snapshots/permTest"]);
         assert_eq!(data_dir.snapshots().expect("a list"), ["3-17-1".into()].into());
         assert!(data_dir_with(&[]).1.snapshots().expect("a list").is_empty());
-    }
-
-    #[test]
-    fn writes_peers_json_in_the_raft_format() {
-        let (directory, data_dir) = data_dir_with(&["raft/"]);
-        data_dir.write_peers_json(&[server("a-0", true), server("a\"1", false)]).expect("written");
-        let text = fs::read_to_string(directory.path().join("raft/peers.json")).expect("text");
-        let expected = "[{\"id\":\"a-0\",\"address\":\"10.0.0.1:6868\",\"non_voter\":false},\
-                        {\"id\":\"a\\\"1\",\"address\":\"10.0.0.1:6868\",\"non_voter\":true}]";
-        assert_eq!(text, expected);
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `data_dir` | detects Raft state, moves it aside, or overrides its configuration |
+//! | `data_dir` | detects Raft state, and moves it aside |
 //! | `marker` | reads and writes the marker file |
-//! | `raft_configuration`, `bolt` | read the Raft configuration from dkron's own files |
+//! | `raft_configuration`, `bolt` | read and edit the Raft configuration in dkron's own files |
 //! | `watch` | notices new snapshots, and a full or read-only volume |
 
 mod bolt;

@@ -1,75 +1,181 @@
-//! Reads the latest Raft configuration from dkron's log and snapshots, as Raft does when it starts. dkron itself only
-//! reports the configuration once it is running, and has begun to dial the other members.
+//! Reads and edits the Raft configuration in dkron's log and snapshots, while dkron is not running.
+//!
+//! Raft's own way to replace a configuration, `peers.json`, turns the whole log into a snapshot. The server then takes
+//! its uncommitted entries as applied, and never applies those that a later leader has put at the same indexes. An edit
+//! changes only the list of servers, so Raft still decides which entries are committed.
+//!
+//! An entry is overwritten in place, which leaves Bolt's structure as it is. Longer addresses fit because the new entry
+//! omits the optional fields, and Raft ignores the bytes that follow an entry.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::ops::ControlFlow::{Break, Continue};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::bolt::Database;
+use super::bolt::{Database, Located};
+use crate::common::atomic_file::{self, WriteMode};
 use crate::common::protocol::state::RaftServer;
 
 /// hashicorp/raft's `LogConfiguration`.
 const CONFIGURATION_ENTRY: u8 = 5;
 
-/// hashicorp/raft's `Voter`.
+/// hashicorp/raft's `Voter` and `Nonvoter`.
 const VOTER: u8 = 0;
+const NON_VOTER: u8 = 1;
 
-#[derive(Deserialize)]
+/// Raft uses the latest configuration. If a leader discards it as uncommitted, Raft returns to the one before it.
+const CONFIGURATIONS_IN_USE: usize = 2;
+
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Entry {
     index: u64,
+    term: u64,
     r#type: u8,
     data: Option<ByteBuf>,
 }
 
 /// The file `meta.json` of a snapshot.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Snapshot {
+    #[serde(skip)]
+    path: PathBuf,
     term: u64,
     index: u64,
     configuration: Configuration,
+    #[serde(flatten)]
+    other_fields: serde_json::Map<String, serde_json::Value>,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Configuration {
     servers: Vec<Server>,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Server {
     #[serde(rename = "ID")]
     id: String,
     address: String,
-    suffrage: u8,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suffrage: Option<u8>,
 }
 
-/// Returns `None` if there is no configuration, or if any later one may have been overlooked.
-pub fn read(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>) -> Option<Vec<RaftServer>> {
-    let read_snapshot = |dir: PathBuf| serde_json::from_slice::<Snapshot>(&fs::read(dir.join("meta.json")).ok()?).ok();
-    let snapshot = snapshot_dirs.filter_map(read_snapshot).max_by_key(|snapshot| (snapshot.term, snapshot.index));
-    let snapshot_index = snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
-    let last_relevant = Database::open(log)?.visit_backwards(b"logs", |_, value| match decode::<Entry>(value) {
-        Some(entry) if entry.index > snapshot_index && entry.r#type != CONFIGURATION_ENTRY => Continue(()),
-        entry => Break(entry),
-    })?;
-    let configuration = match last_relevant {
-        Break(None) => return None,
-        Break(Some(entry)) if entry.index > snapshot_index => decode(&entry.data?)?,
-        _ => snapshot?.configuration,
-    };
-    let convert = |Server { id, address, suffrage }| RaftServer {
-        id: id.into(),
-        address: address.into(),
-        voter: suffrage == VOTER,
-    };
-    Some(configuration.servers.into_iter().map(convert).collect())
+impl Configuration {
+    fn members(&self) -> Vec<RaftServer> {
+        let convert = |server: &Server| RaftServer {
+            id: server.id.as_str().into(),
+            address: server.address.as_str().into(),
+            voter: server.suffrage.unwrap_or(VOTER) == VOTER,
+        };
+        self.servers.iter().map(convert).collect()
+    }
+
+    /// Returns `None` if `edit` changes nothing, or leaves no server.
+    fn edited(&self, edit: &Edit<'_>) -> Option<Self> {
+        let members = Some(edit(&self.members())).filter(|new| !new.is_empty() && *new != self.members())?;
+        let convert = |member: &RaftServer| Server {
+            id: member.id.to_string(),
+            address: member.address.to_string(),
+            suffrage: (!member.voter).then_some(NON_VOTER),
+        };
+        Some(Self { servers: members.iter().map(convert).collect() })
+    }
+}
+
+/// Turns the members of a stored configuration into its new members.
+pub type Edit<'a> = dyn Fn(&[RaftServer]) -> Vec<RaftServer> + 'a;
+
+struct LoggedConfiguration {
+    entry: Entry,
+    configuration: Configuration,
+    offset: u64,
+    length: usize,
+}
+
+/// The configurations that Raft can still use, or send to a follower.
+pub struct Stored {
+    /// The latest comes first.
+    logged: Vec<LoggedConfiguration>,
+    snapshot: Option<Snapshot>,
+}
+
+impl Stored {
+    /// Returns `None` if the log is damaged, or is not a Bolt database.
+    pub fn read(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>) -> Option<Self> {
+        let read_snapshot = |dir: PathBuf| {
+            let path = dir.join("meta.json");
+            serde_json::from_slice(&fs::read(&path).ok()?).ok().map(|snapshot| Snapshot { path, ..snapshot })
+        };
+        let newest = snapshot_dirs.filter_map(read_snapshot).max_by_key(|snapshot| (snapshot.term, snapshot.index));
+        let mut logged = Vec::new();
+        let mut add = |Located { offset, bytes }: Located<&[u8]>| {
+            let entry: Entry = decode(bytes)?;
+            if entry.r#type == CONFIGURATION_ENTRY {
+                let configuration = decode(entry.data.as_ref()?)?;
+                logged.push(LoggedConfiguration { entry, configuration, offset, length: bytes.len() });
+            }
+            Some(logged.len())
+        };
+        let end = Database::open(log)?.visit_backwards(b"logs", |_, value| match add(value) {
+            Some(..CONFIGURATIONS_IN_USE) => Continue(()),
+            count => Break(count),
+        })?;
+        let is_in_use = |snapshot: &Snapshot| {
+            logged.iter().filter(|logged| logged.entry.index > snapshot.index).count() < CONFIGURATIONS_IN_USE
+        };
+        (end != Break(None)).then_some(Self { snapshot: newest.filter(is_in_use), logged })
+    }
+
+    /// The configuration with which dkron would start.
+    pub fn latest(&self) -> Option<Vec<RaftServer>> {
+        let snapshot_index = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
+        match self.logged.first().filter(|logged| logged.entry.index > snapshot_index) {
+            Some(logged) => Some(logged.configuration.members()),
+            None => Some(self.snapshot.as_ref()?.configuration.members()),
+        }
+    }
+}
+
+/// Applies `edit` to each configuration that is in use.
+///
+/// # Errors
+/// A file cannot be written. Or the log is unreadable, locked or has no room for the result: nothing has then changed.
+pub fn edit(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>, edit: &Edit<'_>) -> io::Result<()> {
+    let file = File::options().write(true).open(log)?;
+    // Bolt holds the same lock while dkron runs.
+    file.try_lock().map_err(|error| io::Error::other(format!("cannot lock raft.db: {error}")))?;
+    let stored =
+        Stored::read(log, snapshot_dirs).ok_or_else(|| io::Error::other("raft.db is not a readable BoltDB file"))?;
+    let mut writes = Vec::new();
+    for LoggedConfiguration { entry, configuration, offset, length } in stored.logged.into_iter().rev() {
+        let Some(configuration) = configuration.edited(edit) else { continue };
+        let mut bytes = encode(&Entry { data: Some(encode(&configuration)?.into()), ..entry })?;
+        if bytes.len() > length {
+            return Err(io::Error::other("the new addresses are too long for their entry in raft.db"));
+        }
+        bytes.resize(length, 0);
+        writes.push(Located { offset, bytes });
+    }
+    if let Some(snapshot) = stored.snapshot
+        && let Some(configuration) = snapshot.configuration.edited(edit)
+    {
+        let snapshot = Snapshot { configuration, ..snapshot };
+        atomic_file::write(&snapshot.path, &serde_json::to_vec(&snapshot)?, WriteMode::Durable)?;
+    }
+    writes.iter().try_for_each(|write| file.write_all_at(&write.bytes, write.offset).and_then(|()| file.sync_data()))
+}
+
+fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
+    rmp_serde::to_vec_named(value).map_err(io::Error::other)
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
@@ -80,54 +186,4 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::io::Read as _;
-
-    use super::*;
-
-    /// Written by a follower of dkron 4.1.2, in a cluster that grew from one server to three and then stored 30 jobs.
-    const THREE_VOTERS: &[u8] = include_bytes!("../../../tests/fixtures/raft/three-voters.db.gz");
-
-    /// The same log after dkron has applied a `peers.json`, which leaves the configuration in [`SNAPSHOT`].
-    const RECOVERED: &[u8] = include_bytes!("../../../tests/fixtures/raft/recovered.db.gz");
-    const SNAPSHOT: &str = include_str!("../../../tests/fixtures/raft/meta.json");
-
-    fn unpack(compressed: &[u8]) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        flate2::read::GzDecoder::new(compressed).read_to_end(&mut bytes).unwrap();
-        bytes
-    }
-
-    fn describe(log: &[u8], snapshot: &str) -> Option<String> {
-        let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join("raft.db"), log).unwrap();
-        fs::write(directory.path().join("meta.json"), snapshot).unwrap();
-        let servers = read(&directory.path().join("raft.db"), [directory.path().to_owned()].into_iter())?;
-        let voters = servers.iter().filter(|server| server.voter);
-        Some(voters.map(|server| format!("{}={}", server.id, server.address)).collect::<Vec<_>>().join(" "))
-    }
-
-    #[test]
-    fn reads_the_later_of_the_configurations_in_the_log_and_the_snapshot() {
-        let in_log = Some("dkron-0=127.0.0.2:6868 dkron-1=127.0.0.3:6868 dkron-2=127.0.0.4:6868");
-        let in_snapshot = Some("dkron-0=127.0.0.1:0 dkron-1=127.0.0.3:6868");
-        let log = unpack(THREE_VOTERS);
-        assert_eq!(describe(&log, "").as_deref(), in_log);
-        assert_eq!(describe(&log, &SNAPSHOT.replace(r#""Index":56"#, r#""Index":2"#)).as_deref(), in_log);
-        assert_eq!(describe(&log, SNAPSHOT).as_deref(), in_snapshot);
-        assert_eq!(describe(&unpack(RECOVERED), SNAPSHOT).as_deref(), in_snapshot);
-        assert_eq!([describe(&unpack(RECOVERED), ""), describe(b"another engine", SNAPSHOT)], [None, None]);
-    }
-
-    #[test]
-    fn a_damaged_log_causes_no_panic() {
-        let (log, mut random) = (unpack(THREE_VOTERS), fastrand::Rng::with_seed(1));
-        let mut is_unreadable = |_: &_| {
-            let mut damaged = log.clone();
-            // The structure of a page is at its start.
-            (0..20).for_each(|_| damaged[random.usize(..log.len() / 4096) * 4096 + random.usize(..64)] = random.u8(..));
-            describe(&damaged, "").is_none()
-        };
-        assert!((1..300).contains(&(0..300).filter(&mut is_unreadable).count()));
-    }
-}
+mod tests;

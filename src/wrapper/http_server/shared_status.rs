@@ -140,9 +140,11 @@ impl SharedStatus {
 
     /// Waits up to `timeout` for the sidecar to fetch the last notices (messages that it publishes as Kubernetes
     /// Events). If the wrapper exited without waiting, they would never become Events.
-    pub fn wait_until_notices_are_read(&self, timeout: Duration) {
+    ///
+    /// With `expects_reader`, it also waits if nobody has asked for the notices yet.
+    pub fn wait_until_notices_are_read(&self, expects_reader: bool, timeout: Duration) {
         let outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
-        if outbox.has_reader && outbox.has_unread {
+        if (outbox.has_reader || expects_reader) && outbox.has_unread {
             drop(self.notices_read.wait_timeout_while(outbox, timeout, |outbox| outbox.has_unread));
             std::thread::sleep(RESPONSE_FLUSH_DELAY);
         }

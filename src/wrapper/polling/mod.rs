@@ -130,7 +130,7 @@ impl Poller {
 
     /// Asks what runs at each of these addresses, and waits for the answers. That takes under a second for an address that
     /// no pod has.
-    pub fn poll_addresses(&self, ips: Vec<IpAddr>) -> Vec<AddressPoll> {
+    pub fn poll_addresses(&self, ips: impl IntoIterator<Item = IpAddr>) -> Vec<AddressPoll> {
         let (sender, polls) = mpsc::channel();
         for ip in ips {
             let (sender, ports) = (sender.clone(), self.ports);

@@ -36,6 +36,7 @@ use crate::wrapper::process::{child, process_tree};
 use crate::wrapper::run::report;
 use crate::wrapper::state_machine::{
     Action, DiskPreparation, EVENT_RESERVE, Input, Launch, Reason, RestartCause, SIGTERM_EXIT_CODE, StateMachine,
+    keep_only,
 };
 
 /// Supervises a dkron server until it has exited and will not be restarted.
@@ -47,7 +48,10 @@ pub fn run<'a>(context: &'a RunContext<'a>, launcher: Launcher<'a>, events: Even
     while supervisor.final_exit.is_none() {
         supervisor.run_iteration()?;
     }
-    supervisor.status.wait_until_notices_are_read(EVENT_RESERVE);
+    // A container that fails at once exits before the sidecar's first poll.
+    let has_failed =
+        supervisor.shutdown_signal.is_none() && supervisor.notices.all().iter().any(|notice| notice.warning);
+    supervisor.status.wait_until_notices_are_read(has_failed, EVENT_RESERVE);
     Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
 }
 
@@ -286,21 +290,24 @@ impl<'a> Supervisor<'a> {
     }
 
     fn start_dkron(&mut self, launch: &Launch) -> Result<(), FatalError> {
-        let mut has_new_addresses = false;
         let prepared = match (&self.data_dir, &launch.disk) {
-            (None, _) => Ok(()),
-            (Some(data_dir), DiskPreparation::Keep) => {
-                let replaced = foreign_addresses::replace(data_dir, &self.state_machine, &self.poller);
-                replaced.map(|is_replaced| has_new_addresses = is_replaced)
-            }
+            (None, _) | (_, DiskPreparation::Keep) => Ok(()),
             (Some(data_dir), DiskPreparation::MoveAside) => data_dir.move_raft_state_aside(),
             (Some(data_dir), DiskPreparation::Quarantine) => data_dir.quarantine_raft_state(),
-            (Some(data_dir), DiskPreparation::WritePeersJson(servers)) => data_dir.write_peers_json(servers),
+            (Some(data_dir), DiskPreparation::KeepOnly(servers)) => {
+                data_dir.edit_raft_configuration(&|stored| keep_only(servers, stored))
+            }
         };
         if let Err(error) = prepared {
             warn(format_args!(
                 "cannot prepare the Raft directory: {error}; check whether the data volume is full or read-only"
             ));
+        }
+        if let Some(data_dir) = &self.data_dir
+            && let Err(obstacle) = foreign_addresses::replace(data_dir, &self.state_machine, &self.poller)
+        {
+            self.refuse_start(&obstacle);
+            return Ok(());
         }
         let start =
             ServerStart { join: launch.join.clone(), bootstrap_expect: launch.bootstrap_expect, pod_ip: self.pod_ip };
@@ -311,7 +318,15 @@ impl<'a> Supervisor<'a> {
         if std::mem::take(&mut self.needs_version_check) {
             self.requests.detect_version(self.dkron_executable());
         }
-        if has_new_addresses { self.step(Input::AddressesReplaced) } else { Ok(()) }
+        Ok(())
+    }
+
+    /// Exits the container as a dkron that cannot start would, so that the kubelet tries again with its back-off.
+    fn refuse_start(&mut self, obstacle: &Reason) {
+        self.report(obstacle);
+        let details = ExitDetails { cause: Some(obstacle.to_string()), ..ExitDetails::default() };
+        self.context.container.crashes.record_final_crash(&details);
+        self.final_exit = Some(Exit::Code(1));
     }
 
     fn dkron_executable(&self) -> Option<PathBuf> {

@@ -71,6 +71,7 @@ pub use input::{
     PeerName, RaftConfiguration, Reply, RunState, Storage,
 };
 pub use reason::{Reason, RestartCause, StartMode, StateFault, write_with_code};
+pub use recovery::keep_only;
 pub use times::{EVENT_RESERVE, JOB_LIST_TIMEOUT, PROBE_TIMEOUT};
 
 use crate::common::moment::{ConditionTimer, Moment, Now, millis};
@@ -213,7 +214,6 @@ impl StateMachine {
             Input::DkronVersion(major_version) => self.view.local.dkron_version = major_version,
             Input::DkronExited(code) => self.on_dkron_exited(code),
             Input::StateCorrupt(error) => self.on_state_corrupt(error),
-            Input::AddressesReplaced => self.dkron.catch_up.is_first_snapshot_harmless = true,
             Input::SnapshotSaved => self.on_snapshot_saved(),
             Input::VolumeUnusable(fault) => self.log(Reason::VolumeUnusable(fault)),
             Input::VolumeRecovered => self.dkron.catch_up.observe(true, self.view.now.at),

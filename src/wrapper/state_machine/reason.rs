@@ -38,6 +38,8 @@ pub enum Reason {
     NoLeader(Vec<Name>),
     /// dkron is being started.
     Starting(StartMode),
+    /// These servers are taken out of the Raft configuration without a quorum.
+    VotersDropped(Vec<Name>),
     /// dkron's API answered for the first time, this long after the start.
     ApiUp(Duration),
     /// The normal state: this server is a voter under this leader, which may be the server itself.
@@ -58,6 +60,8 @@ pub enum Reason {
     Crashed { code: u8, backoff: Duration },
     /// dkron has crashed too often, most recently with this code, and the wrapper exits.
     CrashLooping(u8),
+    /// DKHA-317: another cluster has this stored address, and `error` has kept the wrapper from replacing it.
+    AddressTaken { ip: IpAddr, error: Name },
     /// DKHA-305: dkron exited with this error about its Raft state.
     StateCorrupt(Name),
     /// DKHA-306: dkron has merged a snapshot from the leader into its older state.
@@ -194,6 +198,12 @@ impl fmt::Display for Reason {
             Self::ForeignRaftState(mismatch) => write_with_code(f, diagnostics::DISK_FROM_OTHER_CLUSTER, mismatch),
             Self::NoLeader(peers) => write_with_code(f, diagnostics::NO_LEADER, &peers.join(", ")),
             Self::Starting(mode) => mode.fmt(f),
+            Self::VotersDropped(servers) => write!(
+                f,
+                "dropping {} from Raft without a quorum: a change that only they had stored is lost, \
+                 so check the last changes to your jobs",
+                servers.join(", ")
+            ),
             Self::ApiUp(elapsed) => write!(f, "dkron's API is up after {:.2} s", elapsed.as_secs_f32()),
             Self::ActiveVoter(leader) => write!(f, "leader: {leader}"),
             Self::ApplyingLog => f.write_str("applying the Raft log: this server's jobs are still behind the leader's"),
@@ -225,6 +235,11 @@ impl fmt::Display for Reason {
             Self::CrashLooping(code) => write!(
                 f,
                 "dkron exited unexpectedly with code {code}, its fifth crash within a minute: exiting the container"
+            ),
+            Self::AddressTaken { ip, error } => write_with_code(
+                f,
+                diagnostics::RAFT_ADDRESS_TAKEN,
+                &format!("{ip} cannot be replaced ({error}); block this pod's traffic to it with a NetworkPolicy"),
             ),
             Self::StateCorrupt(error) => write_with_code(
                 f,

@@ -1,14 +1,20 @@
 //! Recovery from a Raft configuration that can never reach quorum again.
 //!
 //! That happens when a scale-down has deleted a majority of the members or, with dkron 3, when the IPs of a majority
-//! have changed. Each surviving member then writes `raft/peers.json` before it starts dkron, which replaces the
-//! configuration without consensus. Done carelessly, that loses committed entries or splits the cluster, so
+//! have changed. Each surviving member then edits its stored configuration before it starts dkron, which it does
+//! without consensus. Done carelessly, that loses committed entries or splits the cluster, so
 //! [`ClusterView::can_recover`] checks first that the survivors have all entries and agree on the members.
 
 use std::net::SocketAddr;
 
 use super::cluster_view::{ClusterView, Peer, majority};
 use crate::common::protocol::state::{Name, Phase, RaftServer, contains_server};
+
+/// Returns those members of a stored configuration that are among `survivors`, at the survivors' addresses. It adds no
+/// server: only a leader may do that.
+pub fn keep_only(survivors: &[RaftServer], stored: &[RaftServer]) -> Vec<RaftServer> {
+    survivors.iter().filter(|server| contains_server(stored, &server.id)).cloned().collect()
+}
 
 impl ClusterView {
     /// Whether this is dkron 3, and the last known Raft configuration (in `dkron-ha.json`) does not list this server at
@@ -64,7 +70,7 @@ impl ClusterView {
             && self.peers().all(|peer| contains_server(members, peer.node()) && agrees(peer))
     }
 
-    /// The new Raft configuration to write to `peers.json`: the members that a scale-down has not deleted and that are
+    /// The new Raft configuration: the members that a scale-down has not deleted and that are
     /// in the configuration of every peer with Raft state, at their current IPs.
     ///
     /// Using the intersection of the configurations makes all survivors arrive at the same list.

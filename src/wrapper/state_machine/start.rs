@@ -81,8 +81,11 @@ impl StateMachine {
                 launch.disk = DiskPreparation::MoveAside;
             }
             StartMode::Recover(servers) => {
+                let members = view.marker.members.iter().map(|member| member.id.clone());
+                let dropped: Vec<_> = members.filter(|id| !contains_server(servers, id)).collect();
+                self.actions.extend((!dropped.is_empty()).then_some(Action::Log(Reason::VotersDropped(dropped))));
                 view.marker.members.clone_from(servers);
-                launch.disk = DiskPreparation::WritePeersJson(servers.clone());
+                launch.disk = DiskPreparation::KeepOnly(servers.clone());
             }
             StartMode::Join(_) | StartMode::Elect | StartMode::Vote => {}
         }
@@ -101,7 +104,7 @@ impl StateMachine {
         }
         view.raft = None;
         self.dkron = DkronProcess::new(view.now.at, mode.clone());
-        self.dkron.catch_up.is_first_snapshot_harmless = !view.has_raft_state() || launch.disk != DiskPreparation::Keep;
+        self.dkron.catch_up.is_first_snapshot_harmless = !view.has_raft_state();
 
         // Write the marker file (`dkron-ha.json`) before dkron starts, so that a crash cannot leave the file
         // inconsistent with dkron's Raft state.

@@ -2,6 +2,7 @@
 //!
 //! This module runs the threads and the network calls. The Raft rules are in [`self::core`].
 
+mod bolt_header;
 mod core;
 mod files;
 pub mod message;

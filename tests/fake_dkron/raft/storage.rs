@@ -5,10 +5,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::bolt_header::{self, ConfigurationEntry};
 use super::files;
 use crate::jobs::store::Command;
 
@@ -81,11 +83,14 @@ impl Storage {
     pub fn open(data_dir: &Path) -> Result<Self, String> {
         let raft_dir = data_dir.join("raft");
         files::prepare_snapshot_dir(&raft_dir).map_err(|error| format!("file snapshot store: {error}"))?;
-        let (file, records) = files::open_database(&raft_dir.join("raft.db"))
+        let files::Database { file, header, records } = files::open_database(&raft_dir.join("raft.db"))
             .map_err(|error| format!("error creating new raft store: {error}"))?;
         let mut storage = Self { file, term: 0, voted_for: None, entries: Vec::new(), configurations: Vec::new() };
         for record in records {
             storage.apply(record);
+        }
+        for entry in header {
+            storage.adopt(entry);
         }
         let peers_path = raft_dir.join("peers.json");
         if peers_path.is_file() {
@@ -95,6 +100,27 @@ impl Storage {
                 .map_err(|error| format!("recovery failed: {error}"))?;
         }
         Ok(storage)
+    }
+
+    /// Takes the servers from an entry of the header, which the wrapper may have edited.
+    fn adopt(&mut self, ConfigurationEntry { index, term, servers }: ConfigurationEntry) {
+        let entry = (1..).zip(&mut self.entries).find(|(position, entry)| *position == index && entry.term == term);
+        if let Some(((_, entry), configuration)) =
+            entry.zip(self.configurations.iter_mut().find(|it| it.index == index))
+        {
+            entry.payload = Payload::Configuration(servers.clone());
+            configuration.servers = servers;
+        }
+    }
+
+    fn write_header(&self) -> io::Result<()> {
+        let last_two = self.configurations.iter().rev().take(2).rev().filter(|it| it.index > 0);
+        let entries = last_two.map(|it| ConfigurationEntry {
+            index: it.index,
+            term: self.term_at(it.index),
+            servers: it.servers.clone(),
+        });
+        self.file.write_all_at(&bolt_header::encode(entries), 0)
     }
 
     fn recover(&mut self, peers_json: &str) -> io::Result<()> {
@@ -157,17 +183,17 @@ impl Storage {
         self.persist(Record::Entry { index, entry });
     }
 
-    /// Appends `record` to the file, and then applies it to the state in memory.
+    /// Applies `record` to the state in memory, and appends it to the file.
     ///
     /// Exits if the file cannot be written. Real dkron only does so for the term: if it cannot store a log entry, it
     /// rejects the entry and keeps running.
     fn persist(&mut self, record: Record) {
         let line = serde_json::to_string(&record).expect("a record is valid JSON") + "\n";
-        if let Err(error) = self.file.write_all(line.as_bytes()) {
+        self.apply(record);
+        if let Err(error) = self.file.write_all(line.as_bytes()).and_then(|()| self.write_header()) {
             eprintln!("panic: failed to write to raft.db: {error}");
             std::process::exit(PANIC_EXIT_CODE);
         }
-        self.apply(record);
     }
 
     fn apply(&mut self, record: Record) {

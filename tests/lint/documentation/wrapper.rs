@@ -29,6 +29,7 @@ fn page() -> String {
 
 /// Returns an example of every variant of `Reason`. Each arm of an exhaustive `match` gives the next example, so a new
 /// variant does not compile until it is added here.
+#[allow(clippy::too_many_lines, reason = "one exhaustive match makes the compiler ask for every new message")]
 fn server_reasons() -> impl Iterator<Item = Reason> {
     let server = |id: &str| RaftServer { id: id.into(), address: "".into(), voter: true };
     successors(Some(Reason::DiscoveringPeers), move |reason| {
@@ -46,7 +47,9 @@ fn server_reasons() -> impl Iterator<Item = Reason> {
             Reason::Starting(StartMode::Vote) => {
                 Reason::Starting(StartMode::Recover(vec![server("dkron-0"), server("dkron-1")]))
             }
-            Reason::Starting(StartMode::Recover(_)) => Reason::ApiUp(Duration::from_millis(840)),
+            Reason::Starting(StartMode::Recover(_)) => Reason::VotersDropped(vec!["dkron-2".into()]),
+            Reason::VotersDropped(_) => Reason::AddressTaken { ip: [10, 0, 0, 7].into(), error: "…".into() },
+            Reason::AddressTaken { .. } => Reason::ApiUp(Duration::from_millis(840)),
             Reason::ApiUp(_) => Reason::ApplyingLog,
             Reason::ApplyingLog => Reason::LogReplayTimedOut,
             Reason::LogReplayTimedOut => Reason::ActiveVoter("dkron-1".into()),

@@ -1,5 +1,7 @@
 //! How dkron creates its first Raft configuration with `--bootstrap-expect`, including the cases where that is unsafe.
 
+use std::collections::BTreeMap;
+
 use crate::coverage::Counter;
 use crate::names::{Slot, ordinal_of, set_of, slot_of};
 use crate::world::World;
@@ -102,6 +104,7 @@ impl World {
             self.clusters.push(Cluster {
                 set,
                 committed: EntryId::default(),
+                elected_after: BTreeMap::new(),
                 initial_voters: voters,
                 committed_voters: voters,
                 has_had_leader: false,
@@ -109,7 +112,7 @@ impl World {
             });
             self.clusters.len() - 1
         });
-        self.volumes[slot].log = Log { cluster: cluster_index as u32 + 1, term: 1, index: 1, voters };
+        self.volumes[slot].log = Log { cluster: cluster_index as u32 + 1, term: 1, index: 1, voters, ..Log::default() };
     }
 
     /// Looks for an earlier bootstrap that is equivalent to one with `voters`, and whose cluster has never had a

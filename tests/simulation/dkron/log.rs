@@ -3,6 +3,8 @@
 //! Two Raft logs that share an entry with the same term and index also share all earlier entries. The model therefore
 //! keeps only a log's cluster, its last entry and its latest configuration.
 
+use std::collections::BTreeMap;
+
 use dkron_ha::wrapper::state_machine::Marker;
 
 use crate::names::{Ip, MAX_REPLICAS, Mask, bit, slots_in};
@@ -66,6 +68,8 @@ pub struct Log {
     pub index: u32,
     /// The latest configuration in the log, which may not be committed yet.
     pub voters: Voters,
+    /// The entry that holds `voters`. A leader does not send it to a follower that already has it.
+    pub configured_by: EntryId,
 }
 
 impl Log {
@@ -92,18 +96,22 @@ pub struct Volume {
     /// The file `raft.db` exists, because dkron has run on this disk. The log may still be empty.
     pub has_raft_db: bool,
     pub log: Log,
+    /// The last entry in the snapshot that a `peers.json` has made. dkron takes it as applied at every start.
+    pub snapshot: Option<EntryId>,
     /// The wrapper's marker file, `dkron-ha.json`. It records which cluster the Raft state belongs to, and the last
     /// known Raft configuration.
     pub marker: Option<Marker>,
 }
 
 /// The true state of one bootstrapped Raft cluster, against which the invariants are checked.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Cluster {
     /// The StatefulSet whose server bootstrapped the cluster.
     pub set: usize,
     /// The last committed entry.
     pub committed: EntryId,
+    /// For each term, the entry with which its leader's log ended at the election.
+    pub elected_after: BTreeMap<u32, EntryId>,
     pub initial_voters: Voters,
     /// The last committed configuration.
     pub committed_voters: Voters,
@@ -111,4 +119,15 @@ pub struct Cluster {
     /// Whether the cluster has lost more disks than Raft tolerates. If so, it does not count as an invariant violation
     /// when committed entries are lost or a new cluster is bootstrapped.
     pub is_lost: bool,
+}
+
+impl Cluster {
+    /// Whether `entry` is committed. An entry with a lower term or index need not be: a later leader may have replaced it.
+    pub fn has_committed(&self, entry: EntryId) -> bool {
+        let mut last_of_term = self.committed;
+        while last_of_term.term > entry.term {
+            last_of_term = self.elected_after.get(&last_of_term.term).copied().unwrap_or_default();
+        }
+        last_of_term.term == entry.term && last_of_term.index >= entry.index
+    }
 }

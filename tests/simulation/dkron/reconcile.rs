@@ -83,6 +83,7 @@ impl World {
         let log = &mut self.volumes[leader].log;
         let previous = std::mem::replace(&mut log.voters, voters);
         log.index += 1;
+        log.configured_by = log.last_entry();
         let committed = self.replicate(leader) >= voters.quorum();
         // The leader makes one attempt to send the change to a removed server. That usually works if the server is
         // reachable and nearly up to date.

@@ -6,7 +6,7 @@ use crate::wrapper::state_machine::*;
 const ALL: [u32; 3] = [0, 1, 2];
 
 #[test]
-fn keeps_the_members_and_gives_an_absent_one_an_address_that_nothing_has() {
+fn keeps_the_members_and_gives_the_others_addresses_that_nothing_has() {
     let mut marker = marker(&ALL);
     for (member, number) in marker.members.iter_mut().zip(1..) {
         member.address = format!("10.9.9.{number}:6868").into();
@@ -15,14 +15,17 @@ fn keeps_the_members_and_gives_an_absent_one_an_address_that_nothing_has() {
     harness.peers.insert(1, peer_with_state(1, &ALL));
     harness.advance(1000);
     let machine = &harness.machine;
-    assert_eq!(machine.unverified_addresses(&marker.members), [[10, 9, 9, 2], [10, 9, 9, 3]].map(IpAddr::from));
+    assert_eq!(machine.unverified_addresses(Vec::new), [[10, 9, 9, 2], [10, 9, 9, 3]].map(IpAddr::from).into());
 
     let replaced = machine.with_own_addresses(&marker.members);
     let addresses: Vec<_> = replaced.iter().map(|member| member.address.to_string()).collect();
-    assert_eq!(addresses, [rpc_address(0).to_string(), rpc_address(1).to_string(), "127.0.0.3:0".into()]);
+    assert_eq!(addresses, [rpc_address(0).to_string(), "127.0.0.2:0".into(), "127.0.0.3:0".into()]);
     assert!(replaced.iter().map(|member| &member.id).eq(marker.members.iter().map(|member| &member.id)));
-    assert!(machine.unverified_addresses(&replaced).is_empty());
-    assert!(Harness::in_cluster(0, 1, &ALL).machine.unverified_addresses(&marker.members).is_empty());
+    assert_eq!(machine.unverified_addresses(|| replaced), machine.unverified_addresses(Vec::new));
+    assert!(Harness::in_cluster(0, 1, &ALL).machine.unverified_addresses(|| marker.members.clone()).is_empty());
+
+    harness.send(Input::DkronVersion(DkronVersion::V3));
+    assert_eq!(*harness.machine.with_own_addresses(&marker.members)[1].address, rpc_address(1).to_string());
 }
 
 #[test]

@@ -275,7 +275,8 @@ fn a_survivor_with_a_complete_log_recovers_without_the_scaled_away_members() {
     harness.local_dkron = None;
     harness.send(Input::DkronExited(0));
     harness.advance(250);
-    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::WritePeersJson(vec![server(0)])));
+    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::KeepOnly(vec![server(0)])));
+    assert!(harness.logged.contains(&Reason::VotersDropped(vec!["a-1".into(), "a-2".into()])));
 }
 
 #[test]
@@ -303,7 +304,7 @@ fn dkron_3_recovers_at_once_if_all_ips_changed_and_all_agree_on_the_members() {
         harness.advance(1_000);
         harness.take_launch().map(|launch| launch.disk)
     };
-    assert_eq!(preparation(&moved.members), Some(DiskPreparation::WritePeersJson(servers(&[0, 1]))));
+    assert_eq!(preparation(&moved.members), Some(DiskPreparation::KeepOnly(servers(&[0, 1]))));
     assert_eq!(preparation(&moved.members[1..]), None, "one server may have missed the last membership change");
 }
 

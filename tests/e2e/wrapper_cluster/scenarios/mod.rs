@@ -19,6 +19,7 @@ mod scale;
 mod start_styles;
 mod stray_follower;
 mod two_servers;
+mod uncommitted_entries;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -96,7 +97,10 @@ const SCENARIOS: [(&str, Scenario); 55] = [
 
 /// Scenarios that depend on real dkron's Serf, its database format or its snapshots. They only run with `--full`, and
 /// take up to ten minutes.
-const REAL_DKRON_SCENARIOS: [(&str, Scenario); 6] = [
+const REAL_DKRON_SCENARIOS: [(&str, Scenario); 9] = [
+    ("uncommitted_entries_taken_address", uncommitted_entries::with_a_taken_address),
+    ("uncommitted_entries_scale_down", uncommitted_entries::with_a_scale_down),
+    ("uncommitted_entries_v3", uncommitted_entries::with_dkron_3),
     ("stray_follower_while_the_network_stays_cut", stray_follower::network_stays_cut),
     ("stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader),
     ("many_full_restarts", stray_follower::many_full_restarts),

@@ -1,0 +1,131 @@
+//! A leader fails with entries that it could not commit, and the others go on changing jobs. Later the wrapper has to
+//! replace that server's Raft configuration. Every server must end with exactly the acknowledged jobs.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::port::DKRON_RPC;
+use dkron_ha::wrapper::disk::marker;
+use serde_json::json;
+use test_support::report::{Row, Times};
+use test_support::wait::wait_until;
+
+use crate::cluster::{Cluster, ClusterSpec, Dkron, LaunchMode, Ordinal, in_parallel, pod_name};
+use crate::report::RowExt as _;
+
+use super::{form_cluster, repetitions, seconds};
+
+const TIMEOUT: Duration = seconds(240);
+const OLD_LEADER: Ordinal = 1;
+const ACKNOWLEDGED: [&str; 2] = ["invoices", "payroll"];
+
+pub fn with_a_taken_address() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 10);
+    let mut times = Times::default();
+    let plain = ClusterSpec { launch_mode: LaunchMode::Plain, ..ClusterSpec::new(&dkron, 1) };
+    Cluster::with(plain, "neighbour", |neighbour| {
+        form_cluster(neighbour, 1)?;
+        for _ in 0..runs {
+            times.push(Cluster::with(ClusterSpec::new(&dkron, 3), "taken-address", |cluster| {
+                stop_with_different_logs(cluster, 3)?;
+                pretend_address_of_server_0(cluster, neighbour.address_of(&pod_name(0))?)?;
+                restart_and_compare(cluster, &[0, 1, 2], "belongs to another cluster")
+            })?);
+        }
+        Ok(())
+    })?;
+    Row::new("uncommitted entries, and a full restart with a taken address", &dkron, runs, "same jobs; ready <= 30 s")
+        .measure("ready after", &times)
+        .at_most(times.longest(), seconds(30), "the restart")
+        .finish()
+}
+
+pub fn with_a_scale_down() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(1, 3);
+    for _ in 0..runs {
+        Cluster::with(ClusterSpec::new(&dkron, 4), "uncommitted-scale", |cluster| {
+            stop_with_different_logs(cluster, 4)?;
+            restart_and_compare(cluster, &[0, 1], "starting dkron with a new one")?;
+            cluster.wait_for_notice(0, "VotersDropped", TIMEOUT)
+        })?;
+    }
+    Row::new("uncommitted entries, and scaling from 4 to 0 to 2", &dkron, runs, "same jobs").finish()
+}
+
+pub fn with_dkron_3() -> Result<()> {
+    let dkron = Dkron::v3()?;
+    let runs = repetitions(1, 3);
+    for _ in 0..runs {
+        Cluster::with(ClusterSpec::new(&dkron, 3), "uncommitted-v3", |cluster| {
+            stop_with_different_logs(cluster, 3)?;
+            restart_and_compare(cluster, &[0, 1, 2], "starting dkron with a new one")
+        })?;
+    }
+    Row::new("uncommitted entries, and a full restart", &dkron, runs, "same jobs").finish()
+}
+
+fn stop_with_different_logs(cluster: &Cluster, replicas: u32) -> Result<()> {
+    let mut others = form_cluster(cluster, replicas)?;
+    cluster.create_idle_job("retired")?;
+    wait_until_all_are_ready(cluster, &others)?;
+    others.retain(|server| *server != OLD_LEADER);
+    // A leader that is cut off steps down within half a second, which a busy machine can miss.
+    wait_until("the leader to have uncommitted entries", TIMEOUT, || {
+        cluster.make_leader(OLD_LEADER)?;
+        let directions = others.iter().flat_map(|other| [(*other, OLD_LEADER), (OLD_LEADER, *other)]);
+        let _blocks = directions.map(|(from, to)| cluster.block_raft(from, to)).collect::<Result<Vec<_>>>()?;
+        let before = cluster.last_log_index(OLD_LEADER)?;
+        in_parallel(&(0..20).collect::<Vec<_>>(), &[], |number| {
+            let job = json!({"name": format!("refused-{number}"), "schedule": "@manually", "executor": "shell"});
+            ensure!(cluster.call_api(OLD_LEADER, "POST", "/v1/jobs", Some(&job)).is_err(), "saved without a quorum");
+            Ok(())
+        })?;
+        wait_until("another leader", TIMEOUT, || Ok(cluster.leader().filter(|leader| *leader != OLD_LEADER)))?;
+        (cluster.last_log_index(OLD_LEADER)? > before + 1).then(|| cluster.kill(OLD_LEADER)).transpose()
+    })?;
+    for job in ACKNOWLEDGED {
+        wait_until("the others to save a job", TIMEOUT, || Ok(cluster.create_idle_job(job).ok()))?;
+    }
+    cluster.delete_job("retired")?;
+    wait_until_all_are_ready(cluster, &others)?;
+    cluster.set_replicas(0);
+    in_parallel(&others, &[], |server| cluster.delete(server)).map(drop)
+}
+
+/// This network never reuses an address, so the marker files say that server 0 had the neighbour's.
+fn pretend_address_of_server_0(cluster: &Cluster, address: IpAddr) -> Result<()> {
+    for server in 0..3 {
+        let directory = cluster.data_path(server, "")?;
+        let mut content = marker::read(&directory)?.context("no marker file")?;
+        let member = content.members.iter_mut().find(|member| *member.id == pod_name(0)).context("no member 0")?;
+        member.address = format!("{address}:{DKRON_RPC}").into();
+        marker::write(&directory, &content)?;
+    }
+    Ok(())
+}
+
+/// Returns how long the servers needed to become ready. `remedy` is what the old leader logs when it replaces its
+/// configuration.
+fn restart_and_compare(cluster: &Cluster, servers: &[Ordinal], remedy: &str) -> Result<Duration> {
+    let start = cluster.now();
+    cluster.set_replicas(servers.len().try_into()?);
+    in_parallel(servers, &[], |server| cluster.start(server))?;
+    cluster.wait_until_settled(servers, start, TIMEOUT)?;
+    wait_until_all_are_ready(cluster, servers)?;
+    let elapsed = cluster.since(start);
+    ensure!(cluster.count_in_log(OLD_LEADER, remedy)? > 0, "the old leader has kept its configuration");
+    let expected = BTreeSet::from(ACKNOWLEDGED.map(str::to_owned));
+    for server in servers {
+        cluster.wait_for_jobs(*server, &expected, seconds(20))?;
+        ensure!(cluster.moved_raft_dirs(*server)?.is_empty(), "server {server} had to discard its Raft state");
+    }
+    Ok(elapsed)
+}
+
+fn wait_until_all_are_ready(cluster: &Cluster, servers: &[Ordinal]) -> Result<()> {
+    servers.iter().try_for_each(|server| cluster.wait_until_ready(*server, TIMEOUT).map(drop))
+}

@@ -32,7 +32,9 @@ pub fn event_kind(reason: &Reason) -> Option<NoticeKind> {
         Reason::Starting(StartMode::Recover(_)) => normal("AddressesReplaced"),
         Reason::VotersDropped(_) => warning("VotersDropped"),
         Reason::Crashed { .. } => warning("DkronDied"),
-        Reason::CrashLooping(_) | Reason::AddressTaken { .. } => warning("DkronGivenUp"),
+        Reason::CrashLooping(_) | Reason::StartFailed(_) | Reason::FilesUnwritable(_) | Reason::AddressTaken { .. } => {
+            warning("DkronGivenUp")
+        }
         Reason::Restarting(RestartCause::EmptyRaft) => warning("StallCured"),
         Reason::Restarting(cause) if cause.is_cut_off() => warning("ZombieRestarted"),
         Reason::Restarting(RestartCause::Unhealthy) => warning("UnhealthyRestarted"),

@@ -4,12 +4,14 @@
 //! | --- | --- |
 //! | `data_dir` | detects Raft state, and moves it aside |
 //! | `marker` | reads and writes the marker file |
+//! | `permissions` | finds Raft files that dkron may not write |
 //! | `raft_configuration`, `bolt` | read and edit the Raft configuration in dkron's own files |
 //! | `watch` | notices new snapshots, and a full or read-only volume |
 
 mod bolt;
 mod data_dir;
 pub mod marker;
+pub mod permissions;
 mod raft_configuration;
 pub mod search;
 pub mod watch;

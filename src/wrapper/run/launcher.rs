@@ -49,7 +49,7 @@ pub struct Launcher<'a> {
 
 impl<'a> Launcher<'a> {
     pub fn direct(container: &'a Container) -> Self {
-        let dkron = Report { executable: Some(container.program.clone()), config: container.start.effective_config() };
+        let dkron = Report::new(Some(container.program.clone()), container.start.effective_config());
         Self { container, dkron, route: Route::Direct, first_script: None }
     }
 
@@ -77,7 +77,7 @@ impl<'a> Launcher<'a> {
         if config.is_server == Some(false) && container.start.command().override_method() != OverrideMethod::Arguments {
             config.node_name = None;
         }
-        let dkron = Report { executable, config };
+        let dkron = Report { executable, config, unwritable: None };
         let route = Route::Bypass { start, first_dkron: pid, runs_as_wrapper_user };
         Self { container, dkron, route, first_script: Some(script) }
     }

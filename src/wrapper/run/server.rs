@@ -44,6 +44,10 @@ pub fn run<'a>(context: &'a RunContext<'a>, launcher: Launcher<'a>, events: Even
     let data_dir = context.data_dir();
     let state_machine = StateMachine::new(context.server_config(data_dir.as_ref()));
     let mut supervisor = Supervisor::new(context, launcher, data_dir, state_machine, events)?;
+    if let Some(files) = supervisor.launcher.dkron.unwritable.take() {
+        supervisor.refuse_start(&Reason::FilesUnwritable(files.into()));
+    }
+    supervisor.read_desired_file()?;
     supervisor.step(Input::Tick)?;
     while supervisor.final_exit.is_none() {
         supervisor.run_iteration()?;
@@ -104,7 +108,7 @@ struct Supervisor<'a> {
 }
 
 impl<'a> Supervisor<'a> {
-    /// Creates the supervisor, starts the HTTP server and reads `desired.json`.
+    /// Creates the supervisor, and starts the HTTP server.
     fn new(
         context: &'a RunContext<'a>,
         launcher: Launcher<'a>,
@@ -137,7 +141,7 @@ impl<'a> Supervisor<'a> {
         {
             warn(format_args!("cannot watch the data directory: {error}; check the pod's PID limit"));
         }
-        let mut supervisor = Self {
+        Ok(Self {
             context,
             launcher,
             pod_ip,
@@ -156,9 +160,7 @@ impl<'a> Supervisor<'a> {
             last_exit_details: ExitDetails::default(),
             shutdown_signal: None,
             final_exit: None,
-        };
-        supervisor.read_desired_file()?;
-        Ok(supervisor)
+        })
     }
 
     /// Starts the polls that are due and handles one event or tick. Then reaps exited processes, and tells the state
@@ -182,6 +184,9 @@ impl<'a> Supervisor<'a> {
 
     /// Feeds `input` to the state machine and carries out its actions.
     fn step(&mut self, input: Input) -> Result<(), FatalError> {
+        if self.final_exit.is_some() {
+            return Ok(());
+        }
         self.count_request_result(&input);
         let actions = self.state_machine.step(clock::now(), input);
         // Publish the new state at `/v1/state` before carrying out the actions. This ensures that, if two servers make
@@ -254,7 +259,9 @@ impl<'a> Supervisor<'a> {
             Reason::ApiUp(_) => config::link_to_original(&self.context.settings.run_dir),
             Reason::Restarting(RestartCause::EmptyRaft) => self.counters.stall_restarts += 1,
             Reason::Restarting(cause) if cause.is_cut_off() => self.counters.zombie_restarts += 1,
-            Reason::Crashed { code, .. } | Reason::CrashLooping(code) => return self.report_crash(reason, *code),
+            Reason::Crashed { code, .. } | Reason::CrashLooping(code) | Reason::StartFailed(code) => {
+                return self.report_crash(reason, *code);
+            }
             _ => {}
         }
         self.report(reason);
@@ -264,7 +271,7 @@ impl<'a> Supervisor<'a> {
         self.counters.unexpected_exits += 1;
         let details = std::mem::take(&mut self.last_exit_details);
         self.report(&CrashMessage { reason, cause: details.cause.as_deref() });
-        if matches!(reason, Reason::CrashLooping(_)) {
+        if matches!(reason, Reason::CrashLooping(_) | Reason::StartFailed(_)) {
             self.context.container.crashes.record_final_crash(&details);
         }
         let at = OffsetDateTime::now_utc().unix_timestamp();

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::atomic_file::{self, WriteMode};
 use crate::wrapper::command::EffectiveConfig;
+use crate::wrapper::disk::permissions::describe_unwritable;
 use crate::wrapper::process::dkron_start::Changes;
 use crate::wrapper::sys::random;
 
@@ -60,6 +61,15 @@ impl Address {
 pub struct Report {
     pub executable: Option<PathBuf>,
     pub config: EffectiveConfig,
+    /// Describes the Raft files that dkron's user may not write.
+    pub unwritable: Option<String>,
+}
+
+impl Report {
+    /// For a dkron that will run as the same user as this process.
+    pub fn new(executable: Option<PathBuf>, config: EffectiveConfig) -> Self {
+        Self { executable, unwritable: config.data_dir.as_deref().and_then(describe_unwritable), config }
+    }
 }
 
 #[derive(Serialize, Deserialize)]

@@ -54,7 +54,7 @@ fn get_instruction(start: &DkronStart, program: &Path) -> Result<Option<Instruct
         None => Ok(None),
         Some(ShimTask::Start(instruction)) => Ok(Some(instruction)),
         Some(ShimTask::Report(address)) => {
-            let report = Report { executable: absolute(program).ok(), config: start.effective_config() };
+            let report = Report::new(absolute(program).ok(), start.effective_config());
             let Ok(accepted) = AcceptedReport::send(&address, &report) else { return Ok(address.repeat_instruction()) };
             let message = "not starting dkron, because the wrapper has exited";
             accepted.wait_for_instruction().map(Some).map_err(|_| FatalError::new(Exit::SystemError, &message))

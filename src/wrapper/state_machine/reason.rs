@@ -60,6 +60,10 @@ pub enum Reason {
     Crashed { code: u8, backoff: Duration },
     /// dkron has crashed too often, most recently with this code, and the wrapper exits.
     CrashLooping(u8),
+    /// dkron has exited with this code before it had finished starting, and the wrapper exits.
+    StartFailed(u8),
+    /// DKHA-316: dkron is not started, because it may not write the files that this text describes.
+    FilesUnwritable(Name),
     /// DKHA-317: another cluster has this stored address, and `error` has kept the wrapper from replacing it.
     AddressTaken { ip: IpAddr, error: Name },
     /// DKHA-305: dkron exited with this error about its Raft state.
@@ -235,6 +239,14 @@ impl fmt::Display for Reason {
             Self::CrashLooping(code) => write!(
                 f,
                 "dkron exited unexpectedly with code {code}, its fifth crash within a minute: exiting the container"
+            ),
+            Self::StartFailed(code) => {
+                write!(f, "dkron exited unexpectedly with code {code} while it was starting: exiting the container")
+            }
+            Self::FilesUnwritable(files) => write_with_code(
+                f,
+                diagnostics::RAFT_FILES_UNWRITABLE,
+                &format!("{files}; chown the volume, or restore the previous runAsUser"),
             ),
             Self::AddressTaken { ip, error } => write_with_code(
                 f,

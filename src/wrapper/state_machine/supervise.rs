@@ -117,10 +117,13 @@ impl StateMachine {
     }
 
     /// Handles the exit of dkron. The wrapper goes back to waiting until dkron can be started, unless it is shutting
-    /// down or dkron has crashed `CRASH_LIMIT` times within `times::CRASH_WINDOW`.
+    /// down, dkron has failed to start, or it has crashed `CRASH_LIMIT` times within `times::CRASH_WINDOW`.
     pub(super) fn on_dkron_exited(&mut self, code: u8) {
         let now = self.view.now.at;
         let has_crashed = self.signalled_at.take().is_none();
+        // dkron's API answers before Raft has opened its files, and applying the log is still a part of the start.
+        let had_started =
+            if self.dkron.has_known_leader { !self.dkron.replay.is_waiting() } else { self.view.raft.is_some() };
         self.view.local_dkron = None;
         self.view.raft = None;
         self.actions.push(Action::KillPlugins);
@@ -139,6 +142,13 @@ impl StateMachine {
             self.crashes.retain(|crash| now.since(*crash) < times::CRASH_WINDOW);
             let earlier_crashes = self.crashes.len() as u64;
             self.crashes.push(now);
+            // Each attempt joins Serf, and attracts runs that it loses. So leave the next one to the kubelet and its
+            // back-off, unless discarding the Raft state will cure the fault.
+            let has_cure = wait.is_state_corrupt && earlier_crashes == 0 && self.view.has_quorum_elsewhere();
+            if !had_started && !has_cure {
+                self.set_reason(Reason::StartFailed(code));
+                return self.exit(code);
+            }
             if self.crashes.len() >= CRASH_LIMIT {
                 self.set_reason(Reason::CrashLooping(code));
                 return self.exit(code);

@@ -116,9 +116,30 @@ fn restarts_a_crashed_dkron_with_backoff_and_gives_up_at_the_fifth_crash() {
         assert!(harness.logged.contains(&Reason::Crashed { code: 1, backoff: Duration::from_secs(backoff) }));
         harness.advance(backoff * 1_000 + 500);
         assert!(harness.take_launch().is_some());
+        harness.serve(Some(1), &[0, 1, 2]);
+        harness.advance(1_000);
     }
     harness.send(Input::DkronExited(7));
     assert_eq!(harness.take_actions().last(), Some(&Action::Exit(7)));
+    assert_eq!(harness.reason(), &Reason::CrashLooping(7));
+}
+
+#[test]
+fn a_dkron_that_exits_before_it_has_applied_its_log_is_left_to_the_kubelet() {
+    for has_answered in [false, true] {
+        let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
+        harness.local_dkron = None;
+        harness.leader_jobs = Ok(JobTotals { jobs: 5, results: 0 });
+        harness.send(Input::DkronExited(137));
+        harness.advance(500);
+        if has_answered {
+            harness.serve(Some(1), &[0, 1, 2]);
+        }
+        harness.advance(20_000);
+        harness.send(Input::DkronExited(137));
+        assert_eq!(harness.take_actions().last(), Some(&Action::Exit(137)));
+        assert_eq!(harness.reason(), &Reason::StartFailed(137));
+    }
 }
 
 #[test]

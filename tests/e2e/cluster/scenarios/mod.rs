@@ -43,7 +43,7 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 74] = [
+pub const SLOW: [(&str, Scenario); 75] = [
     ("sizing::small_outputs", sizing::small_outputs),
     ("sizing::medium_outputs", sizing::medium_outputs),
     ("sizing::large_outputs", sizing::large_outputs),
@@ -75,6 +75,7 @@ pub const SLOW: [(&str, Scenario); 74] = [
     ("findings::jobs::mistakes", findings::jobs::mistakes),
     ("findings::jobs::out_of_memory", findings::jobs::out_of_memory),
     ("findings::pods::new_gossip_key", findings::pods::new_gossip_key),
+    ("findings::pods::new_user", findings::pods::new_user),
     ("findings::pods::new_region", findings::pods::new_region),
     ("findings::pods::mistyped_flags", findings::pods::mistyped_flags),
     ("findings::pods::misplaced_settings", findings::pods::misplaced_settings),

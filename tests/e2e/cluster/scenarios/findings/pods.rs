@@ -1,11 +1,15 @@
 //! Mistakes in the manifests of servers and agents.
 
-use anyhow::{Result, ensure};
-use test_support::pod_client;
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use test_support::report::Row;
+use test_support::workload::jobs::{self, Tag};
+use test_support::{markdown, pod_client};
 
 use crate::cluster::Cluster;
 use crate::images;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
+use crate::report::RowExt as _;
 use crate::scenarios::job_runs::AGENTS_MANIFEST;
 use crate::scenarios::jobs::{single_server, start_servers};
 use crate::scenarios::{IDLE_SCHEDULE, seconds};
@@ -24,10 +28,29 @@ pub fn mistyped_flags(cluster: &Cluster) -> Result<()> {
     let mut texts =
         wait_for_error(&servers, &["DKHA-613", "dkron-2 keeps exiting with code 1", server_error, agent_error])?;
     wait_for_output(&servers, "status", 0, &["2 of 3 servers are voting"])?;
-    wait_for_event(&servers, "DkronDied", server_error)?;
+    wait_for_event(&servers, "DkronGivenUp", server_error)?;
     texts += &wait_for_event(&servers, "AgentCrashed", agent_error)?;
     ensure!(!texts.contains("hunter2"), "the secret was printed");
     Ok(())
+}
+
+/// A cluster that has run as root gets another user. Leaving out `fsGroup` stands for volumes that ignore it.
+pub fn new_user(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster, MANIFEST_WITH_VOLUMES)?;
+    let mut workload = servers.start_workload(vec![jobs::tick("tick", &Tag::server()).over_http()])?;
+    let patch = json!({"spec": {"template": {"spec": {"securityContext": {"runAsNonRoot": true, "runAsUser": 1000}}}}});
+    servers.run_kubectl(&["patch", "statefulset/dkron", "-p", &patch.to_string()])?;
+    wait_for_error(&servers, &["dkron-2 keeps exiting"])?;
+    Row::new(cluster, "a rollout changes dkron's user", "no run lost").no_run_lost(&workload.report()?).finish()?;
+    wait_for_error(&servers, &["DKHA-316", "raft/raft.db", "owner 0, dkron's user 1000", "chown"])?;
+    wait_for_event(&servers, "DkronGivenUp", "DKHA-316")?;
+
+    let commands = markdown::commands(include_str!("../../../../../docs/production.md"), "change-user")?;
+    let patch = commands.first().context("no command")?.replace("-n billing ", "");
+    servers.run_shell(&patch.replace("busybox:1.37", images::DKRON).replace("[chown,", "[busybox, chown,"))?;
+    servers.run_kubectl(&["delete", "pod", "dkron-2"])?;
+    servers.wait_for_rollout(seconds(400))?;
+    servers.wait_until_healthy(3, seconds(120))
 }
 
 /// Follows the advice to finish a change of the gossip key.

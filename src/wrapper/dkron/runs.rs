@@ -100,6 +100,7 @@ impl RunLister {
                     is_local: execution.node_name.is_some_and(|node| node == self.node),
                     state: RunState::Running,
                     age: dispatched_at.elapsed().unwrap_or_default(),
+                    since_dispatch: dispatched_at.elapsed().unwrap_or_default(),
                     later_siblings: Vec::new(),
                 });
             }
@@ -162,6 +163,7 @@ fn describe(
             is_local: execution.node_name == local_node,
             state,
             age: since_epoch.saturating_sub(Duration::from_secs(seconds.try_into().unwrap_or(0))),
+            since_dispatch: since_epoch.saturating_sub(Duration::from_nanos(execution.group.try_into().unwrap_or(0))),
             later_siblings,
         }
     };

@@ -93,6 +93,13 @@ impl Dispatches {
         self.runs_since(moment).is_some() && self.pending_retries().next().is_none()
     }
 
+    /// Whether a run that was dispatched before `moment` is still in progress, or the runs have yet to be listed.
+    pub fn awaits_run_from_before(&self, moment: Moment) -> bool {
+        self.latest.as_ref().filter(|reading| reading.requested >= moment).is_none_or(|reading| {
+            reading.runs.iter().flatten().any(|run| run.since_dispatch >= reading.requested.since(moment))
+        })
+    }
+
     /// Whether this server may have dispatched runs that are still in progress.
     pub fn may_have_runs(&self) -> bool {
         self.latest.as_ref().is_some_and(|reading| !reading.runs.as_ref().is_ok_and(Vec::is_empty))

@@ -1,8 +1,9 @@
 //! The shutdown when no server will remain: a single server restarts, all servers stop together, or there is no quorum.
 //!
-//! The leader stops first. Its `/v1/leave` stops the scheduler and waits for the scheduled job runs before it stops
-//! Raft. Meanwhile the followers keep running, so that there is a quorum to record the results. The followers then exit
-//! before they can elect a new leader, so no voter is removed from the Raft configuration.
+//! The leader stops first. If it will be replaced, it keeps scheduling until the runs that were in progress at SIGTERM
+//! have ended. Its `/v1/leave` then stops the scheduler, and waits for the remaining runs before it stops Raft.
+//! Meanwhile the followers keep running, so that there is a quorum to record the results. The followers then exit before
+//! they can elect a new leader, so no voter is removed from the Raft configuration.
 
 use super::action::Action;
 use super::cluster_view::{ClusterView, Peer};
@@ -20,6 +21,8 @@ pub struct FullStop {
     /// The last moment at which this server, while waiting for the leader's job runs, knew that its Raft log had every
     /// committed entry.
     log_last_complete: Option<Moment>,
+    /// This server has led during this shutdown. It then reports `Phase::Leaving`, which makes the followers wait.
+    pub has_led: bool,
     /// When this server, as the leader, called `/v1/leave` on its dkron.
     pub leave_requested: Option<Moment>,
     /// The `/v1/leave` request has succeeded or was refused. A timeout does not count.
@@ -36,6 +39,7 @@ impl StateMachine {
     /// Advances a shutdown in which no server remains. If `out_of_time` is true, the grace period is almost over, and
     /// job runs are no longer waited for.
     pub(super) fn advance_full_stop(&mut self, out_of_time: bool) {
+        let wait_limit = self.wait_limit();
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let Some(full_stop) = &mut shutdown.full_stop else { return };
         let view = &mut self.view;
@@ -47,7 +51,12 @@ impl StateMachine {
             if view.has_complete_log {
                 full_stop.log_last_complete = Some(now);
             }
-            if is_leading && full_stop.leave_requested.is_none() {
+            full_stop.has_led |= is_leading;
+            // A team that scales to zero or deletes the StatefulSet wants no further runs.
+            let keeps_scheduling = !view.is_no_server_desired()
+                && now.since(shutdown.since) < wait_limit
+                && self.dkron.dispatches.awaits_run_from_before(shutdown.since);
+            if is_leading && !keeps_scheduling && full_stop.leave_requested.is_none() {
                 full_stop.leave_requested = Some(now);
                 self.actions.push(Action::Leave);
             }

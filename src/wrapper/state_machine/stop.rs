@@ -85,8 +85,7 @@ impl Shutdown {
     /// Whether this server, despite SIGTERM, still takes part in the cluster as usual, because it has not begun to
     /// leave.
     pub fn is_still_participating(&self) -> bool {
-        self.step == ShutdownStep::WaitUntilSafe
-            && self.full_stop.as_ref().is_none_or(|full_stop| full_stop.leave_requested.is_none())
+        self.step == ShutdownStep::WaitUntilSafe && self.full_stop.as_ref().is_none_or(|full_stop| !full_stop.has_led)
     }
 }
 

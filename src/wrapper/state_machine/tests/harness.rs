@@ -88,7 +88,14 @@ pub fn healthy_peer(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> Wrapp
 /// A run of the job `bill` that has been executing on an agent for a second.
 pub fn remote_run() -> DispatchedRun {
     let age = Duration::from_secs(1);
-    DispatchedRun { job: "bill".into(), is_local: false, state: RunState::Running, age, later_siblings: Vec::new() }
+    DispatchedRun {
+        job: "bill".into(),
+        is_local: false,
+        state: RunState::Running,
+        age,
+        since_dispatch: age,
+        later_siblings: Vec::new(),
+    }
 }
 
 /// Deletes the pod, so that the wrapper gets SIGTERM, and lets `millis` pass.

@@ -159,6 +159,32 @@ fn a_single_server_finishes_its_runs_before_sigterm() {
     assert_eq!(harness.take_actions().last(), Some(&Action::Terminate));
 }
 
+/// The only server, in a StatefulSet with these replicas, a minute after SIGTERM came during a long run.
+fn last_server_with_a_long_run(replicas: u32) -> Harness {
+    let mut harness = Harness::in_cluster(0, 0, &[0]);
+    harness.set_desired(replicas, &[0]);
+    harness.runs = Ok(vec![DispatchedRun { since_dispatch: Duration::from_secs(600), ..remote_run() }, remote_run()]);
+    after_sigterm(harness, 60_000)
+}
+
+#[test]
+fn the_last_server_schedules_until_the_runs_from_before_sigterm_have_ended() {
+    let mut harness = last_server_with_a_long_run(1);
+    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.machine.phase(), Phase::Leaving, "followers of every release wait for a leader in this phase");
+    harness.runs = Ok(vec![remote_run()]);
+    harness.advance(500);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+}
+
+#[test]
+fn the_last_server_stops_scheduling_in_time_for_the_later_runs_or_if_it_is_scaled_away() {
+    let mut harness = last_server_with_a_long_run(1);
+    harness.advance(211_000);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert_eq!(last_server_with_a_long_run(0).take_actions(), [Action::Leave]);
+}
+
 #[test]
 fn when_all_stop_the_followers_keep_the_quorum_for_the_leaders_runs() {
     let mut harness = Harness::in_cluster(2, 1, &ALL);

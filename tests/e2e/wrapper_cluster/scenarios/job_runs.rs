@@ -171,6 +171,26 @@ fn restart_together(scenario: &str, servers: u32) -> Result<()> {
     Row::new(scenario, &dkron, 1, "no run damaged").no_run_damaged(&report).finish()
 }
 
+/// The scheduler must not pause while the last leader waits for a long run.
+pub fn last_server_with_a_long_run() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let job_seconds = repetitions(25, 95).try_into()?;
+    for replicas in [1, 3].into_iter().take(repetitions(1, 2)) {
+        let report = Cluster::with(ClusterSpec::new(&dkron, replicas), "runs-last", |cluster| {
+            let servers = form_with_agent(cluster, replicas)?;
+            let mut workload = cluster.workload(vec![jobs::tick("tick", &Tag::server())])?;
+            workload.run_once(|schedule| Job::new("long", schedule, job_seconds, &Tag::agent()))?;
+            in_parallel(&servers, &[], |server| replace(cluster, server))?;
+            workload.report()
+        })?;
+        Row::new(&format!("{replicas} of {replicas} servers restart during a long run"), &dkron, 1, "gap <= 20 s")
+            .at_most(report.longest_gap, seconds(20), "the longest gap")
+            .no_run_damaged(&report)
+            .finish()?;
+    }
+    Ok(())
+}
+
 /// Restarts a leader that cannot transfer its leadership. As with Dkron Pro, the Raft port requires TLS, and so rejects
 /// the wrapper's plain-text `TimeoutNow`. Every job run that starts must still finish and be recorded.
 pub fn transfer_rejected() -> Result<()> {

@@ -117,10 +117,11 @@ const SLOW_IPV6_SCENARIOS: [(&str, Scenario); 1] = [("dual_stack_opt_in", ipv6::
 
 /// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`. The long
 /// ones come first, so that the threads end at about the same time.
-const JOB_RUN_SCENARIOS: [(&str, Scenario); 10] = [
+const JOB_RUN_SCENARIOS: [(&str, Scenario); 11] = [
     ("job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
     ("job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
     ("job_runs_rolling_restart", job_runs::rolling_restart),
+    ("job_runs_last_server_with_a_long_run", job_runs::last_server_with_a_long_run),
     ("job_runs_transfer_rejected", job_runs::transfer_rejected),
     ("job_runs_single_server", job_runs::single_server),
     ("job_runs_leader_last_roll", roll::with_a_job_every_second),

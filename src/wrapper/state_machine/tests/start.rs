@@ -212,6 +212,9 @@ fn does_not_bootstrap_after_the_peers_that_it_was_joining_are_scaled_away() {
     );
     harness.peers.clear();
     harness.set_desired(1, &[0]);
+    harness.serve(None, &[0]);
+    harness.advance(500);
+    harness.local_dkron = None;
     harness.send(Input::DkronExited(1));
     harness.advance(61_000);
     assert_eq!(harness.take_launch(), None);

@@ -32,7 +32,7 @@ pub fn with_a_taken_address() -> Result<()> {
             times.push(Cluster::with(ClusterSpec::new(&dkron, 3), "taken-address", |cluster| {
                 stop_with_different_logs(cluster, 3)?;
                 pretend_address_of_server_0(cluster, neighbour.address_of(&pod_name(0))?)?;
-                restart_and_compare(cluster, &[0, 1, 2], "belongs to another cluster")
+                restart_and_compare(cluster, &[0, 1], &[2], "belongs to another cluster")
             })?);
         }
         Ok(())
@@ -49,7 +49,7 @@ pub fn with_a_scale_down() -> Result<()> {
     for _ in 0..runs {
         Cluster::with(ClusterSpec::new(&dkron, 4), "uncommitted-scale", |cluster| {
             stop_with_different_logs(cluster, 4)?;
-            restart_and_compare(cluster, &[0, 1], "starting dkron with a new one")?;
+            restart_and_compare(cluster, &[0, 1], &[], "starting dkron with a new one")?;
             cluster.wait_for_notice(0, "VotersDropped", TIMEOUT)
         })?;
     }
@@ -62,7 +62,7 @@ pub fn with_dkron_3() -> Result<()> {
     for _ in 0..runs {
         Cluster::with(ClusterSpec::new(&dkron, 3), "uncommitted-v3", |cluster| {
             stop_with_different_logs(cluster, 3)?;
-            restart_and_compare(cluster, &[0, 1, 2], "starting dkron with a new one")
+            restart_and_compare(cluster, &[0, 1, 2], &[], "starting dkron with a new one")
         })?;
     }
     Row::new("uncommitted entries, and a full restart", &dkron, runs, "same jobs").finish()
@@ -109,11 +109,14 @@ fn pretend_address_of_server_0(cluster: &Cluster, address: IpAddr) -> Result<()>
 }
 
 /// Returns how long the servers needed to become ready. `remedy` is what the old leader logs when it replaces its
-/// configuration.
-fn restart_and_compare(cluster: &Cluster, servers: &[Ordinal], remedy: &str) -> Result<Duration> {
+/// configuration. The `later` servers start once there is a leader.
+fn restart_and_compare(cluster: &Cluster, first: &[Ordinal], later: &[Ordinal], remedy: &str) -> Result<Duration> {
+    let servers = &[first, later].concat();
     let start = cluster.now();
     cluster.set_replicas(servers.len().try_into()?);
-    in_parallel(servers, &[], |server| cluster.start(server))?;
+    in_parallel(first, &[], |server| cluster.start(server))?;
+    cluster.wait_for_leader(start, TIMEOUT)?;
+    in_parallel(later, &[], |server| cluster.start(server))?;
     cluster.wait_until_settled(servers, start, TIMEOUT)?;
     wait_until_all_are_ready(cluster, servers)?;
     let elapsed = cluster.since(start);

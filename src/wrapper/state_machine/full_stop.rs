@@ -39,7 +39,8 @@ impl StateMachine {
     /// Advances a shutdown in which no server remains. If `out_of_time` is true, the grace period is almost over, and
     /// job runs are no longer waited for.
     pub(super) fn advance_full_stop(&mut self, out_of_time: bool) {
-        let wait_limit = self.wait_limit();
+        // A run that starts just before the scheduler stops needs as much time as those that are running now.
+        let wait_limit = self.wait_limit().min(self.view.grace_period() / 2);
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let Some(full_stop) = &mut shutdown.full_stop else { return };
         let view = &mut self.view;

@@ -180,7 +180,7 @@ fn the_last_server_schedules_until_the_runs_from_before_sigterm_have_ended() {
 #[test]
 fn the_last_server_stops_scheduling_in_time_for_the_later_runs_or_if_it_is_scaled_away() {
     let mut harness = last_server_with_a_long_run(1);
-    harness.advance(211_000);
+    harness.advance(91_000);
     assert_eq!(harness.take_actions(), [Action::Leave]);
     assert_eq!(last_server_with_a_long_run(0).take_actions(), [Action::Leave]);
 }

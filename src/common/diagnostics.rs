@@ -128,7 +128,7 @@ codes! {
     NOT_FOLLOWING = 314, "the cluster has a leader, but this server does not follow it";
     VOLUME_ALMOST_FULL = 315, "the data volume is almost full";
     RAFT_FILES_UNWRITABLE = 316, "dkron has no permission to write its Raft files";
-    RAFT_ADDRESS_TAKEN = 317, "a stored Raft address belongs to another cluster";
+    RAFT_EDIT_FAILED = 317, "the stored Raft configuration cannot be edited";
 
     BACKUP_FROM_OTHER_CLUSTER = 401, "the job backup belongs to another cluster";
     BACKUP_UNREADABLE = 402, "the job backup cannot be read";

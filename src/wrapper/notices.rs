@@ -25,7 +25,7 @@ pub fn event_kind(reason: &Reason) -> Option<NoticeKind> {
         }
         Reason::NameConflict(_) => delayed_warning("WaitingForName", NAME_WAIT_EVENT_DELAY),
         Reason::ForeignRaftState(_) => warning("DiskOfAnotherCluster"),
-        Reason::NoLeader(_) => warning("NoLeader"),
+        Reason::NoLeader(_) | Reason::RecoveryFailed(_) => warning("NoLeader"),
         Reason::StillNotFollowing(_) => warning("NotFollowingLeader"),
         Reason::Starting(StartMode::Bootstrap) => normal("FoundingCluster"),
         Reason::Starting(StartMode::Vote) => warning("EmptyDiskVotes"),

@@ -5,7 +5,8 @@
 //! changes only the list of servers, so Raft still decides which entries are committed.
 //!
 //! An entry is overwritten in place, which leaves Bolt's structure as it is. Longer addresses fit because the new entry
-//! omits the optional fields, and Raft ignores the bytes that follow an entry.
+//! omits the optional fields and, if necessary, the names of the others. The structs here therefore have their fields in
+//! Raft's order. Raft ignores the bytes that follow an entry.
 
 use std::fs::{self, File};
 use std::io;
@@ -62,11 +63,10 @@ struct Configuration {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Server {
+    suffrage: u8,
     #[serde(rename = "ID")]
     id: String,
     address: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    suffrage: Option<u8>,
 }
 
 impl Configuration {
@@ -74,7 +74,7 @@ impl Configuration {
         let convert = |server: &Server| RaftServer {
             id: server.id.as_str().into(),
             address: server.address.as_str().into(),
-            voter: server.suffrage.unwrap_or(VOTER) == VOTER,
+            voter: server.suffrage == VOTER,
         };
         self.servers.iter().map(convert).collect()
     }
@@ -85,7 +85,7 @@ impl Configuration {
         let convert = |member: &RaftServer| Server {
             id: member.id.to_string(),
             address: member.address.to_string(),
-            suffrage: (!member.voter).then_some(NON_VOTER),
+            suffrage: if member.voter { VOTER } else { NON_VOTER },
         };
         Some(Self { servers: members.iter().map(convert).collect() })
     }
@@ -158,10 +158,11 @@ pub fn edit(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>, edit: &Edi
     let mut writes = Vec::new();
     for LoggedConfiguration { entry, configuration, offset, length } in stored.logged.into_iter().rev() {
         let Some(configuration) = configuration.edited(edit) else { continue };
-        let mut bytes = encode(&Entry { data: Some(encode(&configuration)?.into()), ..entry })?;
-        if bytes.len() > length {
-            return Err(io::Error::other("the new addresses are too long for their entry in raft.db"));
-        }
+        let encode_entry =
+            |with_names| encode(&Entry { data: Some(encode(&configuration, with_names)?.into()), ..entry }, with_names);
+        let fitting = [true, false].into_iter().filter_map(encode_entry).find(|bytes| bytes.len() <= length);
+        let mut bytes =
+            fitting.ok_or_else(|| io::Error::other("the new addresses are too long for their entry in raft.db"))?;
         bytes.resize(length, 0);
         writes.push(Located { offset, bytes });
     }
@@ -174,8 +175,8 @@ pub fn edit(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>, edit: &Edi
     writes.iter().try_for_each(|write| file.write_all_at(&write.bytes, write.offset).and_then(|()| file.sync_data()))
 }
 
-fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
-    rmp_serde::to_vec_named(value).map_err(io::Error::other)
+fn encode(value: &impl Serialize, with_names: bool) -> Option<Vec<u8>> {
+    if with_names { rmp_serde::to_vec_named(value).ok() } else { rmp_serde::to_vec(value).ok() }
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {

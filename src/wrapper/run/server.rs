@@ -43,7 +43,7 @@ use crate::wrapper::state_machine::{
 pub fn run<'a>(context: &'a RunContext<'a>, launcher: Launcher<'a>, events: EventQueue) -> Result<Exit, FatalError> {
     let data_dir = context.data_dir();
     let state_machine = StateMachine::new(context.server_config(data_dir.as_ref()));
-    let mut supervisor = Supervisor::new(context, launcher, data_dir, state_machine, events)?;
+    let mut supervisor = Supervisor::new(context, launcher, data_dir, state_machine, events);
     if let Some(files) = supervisor.launcher.dkron.unwritable.take() {
         supervisor.refuse_start(&Reason::FilesUnwritable(files.into()));
     }
@@ -115,7 +115,7 @@ impl<'a> Supervisor<'a> {
         data_dir: Option<DataDir>,
         state_machine: StateMachine,
         events: EventQueue,
-    ) -> Result<Self, FatalError> {
+    ) -> Self {
         let now = clock::now();
         let state = state_machine.state(now);
         let needs_version_check = state.disk == DiskState::Empty;
@@ -141,7 +141,7 @@ impl<'a> Supervisor<'a> {
         {
             warn(format_args!("cannot watch the data directory: {error}; check the pod's PID limit"));
         }
-        Ok(Self {
+        Self {
             context,
             launcher,
             pod_ip,
@@ -160,7 +160,7 @@ impl<'a> Supervisor<'a> {
             last_exit_details: ExitDetails::default(),
             shutdown_signal: None,
             final_exit: None,
-        })
+        }
     }
 
     /// Starts the polls that are due and handles one event or tick. Then reaps exited processes, and tells the state
@@ -302,7 +302,11 @@ impl<'a> Supervisor<'a> {
             (Some(data_dir), DiskPreparation::MoveAside) => data_dir.move_raft_state_aside(),
             (Some(data_dir), DiskPreparation::Quarantine) => data_dir.quarantine_raft_state(),
             (Some(data_dir), DiskPreparation::KeepOnly(servers)) => {
-                data_dir.edit_raft_configuration(&|stored| keep_only(servers, stored))
+                // dkron starts even after a failure, so that an operator can reach the container.
+                if let Err(error) = data_dir.edit_raft_configuration(&|stored| keep_only(servers, stored)) {
+                    self.report(&Reason::RecoveryFailed(error.to_string().into()));
+                }
+                Ok(())
             }
         };
         if let Err(error) = prepared {

@@ -66,6 +66,8 @@ pub enum Reason {
     FilesUnwritable(Name),
     /// DKHA-317: another cluster has this stored address, and `error` has kept the wrapper from replacing it.
     AddressTaken { ip: IpAddr, error: Name },
+    /// DKHA-317: this error has prevented [`StartMode::Recover`].
+    RecoveryFailed(Name),
     /// DKHA-305: dkron exited with this error about its Raft state.
     StateCorrupt(Name),
     /// DKHA-306: dkron has merged a snapshot from the leader into its older state.
@@ -250,8 +252,13 @@ impl fmt::Display for Reason {
             ),
             Self::AddressTaken { ip, error } => write_with_code(
                 f,
-                diagnostics::RAFT_ADDRESS_TAKEN,
-                &format!("{ip} cannot be replaced ({error}); block this pod's traffic to it with a NetworkPolicy"),
+                diagnostics::RAFT_EDIT_FAILED,
+                &format!("{error}; not starting dkron, because another cluster has the stored address {ip}"),
+            ),
+            Self::RecoveryFailed(error) => write_with_code(
+                f,
+                diagnostics::RAFT_EDIT_FAILED,
+                &format!("{error}; the old configuration stays, so bring its servers back or recover by hand"),
             ),
             Self::StateCorrupt(error) => write_with_code(
                 f,

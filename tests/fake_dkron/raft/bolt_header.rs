@@ -41,6 +41,7 @@ struct Configuration {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Member {
+    suffrage: u8,
     #[serde(rename = "ID")]
     id: String,
     address: String,
@@ -48,7 +49,7 @@ struct Member {
 
 pub fn encode(entries: impl Iterator<Item = ConfigurationEntry>) -> Vec<u8> {
     let values = entries.map(|ConfigurationEntry { index, term, servers }| {
-        let servers = servers.into_iter().map(|Server { id, address }| Member { id, address }).collect();
+        let servers = servers.into_iter().map(|Server { id, address }| Member { suffrage: 0, id, address }).collect();
         let data = rmp_serde::to_vec_named(&Configuration { servers }).expect("valid MessagePack").into();
         let mut value = rmp_serde::to_vec_named(&Entry { index, term, r#type: 5, data }).expect("valid MessagePack");
         value.resize(ENTRY_LENGTH, 0);
@@ -84,7 +85,7 @@ pub fn decode(file: &[u8]) -> Option<Vec<ConfigurationEntry>> {
     let decode = |value| {
         let Entry { index, term, data, .. } = rmp_serde::from_slice(value).ok()?;
         let Configuration { servers } = rmp_serde::from_slice(&data).ok()?;
-        let servers = servers.into_iter().map(|Member { id, address }| Server { id, address }).collect();
+        let servers = servers.into_iter().map(|Member { id, address, .. }| Server { id, address }).collect();
         Some(ConfigurationEntry { index, term, servers })
     };
     page.get((count + 1) * UNIT..)?.chunks(ENTRY_LENGTH).take(count).map(decode).collect()

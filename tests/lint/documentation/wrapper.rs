@@ -49,7 +49,8 @@ fn server_reasons() -> impl Iterator<Item = Reason> {
             }
             Reason::Starting(StartMode::Recover(_)) => Reason::VotersDropped(vec!["dkron-2".into()]),
             Reason::VotersDropped(_) => Reason::AddressTaken { ip: [10, 0, 0, 7].into(), error: "…".into() },
-            Reason::AddressTaken { .. } => Reason::ApiUp(Duration::from_millis(840)),
+            Reason::AddressTaken { .. } => Reason::RecoveryFailed("…".into()),
+            Reason::RecoveryFailed(_) => Reason::ApiUp(Duration::from_millis(840)),
             Reason::ApiUp(_) => Reason::ApplyingLog,
             Reason::ApplyingLog => Reason::LogReplayTimedOut,
             Reason::LogReplayTimedOut => Reason::ActiveVoter("dkron-1".into()),

@@ -82,7 +82,7 @@ fn entries(log: &[u8]) -> Vec<Entry> {
 
 #[test]
 fn an_edit_changes_only_the_servers_of_the_last_two_configurations() {
-    let (log, longest) = (unpack(THREE_VOTERS), "192.168.100.100:65535");
+    let (log, longest) = (unpack(THREE_VOTERS), "[fd00:1111:2222:3333:4444:5555:6666:7777]:65535");
     let edited = move_to(longest, &move_to("10.0.0.1:1", &log, "").log, "");
     edited.result.unwrap();
     assert_eq!(describe(&edited.log, "").unwrap(), format!("dkron-0={longest} dkron-1={longest} dkron-2={longest}"));
@@ -104,7 +104,7 @@ fn an_edit_keeps_the_other_fields_of_a_snapshot() {
 
 #[test]
 fn an_edit_that_cannot_succeed_changes_nothing() {
-    for (address, log) in [("1".repeat(40), unpack(THREE_VOTERS)), ("10.0.0.1:1".into(), b"another engine".to_vec())] {
+    for (address, log) in [("1".repeat(60), unpack(THREE_VOTERS)), ("10.0.0.1:1".into(), b"another engine".to_vec())] {
         let edited = move_to(&address, &log, SNAPSHOT);
         assert!(edited.result.is_err() && edited.log == log && edited.snapshot == SNAPSHOT, "{address}");
     }

@@ -32,6 +32,8 @@ pub mod label {
     pub const CLUSTER: &str = "dkron-ha.io/cluster";
     /// The label that agents select on to discover their servers. It has the same value as [`CLUSTER`].
     pub const SERVER_OF: &str = "dkron-ha.io/server-of";
+    /// The name that a StatefulSet has given its pod. Unlike the owner reference, this label survives a restore.
+    pub const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
     /// `"true"` on the pod of the current Raft leader. The sidecar maintains this label.
     pub const LEADER: &str = "dkron-ha.io/leader";
     /// `"true"` on a StatefulSet whose ServiceAccount may access the job backup although jobs can read its token. Users

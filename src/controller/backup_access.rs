@@ -106,7 +106,9 @@ fn find_cause<'a>(observed: &'a ObservedState, account: &str, sets: &[&StatefulS
     if !defaults_version::allows_shared_token(defaults) {
         return Some(Cause::InjectedByEarlierRelease);
     }
-    if find_clusters(observed).len() > 1 {
+    // Pods that wait for their StatefulSet to be restored are no cluster yet, but their jobs are in the backup.
+    let is_of_another_cluster = |pod: &Pod| pod.metadata.server_of().is_some_and(|name| name != set.metadata.name());
+    if find_clusters(observed).len() > 1 || observed.pods.iter().any(is_of_another_cluster) {
         return Some(Cause::SeveralClusters);
     }
     if observed.pods.iter().any(needs_credentials) {

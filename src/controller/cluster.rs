@@ -90,8 +90,8 @@ impl Cluster {
     }
 }
 
-/// Returns the clusters of a namespace that need Services and a budget, sorted by name. Bare pods only form a cluster if no StatefulSet of servers has
-/// their cluster's name.
+/// Returns the clusters of a namespace that need Services and a budget, sorted by name. Bare pods only form a cluster
+/// if no StatefulSet of servers has their cluster's name.
 pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
     let mut by_name: BTreeMap<String, Cluster> = BTreeMap::new();
     for set in &observed.sets {
@@ -112,7 +112,11 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
         };
         by_name.insert(name.to_owned(), cluster);
     }
-    for pod in observed.pods.iter().filter(|pod| pod.owner_references().is_empty()) {
+    // A backup tool restores pods without their owners, and before the team's Services, which it skips if they exist.
+    let is_bare = |pod: &&Pod| {
+        pod.owner_references().is_empty() && pod.metadata.label(label::POD_NAME) != Some(pod.metadata.name())
+    };
+    for pod in observed.pods.iter().filter(is_bare) {
         let Some(name) = pod.metadata.server_of().map(str::to_owned) else { continue };
         let subdomain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).filter(|name| !name.is_empty());
         let cluster = by_name.entry(name.clone()).or_insert_with(|| Cluster {

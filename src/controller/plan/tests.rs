@@ -88,6 +88,17 @@ const ACCOUNT_OBJECTS: [&str; 4] = [
 ];
 
 #[test]
+fn a_pod_that_is_restored_before_its_stateful_set_gets_no_service_or_budget() {
+    let with_label = |name: &str| {
+        let mut pod = bare_server(object::SERVER_ACCOUNT);
+        pod["metadata"]["labels"][label::POD_NAME] = name.into();
+        applied(&plan(&ObservedState { pods: vec![from_json(pod)], ..empty_namespace(true) }))
+    };
+    assert_eq!(with_label("solo-0"), ACCOUNT_OBJECTS);
+    assert!(with_label("copied-from-0").contains(&"Service/solo".into()));
+}
+
+#[test]
 fn creates_service_accounts_before_the_first_pod() {
     let plan = plan(&empty_namespace(true));
     assert_eq!(applied(&plan), ACCOUNT_OBJECTS);

@@ -2,6 +2,7 @@
 
 use crate::common::config::options::is_dns_name;
 use crate::common::diagnostics;
+use crate::common::names::label;
 use crate::injection::json::Pointer;
 use crate::injection::object::Metadata;
 use crate::injection::verdict::Rejection;
@@ -18,10 +19,15 @@ pub enum Owner {
 }
 
 impl Owner {
-    /// Reads the owner reference that has `controller: true`.
+    /// Reads the owner reference that has `controller: true`. A StatefulSet's pod that is restored from a backup has
+    /// none until the StatefulSet adopts it, so it is recognised by its label.
     pub fn from_metadata(metadata: &Metadata<'_>) -> Self {
         let Some(owner) = metadata.owner_references.iter().find(|owner| owner.controller.parse_or_default()) else {
-            return Self::None;
+            let is_from_set = metadata.labels.get(label::POD_NAME) == Some(&metadata.name);
+            return match split_ordinal(&metadata.name) {
+                (set, Some(_)) if is_from_set && is_dns_name(set) => Self::StatefulSet(set.to_owned()),
+                _ => Self::None,
+            };
         };
         // Validate the StatefulSet's name, because any client can write an owner reference and the name becomes part of
         // the servers' DNS names.

@@ -73,11 +73,12 @@ spec:
     expression: object.metadata.?labels[?'dkron-ha.io/injected'].orValue('') == 'true' && object.metadata.?labels[?'dkron-ha.io/server-of'].hasValue()
   # True if the pod has no controlling owner, or belongs to an injected StatefulSet. These are the only server pods that
   # the webhook injects. It skips pods with other kinds of owner, because their names are not stable, and it skips the
-  # pods of a StatefulSet that was not itself injected.
+  # pods of a StatefulSet that was not itself injected, even if they are restored without their owner.
   - name: named
     expression: >-
       object.metadata.?ownerReferences.orValue([]).filter(o, o.?controller.orValue(false)).all(o, variables.stamped && o.kind == 'StatefulSet' &&
-      o.apiVersion.startsWith('apps/'))
+      o.apiVersion.startsWith('apps/')) &&
+      (variables.stamped || object.metadata.?labels[?'statefulset.kubernetes.io/pod-name'].orValue('-') != object.metadata.?name.orValue(''))
   # The containers that clearly run `dkron agent`: through the dkron image's entrypoint, as their command, or as a
   # simple command in a shell script. A script only counts if no quote, comment or escape precedes that command.
   - name: agents

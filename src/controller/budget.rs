@@ -5,12 +5,20 @@ use kube::core::{Selector, SelectorExt as _};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Labels};
+use super::observed::{has_managed_label, is_managed};
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::label;
 
 /// The name of a cluster's budget. Up to 0.4.0 it was the cluster's own name, which a team would choose for theirs. No
 /// cluster's name has a dot, so this is never the old name of another cluster's budget.
 pub fn name(cluster: &str) -> String {
     format!("{cluster}.dkron-ha")
+}
+
+/// Whether the controller may delete the budget. One with its name and its label stays its own even if a user has applied
+/// it, as with an export of the namespace.
+pub fn is_deletable(budget: &PodDisruptionBudget) -> bool {
+    is_managed(budget) || (has_managed_label(budget) && budget.metadata.name().ends_with(&name("")))
 }
 
 /// A PodDisruptionBudget that allows one server to be unavailable. A server that is not ready can always be evicted.

@@ -145,7 +145,7 @@ impl Plan {
         // Each managed `RoleBinding` for a ServiceAccount has the name of that account.
         let is_account_used = |name: &str| sets().any(|set| template_account(set) == Some(name));
         self.delete_managed(observed.services.iter().filter(|service| !is_service_used(service.metadata.name())));
-        self.delete_managed(&observed.budgets);
+        self.delete.extend(observed.budgets.iter().filter(|budget| budget::is_deletable(budget)).map(to_json));
         // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
         self.delete_managed(observed.role_bindings.iter().filter(|binding| !is_account_used(binding.metadata.name())));
         self.delete_managed(
@@ -213,11 +213,11 @@ impl Plan {
     /// Plans a cluster's PodDisruptionBudget. If another budget selects the same pods, the controller's budget is
     /// deleted instead, because Kubernetes refuses to evict a pod that two budgets select.
     fn ensure_budget(&mut self, observed: &ObservedState, cluster: &Cluster) -> Option<String> {
-        let managed = |name: &str| find_by_name(&observed.budgets, name).filter(|budget| is_managed(*budget));
+        let managed = |name: &str| find_by_name(&observed.budgets, name).filter(|budget| budget::is_deletable(budget));
         let (current, with_old_name) = (managed(&budget::name(&cluster.name)), managed(&cluster.name));
         let mut others = observed.budgets.iter().filter(|budget| ![current, with_old_name].contains(&Some(*budget)));
         if others.any(|other| budget::selects(other, &cluster.pod_labels)) {
-            self.delete_managed(current.into_iter().chain(with_old_name));
+            self.delete.extend(current.into_iter().chain(with_old_name).map(to_json));
             return None;
         }
         let created = self.ensure(&observed.budgets, budget::desired_budget(&observed.namespace, cluster));

@@ -43,10 +43,11 @@ struct PortKey {
 }
 
 impl Manifest {
-    /// Returns `None` unless a user has applied the object. `kubectl edit` and `kubectl patch` are no apply.
+    /// Returns `None` unless a user has applied a part of the `spec`. `kubectl edit` and `kubectl patch` are no apply.
     fn applied_to(metadata: &ObjectMeta) -> Option<Self> {
-        if let Some(json) = metadata.annotation(annotation::LAST_APPLIED) {
-            return Some(serde_json::from_str(json).unwrap_or_default());
+        let last_applied = metadata.annotation(annotation::LAST_APPLIED).and_then(|json| json.parse::<Value>().ok());
+        if let Some(manifest) = last_applied.filter(|manifest| has_fields(&manifest["spec"])) {
+            return Some(Self::deserialize(manifest).unwrap_or_default());
         }
         let fields = metadata.managed_fields.iter().flatten().find_map(applied_fields)?;
         let keys = |pointer| fields.pointer(pointer).and_then(Value::as_object).into_iter().flat_map(|map| map.keys());
@@ -69,7 +70,12 @@ impl Manifest {
 fn applied_fields(entry: &ManagedFieldsEntry) -> Option<&Value> {
     let is_foreign =
         entry.operation.as_deref() == Some("Apply") && entry.manager.as_deref() != Some(object::CONTROLLER);
-    Some(&entry.fields_v1.as_ref()?.0).filter(|fields| is_foreign && fields.get("f:spec").is_some())
+    Some(&entry.fields_v1.as_ref()?.0).filter(|fields| is_foreign && has_fields(&fields["f:spec"]))
+}
+
+/// A typed client sends `spec: {}` even if it sets nothing there.
+fn has_fields(spec: &Value) -> bool {
+    spec.as_object().is_some_and(|fields| !fields.is_empty())
 }
 
 /// Whether this is a Service or a budget that a user has applied. The accounts and their bindings stay with the

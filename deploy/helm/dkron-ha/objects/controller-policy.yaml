@@ -117,9 +117,11 @@ spec:
     expression: object.metadata.?labels[?'app.kubernetes.io/managed-by'].orValue('') == 'dkron-ha-controller'
   - name: wasManaged
     expression: oldObject != null && variables.oldLabels[?'app.kubernetes.io/managed-by'].orValue('') == 'dkron-ha-controller'
-  # Whether a user has applied a Service or a budget with kubectl's client-side apply, which makes it theirs.
+  - name: lastApplied
+    expression: "oldObject == null ? '' : variables.oldAnnotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')"
+  # Whether a user has applied a part of the spec with kubectl's client-side apply, which makes a Service or a budget theirs.
   - name: wasApplied
-    expression: oldObject != null && 'kubectl.kubernetes.io/last-applied-configuration' in variables.oldAnnotations
+    expression: variables.lastApplied.matches(r'"spec"\s*:\s*\{\s*"')
   - name: isServiceOrBudget
     expression: variables.resource in ['services', 'poddisruptionbudgets']
   # The controller hands a Service or a budget over to a user by removing its label. It may also remove ports, and its
@@ -142,8 +144,8 @@ spec:
     message: dkron-ha may only write objects with the label app.kubernetes.io/managed-by=dkron-ha-controller
     reason: Forbidden
   - expression: >-
-      !variables.isServiceOrBudget || variables.isRelease ||
-      !(variables.wasApplied || 'kubectl.kubernetes.io/last-applied-configuration' in variables.annotations) || !variables.isDkronHa
+      !variables.isServiceOrBudget || variables.isRelease || (!variables.wasApplied &&
+      variables.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('') == variables.lastApplied) || !variables.isDkronHa
     message: dkron-ha may only release a Service or a PodDisruptionBudget that a user has applied
     reason: Forbidden
   - expression: >-

@@ -154,7 +154,7 @@ impl Fixture<'_> {
     /// Giving a Service up must not be a way to point it at another application.
     fn try_releases(&self) -> Result<()> {
         let selector = json!({"spec": {"selector": {"app": "shop", (label::SERVER_OF): "cron"}}});
-        let last_applied = json!({"metadata": {"annotations": {(annotation::LAST_APPLIED): "{}"}}});
+        let last_applied = json!({"metadata": {"annotations": {(annotation::LAST_APPLIED): selector.to_string()}}});
         let own = managed("", "services", SHOP, "not-applied")?.with(&selector);
         let applied = managed("", "services", SHOP, "applied")?.with(&selector).with(&last_applied);
         self.refuses(&create(&applied), "may only release")?;
@@ -172,7 +172,14 @@ impl Fixture<'_> {
             &ApiRequest::merge_patch(applied.path(), json!({"spec": {"selector": {"app": "x"}}})),
             "may only release",
         )?;
+        let only_metadata = json!({"metadata": {"annotations": {(annotation::LAST_APPLIED): r#"{"spec":{}}"#}}});
+        let annotated = managed("", "services", SHOP, "annotated")?.with(&selector).with(&only_metadata);
+        self.store(&annotated)?;
+        self.allows(&ApiRequest::merge_patch(annotated.path(), json!({"spec": {"ports": [{"port": 81}]}})))?;
+        self.refuses(&ApiRequest::merge_patch(annotated.path(), last_applied), "may only release")?;
+        self.refuses(&ApiRequest::merge_patch(applied.path(), only_metadata), "may only release")?;
         let others = [
+            release(&annotated, without_our_label.clone()),
             release(&own, without_our_label),
             release(&applied, json!({"selector": {"app": "x"}})),
             release(&applied, json!({"selector": {"app": null}})),

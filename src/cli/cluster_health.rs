@@ -8,16 +8,18 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::api_client::{ApiError, POD_TIMEOUT, PodProxy};
+use super::api_client::{ApiError, POD_TIMEOUT, PodProxy, labelled, list};
 use super::offline::MAX_PODS;
 use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{path, port};
+use crate::controller::budget;
 use crate::controller::cluster::find_clusters;
 use crate::controller::observed::{ObservedState, find_by_name};
 use crate::controller::services::find_other_owner;
@@ -57,6 +59,7 @@ pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[State
         leader_endpoints: if is_running { leader_service::read_endpoints(client, namespace, name).await } else { None },
         servers: health::observe_servers(&wrappers, name, &summaries).await,
         shared_service: find_shared_service(client, namespace, name, sets).await,
+        overlapping_budgets: find_overlapping_budgets(client, namespace, name, pods).await.unwrap_or_default(),
         ..Cluster::default()
     };
     let knows_leader =
@@ -105,6 +108,19 @@ async fn observe_plain_servers(client: &Client, set: &StatefulSet, cluster: &Clu
     };
     let names = set.ordinals().take(MAX_PODS.into()).map(|ordinal| format!("{}-{ordinal}", cluster.name));
     join_all(names.filter(|name| cluster.servers.iter().all(|server| server.pod.name != *name)).map(ask)).await
+}
+
+/// A user who may not list the budgets gets no finding about them.
+async fn find_overlapping_budgets(client: &Client, namespace: &str, name: &str, pods: &[Pod]) -> Option<Vec<String>> {
+    // Kubernetes evicts a pod that is not running without asking any budget.
+    let mut servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name) && pod.is_running()).peekable();
+    servers.peek()?;
+    let path = format!("/apis/policy/v1/namespaces/{namespace}/poddisruptionbudgets");
+    let budgets = timeout(POD_TIMEOUT, list(client, &path, &labelled(""))).await.ok()?.ok()?;
+    let selecting = |pod: &Pod| {
+        budgets.iter().filter(|it| budget::selects(it, pod.labels())).map(ResourceExt::name_any).collect::<Vec<_>>()
+    };
+    servers.map(selecting).find(|names| names.len() > 1)
 }
 
 async fn find_shared_service(

@@ -156,6 +156,8 @@ codes! {
     MONITORING_NOT_SELECTED = 513, "no Prometheus loads the monitors or the alert rules";
     NAMESPACE_TOO_LARGE = 514, "the namespace's dkron objects are too large for the controller";
     POLICY_NEEDS_INJECTION = 515, "a network policy selects a label that pods lose without injection";
+    SEVERAL_BUDGETS = 516, "several disruption budgets select one server";
+    AGENTS_NEED_INJECTION = 517, "agents cannot join their cluster without injection";
 
     JOB_BLOCKED = 601, "a job is blocked by an execution whose result was lost";
     RUNS_MISSED = 602, "runs were due but did not start";

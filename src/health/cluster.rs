@@ -27,6 +27,8 @@ pub struct Cluster {
     pub last_errors: BTreeMap<String, String>,
     /// Only the CLI can read Services. The controller writes the Event about it.
     pub shared_service: Option<SharedService>,
+    /// The `PodDisruptionBudget`s that select the same server, if there are several. Only the CLI can read them.
+    pub overlapping_budgets: Vec<String>,
     /// The pods to which the leader Service routes, if known. They must be read before `servers` and `jobs`, which
     /// then show any change of leader that the Service has followed.
     pub leader_endpoints: Option<BTreeSet<String>>,

@@ -9,12 +9,12 @@ use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, explain};
 use crate::common::diagnostics::{
     API_ON_LOOPBACK, DATA_NOT_ON_VOLUME, NO_SCHEDULER, RUNS_NOT_CHECKED, SCALED_TO_ZERO, SERVICE_SHARED,
-    SETTINGS_DIFFER, SEVERAL_LEADERS,
+    SETTINGS_DIFFER, SEVERAL_BUDGETS, SEVERAL_LEADERS,
 };
 use crate::common::job_error::JobError;
 use crate::common::names::label;
 use crate::common::protocol::diagnosis::DkronSettings;
-use crate::common::text::{Names, excerpt};
+use crate::common::text::{Names, excerpt, list_names};
 
 /// A cluster whose pods are all younger than this is still starting.
 const START_TIME: SignedDuration = SignedDuration::from_mins(2);
@@ -121,6 +121,11 @@ pub(super) fn check_settings(cluster: &Cluster) -> Vec<Finding> {
         let problem = format!("the Service {name} belongs to the cluster {owner}, so agents that join it end up there");
         let fix = format!("create the StatefulSet {} again with a serviceName of its own", cluster.name);
         findings.push(Finding::new(Warning, SERVICE_SHARED, problem, fix));
+    }
+    if !cluster.overlapping_budgets.is_empty() {
+        let names = list_names(cluster.overlapping_budgets.iter().map(String::as_str));
+        let problem = format!("the PodDisruptionBudgets {names} select the same server, so every eviction of it fails");
+        findings.push(Finding::new(Error, SEVERAL_BUDGETS, problem, "delete all but one, or narrow their selectors"));
     }
     findings
 }

@@ -8,6 +8,7 @@
 //!
 //! [`uninject`] reverts an injection.
 
+mod agent;
 mod analysis;
 mod clusters;
 mod container;
@@ -25,6 +26,7 @@ mod warnings;
 use std::borrow::Cow;
 use std::ops::ControlFlow::{Break, Continue};
 
+pub use agent::AgentJoin;
 pub use clusters::{ClusterLookup, KnownCluster, KnownClusters, NoClusters};
 pub use object::{MAX_CONTAINERS, Object};
 pub use verdict::{Decision, MAX_WARNING_LENGTH, Rejection, Verdict, Warning};

@@ -1,6 +1,7 @@
 //! Requests from CLI commands to the Kubernetes API server. Requests for pods also go through the API server, so the
 //! commands need no network route to the pods.
 
+pub mod collections;
 pub mod installation;
 mod list;
 mod proxy;

@@ -36,7 +36,7 @@ impl Check {
     pub fn run(self) -> anyhow::Result<Exit> {
         let namespace = self.cluster.namespace.as_deref();
         let results = self.cluster.with_client(async |client| {
-            Ok(with_progress("Running checks", fetch::run_checks(&client, self.pre, namespace)).await?)
+            Ok(with_progress("Running checks", Box::pin(fetch::run_checks(&client, self.pre, namespace))).await?)
         })?;
         let overall = results.iter().map(|result| result.outcome).max().unwrap_or(Outcome::Ok);
         match self.output {

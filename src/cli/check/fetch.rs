@@ -2,8 +2,6 @@
 //!
 //! Nothing is changed in the cluster. Every POST is a dry run or an access review, and neither is stored.
 
-mod collections;
-
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use hyper::Method;
@@ -19,30 +17,28 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 
+use crate::cli::api_client::collections::{Collection, Collections};
 use crate::cli::api_client::{self, ApiError, ApiResult, PodProxy, get, labelled, list, parse_items, send};
 use crate::cli::check::installation::{
     AccessReview, FIX_INSTALL_AS_ADMIN, FIX_REINSTALL, InstalledObject, Lookup, Replica,
 };
 use crate::cli::check::monitoring::{self, Monitors};
-use crate::cli::check::namespace::{self, NamespaceSnapshot};
-use crate::cli::check::{CheckResult, Outcome, Topic, cluster, installation};
+use crate::cli::check::namespace::NamespaceSnapshot;
+use crate::cli::check::{CheckResult, Outcome, Topic, admission, cluster, installation};
 use crate::cli::cluster_health::{self, SETTLE_TIME};
-use crate::cli::offline::pods_for_workload;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
-use crate::common::names::object::INSTALLATION;
+use crate::common::names::object::{INSTALLATION, JOB_BACKUP_SECRET};
 use crate::common::names::{label, path};
-use crate::controller::observed::find_by_name;
 use crate::controller::{api_resource, backup_access, other_pods_of};
 use crate::health::{self, Cluster};
-use crate::injection::uninject::is_injected;
 use crate::install;
-use collections::{Collection, Collections};
 
 /// The number of namespaces that are checked at once. Each has at most one request in flight.
 const MAX_CONCURRENT_NAMESPACES: usize = 8;
 
 const CLUSTER_TOPIC: Topic = Topic { unit: "cluster", statement: "the servers, agents and jobs are healthy" };
+const SECRET_TOPIC: Topic = Topic { unit: "namespace", statement: "the job backup's Secret can be created" };
 const ADMISSION_TOPIC: Topic = Topic { unit: "test pod", statement: "admitted by the webhook, quotas and policies" };
 
 /// Runs all checks.
@@ -121,7 +117,7 @@ async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<C
     let testable = objects.iter().filter(|object| namespace_exists || namespace_of(object).is_empty());
     let responses =
         join_all(testable.map(|object| dry_run_create::<IgnoredAny>(client, namespace_of(object), object))).await;
-    let faults: Result<Vec<_>, _> = responses.into_iter().map(namespace::check_dry_run).collect();
+    let faults: Result<Vec<_>, _> = responses.into_iter().map(admission::check_dry_run).collect();
     let admission = CheckResult::new(
         "admission policies accept the dkron-ha objects",
         "the API server would reject some dkron-ha objects",
@@ -203,11 +199,11 @@ async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> 
     if namespaces.is_empty() {
         // No namespace is opted in, so no per-namespace check will exercise the webhook. Test it here instead, by
         // creating a sample pod in the namespace `default` as a dry run.
-        let dry_run = dry_run_create(client, "default", &namespace::sample_pod()).await;
+        let dry_run = dry_run_create(client, "default", &admission::sample_pod()).await;
         results.push(CheckResult::new(
             "the webhook responds to admission requests",
             "the webhook is not injecting pods",
-            namespace::check_webhook_responds(dry_run),
+            admission::check_webhook_responds(dry_run),
         ));
     }
     let collections = Collections::prefetch(client, &namespaces.iter().map(|it| it.metadata.name()).collect()).await;
@@ -225,16 +221,19 @@ async fn check_namespace(
     namespace_object: ApiResult<Namespace>,
     install_namespace: &str,
 ) -> Vec<CheckResult> {
-    let read_json = |collection| collections.read::<Value>(client, collection, name);
+    let read_json = |collection| collections.read_manifests(client, collection, name);
     // A test pod must have every field of its template, including those of a newer Kubernetes.
     let untyped_sets = read_json(Collection::STATEFUL_SETS).await;
     let injected_pods = collections.read(client, Collection::INJECTED_PODS, name).await;
-    let other_workloads = [read_json(Collection::DEPLOYMENTS).await, read_json(Collection::DAEMON_SETS).await];
+    let mut other_workloads = Vec::new();
+    for collection in Collection::OTHER_WORKLOADS {
+        other_workloads.extend(read_json(collection).await.unwrap_or_default());
+    }
     let snapshot = NamespaceSnapshot {
         name,
         install_namespace,
         stateful_sets: untyped_sets.as_deref().map(parse_items).map_err(ApiError::clone),
-        other_workloads: other_workloads.into_iter().flatten().flatten().collect(),
+        other_workloads,
         other_pods: list_other_pods(client, name, injected_pods.as_deref().unwrap_or_default()).await,
         injected_pods,
         service_accounts: collections.read(client, Collection::SERVICE_ACCOUNTS, name).await,
@@ -245,7 +244,10 @@ async fn check_namespace(
     };
     let mut results = snapshot.run_checks();
     results.extend(check_clusters(client, &snapshot).await);
-    results.extend(check_admission(client, &snapshot, untyped_sets.unwrap_or_default()).await);
+    results.extend(check_admission(client, &snapshot, &untyped_sets.unwrap_or_default()).await);
+    if snapshot.needs_backup_secret() {
+        results.extend(explain_missing_secret(client, name).await);
+    }
     results
 }
 
@@ -277,35 +279,30 @@ async fn check_clusters(client: &Client, snapshot: &NamespaceSnapshot<'_>) -> Ve
     results
 }
 
-async fn check_admission(client: &Client, snapshot: &NamespaceSnapshot<'_>, sets: Vec<Value>) -> Vec<CheckResult> {
+async fn check_admission(client: &Client, snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<CheckResult> {
     let name = snapshot.name;
-    let existing_pods = snapshot.injected_pods.as_deref().unwrap_or_default();
-    let pod_exists =
-        |pod: &Value| pod["metadata"]["name"].as_str().is_some_and(|name| find_by_name(existing_pods, name).is_some());
-    // For each StatefulSet, test admission by creating one of its pods as a dry run. Prefer a pod that does not exist
-    // yet, because Kubernetes will create that one next.
-    let pod_to_test = |mut set: Value| {
-        // The API server omits these fields from the items of a list.
-        json_patch::merge(&mut set, &json!({"apiVersion": "apps/v1", "kind": "StatefulSet"}));
-        let mut pod = pods_for_workload(&set).into_iter().min_by_key(pod_exists)?;
-        pod["metadata"]["ownerReferences"][0]["uid"] = set["metadata"]["uid"].clone();
-        Some(pod).filter(|pod| pod["metadata"]["labels"][label::INJECT] != "false")
-    };
-    let mut test_pods: Vec<_> = sets.into_iter().filter(is_injected).filter_map(pod_to_test).collect();
-    if test_pods.is_empty() && snapshot.may_run_dkron() {
-        test_pods.push(namespace::sample_pod());
-    }
     let mut results = Vec::new();
-    for pod in test_pods {
-        let pod_name = pod["metadata"]["name"].as_str().unwrap_or("a sample pod");
+    for admission::TestPod { title, manifest, exists } in admission::test_pods(snapshot, sets) {
         let result = CheckResult::new(
-            format!("{name}: {pod_name} passes the webhook, quotas and policies"),
-            format!("{name}: {pod_name} would be rejected or left uninjected"),
-            namespace::check_pod_dry_run(dry_run_create(client, name, &pod).await, pod_exists(&pod)),
+            format!("{name}: {title} passes the webhook, quotas and policies"),
+            format!("{name}: {title} would be rejected or left uninjected"),
+            admission::check_pod_dry_run(dry_run_create(client, name, &manifest).await, exists),
         );
         results.push(result.in_namespace(name, ADMISSION_TOPIC));
     }
     results
+}
+
+/// Returns a result only if the job backup's Secret is missing, and the API server would refuse to create it.
+async fn explain_missing_secret(client: &Client, namespace: &str) -> Option<CheckResult> {
+    let secret = install::jobs_secret(namespace);
+    let fault = admission::secret_fault(dry_run_create::<IgnoredAny>(client, namespace, &secret).await)?;
+    // A full quota also refuses the dry run of a Secret that exists.
+    let path = format!("{}/{JOB_BACKUP_SECRET}", collection_path(&secret, namespace));
+    get::<IgnoredAny>(client, &path).await.err().filter(|error| error.status == 404)?;
+    let description = format!("{namespace}: {}", SECRET_TOPIC.statement);
+    let failure = format!("{namespace}: the job backup's Secret would be rejected");
+    Some(CheckResult::new(description, failure, Ok(vec![fault])).in_namespace(namespace, SECRET_TOPIC))
 }
 
 /// Observes the dkron clusters of a namespace. If its pods cannot be listed, other checks report that.

@@ -1,9 +1,10 @@
 //! `dkron-ha check`: finds problems in an installation and in the namespaces that run dkron.
 //!
-//! `fetch` sends the API requests. [`installation`], [`namespace`], `wrapper_port`, `monitoring` and `cluster` evaluate
-//! the responses, and `summary` formats the results; they do no I/O. This file has the result types, whose serialized form is the
-//! stable output of `check -o json`.
+//! `fetch` sends the API requests. [`installation`], [`namespace`], `admission`, `wrapper_port`, `monitoring` and
+//! `cluster` evaluate the responses, and `summary` formats the results; they do no I/O. This file has the result types,
+//! whose serialized form is the stable output of `check -o json`.
 
+pub(super) mod admission;
 mod cluster;
 pub(super) mod command;
 mod fetch;

@@ -1,5 +1,4 @@
-//! Checks of a namespace that runs dkron: whether the objects that dkron pods need exist, and whether the API server
-//! would admit those pods. Does no I/O.
+//! Checks of a namespace that runs dkron: whether the objects that dkron pods need exist. Does no I/O.
 #![allow(clippy::missing_errors_doc, reason = "every error is the failed API request that prevented the check")]
 
 use std::collections::BTreeSet;
@@ -8,19 +7,18 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::rbac::v1::RoleBinding;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::wrapper_port::Network;
 use super::{CheckResult, Fault, Findings, Topic};
 use crate::cli::api_client::{ApiError, ApiResult, optional_object};
-use crate::common::config::options::Options;
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
 use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::{Obstacle, PodExt as _};
-use crate::common::names::{EXCLUDED_NAMESPACES, annotation, label, object};
-use crate::controller::cluster::find_clusters;
+use crate::common::names::{EXCLUDED_NAMESPACES, env, label, object};
+use crate::controller::cluster::{Cluster, find_clusters};
 use crate::controller::observed::{ObservedState, find_by_name};
 use crate::controller::uninjected::explain_uninjected;
 use crate::controller::{backup_access, services};
@@ -34,7 +32,7 @@ pub struct NamespaceSnapshot<'a> {
     /// The namespace that dkron-ha is installed in.
     pub install_namespace: &'a str,
     pub stateful_sets: ApiResult<Vec<StatefulSet>>,
-    /// Each Deployment and DaemonSet, as the webhook would receive it. A user who may not list these kinds keeps the
+    /// The Deployments, and the other objects that create pods. A user who may not list these kinds keeps the
     /// result that the other objects give.
     pub other_workloads: Vec<Value>,
     pub injected_pods: ApiResult<Vec<Pod>>,
@@ -76,7 +74,10 @@ impl NamespaceSnapshot<'_> {
                 result(
                     "NetworkPolicies and meshes allow the wrapper's port",
                     "the wrapper's port is blocked between the servers",
-                    with_observed(Self::check_wrapper_port),
+                    with_observed(|it, observed| it.check_network(observed, Network::faults)),
+                )
+                .with_warnings(
+                    with_observed(|it, observed| it.check_network(observed, Network::agent_faults)).unwrap_or_default(),
                 ),
                 result(
                     "all dkron StatefulSets and servers are injected",
@@ -101,8 +102,15 @@ impl NamespaceSnapshot<'_> {
     /// Whether dkron may be running in the namespace. True if the namespace is opted in to injection, if its Namespace
     /// object could not be read, or if it contains injected workloads.
     pub fn may_run_dkron(&self) -> bool {
-        let may_be_opted_in = self.check_opt_in().unwrap_or_default().is_empty();
-        may_be_opted_in || self.observed_state().is_ok_and(|observed| observed.has_injected_workloads())
+        self.may_be_opted_in() || self.observed_state().is_ok_and(|observed| observed.has_injected_workloads())
+    }
+
+    pub fn may_be_opted_in(&self) -> bool {
+        self.check_opt_in().unwrap_or_default().is_empty()
+    }
+
+    pub fn needs_backup_secret(&self) -> bool {
+        self.observed_state().is_ok_and(|observed| !backup_access::decide(&observed).allowed.is_empty())
     }
 
     fn check_opt_in(&self) -> Findings {
@@ -145,6 +153,10 @@ impl NamespaceSnapshot<'_> {
         for server in observed.pods.iter().filter(|pod| pod.metadata.server_of().is_some()) {
             required.insert(Grant { account: account_name(server).unwrap_or_default(), role: object::SERVER_ACCOUNT });
         }
+        let discovers_servers =
+            |pod: &&Pod| pod.variable(env::DKRON_RETRY_JOIN).is_some_and(|it| it.contains(label::SERVER_OF));
+        let agents = observed.pods.iter().filter(|pod| pod.metadata.server_of().is_none()).filter(discovers_servers);
+        required.extend(agents.filter_map(account_name).map(|account| Grant { account, role: object::AGENT_ACCOUNT }));
         required.extend(
             backup_access::decide(observed)
                 .allowed
@@ -224,16 +236,20 @@ impl NamespaceSnapshot<'_> {
         Ok(faults)
     }
 
-    fn check_wrapper_port(&self, observed: &ObservedState) -> Findings {
+    fn check_network<'a>(
+        &'a self,
+        observed: &'a ObservedState,
+        check: fn(&Network<'a>, &Cluster) -> Vec<Fault>,
+    ) -> Findings {
         let labels = optional_object(&self.namespace_object)?.and_then(|namespace| namespace.metadata.labels.clone());
         let network = Network {
             namespace: self.name,
-            namespace_labels: &labels.unwrap_or_default(),
+            namespace_labels: labels.unwrap_or_default(),
             policies: self.network_policies.as_ref()?,
             services: self.services.as_ref()?,
             pods: &observed.pods,
         };
-        Ok(find_clusters(observed).iter().flat_map(|cluster| network.faults(cluster)).collect())
+        Ok(find_clusters(observed).iter().flat_map(|cluster| check(&network, cluster)).collect())
     }
 
     fn check_sets_are_injected(&self) -> Findings {
@@ -251,7 +267,8 @@ impl NamespaceSnapshot<'_> {
             let fix = format!("use a StatefulSet, or label the pod template {}=false to opt it out", label::INJECT);
             Some(Fault::new(*code, format!("{}: {text}", workload["metadata"]["name"].as_str()?), fix))
         };
-        Ok(sets.chain(self.other_workloads.iter().filter_map(misplaced_servers)).collect())
+        let long_running = self.other_workloads.iter().filter(|it| it["apiVersion"] == "apps/v1");
+        Ok(sets.chain(long_running.filter_map(misplaced_servers)).collect())
     }
 }
 
@@ -275,83 +292,4 @@ pub fn image_pull_faults(pod: &Pod) -> impl Iterator<Item = Fault> {
         )),
         _ => None,
     })
-}
-
-/// Builds a dkron agent pod for dry runs. It passes common admission policies and needs no special ServiceAccount. Its
-/// `dkron-ha.io/injected` label makes the API server send it to the webhook even from a namespace that is not opted in.
-pub fn sample_pod() -> Value {
-    let Options { cpu_request, cpu_limit, memory_request, memory_limit, .. } = Options::builtin();
-    let container = json!({
-        "name": "dkron",
-        "image": "dkron/dkron:4.1.2",
-        "args": ["agent", "--retry-join=dkron"],
-        "resources": {
-            "requests": {"cpu": cpu_request, "memory": memory_request},
-            "limits": {"cpu": cpu_limit, "memory": memory_limit},
-        },
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "capabilities": {"drop": ["ALL"]},
-            "runAsNonRoot": true,
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
-    });
-    let metadata = json!({"generateName": "dkron-ha-check-", "labels": {label::INJECTED: "true"}});
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container]}})
-}
-
-/// Evaluates the API server's response to creating a dkron pod as a dry run. It is a fault if the pod was rejected, or
-/// was admitted without being injected.
-///
-/// If the pod already exists, an exceeded quota is not a fault, because the quota already counts that pod.
-pub fn check_pod_dry_run(response: ApiResult<Pod>, pod_exists: bool) -> Findings {
-    match response {
-        Ok(pod) if pod.metadata.annotation(annotation::STATUS).is_none() => Ok(vec![Fault::new(
-            diagnostics::WEBHOOK_UNAVAILABLE,
-            "the pod was admitted without being injected",
-            "apply the MutatingWebhookConfiguration again",
-        )]),
-        Err(error) if pod_exists && error.message.contains("exceeded quota") => Ok(Vec::new()),
-        response => check_dry_run(response),
-    }
-}
-
-/// Checks whether the API server can call the webhook, given its response to creating a dkron pod as a dry run. If the
-/// pod was rejected for another reason, returns an error, which makes the check's outcome unknown.
-pub fn check_webhook_responds(response: ApiResult<Pod>) -> Findings {
-    let mut faults = check_pod_dry_run(response, false)?;
-    match faults.pop_if(|fault| fault.code != diagnostics::WEBHOOK_UNAVAILABLE.to_string()) {
-        Some(unrelated) => Err(ApiError { status: 403, message: unrelated.problem }),
-        None => Ok(faults),
-    }
-}
-
-/// Evaluates the dry run of a create request. If the object was rejected, the cause is inferred from the text of the
-/// API server's error message, because nothing else shows which admission step rejected it.
-pub fn check_dry_run<T>(response: ApiResult<T>) -> Findings {
-    // HTTP 409 counts as success. It means that the name is taken, which the API server only checks after admission has
-    // passed.
-    let Some(error) = response.err().filter(|error| error.status != 409) else { return Ok(Vec::new()) };
-    let mentions = |phrases: &[&str]| phrases.iter().any(|phrase| error.message.contains(phrase));
-    // If the user lacks permission to create the object, or the API server is unavailable, the check's outcome is
-    // unknown: neither error shows whether the object would be admitted.
-    if [0, 401, 429, 503, 504].contains(&error.status) || mentions(&["cannot create resource", "etcdserver"]) {
-        return Err(error);
-    }
-    let (code, fix) = if mentions(&["dkron-ha.io\": failed", "dkron-ha.io\": could not", "DKHA-013"]) {
-        let fix = "fix any failed installation checks, then make sure that the API server can reach the webhook's port";
-        (diagnostics::WEBHOOK_UNAVAILABLE, fix)
-    } else if mentions(&["quota", " usage per ", " ratio per "]) {
-        let fix = "adjust the ResourceQuota or LimitRange, or annotate the pod template with \
-                   dkron-ha.io/cpu-request, cpu-limit, memory-request or memory-limit";
-        (diagnostics::REJECTED_BY_QUOTA, fix)
-    } else if mentions(&["error looking up service account"]) {
-        (diagnostics::MISSING_SERVICE_ACCOUNT, "create the missing ServiceAccount")
-    } else {
-        (
-            diagnostics::REJECTED_BY_POLICY,
-            "change the pod template to satisfy the policy, or add an exception to the policy",
-        )
-    };
-    Ok(vec![Fault::new(code, error.message, fix)])
 }

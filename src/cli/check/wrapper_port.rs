@@ -1,14 +1,16 @@
-//! Finds the objects that keep a cluster's servers from reaching each other's wrappers. Plain dkron does not use that
+//! Finds the objects that keep a cluster's servers from reaching the other wrappers. Plain dkron does not use that
 //! port, so a `NetworkPolicy` or Service that was written for dkron lacks it. Does no I/O.
 
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt as _;
 
 use super::Fault;
 use crate::common::diagnostics::WRAPPER_PORT_BLOCKED;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
+use crate::common::names::env;
 use crate::controller::cluster::{Cluster, Labels, selects};
 use crate::controller::observed::find_by_name;
 
@@ -18,7 +20,7 @@ const ISTIO_PROXY: &str = "istio-proxy";
 /// The objects of the cluster's namespace.
 pub struct Network<'a> {
     pub namespace: &'a str,
-    pub namespace_labels: &'a Labels,
+    pub namespace_labels: Labels,
     pub policies: &'a [NetworkPolicy],
     pub services: &'a [Service],
     pub pods: &'a [Pod],
@@ -36,57 +38,90 @@ struct Rule<'a> {
     ports: &'a [NetworkPolicyPort],
 }
 
+/// The pods whose wrappers the servers have to reach.
+struct Target<'a> {
+    labels: &'a Labels,
+    pods: Vec<&'a Pod>,
+    /// What a message calls this traffic.
+    route: &'a str,
+}
+
+impl Target<'_> {
+    fn has_port(&self, name: &str, number: u16) -> bool {
+        let containers = self.pods.iter().flat_map(|pod| &pod.spec).flat_map(|spec| &spec.containers);
+        let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
+        ports.any(|port| port.name.as_deref() == Some(name) && port.container_port == i32::from(number))
+    }
+}
+
 impl Network<'_> {
     pub fn faults(&self, cluster: &Cluster) -> Vec<Fault> {
-        let policies = [Direction::Ingress, Direction::Egress].map(|direction| self.policy_fault(cluster, direction));
-        policies.into_iter().chain([self.mesh_fault(cluster)]).flatten().collect()
+        let target =
+            Target { labels: &cluster.pod_labels, pods: self.servers(cluster).collect(), route: "between the servers" };
+        self.policy_faults(cluster, &target).chain(self.mesh_fault(cluster)).collect()
     }
 
-    /// Policies add up: once any selects the servers, one of them must allow the port.
-    fn policy_fault(&self, cluster: &Cluster, direction: Direction) -> Option<Fault> {
+    /// The leader's sidecar asks the agents' wrappers which runs have started. One blocked agent stands for all.
+    pub fn agent_faults(&self, cluster: &Cluster) -> Vec<Fault> {
+        let is_agent = |pod: &&Pod| {
+            pod.metadata.server_of().is_none()
+                && pod.variable(env::CLUSTER) == Some(&cluster.name)
+                && pod.variable(env::REPORT_RUNS) != Some("false")
+        };
+        let faults = |pod: &Pod| {
+            let route = &format!("from the servers to the agent {}", pod.metadata.name());
+            self.policy_faults(cluster, &Target { labels: pod.labels(), pods: vec![pod], route }).collect::<Vec<_>>()
+        };
+        self.pods.iter().filter(is_agent).map(faults).find(|faults| !faults.is_empty()).unwrap_or_default()
+    }
+
+    fn policy_faults(&self, cluster: &Cluster, target: &Target<'_>) -> impl Iterator<Item = Fault> {
+        [Direction::Ingress, Direction::Egress]
+            .into_iter()
+            .filter_map(|direction| self.policy_fault(cluster, target, direction))
+    }
+
+    /// Policies add up: once any selects a pod, one of them must allow the port.
+    fn policy_fault(&self, cluster: &Cluster, target: &Target<'_>, direction: Direction) -> Option<Fault> {
+        let port = cluster.ports.wrapper;
+        let [selected, peer] = match direction {
+            Direction::Ingress => [target.labels, &cluster.pod_labels],
+            Direction::Egress => [&cluster.pod_labels, target.labels],
+        };
         let mut first_policy = None;
         for policy in self.policies {
-            let spec = policy.spec.as_ref().filter(|spec| selects(spec.pod_selector.as_ref(), &cluster.pod_labels));
+            let spec = policy.spec.as_ref().filter(|spec| selects(spec.pod_selector.as_ref(), selected));
             let Some(rules) = spec.and_then(|spec| rules(spec, direction)) else { continue };
-            if rules.iter().any(|rule| self.allows(rule, cluster)) {
+            if rules.iter().any(|rule| self.allows(rule, peer, target, port)) {
                 return None;
             }
             first_policy.get_or_insert(policy.metadata.name());
         }
         let name = first_policy?;
-        let port = cluster.ports.wrapper;
         let problem = format!(
-            "NetworkPolicy {name} has no {direction:?} rule for TCP port {port} between the servers of {}",
-            cluster.name
+            "NetworkPolicy {name} has no {direction:?} rule for TCP port {port} {} of {}",
+            target.route, cluster.name
         );
         let fix = format!("kubectl -n {} edit networkpolicy {name}  # allow TCP port {port}", self.namespace);
         Some(Fault::new(WRAPPER_PORT_BLOCKED, problem, fix))
     }
 
-    fn allows(&self, rule: &Rule<'_>, cluster: &Cluster) -> bool {
+    fn allows(&self, rule: &Rule<'_>, peer_labels: &Labels, target: &Target<'_>, number: u16) -> bool {
         // An `ipBlock` has neither selector, and is assumed to cover the pods.
-        let is_server = |peer: &NetworkPolicyPeer| {
-            selects(peer.pod_selector.as_ref(), &cluster.pod_labels)
-                && selects(peer.namespace_selector.as_ref(), self.namespace_labels)
+        let is_peer = |peer: &NetworkPolicyPeer| {
+            selects(peer.pod_selector.as_ref(), peer_labels)
+                && selects(peer.namespace_selector.as_ref(), &self.namespace_labels)
         };
         let is_wrapper_port = |port: &NetworkPolicyPort| {
             let has_number = match port.port {
                 None => true,
-                Some(IntOrString::Int(first)) => {
-                    (first..=port.end_port.unwrap_or(first)).contains(&cluster.ports.wrapper.into())
-                }
-                Some(IntOrString::String(ref name)) => self.is_name_of_wrapper_port(name, cluster),
+                Some(IntOrString::Int(first)) => (first..=port.end_port.unwrap_or(first)).contains(&number.into()),
+                Some(IntOrString::String(ref name)) => target.has_port(name, number),
             };
             has_number && port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
         };
-        (rule.peers.is_empty() || rule.peers.iter().any(is_server))
+        (rule.peers.is_empty() || rule.peers.iter().any(is_peer))
             && (rule.ports.is_empty() || rule.ports.iter().any(is_wrapper_port))
-    }
-
-    fn is_name_of_wrapper_port(&self, name: &str, cluster: &Cluster) -> bool {
-        let containers = self.servers(cluster).flat_map(|pod| &pod.spec).flat_map(|spec| &spec.containers);
-        let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
-        ports.any(|port| port.name.as_deref() == Some(name) && port.container_port == i32::from(cluster.ports.wrapper))
     }
 
     /// Istio only uses mutual TLS between pods on the ports that their headless Service lists.
@@ -145,7 +180,7 @@ mod tests {
         let service = json!({"metadata": {"name": "cron"}, "spec": {"ports": [{"port": service_port}]}});
         let services = [from_value(service).unwrap()];
         let observed = ObservedState { pods, ..ObservedState::default() };
-        let namespace_labels = &Labels::new();
+        let namespace_labels = Labels::new();
         let network = Network {
             namespace: "n",
             namespace_labels,

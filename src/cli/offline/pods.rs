@@ -2,6 +2,8 @@
 
 use serde_json::{Map, Value, json};
 
+use crate::common::names::label;
+
 pub const MAX_PODS: u8 = 99;
 
 /// Returns all pods of a StatefulSet (up to `MAX_PODS`), one pod for any other workload, and none for other kinds.
@@ -26,6 +28,18 @@ pub fn pods_for_workload(workload: &Value) -> Vec<Value> {
     }
 }
 
+/// Whether the object creates no more pods, or is covered by the workload that has created it.
+pub fn is_finished_or_derived(object: &Value) -> bool {
+    let owner = &object["metadata"]["ownerReferences"][0]["kind"];
+    let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+    match object["kind"].as_str() {
+        Some("Pod") => !owner.is_null(),
+        Some("ReplicaSet") => owner == "Deployment" || object["spec"]["replicas"] == 0,
+        Some("Job") => owner == "CronJob" || conditions.any(|it| it["type"] == "Complete" || it["type"] == "Failed"),
+        _ => false,
+    }
+}
+
 /// Builds a pod with the name, labels, owner, hostname and volume claims that the StatefulSet controller would set.
 fn stateful_set_pod(set: &Value, ordinal: u64) -> Value {
     let mut pod = pod_from_template(set, &set["spec"]["template"], "StatefulSet");
@@ -35,7 +49,7 @@ fn stateful_set_pod(set: &Value, ordinal: u64) -> Value {
         metadata.remove("generateName");
         metadata.shift_insert(0, "name".into(), json!(name));
     }
-    metadata["labels"]["statefulset.kubernetes.io/pod-name"] = json!(name);
+    metadata["labels"][label::POD_NAME] = json!(name);
     metadata["labels"]["apps.kubernetes.io/pod-index"] = json!(ordinal.to_string());
     pod["spec"]["hostname"] = json!(name);
     if let Some(service) = set["spec"]["serviceName"].as_str().filter(|service| !service.is_empty()) {
@@ -78,7 +92,7 @@ fn pod_from_template(owner: &Value, template: &Value, owner_kind: &str) -> Value
         "blockOwnerDeletion": true,
     }]);
     metadata.insert("ownerReferences".into(), owner_references);
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"].as_object()})
 }
 
 #[cfg(test)]

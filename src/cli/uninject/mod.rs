@@ -1,5 +1,6 @@
 //! `dkron-ha uninject`: undoes the injection in manifest files or in a live StatefulSet.
 
+mod agents;
 mod policies;
 
 use std::io::{self, Write as _};
@@ -8,20 +9,25 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use clap::{ArgGroup, Args};
 use hyper::Method;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::Client;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::exit::Exit;
 use super::input::read_documents;
 use super::kubernetes::ClusterFlags;
+use crate::cli::api_client::collections::{Collection, Collections};
 use crate::cli::api_client::{self, labelled, list};
 use crate::common::k8s::manifest;
+use crate::injection::KnownCluster;
 use crate::injection::uninject::{has_join_configuration, is_injected, uninject, uninject_live};
 
 /// Remove dkron-ha from manifest files or from a live StatefulSet
 ///
 /// Removes what was injected and restores what was replaced. Prints a warning to stderr for each original value that is
-/// no longer known, and for each network policy that selects a label of injected pods.
+/// no longer known, for each network policy that selects a label of injected pods, and for agents that could no longer
+/// join their cluster.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("input").required(true))]
 pub struct Uninject {
@@ -68,6 +74,8 @@ impl Uninject {
         for document in &mut documents {
             let mut object: Value = serde_json::from_str(&document.json)?;
             warnings.extend(uninject(&mut object));
+            let items = object["items"].as_array().map_or(std::slice::from_ref(&object), Vec::as_slice);
+            warnings.extend(agents::warnings(items, None, policies::INJECTED_LABELS));
             let found = policies::find_in_document(&object);
             warnings.extend(found.iter().filter_map(|policy| policies::warning(policy, policies::INJECTED_LABELS)));
             document.json = object.to_string();
@@ -89,6 +97,7 @@ impl Uninject {
         let original = set.clone();
         let mut warnings = uninject_live(&mut set);
         warnings.extend(check_live_policies(client).await);
+        warnings.extend(check_live_agents(client, &original).await);
 
         // Make the patch fail if the spec has changed since it was read, by testing `metadata.generation`. Testing
         // `resourceVersion` would be too strict, because that also changes with every status update.
@@ -114,4 +123,22 @@ async fn check_live_policies(client: &Client) -> Vec<String> {
         }
         Err(error) => vec![policies::unchecked_warning(&error)],
     }
+}
+
+/// Returns warnings about the agents of the cluster that `set` runs, or about `set` itself if it runs agents.
+async fn check_live_agents(client: &Client, set: &Value) -> Vec<String> {
+    let Some(cluster) = StatefulSet::deserialize(set).ok().as_ref().and_then(KnownCluster::from_stateful_set) else {
+        return agents::warnings(std::slice::from_ref(set), None, &[]);
+    };
+    let (mut warnings, mut first_error) = (Vec::new(), None);
+    for collection in
+        Collection::OTHER_WORKLOADS.into_iter().chain([Collection::STATEFUL_SETS, Collection::INJECTED_PODS])
+    {
+        match Collections::default().read_manifests(client, collection, client.default_namespace()).await {
+            Ok(found) => warnings.extend(agents::warnings(&found, Some(&cluster), policies::LABELS_LOST_BY_LIVE_SET)),
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    warnings.extend(first_error.as_ref().map(agents::unchecked_warning));
+    warnings
 }

@@ -42,7 +42,7 @@ pub fn plan(
     let Workload { container, options, .. } = workload;
     let known = clusters.lookup(request.namespace, options.cluster.as_deref());
     let cluster = select_cluster(options, &known);
-    if ["retry-join", "join"].iter().any(|name| container.setting(name).is_configured()) {
+    if container.has_join_setting() {
         return Continue(JoinPlan { join_variable: None, cluster });
     }
     let may_have_hidden_join = container.may_have_hidden_settings();

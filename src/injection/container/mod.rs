@@ -132,6 +132,10 @@ impl<'a> Container<'a> {
         }
     }
 
+    pub fn has_join_setting(&self) -> bool {
+        ["retry-join", "join"].iter().any(|name| self.setting(name).is_configured())
+    }
+
     /// Returns the addresses in dkron's settings `join` and `retry-join`.
     ///
     /// An item is `None` if the manifest does not show the address. A discovery query counts as one address.

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::Client;
 
 use crate::cli::api_client::{get, installation, labelled, list, send};
-use crate::cli::check::namespace::sample_pod;
+use crate::cli::check::admission::sample_pod;
 use crate::cli::status::restarts::{CurrentImage, NamespaceDetails, NamespaceRestarts, Workloads};
 use crate::cli::status::webhook::{Webhook, WebhookState};
 use crate::common::k8s::metadata::MetadataExt as _;

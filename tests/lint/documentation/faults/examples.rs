@@ -47,6 +47,7 @@ pub fn with_fault(code: Code) -> Option<Cluster> {
         codes::API_ON_LOOPBACK => diagnosis.settings.api_on_loopback = true,
         codes::DATA_NOT_ON_VOLUME => pod.persistent_mounts = vec!["/volume".into()],
         codes::SERVICE_SHARED => cluster.shared_service = Some(SharedService { name: "a".into(), owner: "b".into() }),
+        codes::SEVERAL_BUDGETS => cluster.overlapping_budgets = vec!["a".into(), "b".into()],
         codes::VOLUME_UNUSABLE => {
             diagnosis.volume = Some(Volume { fault: Some(VolumeFault::Full), ..Volume::default() });
         }

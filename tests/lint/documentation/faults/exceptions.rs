@@ -32,10 +32,13 @@ pub fn of_code(code: Code) -> Coverage {
         309 => NoFinding("the pod belongs to no cluster that dkron-ha knows, and has no sidecar"),
         311 | 313 | 607 | 608 => ReportedAs(codes::RUNS_MISSED),
         316 | 317 => ReportedAs(codes::DKRON_CRASHED),
-        501..=503 | 506 | 513 | 515 => NoFinding("it is about the installation or a namespace, and the CLI reports it"),
+        501..=503 | 506 | 513 | 515 | 517 => {
+            NoFinding("it is about the installation or a namespace, and the CLI reports it")
+        }
         504 | 505 => NoFinding("it is about the webhook, which `check` and two alerts of its own cover"),
         508 => NoFinding("the sidecar may not read Services; `check` reports it, and the servers use pod addresses"),
         514 => NoFinding("running servers are not affected, and `check` reports an object that is missing"),
+        516 => NoAlert("the sidecar may not read budgets; the jobs run, and the drain that fails names the cause"),
         603 | 606 => NoFinding("it is the answer to a command"),
         604 => NoAlert("it is advice; a run that the restarted period costs is DKHA-602"),
         610 => WrapperAlert("DkronNoLeader"),

@@ -1,9 +1,11 @@
 //! A scenario's namespace, with helpers to apply objects there and to wait for the results.
 
+use std::path::Path;
+
 use anyhow::{Context, Result, bail};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
-use test_support::kubernetes::command::Output;
+use test_support::kubernetes::command::{self, Output};
 use test_support::kubernetes::kubectl::Kubectl;
 use test_support::wait::wait_until;
 
@@ -120,5 +122,14 @@ impl Namespace {
             Err(error) if !last_failure.is_empty() => bail!("{error}; the last failure was: {last_failure}"),
             result => result,
         }
+    }
+
+    /// Runs commands from the manual in a shell, with this namespace in place of `billing`.
+    pub fn run_from_manual(&self, commands: &str, stdin: &str) -> Result<Output> {
+        let mut shell = self.kubectl.with_environment(Path::new("/bin/sh"));
+        shell
+            .args(["-ec", &commands.replace("billing", &self.name)])
+            .envs(self.kubectl.program.parent().map(|dir| ("PATH", dir)));
+        command::run(&mut shell, stdin, commands.to_owned())
     }
 }

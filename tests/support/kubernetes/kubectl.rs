@@ -30,7 +30,7 @@ pub fn kubeconfig(server: &str, authority: &Path, user: &str, pair: &CertFiles) 
 /// `kubectl`, configured for one user.
 #[derive(Clone)]
 pub struct Kubectl {
-    program: PathBuf,
+    pub program: PathBuf,
     /// The path of the user's kubeconfig, which is JSON and has one context.
     pub kubeconfig: PathBuf,
     home: PathBuf,

@@ -8,6 +8,8 @@ use std::thread;
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::{annotation, label};
 use serde_json::{Value, json};
+use test_support::kubernetes::command::Output;
+use test_support::markdown;
 use test_support::wait::wait_until;
 
 use super::controller::QUIET_PERIOD;
@@ -34,7 +36,9 @@ pub fn replaces_followers_one_at_a_time_and_the_leader_last(cluster: &Cluster) -
 
     set.wait_until_replaced(1, &original_uids)?;
     set.label_as_leader(2)?;
+    set.wait_as_a_pipeline("1s")?.expect_failure()?;
     set.mark_ready(1, Role::Follower)?;
+    set.wait_as_a_pipeline("25s")?.ok()?;
     set.wait_for_rollout_status("done", "all servers are updated")?;
     let description = set.namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
     for event in ["updating follower dkron-2", "updating follower dkron-0", "updating leader dkron-1", "RolloutDone"] {
@@ -55,6 +59,7 @@ pub fn recovers_from_a_broken_template(cluster: &Cluster) -> Result<()> {
     let set = LeaderLastSet::create(cluster, "leader-last-broken")?;
     let original_uids = set.pod_uids()?;
     set.set_image("dkron/dkron:never")?;
+    set.wait_as_a_pipeline("1s")?.expect_failure()?;
     set.wait_until_replaced(2, &original_uids)?;
     let uids_with_broken_pod = set.pod_uids()?;
     thread::sleep(QUIET_PERIOD);
@@ -121,6 +126,11 @@ struct LeaderLastSet {
 }
 
 impl LeaderLastSet {
+    fn wait_as_a_pipeline(&self, timeout: &str) -> Result<Output> {
+        let commands = markdown::commands(include_str!("../../../../docs/operations.md"), "wait-for-leader-last")?;
+        self.namespace.run_from_manual(&commands.join("\n").replace("25m", timeout).replace("5m", timeout), "")
+    }
+
     /// Runs `plain` without injection, and then opts in and starts a leader-last rollout. Also returns the UIDs of the
     /// plain pods.
     fn opt_in_later(cluster: &Cluster, plain: &str) -> Result<(Self, Vec<Value>)> {

@@ -1,6 +1,7 @@
 //! The list of all scenarios in the suite. Each module is one group of scenarios, except for the helper modules
 //! `normalize` and `samples`.
 
+mod agent_workloads;
 mod agents;
 mod assigned_users;
 mod bare_pods;
@@ -103,6 +104,9 @@ scenarios! {
     own_objects::win_with_client_side_apply,
     own_objects::win_with_server_side_apply,
     own_objects::win_with_helm,
+    own_objects::win_with_any_ports_by_the_manual,
+    own_objects::applied_annotation_takes_nothing_over,
+    own_objects::exported_budget_yields_and_two_budgets_are_reported,
     own_objects::budget_of_an_earlier_release_is_renamed,
     own_objects::shared_service_stays_with_the_first_cluster,
     failing_namespace::is_logged_once_counted_and_retried,
@@ -138,6 +142,9 @@ scenarios! {
     opt_in::existing_set_is_injected_only_on_restart,
     opt_out::injected_set_stays_injected,
     leaving::uninject_warns_about_policies_that_select_injected_labels,
+    agent_workloads::uninject_names_those_that_could_not_join,
+    agent_workloads::check_reports_those_that_are_rejected_or_cut_off,
+    agent_workloads::check_says_why_the_backup_has_no_secret,
     secrets::reach_no_annotation_warning_event_or_log,
     rejections::unknown_annotation_suggests_the_closest_name,
     rejections::invalid_annotation_lists_the_allowed_values,

@@ -7,8 +7,10 @@ use dkron_ha::common::diagnostics::SERVICE_SHARED;
 use dkron_ha::common::names::label::{MANAGED_BY, SERVER_OF};
 use dkron_ha::common::names::object::CONTROLLER;
 use serde_json::{Value, json};
+use test_support::markdown;
 use test_support::wait::wait_until;
 
+use super::cli::run_cli;
 use super::controller::{QUIET_PERIOD, new_controller_managed_namespace};
 use super::samples::{SERVERS, servers_with_name};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
@@ -16,6 +18,7 @@ use crate::inspect::ensure_json_eq;
 use crate::namespace::Namespace;
 
 const SERVICE: &str = "dkron-peers";
+const LEADER_SERVICE: &str = "dkron-leader";
 
 /// Accepts a budget of any name, so that a wrong name shows in the user's own command.
 fn start(cluster: &Cluster) -> Result<Namespace> {
@@ -82,6 +85,80 @@ pub fn win_with_server_side_apply(cluster: &Cluster) -> Result<()> {
     ensure_kept(&namespace, &budget)
 }
 
+fn take_over(namespace: &Namespace, manifest: &str) -> Result<()> {
+    let commands = markdown::commands(include_str!("../../../../docs/reference.md"), "take-over")?.join("\n");
+    namespace.run_from_manual(&commands.replace("service.yaml", "-"), manifest)?.ok().map(drop)
+}
+
+/// An apply would be rejected for both of these ports.
+pub fn win_with_any_ports_by_the_manual(cluster: &Cluster) -> Result<()> {
+    let namespace = start(cluster)?;
+    let unnamed = json!({"port": 80, "protocol": "TCP", "targetPort": 8080});
+    let named = json!({"name": "http", "port": 80, "protocol": "TCP", "targetPort": 8080});
+    for (name, address, port) in [(SERVICE, Some("None"), unnamed), (LEADER_SERVICE, None, named)] {
+        let mut own = service();
+        json_patch::merge(
+            &mut own,
+            &json!({"metadata": {"name": name}, "spec": {"clusterIP": address, "ports": [port]}}),
+        );
+        let before = namespace.get("service", name)?;
+        take_over(&namespace, &own.to_string())?;
+        namespace.apply(&own.to_string())?;
+        namespace.kubectl.apply(&own.to_string(), &["--server-side"])?.ok()?;
+        thread::sleep(QUIET_PERIOD);
+        let stored = namespace.get("service", name)?;
+        ensure_json_eq("the ports", &stored["spec"]["ports"], json!([port]))?;
+        ensure_json_eq("the address", &stored["spec"]["clusterIP"], before["spec"]["clusterIP"].clone())?;
+        ensure_json_eq("the owners", &stored["metadata"]["ownerReferences"], Value::Null)?;
+    }
+    Ok(())
+}
+
+pub fn applied_annotation_takes_nothing_over(cluster: &Cluster) -> Result<()> {
+    let namespace = start(cluster)?;
+    let metadata = json!({"name": LEADER_SERVICE, "annotations": {"note": r#"{"spec":{"a":1}}"#}});
+    for (spec, flags) in
+        [(json!({}), &["--server-side", "--field-manager=dns"][..]), (Value::Null, &[]), (json!({}), &[])]
+    {
+        let mut manifest = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata});
+        json_patch::merge(&mut manifest, &json!({"spec": spec}));
+        namespace.kubectl.apply(&manifest.to_string(), flags)?.ok()?;
+        namespace.run(&["patch", "service", LEADER_SERVICE, "-p", "spec: {ports: [{port: 8080, targetPort: 1}]}"])?;
+        let stored = wait_until("the controller to correct the port", CONTROLLER_TIMEOUT, || {
+            Ok(Some(namespace.get("service", LEADER_SERVICE)?)
+                .filter(|it| it["spec"]["ports"][0]["targetPort"] == 8080))
+        })?;
+        ensure_json_eq("the owner", &stored["metadata"]["ownerReferences"][0]["name"], json!("dkron"))?;
+        ensure_json_eq(
+            "the note",
+            &stored["metadata"]["annotations"]["note"],
+            metadata["annotations"]["note"].clone(),
+        )?;
+    }
+    Ok(())
+}
+
+pub fn exported_budget_yields_and_two_budgets_are_reported(cluster: &Cluster) -> Result<()> {
+    let namespace = start(cluster)?;
+    let mut export = namespace.get("poddisruptionbudget", "dkron.dkron-ha")?;
+    export["metadata"] = json!({"name": "dkron.dkron-ha", "labels": export["metadata"]["labels"]});
+    namespace.apply(&format!("{export}\n{}", budget("maxUnavailable")))?;
+    wait_for_only_budget(&namespace, "dkron")?;
+
+    namespace.wait_for_pods("dkron", 3)?;
+    namespace.run(&["patch", "pod/dkron-1", "--subresource=status", "-p", "status: {phase: Running}"])?;
+    ensure!(
+        !run_cli(&namespace.kubectl, &["check", "-n", &namespace.name])?.stdout.contains("DKHA-516"),
+        "one budget is reported"
+    );
+    namespace.run(&["create", "pdb", "platform", "--selector=apps.kubernetes.io/pod-index=1", "--min-available=1"])?;
+    for command in ["check", "status"] {
+        let output = run_cli(&namespace.kubectl, &[command, "-n", &namespace.name, "-ojson"])?;
+        ensure!(output.stdout.contains("PodDisruptionBudgets dkron, platform select the same server"), "{output}");
+    }
+    Ok(())
+}
+
 /// Follows `docs/reference.md` for the Service.
 pub fn win_with_helm(cluster: &Cluster) -> Result<()> {
     let (namespace, budget) = (start(cluster)?, budget("minAvailable"));
@@ -99,8 +176,7 @@ pub fn win_with_helm(cluster: &Cluster) -> Result<()> {
     labelled["metadata"]["labels"] = json!({(MANAGED_BY): "Helm", "app": "dkron"});
     write("templates/service.yaml", &labelled)?;
     let rendered = run(&["template", "--show-only=templates/service.yaml"])?.stdout;
-    namespace.apply(&rendered.lines().filter(|line| !line.contains(MANAGED_BY)).collect::<Vec<_>>().join("\n"))?;
-    wait_for_release(&namespace)?;
+    take_over(&namespace, &rendered)?;
     run(&["upgrade", "--take-ownership"])?;
     ensure_kept(&namespace, &budget)
 }
@@ -119,7 +195,7 @@ pub fn budget_of_an_earlier_release_is_renamed(cluster: &Cluster) -> Result<()> 
     })?;
     namespace.apply(SERVERS)?;
     wait_until("the Services", CONTROLLER_TIMEOUT, || {
-        namespace.kubectl.find("service", &namespace.name, "dkron-leader")
+        namespace.kubectl.find("service", &namespace.name, LEADER_SERVICE)
     })?;
     thread::sleep(QUIET_PERIOD);
     wait_for_only_budget(&namespace, "dkron")?;

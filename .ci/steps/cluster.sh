@@ -12,7 +12,7 @@ step_cluster() {
     job_recovery::audit::{crash_in,failed_notification,leader_replaced,node_without,one_offs} \
     job_recovery::audit::{late_results,leader_killed,log_,only_server,outage_with,skip_during,undelivered} \
     job_runs::{routine,rolling,long_run,run_longer} jobs::{retries,survives,resumes,exports} \
-    neighbours:: on_call::alerts policies:: ports:: production::survives sizing:: restart:: stops:: \
+    neighbours:: on_call::alerts policies:: ports:: production::{applied,survives} sizing:: restart:: restore:: stops:: \
     upgrade::{two_releases,from,mixed}; do
     skipped+=(--skip "$name")
   done

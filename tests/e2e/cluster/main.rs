@@ -197,6 +197,8 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         name_prefix: "upgrade::from_the_previous_release",
         reason: "DKRON_HA_PREVIOUS_IMAGE_TAR is not set",
     });
-    let single = policies.into_iter().chain(alerts).chain([certificates, previous_release]).flatten();
+    let flux = (!assets.tool("flux-apply").is_file())
+        .then_some(Skip { name_prefix: "production::applied_by_flux", reason: "flux-apply was not built" });
+    let single = policies.into_iter().chain(alerts).chain([certificates, flux, previous_release]).flatten();
     single.chain(real_dkron_only).chain(first_release).collect()
 }

@@ -27,6 +27,7 @@ mod probes;
 mod production;
 mod quick_start;
 mod restart;
+mod restore;
 mod scale;
 mod shapes;
 mod sizing;
@@ -43,7 +44,7 @@ pub type Scenario = fn(&Cluster) -> Result<()>;
 
 /// Scenarios that spend minutes waiting for dkron's own timers. Load hardly affects them, so several run at a time even
 /// with real dkron.
-pub const SLOW: [(&str, Scenario); 75] = [
+pub const SLOW: [(&str, Scenario); 78] = [
     ("sizing::small_outputs", sizing::small_outputs),
     ("sizing::medium_outputs", sizing::medium_outputs),
     ("sizing::large_outputs", sizing::large_outputs),
@@ -75,6 +76,9 @@ pub const SLOW: [(&str, Scenario); 75] = [
     ("findings::jobs::mistakes", findings::jobs::mistakes),
     ("findings::jobs::out_of_memory", findings::jobs::out_of_memory),
     ("findings::pods::new_gossip_key", findings::pods::new_gossip_key),
+    ("restore::with_the_teams_services", restore::with_the_teams_services),
+    ("restore::with_our_services", restore::with_our_services),
+    ("production::applied_by_flux", production::applied_by_flux),
     ("findings::pods::new_user", findings::pods::new_user),
     ("findings::pods::new_region", findings::pods::new_region),
     ("findings::pods::mistyped_flags", findings::pods::mistyped_flags),

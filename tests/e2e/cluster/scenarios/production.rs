@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::label::INJECT;
 use dkron_ha::common::names::port::{DKRON_HTTP, DKRON_RPC};
 use serde_json::json;
+use test_support::kubernetes::command;
 use test_support::markdown;
 use test_support::pod_client::jobs;
 use test_support::report::Row;
@@ -46,6 +47,37 @@ pub fn passes_check(cluster: &Cluster) -> Result<()> {
         Ok(executions.values().any(|run| run.success && run.node.starts_with("dkron-agent-")).then_some(()))
     })?;
     wait_for_clean_check(&servers)
+}
+
+/// Flux must find the example healthy, and then see no drift, although the webhook changes the StatefulSet.
+pub fn applied_by_flux(cluster: &Cluster) -> Result<()> {
+    let servers = Servers::in_namespace(cluster, &cluster.new_namespace_name("flux"))?;
+    let example = servers.run_shell(&format!("kubectl kustomize {EXAMPLE_DIR}"))?.stdout;
+    let secret = "kubectl create secret generic dkron-gossip -n billing --dry-run=client -o yaml \
+                  --from-literal=key=$(openssl rand -base64 32)";
+    let manifests =
+        format!("{example}---\n{}", servers.run_shell(secret)?.stdout).replace(EXAMPLE_NAMESPACE, &servers.namespace);
+    let apply = || {
+        let mut flux = servers.kubectl.with_environment(&cluster.assets.tool("flux-apply"));
+        command::run(&mut flux, &manifests, "flux-apply".into())
+    };
+    // Like Flux, try again if the objects are not healthy in time.
+    wait_until("Flux to find the objects healthy", seconds(240), || {
+        let output = apply()?;
+        if output.stderr.contains("timeout waiting") { Ok(None) } else { output.ok().map(Some) }
+    })?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    servers.wait_for_members(5, STARTUP_TIMEOUT)?;
+    let format = "-ojsonpath={range .items[*]}{.metadata.uid} {.metadata.generation} {..restartCount};{end}";
+    let describe = || servers.run_kubectl(&["get", "statefulsets,deployments,pods,services,pdb", format]);
+    let before = describe()?.stdout;
+    for _ in 0..2 {
+        let changes = apply()?.ok()?.stdout;
+        ensure!(changes.contains("StatefulSet/") && changes.lines().all(|it| it.ends_with(" unchanged")), "{changes}");
+    }
+    wait_for_clean_check(&servers)?;
+    ensure!(describe()?.stdout == before, "an object was changed or replaced, or a container has restarted");
+    Ok(())
 }
 
 /// Enforces the network policies, and then restarts the servers and the agents and drains each node under the job

@@ -52,6 +52,8 @@ struct Request {
     receiver: oneshot::Receiver<RunAnswer>,
     answer: Option<RunAnswer>,
     answered_by: Option<Timestamp>,
+    /// The [checksum of the tags](Job::tags_checksum) with which the job was started.
+    tags: u32,
 }
 
 /// The latest miss of a job whose catch-up is not finished.
@@ -81,19 +83,24 @@ impl Auditor {
 
         let at = env.now();
         for job in &batch {
-            self.change(job, at, |outcome| Some(Outcome::Claimed { at, deadline: outcome.deadline()? }));
+            self.change(&job.name, at, |outcome| Some(Outcome::Claimed { at, deadline: outcome.deadline()? }));
         }
         if let Err(error) = self.store(env).await {
             // Nothing has been started. If the claims were stored after all, the next write withdraws them.
             for job in &batch {
-                self.release(job, at);
+                self.release(&job.name, at);
             }
             return Err(error);
         }
         self.starts.has_backlog |= !batch.is_empty();
         for job in batch {
-            let request = Request { receiver: env.request_run(&job), answer: None, answered_by: None };
-            self.starts.requests.insert(job, request);
+            let request = Request {
+                receiver: env.request_run(&job.name),
+                answer: None,
+                answered_by: None,
+                tags: job.tags_checksum(),
+            };
+            self.starts.requests.insert(job.name.into(), request);
         }
         Ok(())
     }
@@ -127,7 +134,9 @@ impl Auditor {
         let has_execution = history.own.iter().any(|run| run.has_started() && run.dispatched_at() >= *at);
         let current = if has_execution { None } else { if_found(Dkron(env).job(job).await)? };
         let (name, logs) = (job, &self.logs);
-        let answered_by = self.starts.requests.get(job).and_then(|request| request.answered_by);
+        // With other tags, the run may have gone to a node whose log is not examined.
+        let has_same_tags = |request: &&Request| current.as_ref().map(Job::tags_checksum) == Some(request.tags);
+        let answered_by = self.starts.requests.get(job).filter(has_same_tags).and_then(|request| request.answered_by);
         let are_logs_complete = current
             .as_ref()
             .zip(answered_by)
@@ -180,7 +189,7 @@ impl Auditor {
         jobs: &Jobs,
         observed: &Observed<'_>,
         mut waiting: Vec<Pending>,
-    ) -> Result<Vec<String>, DkronError> {
+    ) -> Result<Vec<Job>, DkronError> {
         waiting.retain(|pending| !self.starts.postponed.contains_key(&pending.miss.job));
         if waiting.is_empty() {
             return Ok(Vec::new());
@@ -192,10 +201,11 @@ impl Auditor {
         for pending in waiting {
             let facts = Facts { observed, jobs, dispatched: &dispatched, now: env.now() };
             let mut decision = self.describe(&pending, jobs.get(&pending.miss.job), &facts).decide_without_history();
+            let mut job = None;
             if decision.is_none() && examined < BATCH_SIZE {
                 examined += 1;
                 // The list can be a minute old, and the job may have been disabled since.
-                let job = if_found(Dkron(env).job(&pending.miss.job).await)?;
+                job = if_found(Dkron(env).job(&pending.miss.job).await)?;
                 let own = read_executions(env, &pending.miss.job).await?.unwrap_or_default();
                 decision =
                     Some(self.describe(&pending, job.as_ref(), &facts).decide(&History { own, ..History::default() }));
@@ -211,7 +221,7 @@ impl Auditor {
                         old.deadline().map(|_| Outcome::Waiting { deadline })
                     });
                 }
-                Some(Decision::Start) => batch.push(pending.miss.job),
+                Some(Decision::Start) => batch.extend(job),
                 Some(Decision::Finish(outcome)) => {
                     self.change(&pending.miss.job, facts.now, |old| old.deadline().map(|_| outcome.clone()));
                     self.news.add_outcome(&pending.miss.job, pending.miss.last_due, &outcome);

@@ -8,6 +8,7 @@
 use std::net::SocketAddr;
 
 use super::cluster_view::{ClusterView, Peer, majority};
+use crate::common::moment::Moment;
 use crate::common::protocol::state::{Name, Phase, RaftServer, contains_server};
 
 /// Returns those members of a stored configuration that are among `survivors`, at the survivors' addresses. It adds no
@@ -92,7 +93,13 @@ impl ClusterView {
     /// - The new configuration loses no committed entry, and includes this server.
     /// - Every other server in it is reachable, and no server's old configuration contradicts it.
     /// - A majority of its servers has Raft state.
-    pub fn can_recover(&self) -> bool {
+    /// - If it drops members, the sidecar has confirmed their absence after `since`. They may have been scaled up again.
+    pub fn can_recover(&self, since: Moment) -> bool {
+        if self.survivors(&self.marker.members).count() < self.marker.members.len()
+            && !self.has_desired_newer_than(since)
+        {
+            return false;
+        }
         let recovered = self.recovery_configuration();
         // Raft adds or removes one server at a time. So a server's old Raft configuration is consistent with the
         // recovered one only if it lists at most one more member, not counting members that a scale-down has deleted.

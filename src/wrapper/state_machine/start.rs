@@ -214,7 +214,7 @@ impl ClusterView {
         let removed_for = wait.missing_from_peer_raft.track(was_removed, now);
         let defers_to_members = removed_for.is_some_and(|elapsed| elapsed < times::REMOVED_SERVER_START_DELAY);
         let needs_recovery = self.is_quorum_impossible();
-        if defers_to_members || (needs_recovery && !self.can_recover()) {
+        if defers_to_members || (needs_recovery && !self.can_recover(wait.since.unwrap_or(now))) {
             return StartupDecision::Wait(Reason::WaitingForMembers(self.describe_missing_members()));
         }
 

@@ -277,6 +277,7 @@ fn a_survivor_with_a_complete_log_recovers_without_the_scaled_away_members() {
     assert_eq!(harness.take_actions().last(), Some(&Action::Terminate));
     harness.local_dkron = None;
     harness.send(Input::DkronExited(0));
+    assert_eq!(harness.take_launch(), None, "the last report may predate a scale-up");
     harness.advance(250);
     assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::KeepOnly(vec![server(0)])));
     assert!(harness.logged.contains(&Reason::VotersDropped(vec!["a-1".into(), "a-2".into()])));

@@ -31,6 +31,14 @@ jobs:
     with:
       arguments: --all ${{ matrix.steps }}
 
+  # Checks that the fake dkron behaves like the official releases, and runs the wrapper's scenarios with those.
+  conformance:
+    uses: ./.github/workflows/run.yml
+    with:
+      arguments: --strict wrapper
+      dkron_version: 4.1.2
+      dkron_3_version: 3.2.7
+
   # The job workload on real wrappers, and every cluster scenario, with an official release of dkron.
   real-dkron:
     uses: ./.github/workflows/run.yml

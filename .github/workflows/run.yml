@@ -12,6 +12,10 @@ on:
         description: A release of dkron to test with, instead of the fake dkron
         type: string
         default: ''
+      dkron_3_version:
+        description: A release of dkron 3, for the tests of the step `wrapper` that need that version
+        type: string
+        default: ''
 
 permissions:
   contents: read
@@ -44,17 +48,25 @@ jobs:
           cache-directories: ~/.cache/dkron-ha
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - name: Download dkron
-        if: inputs.dkron_version != ''
+        if: inputs.dkron_version != '' || inputs.dkron_3_version != ''
         env:
           GH_TOKEN: ${{ github.token }}
           VERSION: ${{ inputs.dkron_version }}
+          VERSION_3: ${{ inputs.dkron_3_version }}
         run: |
-          mkdir "$RUNNER_TEMP/dkron" && cd "$RUNNER_TEMP/dkron"
-          archive=dkron_${VERSION}_linux_amd64.tar.gz
-          gh release download "v$VERSION" --repo dkron-io/dkron --pattern "$archive" --pattern '*checksums.txt'
-          sha256sum --check --ignore-missing ./*checksums.txt
-          tar -xzf "$archive" dkron
-          echo "DKRON_BIN=$PWD/dkron" >>"$GITHUB_ENV"
+          # download VARIABLE VERSION [PLUGIN...]
+          download() {
+            local archive=dkron_$2_linux_amd64.tar.gz
+            mkdir "$RUNNER_TEMP/$1"
+            cd "$RUNNER_TEMP/$1"
+            gh release download "v$2" --repo dkron-io/dkron --pattern "$archive" --pattern '*checksums.txt'
+            sha256sum --check --ignore-missing ./*checksums.txt
+            tar -xzf "$archive" dkron "${@:3}"
+            echo "$1=$PWD/dkron" >>"$GITHUB_ENV"
+          }
+          [ -z "$VERSION" ] || download DKRON_BIN "$VERSION"
+          # dkron 4 has these executors built in. dkron 3 looks for them beside its own program.
+          [ -z "$VERSION_3" ] || download DKRON_BIN_V3 "$VERSION_3" dkron-executor-{shell,http}
       # The steps `cluster` and `dockerfile` need root, and Ubuntu denies user namespaces to other users.
       - name: Run .ci/run
         # GitHub cancels a job after 360 minutes. Stopping earlier leaves time to save the logs.

@@ -24,6 +24,7 @@ jobs:
           - wrapper
           - job_runs
           - programs apiserver
+          - programs many_namespaces
           - programs image cluster
           - programs image signed
           - dockerfile

@@ -47,8 +47,13 @@ can_run_nodes() {
   [ "$(id -u)" = 0 ] && unshare --net --mount --pid --fork --mount-proc true 2>/dev/null || return 1
   has openssl || install_debian openssl
   [ -d /usr/share/zoneinfo/Asia ] || install_debian tzdata
-  { has containerd runc iptables && [ -x /usr/lib/cni/bridge ] && [ -x /bin/busybox ] && ! ldd /bin/busybox; } >/dev/null 2>&1 ||
-    install_debian containerd runc containernetworking-plugins busybox-static iptables
+  # Install only what is missing. Docker's containerd.io conflicts with containerd and runc, so apt would remove Docker.
+  local program missing=()
+  for program in containerd runc iptables; do has "$program" || missing+=("$program"); done
+  [ -x /usr/lib/cni/bridge ] || missing+=(containernetworking-plugins)
+  { [ -x /bin/busybox ] && ! ldd /bin/busybox; } >/dev/null 2>&1 || missing+=(busybox-static)
+  [ ${#missing[@]} = 0 ] || install_debian "${missing[@]}" || return 1
+  [ -d /proc/sys/net/bridge ] || install_with modprobe br_netfilter
 }
 
 # check_with_deny NAME CHECK...
@@ -80,7 +85,7 @@ can_run_cluster() {
   elif [ ! -f "$IMAGE_ARCHIVE" ]; then
     skip "$1" "the step 'image' has not built the image"
   elif ! can_run_nodes; then
-    skip "$1" "it needs root, namespaces, containerd, runc, the CNI plugins and a static busybox"
+    skip "$1" "it needs root, namespaces, the kernel module br_netfilter, containerd, runc, the CNI plugins and a static busybox"
   else
     return 0
   fi

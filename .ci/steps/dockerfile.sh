@@ -3,8 +3,10 @@
 step_dockerfile() {
   local out=$PWD/target/dockerfile
   [ "$(id -u)" = 0 ] || { skip dockerfile "it needs root"; return; }
-  has buildah debootstrap jq runc || install_debian buildah debootstrap debian-archive-keyring jq runc ||
-    { skip dockerfile "buildah, debootstrap, jq or runc is not installed"; return; }
+  # Docker's containerd.io has its own runc, and conflicts with the package of that name.
+  has runc || install_debian runc || { skip dockerfile "runc is not installed"; return; }
+  has buildah debootstrap jq || install_debian buildah debootstrap debian-archive-keyring jq ||
+    { skip dockerfile "buildah, debootstrap or jq is not installed"; return; }
   check dockerfile tests/image/dockerfile
   if [ ! -f "$out/dkron-ha.oci.tar" ]; then
     skip dockerfile_quick_start "the image was not built"

@@ -72,6 +72,11 @@ impl Assets {
         for file in [&self.dkron_ha, &self.image, &self.dkron, Path::new(BUSYBOX), &bridge_plugin] {
             ensure!(file.is_file(), "{} is missing", file.display());
         }
+        // Without this module, a Service's replies between two pods of one node would bypass kube-proxy's rules.
+        ensure!(
+            Path::new("/proc/sys/net/bridge").is_dir(),
+            "the kernel module br_netfilter is not loaded; run `modprobe br_netfilter`"
+        );
         Ok(())
     }
 

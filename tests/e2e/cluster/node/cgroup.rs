@@ -75,6 +75,9 @@ impl Cgroup {
     fn create(name: String) -> Result<Self> {
         let directories: Vec<_> = hierarchies()?.iter().map(|hierarchy| hierarchy.join(&name)).collect();
         for directory in &directories {
+            if is_v2() {
+                enable_controllers(directory.parent().context("the cgroup has no parent")?)?;
+            }
             fs::create_dir(directory).with_context(|| format!("creating {}", directory.display()))?;
         }
         Ok(Self { name, directories })
@@ -100,11 +103,26 @@ impl Drop for Cgroup {
     }
 }
 
+fn is_v2() -> bool {
+    Path::new(CGROUP_ROOT).join("cgroup.controllers").is_file()
+}
+
+/// Enables all controllers of `parent` for its children. In cgroup v2 they are not inherited, and the kubelet refuses
+/// to start if its root cgroup lacks one that it uses.
+fn enable_controllers(parent: &Path) -> Result<()> {
+    let available = fs::read_to_string(parent.join("cgroup.controllers")).context("listing the cgroup controllers")?;
+    let path = parent.join("cgroup.subtree_control");
+    available.split_whitespace().try_for_each(|controller| {
+        fs::write(&path, format!("+{controller}"))
+            .with_context(|| format!("enabling the controller {controller} in {}", path.display()))
+    })
+}
+
 /// Returns the root of each hierarchy. cgroup v2 has only one. cgroup v1 has one per controller, and also symbolic
 /// links to them, which are skipped.
 fn hierarchies() -> Result<Vec<PathBuf>> {
     let root = PathBuf::from(CGROUP_ROOT);
-    if root.join("cgroup.controllers").is_file() {
+    if is_v2() {
         return Ok(vec![root]);
     }
     let entries = fs::read_dir(&root).and_then(Iterator::collect::<io::Result<Vec<_>>>);

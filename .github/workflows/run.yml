@@ -29,6 +29,14 @@ jobs:
           # Tests build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
+      - name: Prepare the runner
+        run: |
+          # Tests run programs from the checkout as another user, and in user namespaces that do not map its owner.
+          chmod o+x "$HOME"
+          # The image's package lists can name versions that `apt-get download` no longer finds.
+          sudo apt-get update -qq
+          # The builds alone take more than 10 GB.
+          [ "$(df --output=avail -B1G . | tail -n 1)" -ge 40 ] || sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
           go-version: stable
@@ -75,7 +83,8 @@ jobs:
           ARGUMENTS: ${{ inputs.arguments }}
         run: |
           read -ra arguments <<<"$ARGUMENTS"
-          sudo --preserve-env env "HOME=$HOME" "PATH=$PATH" .ci/run --install "${arguments[@]}"
+          # The image raises the limit on open files for every user but root.
+          sudo --preserve-env prlimit --nofile=65536 env "HOME=$HOME" "PATH=$PATH" .ci/run --install "${arguments[@]}"
       - name: Let the cache action read what root has written
         if: ${{ !cancelled() }}
         run: mkdir -p ~/.cache && sudo chown -R "$USER" target ~/.cache ~/.cargo
@@ -86,4 +95,6 @@ jobs:
         if: failure()
         with:
           name: logs ${{ inputs.arguments }} ${{ inputs.dkron_version }}
-          path: target/ci/*.log
+          path: |
+            target/ci/*.log
+            target/tmp/*-logs/**/*.log

@@ -136,6 +136,8 @@ disabled_plugins = [
   sandbox_image = "{PAUSE}"
   stream_server_address = "127.0.0.1"
   restrict_oom_score_adj = true
+  # On Ubuntu with Linux 6.17, the default profile denies signals from processes that `kubectl exec` starts.
+  disable_apparmor = true
   [plugins."io.containerd.grpc.v1.cri".cni]
     bin_dir = "{CNI_PLUGIN_DIR}"
     conf_dir = "{disk}/cni"

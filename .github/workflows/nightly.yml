@@ -36,7 +36,8 @@ jobs:
   conformance:
     uses: ./.github/workflows/run.yml
     with:
-      arguments: --strict wrapper
+      # Real dkron turns the time limits on, and only --all runs the scenarios with the tightest ones alone.
+      arguments: --all --strict wrapper
       dkron_version: 4.1.2
       dkron_3_version: 3.2.7
 

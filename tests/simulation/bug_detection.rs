@@ -36,24 +36,26 @@ pub fn check_all() -> Result<(), String> {
 /// Runs fault schedules of `Profile::Extreme` with `bug` in every wrapper. If `operations` are given, they replace the
 /// randomly generated failures and changes of each schedule.
 fn measure(bug: Bug, operations: Option<&[TimedOperation]>) -> Statistics {
-    Statistics::collect(0..SCHEDULES_PER_BUG, |seed| {
-        let mut schedule = Schedule::new(seed, Profile::Extreme, bug);
-        if let Some(operations) = operations {
-            schedule.operations = operations.to_vec();
-            schedule.heal_at = operations.last().map_or(0, |last| last.at + 60_000);
-            schedule.size = 3;
-            schedule.has_neighbour = true;
-            schedule.params.ephemeral = false;
-            schedule.params.reuse_ips = true;
-            schedule.params.dns_positive_ttl = 30_000;
-        }
-        schedule
-    })
+    Statistics::collect(0..SCHEDULES_PER_BUG, |seed| schedule(seed, bug, operations))
+}
+
+pub fn schedule(seed: u64, bug: Bug, operations: Option<&[TimedOperation]>) -> Schedule {
+    let mut schedule = Schedule::new(seed, Profile::Extreme, bug);
+    if let Some(operations) = operations {
+        schedule.operations = operations.to_vec();
+        schedule.heal_at = operations.last().map_or(0, |last| last.at + 60_000);
+        schedule.size = 3;
+        schedule.has_neighbour = true;
+        schedule.params.ephemeral = false;
+        schedule.params.reuse_ips = true;
+        schedule.params.dns_positive_ttl = 30_000;
+    }
+    schedule
 }
 
 /// Returns a fixed sequence of failures that triggers `bug`, if random failures would trigger it too rarely. Returns
 /// `None` for all other bugs.
-fn targeted_operations(bug: Bug) -> Option<Vec<TimedOperation>> {
+pub fn targeted_operations(bug: Bug) -> Option<Vec<TimedOperation>> {
     let timed = |at, operation| TimedOperation { at, operation };
     let force_delete = |at, slot, lose_disk| timed(at, Operation::ForceDeletePod { slot, lose_disk });
     Some(match bug {

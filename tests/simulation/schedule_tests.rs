@@ -4,6 +4,7 @@
 use std::env;
 use std::time::Instant;
 
+use crate::bug_detection;
 use crate::bugs::Bug;
 use crate::invariants::ViolationKind;
 use crate::report;
@@ -34,6 +35,8 @@ struct Limits {
     manual_recovery_percent: u64,
 }
 
+const EXTREME_LIMITS: Limits = Limits { split_brain: 20, entries_lost: 4, manual_recovery_percent: 10 };
+
 /// Returns the value of an environment variable, or `None` if it is not set to a number.
 pub fn env_number(name: &str) -> Option<u64> {
     env::var(name).ok()?.parse().ok()
@@ -53,7 +56,7 @@ pub fn run_ordinary() -> Result<(), String> {
 /// - A dkron without a wrapper bootstraps, or joins an address that now belongs to another StatefulSet.
 /// - The vote of a server with an empty disk elects a leader with an outdated log.
 pub fn run_extreme() -> Result<(), String> {
-    run_schedules(Profile::Extreme, &Limits { split_brain: 20, entries_lost: 4, manual_recovery_percent: 10 })
+    run_schedules(Profile::Extreme, &EXTREME_LIMITS)
 }
 
 /// Runs fault schedules with the failures of `run_ordinary`, while wrappers of dkron-ha's first release and current
@@ -95,20 +98,7 @@ fn run_schedules(profile: Profile, limits: &Limits) -> Result<(), String> {
     let manual_seeds = &statistics.manual_recovery_seeds;
     println!("first seeds that need manual recovery: {:?}", &manual_seeds[..manual_seeds.len().min(20)]);
 
-    let sample_count = count.div_ceil(SAMPLE_SIZE);
-    let allowances = [
-        (ViolationKind::SplitBrain, limits.split_brain * sample_count),
-        (ViolationKind::EntriesLost, limits.entries_lost * sample_count),
-        (ViolationKind::Diverged, 0),
-        (ViolationKind::SilentFailure, 0),
-        (ViolationKind::EndlessLoop, 0),
-    ];
-    for (kind, allowed) in allowances {
-        let mut violations = statistics.violations.iter().filter(|(_, violation)| violation.kind == kind);
-        if let Some((schedule, violation)) = violations.nth(allowed as usize) {
-            return Err(report::describe_violation(schedule, violation));
-        }
-    }
+    check_violations(&statistics, limits)?;
     let manual_count = manual_seeds.len() as u64;
     let manual_limit = (limits.manual_recovery_percent * count).div_ceil(100) + 2;
     if manual_count > manual_limit {
@@ -123,6 +113,35 @@ fn run_schedules(profile: Profile, limits: &Limits) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// The allowances are rounded down, so a small run allows no violation. Its seeds are fixed, and have none.
+fn check_violations(statistics: &Statistics, limits: &Limits) -> Result<(), String> {
+    for (position, (schedule, violation)) in statistics.violations.iter().enumerate() {
+        let per_sample = match violation.kind {
+            ViolationKind::SplitBrain => limits.split_brain,
+            ViolationKind::EntriesLost => limits.entries_lost,
+            ViolationKind::Diverged | ViolationKind::SilentFailure | ViolationKind::EndlessLoop => 0,
+        };
+        let earlier = statistics.violations[..position].iter().filter(|(_, other)| other.kind == violation.kind);
+        if earlier.count() as u64 >= per_sample * statistics.schedule_count / SAMPLE_SIZE {
+            return Err(report::describe_violation(schedule, violation));
+        }
+    }
+    Ok(())
+}
+
+/// Even the smallest run, with the widest limits, must fail if a bug splits the cluster in one schedule in twenty.
+pub fn run_rare_split_brain() -> Result<(), String> {
+    let bug = Bug::AssumesMissingPeerIsEmpty;
+    let statistics = Statistics::collect(0..40, |seed| match seed % 20 {
+        1 => bug_detection::schedule(seed, bug, bug_detection::targeted_operations(bug).as_deref()),
+        _ => Schedule::new(seed, Profile::Extreme, Bug::None),
+    });
+    match check_violations(&statistics, &EXTREME_LIMITS) {
+        Err(report) if report.contains(&ViolationKind::SplitBrain.to_string()) => Ok(()),
+        other => Err(format!("the split brain was not reported: {other:?}")),
+    }
 }
 
 /// Runs one fault schedule, and prints its operations and its timeline.

@@ -1,4 +1,4 @@
-//! A mock HTTP server that records its requests. It serves one request at a time, and expects none to have a body.
+//! A mock HTTP server that records its requests. It serves one request at a time.
 
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -7,7 +7,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::ports;
 use crate::wait::DEFAULT_TIMEOUT;
@@ -16,6 +16,7 @@ use crate::wait::DEFAULT_TIMEOUT;
 pub struct Request {
     /// The request line and the headers, exactly as they were sent.
     pub head: String,
+    pub body: Vec<u8>,
     pub received_at: Instant,
 }
 
@@ -25,6 +26,11 @@ impl Request {
         self.head.split_once(" HTTP/").map_or("", |(line, _)| line)
     }
 
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let mut headers = self.head.lines().filter_map(|line| line.split_once(": "));
+        headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    }
+
     /// The path, with its query.
     pub fn path(&self) -> &str {
         self.head.split(' ').nth(1).unwrap_or_default()
@@ -32,9 +38,15 @@ impl Request {
 }
 
 /// What the server does with a request.
+#[derive(Clone)]
 pub enum Behaviour {
     Respond {
         status: u16,
+        body: String,
+    },
+    /// Serves other requests for this long, and only then records this one and responds with status 200.
+    RespondAfter {
+        delay: Duration,
         body: String,
     },
     /// Closes the connection without a response.
@@ -85,7 +97,7 @@ impl MockServer<PathBuf> {
 }
 
 impl<Address> MockServer<Address> {
-    fn spawn<Stream: Read + Write>(
+    fn spawn<Stream: Read + Write + Send + 'static>(
         address: Address,
         listener: OwnedFd,
         handler: impl Handler,
@@ -133,7 +145,7 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn serve<Stream: Read + Write>(accept: impl Fn() -> io::Result<Stream>, state: &Mutex<State>) {
+fn serve<Stream: Read + Write + Send + 'static>(accept: impl Fn() -> io::Result<Stream>, state: &Arc<Mutex<State>>) {
     let mut hanging_streams = Vec::new();
     loop {
         let mut stream = match accept() {
@@ -145,17 +157,29 @@ fn serve<Stream: Read + Write>(accept: impl Fn() -> io::Result<Stream>, state: &
         lock(state).connection_count += 1;
         let Some(request) = read_request(&mut stream) else { continue };
         let behaviour = (lock(state).handler)(&request);
-        lock(state).requests.push(request);
+        if !matches!(behaviour, Behaviour::RespondAfter { .. }) {
+            lock(state).requests.push(request.clone());
+        }
         match behaviour {
-            Behaviour::Respond { status, body } => {
-                let head = format!("HTTP/1.1 {status} Mock\r\nContent-Length: {}\r\nConnection: close", body.len());
-                // The client may have given up.
-                let _ = stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes());
+            Behaviour::Respond { status, body } => write_response(stream, status, &body),
+            Behaviour::RespondAfter { delay, body } => {
+                let state = Arc::clone(state);
+                thread::spawn(move || {
+                    thread::sleep(delay);
+                    lock(&state).requests.push(request);
+                    write_response(stream, 200, &body);
+                });
             }
             Behaviour::Close => {}
             Behaviour::Hang => hanging_streams.push(stream),
         }
     }
+}
+
+fn write_response(mut stream: impl Write, status: u16, body: &str) {
+    let head = format!("HTTP/1.1 {status} Mock\r\nContent-Length: {}\r\nConnection: close", body.len());
+    // The client may have given up.
+    let _ = stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes());
 }
 
 /// Returns `None` if the connection ends or times out first.
@@ -165,5 +189,7 @@ fn read_request(stream: impl Read) -> Option<Request> {
     while !head.ends_with("\r\n\r\n") {
         reader.read_line(&mut head).ok().filter(|length| *length > 0)?;
     }
-    Some(Request { head, received_at: Instant::now() })
+    let mut request = Request { head, body: Vec::new(), received_at: Instant::now() };
+    request.body.resize(request.header("content-length").map_or(Ok(0), str::parse).ok()?, 0);
+    reader.read_exact(&mut request.body).ok().map(|()| request)
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use test_support::wait::asynchronous::wait_until;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
-use crate::mock_server::{Behaviour, FOLLOWER, LEADER, MockServer};
+use crate::neighbour::{Neighbour, follower, leader, refuse};
 use crate::sidecar::{TestSidecar, patient_timing};
 
 #[tokio::test]
@@ -20,18 +20,18 @@ async fn only_the_leader_announces_itself() {
         }
     });
     let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "127.0.0.9", false), agent]).await;
-    let dkron = MockServer::start(FOLLOWER).await;
+    let dkron = Neighbour::start(follower());
     // All wrappers use the same port, so this mock is both the sidecar's own wrapper and the agent's.
-    let wrapper = MockServer::start(Behaviour::Respond(404, "")).await;
+    let wrapper = Neighbour::start(refuse(404));
     let sidecar = TestSidecar::start(dkron.address, wrapper.address, kubernetes.address, patient_timing()).await;
-    let find_announcement = || wrapper.requests().into_iter().find(|request| request.method == "POST");
+    let find_announcement = || wrapper.requests().into_iter().find(|request| request.line().starts_with("POST "));
 
     dkron.wait_for_requests(10).await;
     assert!(find_announcement().is_none());
-    dkron.set_behaviour(LEADER);
+    dkron.set_behaviour(leader());
     wait_until("an announcement", || find_announcement().is_some()).await;
 
-    let uri = find_announcement().expect("an announcement").uri;
+    let uri = find_announcement().expect("an announcement").path().to_owned();
     let announcement = Announcement::from_query(uri.strip_prefix("/v1/announce?").expect(&uri)).expect(&uri);
     assert_eq!((&*announcement.cluster.namespace, &*announcement.cluster.cluster), ("jobs", "dkron"));
     assert_eq!(announcement.ip.to_string(), "127.0.0.9");

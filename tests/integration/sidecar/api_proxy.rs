@@ -15,6 +15,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tempfile::TempDir;
 use test_support::http::Response;
+use test_support::mock_server::respond;
 use test_support::wait::asynchronous::wait_until;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
@@ -22,7 +23,7 @@ use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
-use crate::mock_server::{ACCEPT_PATCH, LEADER, MockServer};
+use crate::neighbour::{Neighbour, POD, leader};
 use crate::net::{ask_proxy, free_port, listen_on_loopback, send_to_proxy};
 use crate::sidecar::{TestSidecar, patient_timing, test_config};
 
@@ -208,8 +209,8 @@ async fn proxy_rejects_other_requests_and_an_untrusted_dkron() {
 
 #[tokio::test]
 async fn creates_no_proxy_socket_if_dkron_uses_plain_http() {
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(respond(200, POD));
     let directory = tempfile::tempdir().expect("a temporary directory");
     let port = dkron.address.port();
     let sidecar = TestSidecar::with_config(test_config(port, port, api_server.address, directory.path()).await);
@@ -221,8 +222,8 @@ async fn creates_no_proxy_socket_if_dkron_uses_plain_http() {
 
 #[tokio::test]
 async fn reaches_a_dkron_that_listens_only_on_the_pod_ip() {
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(respond(200, POD));
     // Use 127.0.0.2 as the pod's IP, which works because all of 127.0.0.0/8 is local on Linux. Open a port on that
     // address only, not on 127.0.0.1, and forward it to the mock dkron.
     let pod_ip = Ipv4Addr::new(127, 0, 0, 2);

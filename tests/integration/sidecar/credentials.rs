@@ -3,28 +3,29 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use test_support::mock_server::respond;
 use test_support::wait::asynchronous::wait_until;
 use tokio::time::sleep;
 
 use crate::fake_kubernetes::server_pod;
-use crate::mock_server::{Behaviour, LEADER, MockServer};
+use crate::neighbour::{Neighbour, leader};
 use crate::net::free_port;
 use crate::pro_server::{LOGIN, LOGIN_HEADER, PASSWORD, ProSidecar, start_pro};
 
 const WRONG_LOGIN: [(&str, &str); 1] = [(LOGIN_HEADER, "ops%3Awrong")];
 
-async fn start(sidecar_password: Option<&str>) -> (MockServer, ProSidecar) {
+async fn start(sidecar_password: Option<&str>) -> (Neighbour, ProSidecar) {
     let port = free_port();
-    let dkron = start_pro(Ipv4Addr::LOCALHOST, port, PASSWORD, LEADER).await;
+    let dkron = start_pro(Ipv4Addr::LOCALHOST, port, PASSWORD, leader()).await;
     (dkron, ProSidecar::start(port, sidecar_password, vec![server_pod("dkron-0", "127.0.0.1", false)]).await)
 }
 
-async fn assert_wrong_login_changes_nothing(dkron: &MockServer, sidecar: &ProSidecar) {
+async fn assert_wrong_login_changes_nothing(dkron: &Neighbour, sidecar: &ProSidecar) {
     assert_eq!(sidecar.ask("GET /v1/members", &WRONG_LOGIN).await.status, 200);
     // An ACL can forbid one request to valid credentials. The sidecar then tries the login, and dkron answers 401.
-    dkron.set_behaviour(Behaviour::Respond(403, "forbidden"));
+    dkron.set_behaviour(respond(403, "forbidden"));
     assert_eq!(sidecar.ask("GET /v1/busy", &WRONG_LOGIN).await.status, 401);
-    dkron.set_behaviour(LEADER);
+    dkron.set_behaviour(leader());
     assert_eq!(sidecar.ask("GET /v1/members", &[]).await.status, 200, "the sidecar has lost its credentials");
     wait_until("the leader label", || sidecar.kubernetes.is_labelled_leader("dkron-0")).await;
 }

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
-use crate::mock_server::{FOLLOWER, MockServer};
+use crate::neighbour::{Neighbour, follower};
 use crate::net::{free_port, get, listen_on_loopback};
 use crate::pro_server::{PASSWORD, USERNAME};
 use crate::sidecar::{TestSidecar, patient_timing, test_config};
@@ -218,7 +218,7 @@ async fn learns_the_login_from_the_environment_of_dkron() {
 /// Both containers are told a port on which another program serves plain HTTP.
 async fn assert_port_of_start_script_is_used(uses_tls: bool) {
     let mut pod = Pod { uses_tls, ..Pod::new().await };
-    let other_server = MockServer::start(FOLLOWER).await;
+    let other_server = Neighbour::start(follower());
     pod.sidecar.dkron.port = other_server.address.port();
     let command = pod.script_command(&format!("{LOGIN_FLAGS} --http-addr=:{}", pod.dkron_port));
     pod.start_as_leader(command).await.stop().await;

@@ -6,31 +6,32 @@ use std::time::Duration;
 
 use test_support::http::Response;
 use test_support::leaky_client::{assert_answered_beside_leaks, assert_slow_request_outlasts_leaks};
+use test_support::mock_server::{Behaviour, respond};
 use test_support::wait::DEFAULT_TIMEOUT;
 use tokio::net::TcpListener;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
-use crate::mock_server::{ACCEPT_PATCH, Behaviour, FOLLOWER, LEADER, MockServer};
+use crate::neighbour::{Neighbour, POD, follower, leader};
 use crate::net::get;
 use crate::sidecar::{TestSidecar, config_without_files, fast_timing, patient_timing};
 
 #[tokio::test]
 async fn is_ready_when_the_wrapper_is_ready() {
-    let wrapper = MockServer::start(Behaviour::Respond(200, "ready")).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let wrapper = Neighbour::start(respond(200, "ready"));
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, fast_timing()).await;
     let Response { head, body, .. } = get(sidecar.port, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
     assert_eq!(body, "ready\n");
-    assert!(wrapper.requests().iter().any(|request| request.uri == "/probe/ready"));
+    assert!(wrapper.requests().iter().any(|request| request.path() == "/probe/ready"));
     sidecar.stop().await;
 }
 
 #[tokio::test]
 async fn is_unready_with_a_reason_when_the_wrapper_is_not_ready() {
-    let wrapper = MockServer::start(Behaviour::Respond(503, "waiting for dkron-1")).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let wrapper = Neighbour::start(respond(503, "waiting for dkron-1"));
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, fast_timing()).await;
     let Response { head, body, .. } = get(sidecar.port, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503"), "{head}");
@@ -51,8 +52,8 @@ async fn is_unready_with_a_reason_when_the_wrapper_is_not_ready() {
 
 /// Runs a blocking `client` against the port of a ready sidecar.
 async fn with_ready_sidecar(client: fn(SocketAddr)) {
-    let wrapper = MockServer::start(Behaviour::Respond(200, "ready")).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let wrapper = Neighbour::start(respond(200, "ready"));
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, patient_timing()).await;
     assert_eq!(get(sidecar.port, "/readyz").await.status, 200);
     let address = (Ipv4Addr::LOCALHOST, sidecar.port).into();
@@ -83,22 +84,22 @@ async fn closes_a_connection_that_stays_idle() {
 #[tokio::test]
 async fn concurrent_probes_share_their_requests_to_the_wrapper() {
     const PROBES: usize = 20;
-    let wrapper = MockServer::start(Behaviour::Hang).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let wrapper = Neighbour::start(Behaviour::Hang);
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, fast_timing()).await;
     let probes: JoinSet<_> = (0..PROBES).map(|_| get(sidecar.port, "/readyz")).collect();
     for response in probes.join_all().await {
         assert!(response.body.contains("timed out after"), "{response:?}");
     }
-    let forwarded = wrapper.requests().iter().filter(|request| request.uri == "/probe/ready").count();
+    let forwarded = wrapper.requests().iter().filter(|request| request.path() == "/probe/ready").count();
     assert!(forwarded < PROBES, "the wrapper received {forwarded} requests");
     sidecar.stop().await;
 }
 
 #[tokio::test]
 async fn metrics_count_polls_and_patches() {
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     api_server.wait_for_requests(1).await;
     dkron.wait_for_requests(3).await;
@@ -113,8 +114,8 @@ async fn metrics_count_polls_and_patches() {
 
 #[tokio::test]
 async fn other_paths_are_not_found() {
-    let dkron = MockServer::start(FOLLOWER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(follower());
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     assert!(get(sidecar.port, "/").await.head.starts_with("HTTP/1.1 404"));
     sidecar.stop().await;
@@ -123,8 +124,8 @@ async fn other_paths_are_not_found() {
 #[tokio::test]
 async fn sets_the_label_while_its_port_is_in_use_and_binds_the_port_later() {
     let port_blocker = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).await.expect("bind a port");
-    let dkron = MockServer::start(FOLLOWER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(follower());
+    let api_server = Neighbour::start(respond(200, POD));
     let mut config = config_without_files(dkron.address, dkron.address, api_server.address).await;
     config.port = port_blocker.local_addr().expect("a local address").port();
     let sidecar = TestSidecar::with_config(config);

@@ -4,16 +4,17 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use test_support::mock_server::{Behaviour, respond};
 use tokio::net::TcpSocket;
 use tokio::time::sleep;
 
-use crate::mock_server::{ACCEPT_PATCH, Behaviour, FOLLOWER, LEADER, MockServer};
+use crate::neighbour::{Neighbour, POD, follower, leader, refuse};
 use crate::sidecar::{TestSidecar, fast_timing, patient_timing};
 
 #[tokio::test]
 async fn labels_a_follower_only_once() {
-    let dkron = MockServer::start(FOLLOWER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(follower());
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     dkron.wait_for_requests(10).await;
     assert_eq!(api_server.patched_labels(), ["false"]);
@@ -22,48 +23,48 @@ async fn labels_a_follower_only_once() {
 
 #[tokio::test]
 async fn sends_a_merge_patch_of_one_label_to_its_own_pod() {
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     api_server.wait_for_requests(1).await;
     let request = &api_server.requests()[0];
-    assert_eq!(request.method, "PATCH");
-    assert_eq!(request.content_type, "application/merge-patch+json");
-    let (path, query) = request.uri.split_once('?').expect("a query string");
+    assert!(request.line().starts_with("PATCH "), "{request:?}");
+    assert_eq!(request.header("content-type"), Some("application/merge-patch+json"));
+    let (path, query) = request.path().split_once('?').expect("a query string");
     assert_eq!(path, "/api/v1/namespaces/jobs/pods/dkron-0/status");
     assert!(query.contains("fieldManager=dkron-ha-label-updater"), "{query}");
     let body: Value = serde_json::from_slice(&request.body).expect("a JSON patch body");
     assert_eq!(body, json!({ "metadata": { "labels": { "dkron-ha.io/leader": "true" } } }));
-    assert_eq!(dkron.requests()[0].uri, "/v1/isleader");
+    assert_eq!(dkron.requests()[0].path(), "/v1/isleader");
     sidecar.stop().await;
 }
 
 #[tokio::test]
 async fn patches_the_pod_itself_if_its_role_does_not_allow_the_status() {
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(Behaviour::Respond(403, "")).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(refuse(403));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, patient_timing()).await;
     api_server.wait_for_requests(2).await;
     let requests = api_server.requests();
-    let paths: Vec<_> = requests[..2].iter().filter_map(|request| request.uri.split('?').next()).collect();
+    let paths: Vec<_> = requests[..2].iter().filter_map(|request| request.path().split('?').next()).collect();
     assert_eq!(paths, ["/api/v1/namespaces/jobs/pods/dkron-0/status", "/api/v1/namespaces/jobs/pods/dkron-0"]);
     assert_eq!(requests[0].body, requests[1].body);
-    api_server.set_behaviour(ACCEPT_PATCH);
+    api_server.set_behaviour(respond(200, POD));
     sidecar.stop().await;
 }
 
 #[tokio::test]
 async fn labels_a_new_leader_within_two_polls() {
-    let dkron = MockServer::start(FOLLOWER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(follower());
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     api_server.wait_for_requests(1).await;
-    let polls_before = dkron.request_count();
-    dkron.set_behaviour(LEADER);
+    let polls_before = dkron.requests().len();
+    dkron.set_behaviour(leader());
     api_server.wait_for_requests(2).await;
     assert_eq!(api_server.patched_labels(), ["false", "true"]);
-    let labelled_at = api_server.requests()[1].handled_at;
-    let polls = dkron.requests().iter().skip(polls_before).filter(|poll| poll.handled_at < labelled_at).count();
+    let labelled_at = api_server.requests()[1].received_at;
+    let polls = dkron.requests().iter().skip(polls_before).filter(|poll| poll.received_at < labelled_at).count();
     // The sidecar must set the leader label within two polls of `/v1/isleader`. Two are allowed because the first may
     // already have been in flight when dkron became the leader.
     assert!(polls <= 2, "the label was set after {polls} polls");
@@ -72,16 +73,11 @@ async fn labels_a_new_leader_within_two_polls() {
 
 #[tokio::test]
 async fn resets_the_label_on_any_response_but_ok() {
-    let behaviours = [
-        FOLLOWER,
-        Behaviour::Respond(500, "null"),
-        Behaviour::Respond(204, ""),
-        Behaviour::Respond(401, "unauthorized"),
-        Behaviour::Hang,
-    ];
+    let behaviours =
+        [follower(), respond(500, "null"), respond(204, ""), respond(401, "unauthorized"), Behaviour::Hang];
     for behaviour in behaviours {
-        let dkron = MockServer::start(LEADER).await;
-        let api_server = MockServer::start(ACCEPT_PATCH).await;
+        let dkron = Neighbour::start(leader());
+        let api_server = Neighbour::start(respond(200, POD));
         let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
         api_server.wait_for_requests(1).await;
         dkron.set_behaviour(behaviour);
@@ -93,7 +89,7 @@ async fn resets_the_label_on_any_response_but_ok() {
 
 #[tokio::test]
 async fn treats_a_dkron_that_is_not_listening_as_a_follower() {
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let api_server = Neighbour::start(respond(200, POD));
     // Get an address that refuses connections: bind a port so that no other process can take it, but do not listen on
     // it.
     let socket = TcpSocket::new_v4().expect("create a socket");
@@ -107,26 +103,26 @@ async fn treats_a_dkron_that_is_not_listening_as_a_follower() {
 
 #[tokio::test]
 async fn retries_a_failed_patch_after_a_delay() {
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(Behaviour::Respond(503, "")).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(refuse(503));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     api_server.wait_for_requests(4).await;
-    api_server.set_behaviour(ACCEPT_PATCH);
+    api_server.set_behaviour(respond(200, POD));
     api_server.wait_for_requests(5).await;
-    let attempts: Vec<_> = api_server.requests().iter().map(|patch| patch.handled_at).collect();
+    let attempts: Vec<_> = api_server.requests().iter().map(|patch| patch.received_at).collect();
     assert!(attempts.windows(2).all(|pair| pair[1] - pair[0] >= fast_timing().retry_delay), "{attempts:?}");
-    dkron.wait_for_requests(dkron.request_count() + 5).await;
+    dkron.wait_for_requests(dkron.requests().len() + 5).await;
     assert_eq!(api_server.patched_labels(), ["true"; 5], "no patch may follow the one that was accepted");
     sidecar.stop().await;
 }
 
 #[tokio::test]
 async fn retries_a_patch_that_times_out() {
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(Behaviour::Hang).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(Behaviour::Hang);
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     api_server.wait_for_requests(2).await;
-    api_server.set_behaviour(ACCEPT_PATCH);
+    api_server.set_behaviour(respond(200, POD));
     api_server.wait_for_requests(3).await;
     assert_eq!(api_server.patched_labels(), ["true"; 3]);
     sidecar.stop().await;
@@ -134,10 +130,10 @@ async fn retries_a_patch_that_times_out() {
 
 #[tokio::test]
 async fn polls_dkron_once_per_interval() {
-    let dkron = MockServer::start(FOLLOWER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(follower());
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     sleep(Duration::from_millis(500)).await;
-    assert!(dkron.request_count() <= 12, "{} polls in ten intervals", dkron.request_count());
+    assert!(dkron.requests().len() <= 12, "{} polls in ten intervals", dkron.requests().len());
     sidecar.stop().await;
 }

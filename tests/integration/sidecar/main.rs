@@ -4,7 +4,7 @@
 // Helpers.
 mod fake_dkron;
 mod fake_kubernetes;
-mod mock_server;
+mod neighbour;
 mod net;
 mod pro_server;
 mod sidecar;

@@ -4,10 +4,11 @@
 use std::net::Ipv4Addr;
 
 use test_support::http::Response;
+use test_support::mock_server::respond;
 use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until};
 
 use crate::fake_kubernetes::server_pod;
-use crate::mock_server::{Behaviour, LEADER, MockServer};
+use crate::neighbour::{Neighbour, leader};
 use crate::net::free_port;
 use crate::pro_server::{LOGIN, LOGIN_HEADER, PASSWORD, ProSidecar, start_pro};
 
@@ -22,8 +23,8 @@ const PEER_BODY: &str = "\"dkron-1\"";
 
 struct Fixture {
     sidecar: ProSidecar,
-    own_dkron: MockServer,
-    peer_dkron: MockServer,
+    own_dkron: Neighbour,
+    peer_dkron: Neighbour,
     dkron_port: u16,
 }
 
@@ -31,8 +32,8 @@ impl Fixture {
     /// Returns once the sidecar knows the pods. Until then, it refuses every request for a peer.
     async fn start(sidecar_password: Option<&str>, peer_password: &str) -> Self {
         let dkron_port = free_port();
-        let own_dkron = start_pro(Ipv4Addr::LOCALHOST, dkron_port, PASSWORD, LEADER).await;
-        let peer_dkron = start_pro(PEER_IP, dkron_port, peer_password, Behaviour::Respond(200, PEER_BODY)).await;
+        let own_dkron = start_pro(Ipv4Addr::LOCALHOST, dkron_port, PASSWORD, leader()).await;
+        let peer_dkron = start_pro(PEER_IP, dkron_port, peer_password, respond(200, PEER_BODY)).await;
         let mut foreign_pod = server_pod("other-2", &FOREIGN_POD_IP.to_string(), false);
         foreign_pod["metadata"]["ownerReferences"][0]["name"] = "other".into();
         foreign_pod["metadata"]["ownerReferences"][0]["uid"] = "set-2".into();
@@ -85,9 +86,9 @@ async fn keeps_its_password_if_a_peer_accepts_another() {
 async fn refuses_addresses_outside_the_stateful_set() {
     let fixture = Fixture::start(Some(PASSWORD), PASSWORD).await;
     for ip in [FOREIGN_POD_IP, UNLISTED_IP] {
-        let dkron = start_pro(ip, fixture.dkron_port, PASSWORD, LEADER).await;
+        let dkron = start_pro(ip, fixture.dkron_port, PASSWORD, leader()).await;
         assert_eq!(fixture.ask(ip, "GET /v1/leader", Some(LOGIN)).await.status, 403, "{ip}");
-        assert_eq!(dkron.request_count(), 0, "{ip}");
+        assert_eq!(dkron.requests().len(), 0, "{ip}");
     }
     let response = fixture.sidecar.ask("GET /v1/leader", &[(PEER_HEADER, "not an address")]).await;
     assert_eq!(response.status, 403);
@@ -99,7 +100,7 @@ async fn refuses_to_make_a_peer_leave() {
     let fixture = Fixture::start(Some(PASSWORD), PASSWORD).await;
     assert_eq!(fixture.ask(PEER_IP, "POST /v1/leave", Some(LOGIN)).await.status, 403);
     for dkron in [&fixture.own_dkron, &fixture.peer_dkron] {
-        assert!(dkron.requests().iter().all(|request| request.uri != "/v1/leave"));
+        assert!(dkron.requests().iter().all(|request| request.path() != "/v1/leave"));
     }
     fixture.sidecar.stop().await;
 }

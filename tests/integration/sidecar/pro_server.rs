@@ -8,10 +8,11 @@ use fake_dkron::pro_proxy::ProProxy;
 use serde_json::Value;
 use tempfile::TempDir;
 use test_support::http::Response;
+use test_support::mock_server::Behaviour;
 use tokio::net::TcpListener;
 
 use crate::fake_kubernetes::FakeKubernetes;
-use crate::mock_server::{Behaviour, MockServer};
+use crate::neighbour::Neighbour;
 use crate::net::{ask_proxy, free_port};
 use crate::sidecar::{TestSidecar, patient_timing, test_config};
 
@@ -24,8 +25,8 @@ pub const LOGIN_HEADER: &str = "dkron-ha-login";
 pub const LOGIN: &str = "ops%3Aa%20secret%3A%20100%2541%20%C3%A9";
 
 /// Starts a Dkron Pro, and returns the server behind it, which only receives the authorized requests.
-pub async fn start_pro(ip: Ipv4Addr, port: u16, password: &str, behaviour: Behaviour) -> MockServer {
-    let dkron = MockServer::start(behaviour).await;
+pub async fn start_pro(ip: Ipv4Addr, port: u16, password: &str, behaviour: Behaviour) -> Neighbour {
+    let dkron = Neighbour::start(behaviour);
     let listener = TcpListener::bind((ip, port)).await.expect("bind dkron's port");
     tokio::spawn(ProProxy::new(true, USERNAME, password, dkron.address).serve(listener));
     dkron

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use test_support::mock_server::{Behaviour, respond};
 use test_support::time_limits::assert_below;
 use tokio::time::sleep;
 
-use crate::mock_server::{ACCEPT_PATCH, Behaviour, FOLLOWER, LEADER, MockServer};
+use crate::neighbour::{Neighbour, POD, follower, leader, refuse};
 use crate::sidecar::{TestSidecar, fast_timing};
 
 #[tokio::test]
 async fn resets_the_leader_label_immediately() {
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     api_server.wait_for_requests(1).await;
     let elapsed = sidecar.stop().await;
@@ -21,14 +22,14 @@ async fn resets_the_leader_label_immediately() {
 
 #[tokio::test]
 async fn retries_the_final_patch() {
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     api_server.wait_for_requests(1).await;
-    api_server.set_behaviour(Behaviour::Respond(500, ""));
+    api_server.set_behaviour(refuse(500));
     let (elapsed, ()) = tokio::join!(sidecar.stop(), async {
         api_server.wait_for_requests(2).await;
-        api_server.set_behaviour(ACCEPT_PATCH);
+        api_server.set_behaviour(respond(200, POD));
     });
     let labels = api_server.patched_labels();
     assert_eq!(labels[0], "true");
@@ -41,8 +42,8 @@ async fn gives_up_on_an_unresponsive_api_server() {
     let reset_timeout = Duration::from_millis(700);
     let mut timing = fast_timing();
     timing.label_reset_timeout = reset_timeout;
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
     api_server.wait_for_requests(1).await;
     api_server.set_behaviour(Behaviour::Hang);
@@ -55,8 +56,8 @@ async fn gives_up_on_an_unresponsive_api_server() {
 async fn final_patch_does_not_overtake_a_patch_in_flight() {
     let mut timing = fast_timing();
     timing.api_timeout = Duration::from_secs(5);
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(Behaviour::RespondAfter(Duration::from_secs(1), 200)).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(Behaviour::RespondAfter { delay: Duration::from_secs(1), body: POD.into() });
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
     // Once dkron has responded that it is the leader, the patch that sets the leader label to "true" is in flight or
     // about to be sent.
@@ -72,8 +73,8 @@ async fn does_not_wait_for_a_dkron_that_hangs() {
     let mut timing = fast_timing();
     // A sidecar that waited for dkron would not stop before the test gives up.
     timing.local_request_timeout = Duration::from_secs(3600);
-    let dkron = MockServer::start(Behaviour::Hang).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
+    let dkron = Neighbour::start(Behaviour::Hang);
+    let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
     dkron.wait_for_requests(1).await;
     let elapsed = sidecar.stop().await;
@@ -87,15 +88,15 @@ async fn does_not_wait_for_a_dkron_that_hangs() {
 async fn keeps_updating_the_label_until_the_wrapper_exits() {
     let mut timing = fast_timing();
     timing.wrapper_exit_timeout = Duration::from_secs(60);
-    let dkron = MockServer::start(LEADER).await;
-    let api_server = MockServer::start(ACCEPT_PATCH).await;
-    let wrapper = MockServer::start(Behaviour::Respond(200, "alive")).await;
+    let dkron = Neighbour::start(leader());
+    let api_server = Neighbour::start(respond(200, POD));
+    let wrapper = Neighbour::start(respond(200, "alive"));
     let sidecar = TestSidecar::start(dkron.address, wrapper.address, api_server.address, timing).await;
     api_server.wait_for_requests(1).await;
     let (elapsed, ()) = tokio::join!(sidecar.stop(), async {
         sleep(Duration::from_millis(1500)).await;
         assert_eq!(api_server.patched_labels(), ["true"], "dkron is still the leader");
-        dkron.set_behaviour(FOLLOWER);
+        dkron.set_behaviour(follower());
         api_server.wait_for_requests(2).await;
         drop(wrapper);
     });

@@ -11,18 +11,19 @@ use dkron_ha::common::protocol::desired_file;
 use dkron_ha::sidecar::Timing;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::mock_server::{Behaviour, respond};
 use test_support::time_limits::assert_below;
 use test_support::wait::asynchronous::wait_until;
 use tokio::time::{Instant, sleep};
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
-use crate::mock_server::{Behaviour, FOLLOWER, LEADER, MockServer};
+use crate::neighbour::{Neighbour, follower, leader};
 use crate::sidecar::{TestSidecar, fast_timing, test_config};
 
 /// The sidecar of `dkron-0`, with one mock server that acts as both dkron and the wrapper.
 struct Fixture {
     kubernetes: FakeKubernetes,
-    dkron: MockServer,
+    dkron: Neighbour,
     sidecar: TestSidecar,
     directory: TempDir,
 }
@@ -31,7 +32,7 @@ impl Fixture {
     #[allow(clippy::large_types_passed_by_value, reason = "the value is stored")]
     async fn start(dkron_behaviour: Behaviour, pods: Vec<Value>, timing: Timing) -> Self {
         let kubernetes = FakeKubernetes::start(pods).await;
-        let dkron = MockServer::start(dkron_behaviour).await;
+        let dkron = Neighbour::start(dkron_behaviour);
         let directory = tempfile::tempdir().expect("a temporary directory");
         let port = dkron.address.port();
         let mut config = test_config(port, port, kubernetes.address, directory.path()).await;
@@ -99,7 +100,7 @@ async fn follows_the_stateful_set_that_adopts_its_pod() {
     for pod in &mut bare_pods {
         pod["metadata"]["ownerReferences"] = json!([]);
     }
-    let fixture = Fixture::start(LEADER, bare_pods, timing_without_resync()).await;
+    let fixture = Fixture::start(leader(), bare_pods, timing_without_resync()).await;
     fixture.wait_for_own_leader_label().await;
     sleep(Duration::from_millis(300)).await;
     assert!(fixture.read_desired_file().is_none());
@@ -113,7 +114,7 @@ async fn follows_the_stateful_set_that_adopts_its_pod() {
 
 #[tokio::test]
 async fn writes_every_change_to_the_desired_file_promptly() {
-    let fixture = Fixture::start(FOLLOWER, three_servers(), timing_without_resync()).await;
+    let fixture = Fixture::start(follower(), three_servers(), timing_without_resync()).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.replicas == 3 && desired.pods.len() == 3).await;
     // Give the sidecar time to open its watches, which it only does after its first read of the StatefulSet and the
     // pods.
@@ -151,7 +152,7 @@ async fn finds_uninjected_servers_among_many_unrelated_pods() {
     unselected_pod["metadata"]["labels"] = json!({"app": "postgres"});
     pods.push(unselected_pod);
 
-    let fixture = Fixture::start(FOLLOWER, pods, fast_timing()).await;
+    let fixture = Fixture::start(follower(), pods, fast_timing()).await;
     let lists_only_servers =
         |desired: &DesiredState| desired.pods.iter().map(|pod| &*pod.name).eq(["dkron-0", "dkron-1", "dkron-2"]);
     fixture.wait_for_desired_state("exactly the three servers", lists_only_servers).await;
@@ -161,7 +162,7 @@ async fn finds_uninjected_servers_among_many_unrelated_pods() {
 #[tokio::test]
 async fn desired_file_has_the_timestamp_of_the_last_successful_read() {
     let timing = Timing { resync_interval: Duration::from_millis(200), ..fast_timing() };
-    let fixture = Fixture::start(FOLLOWER, three_servers(), timing).await;
+    let fixture = Fixture::start(follower(), three_servers(), timing).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
     let first = fixture.desired_timestamp();
     wait_until("a newer timestamp", || fixture.desired_timestamp() > first).await;
@@ -179,7 +180,7 @@ async fn desired_file_has_the_timestamp_of_the_last_successful_read() {
 
 #[tokio::test]
 async fn corrects_a_leader_label_that_was_edited() {
-    let fixture = Fixture::start(LEADER, three_servers(), fast_timing()).await;
+    let fixture = Fixture::start(leader(), three_servers(), fast_timing()).await;
     fixture.wait_for_own_leader_label().await;
     sleep(Duration::from_millis(300)).await;
     fixture.overwrite_own_leader_label();
@@ -191,11 +192,11 @@ async fn corrects_a_leader_label_that_was_edited() {
 async fn only_the_leader_resets_the_stale_label_of_another_pod() {
     let mut pods = three_servers();
     pods[1] = server_pod("dkron-1", "10.0.0.2", true);
-    let fixture = Fixture::start(FOLLOWER, pods, fast_timing()).await;
+    let fixture = Fixture::start(follower(), pods, fast_timing()).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
     sleep(Duration::from_millis(600)).await;
     assert!(fixture.kubernetes.is_labelled_leader("dkron-1"), "a follower cannot know that the label is stale");
-    fixture.dkron.set_behaviour(LEADER);
+    fixture.dkron.set_behaviour(leader());
     fixture.wait_for_sole_leader_label().await;
     fixture.sidecar.stop().await;
 }
@@ -208,7 +209,7 @@ async fn corrects_the_labels_of_bare_pods_but_writes_no_desired_file() {
         pod
     };
     let pods = vec![bare_pod("dkron-0", false), bare_pod("dkron-1", true)];
-    let fixture = Fixture::start(LEADER, pods, timing_without_resync()).await;
+    let fixture = Fixture::start(leader(), pods, timing_without_resync()).await;
     fixture.wait_for_sole_leader_label().await;
     sleep(Duration::from_millis(300)).await;
     fixture.overwrite_own_leader_label();
@@ -220,7 +221,7 @@ async fn corrects_the_labels_of_bare_pods_but_writes_no_desired_file() {
 #[tokio::test]
 async fn annotates_the_pod_once_its_own_wrapper_reports_a_formed_cluster() {
     let formed_state = r#"{"namespace": "jobs", "pod": "dkron-0", "formed": true}"#;
-    let fixture = Fixture::start(Behaviour::Respond(200, formed_state), three_servers(), fast_timing()).await;
+    let fixture = Fixture::start(respond(200, formed_state), three_servers(), fast_timing()).await;
     wait_until("the annotation", || fixture.has_formed_annotation()).await;
     fixture.sidecar.stop().await;
 
@@ -229,7 +230,7 @@ async fn annotates_the_pod_once_its_own_wrapper_reports_a_formed_cluster() {
         r#"{"namespace": "jobs", "pod": "dkron-1", "formed": true}"#,
         r#"{"namespace": "other", "pod": "dkron-0", "formed": true}"#,
     ] {
-        let fixture = Fixture::start(Behaviour::Respond(200, state), three_servers(), fast_timing()).await;
+        let fixture = Fixture::start(respond(200, state), three_servers(), fast_timing()).await;
         fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
         sleep(Duration::from_millis(300)).await;
         assert!(!fixture.has_formed_annotation(), "the pod was annotated for {state}");
@@ -243,7 +244,7 @@ async fn idle_sidecar_makes_fewer_than_ten_api_requests_per_minute() {
     // to read the StatefulSet, and one to list its pods.
     const MAX_REQUESTS_PER_RESYNC: usize = 2;
     let resync_interval = Timing::default().resync_interval;
-    let fixture = Fixture::start(FOLLOWER, three_servers(), Timing::default()).await;
+    let fixture = Fixture::start(follower(), three_servers(), Timing::default()).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
     // Let the sidecar's startup requests finish, and then count the API requests of one resync interval.
     sleep(Duration::from_secs(2)).await;

@@ -13,7 +13,6 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::address::{self, DEFAULT_SERF_PORT};
-use super::faults::Faults;
 use super::flags::ParsedArgs;
 use super::jobs::plugin::Plugins;
 use super::jobs::scheduler::Scheduler;
@@ -39,8 +38,6 @@ pub fn run(settings: Settings, args: &ParsedArgs) -> Result<u8, String> {
         println!("{}", log::format_line("info", &format!("Caught signal: {signal_name}"), &[]));
         if signal == SIGHUP {
             reload_tags(&node, args);
-        }
-        if signal == SIGHUP || node.faults.hang_on_sigterm {
             continue;
         }
         let leaving_node = Arc::clone(&node);
@@ -105,7 +102,7 @@ fn start_node(mut settings: Settings) -> Result<Arc<Node>, String> {
     };
     let node = Arc::new(Node {
         version,
-        faults: Faults::from_environment(),
+        raft_tls: std::env::var("DKRON_STANDIN_RAFT_TLS").is_ok_and(|value| value == "1"),
         log,
         serf,
         raft: OnceLock::new(),

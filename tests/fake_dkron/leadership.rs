@@ -25,10 +25,6 @@ pub fn monitor(node: &Arc<Node>, raft: &Arc<Raft>) {
         node.scheduler.stop();
         node.log.info("dkron: cluster leadership lost", &[]);
         core = raft.core();
-        if node.faults.crash_on_leadership_loss && core.role() != Role::Shutdown {
-            node.log
-                .fatal("agent: error applying SetExecutionType", &[("error", "leadership lost while committing log")]);
-        }
     }
 }
 

@@ -28,8 +28,8 @@
 //!
 //! Log lines, command output and errors imitate real dkron, including its odd wording. Do not reword them.
 //!
-//! `DKRON_STANDIN_GENERATION=3` selects dkron 3.2.7 (see [`version`]). [`faults`] lists the failures that tests can
-//! inject.
+//! `DKRON_STANDIN_GENERATION=3` selects dkron 3.2.7 (see [`version`]). `DKRON_STANDIN_RAFT_TLS=1` imitates the RPC port
+//! of Dkron Pro.
 #![allow(clippy::missing_errors_doc, clippy::missing_panics_doc, reason = "an error or a panic fails the test")]
 
 mod address;
@@ -37,7 +37,6 @@ mod agent;
 mod cli;
 mod config_file;
 mod events;
-mod faults;
 mod flags;
 mod grpc;
 mod http;

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::thread;
 
-use super::faults::Faults;
 use super::jobs::execution::Execution;
 use super::jobs::plugin::Plugins;
 use super::jobs::scheduler::Scheduler;
@@ -26,7 +24,8 @@ pub const STORE_CLOSED_ERROR: &str = "database closed";
 pub struct Node {
     pub settings: Settings,
     pub version: MajorVersion,
-    pub faults: Faults,
+    /// Whether the RPC port closes plain-text Raft and gRPC connections, like the TLS port of Dkron Pro.
+    pub raft_tls: bool,
     pub log: Logger,
     pub serf: Arc<Serf>,
     /// The node's Raft instance. It is unset on an agent, and on a server that has not started Raft yet.
@@ -107,11 +106,6 @@ impl Node {
     /// Fails on a server that has left before, because its store is already closed.
     pub fn leave(&self) -> Result<(), String> {
         self.log.info("agent: Called member stop, now stopping", &[]);
-        if self.faults.hang_on_leave {
-            loop {
-                thread::park();
-            }
-        }
         if let Some(raft) = self.raft() {
             if self.scheduler.is_started() {
                 self.scheduler.stop();

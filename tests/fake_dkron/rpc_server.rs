@@ -37,9 +37,9 @@ fn handle_connection(node: &Arc<Node>, mut stream: TcpStream) {
     let mut first_byte = [0];
     while stream.peek(&mut first_byte).is_ok_and(|count| count == 1) {
         let result = match first_byte[0] {
-            real_protocol::APPEND_ENTRIES if !node.faults.raft_tls => reject_append_entries(node, &mut stream),
-            real_protocol::TIMEOUT_NOW if !node.faults.raft_tls => handle_timeout_now(node, &mut stream),
-            grpc::FIRST_BYTE if !node.faults.raft_tls => {
+            real_protocol::APPEND_ENTRIES if !node.raft_tls => reject_append_entries(node, &mut stream),
+            real_protocol::TIMEOUT_NOW if !node.raft_tls => handle_timeout_now(node, &mut stream),
+            grpc::FIRST_BYTE if !node.raft_tls => {
                 let _ = grpc::serve(node, stream);
                 return;
             }
@@ -74,9 +74,7 @@ fn handle_timeout_now(node: &Arc<Node>, stream: &mut TcpStream) -> io::Result<()
     real_protocol::read_request(stream)?;
     let Some(raft) = node.raft() else { return Err(io::ErrorKind::NotConnected.into()) };
     stream.write_all(real_protocol::TIMEOUT_NOW_RESPONSE)?;
-    if !node.faults.ignore_timeout_now {
-        raft.handle_timeout_now();
-    }
+    raft.handle_timeout_now();
     Ok(())
 }
 

@@ -68,23 +68,6 @@ impl LeaderLabels {
         }
     }
 
-    /// The longest continuous period, up to now, in which more than one pod was labelled as the leader.
-    pub fn longest_leader_overlap(&self) -> Duration {
-        let history = self.lock_history();
-        let now = Instant::now();
-        let mut longest = Duration::ZERO;
-        let mut overlap_since = None;
-        for Observation { time, labels } in history.iter() {
-            if let Some(since) = overlap_since {
-                longest = longest.max(time.duration_since(since));
-            }
-            let leader_count = labels.values().filter(|label| **label == Some(true)).count();
-            overlap_since = if leader_count > 1 { overlap_since.or(Some(*time)) } else { None };
-        }
-        // If several pods are still labelled as the leader, that period counts too.
-        overlap_since.map_or(longest, |since| longest.max(now.duration_since(since)))
-    }
-
     fn lock_history(&self) -> MutexGuard<'_, Vec<Observation>> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }

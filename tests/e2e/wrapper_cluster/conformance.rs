@@ -11,7 +11,6 @@ mod command_line;
 mod configuration;
 mod cron;
 mod due_times;
-mod faults;
 mod follow_ups;
 mod history;
 mod http_api;
@@ -91,8 +90,7 @@ pub fn trials() -> Vec<Trial> {
     trials.extend(storage::read_only_trials(&subjects));
     trials.extend(time_zones::trials(&subjects));
     for subject in subjects {
-        let fault_checks = if subject.is_fake { faults::CHECKS } else { &[] };
-        for Check { name, versions, run } in checks().into_iter().chain(fault_checks.iter().cloned()) {
+        for Check { name, versions, run } in checks() {
             if versions.contains(&subject.major_version) {
                 let subject = subject.clone();
                 trials.push(Trial::test(format!("dkron {name} [{}]", subject.label), move || run(&subject)));

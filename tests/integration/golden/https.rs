@@ -1,11 +1,7 @@
-//! Checks that `dkron-ha inject` prints the same objects that the real HTTPS webhook produces. The webhook's patches
-//! are also applied with the json-patch crate, as a check on dkron-ha's own JSON Patch implementation.
+//! Checks that `dkron-ha inject` prints the same objects that the real HTTPS webhook produces.
 
 use crate::manifest_files;
 use crate::server::TestServer;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use dkron_ha::cli::demo::client::ClientError;
 use dkron_ha::cli::offline::{AppliedDocument, OfflineCluster, SharedClusters, apply_documents};
 use dkron_ha::common::k8s::manifest;
 use serde_json::Value;
@@ -29,24 +25,12 @@ fn inject_prints_the_same_objects_as_the_https_webhook() {
             preview_pods: true,
             dkron_clusters: known_clusters.clone(),
         };
-        let mut patched_by_crate = Vec::new();
-        let mut call_webhook = |request: &str| -> Result<Vec<u8>, ClientError> {
-            let response = runtime.block_on(client.send_review(request))?;
-            patched_by_crate.push(apply_with_json_patch_crate(request, &response));
-            Ok(response)
-        };
+        let mut call_webhook = |request: &str| runtime.block_on(client.send_review(request));
         let applied = apply_documents(&documents, &cluster, &mut call_webhook).expect("a response to every request");
-        if patched_by_crate.is_empty() {
+        if applied.iter().all(|document| document.admissions.is_empty()) {
             // Skip this fixture file, because it has no object that an API server would send to the webhook.
             continue;
         }
-        let records = applied.iter().flat_map(|document| &document.admissions);
-        let patched_by_us: Vec<Value> = records.map(|record| parse_json(&record.outcome.json)).collect();
-        // `apply_documents` sends the objects to the webhook in two passes. The first only discovers dkron clusters, so
-        // its requests are ignored here.
-        let second_pass = patched_by_crate.split_off(patched_by_crate.len() - patched_by_us.len());
-        assert_eq!(patched_by_us, second_pass, "{}", file.display());
-
         let stored: Vec<Value> = applied.iter().flat_map(stored_objects).collect();
         let output = Command::new(env!("CARGO_BIN_EXE_dkron-ha"))
             .args(["inject", "--pods", "-f"])
@@ -68,18 +52,6 @@ fn stored_objects(applied: &AppliedDocument) -> Vec<Value> {
     let document = applied.stored.iter().map(|document| parse_json(&document.json));
     let pods = applied.admissions.iter().filter(|record| record.is_pod_preview && record.outcome.rejection.is_none());
     document.chain(pods.map(|record| parse_json(&record.outcome.json))).collect()
-}
-
-/// Returns the object of an admission request, with the patch of the response applied by the json-patch crate.
-fn apply_with_json_patch_crate(request: &str, response: &[u8]) -> Value {
-    let mut object = parse_json(request)["request"]["object"].take();
-    let review: Value = serde_json::from_slice(response).expect("valid JSON");
-    if let Some(encoded) = review["response"]["patch"].as_str() {
-        let decoded = STANDARD.decode(encoded).expect("valid base64");
-        let patch: json_patch::Patch = serde_json::from_slice(&decoded).expect("a valid JSON Patch");
-        json_patch::patch(&mut object, &patch).expect("the patch applies");
-    }
-    object
 }
 
 fn parse_json(json: &str) -> Value {

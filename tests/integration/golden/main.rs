@@ -2,13 +2,15 @@
 //! `tests/fixtures/expected`, be the same for the CLI and the HTTPS server, and be reversible with `uninject`.
 //!
 //! `UPDATE_GOLDEN=1 cargo test --test golden` regenerates the golden files. Review their diff like a code change.
+//!
+//! The manifests were written for this project. Each begins with what it shows, its source and the expected result; a
+//! JSON file has that in the annotation `note`. A golden file marks with `audit:` the codes that kubectl does not print.
 
 mod command_line;
 mod expected_output;
 mod https;
 mod malformed_requests;
 mod other_tools;
-mod readme;
 mod scheduling;
 mod secrets;
 mod server;

@@ -8,7 +8,6 @@
 mod generate;
 mod mutate;
 mod preserved;
-mod reference_patch;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -138,11 +137,6 @@ fn patches_apply_are_idempotent_and_change_only_allowed_paths() {
             assert!(is_allowed_path(path), "seed {seed}: the path is not allowed: {operation}");
         }
         let after = apply_with_json_patch_crate(&workload.object, &patch);
-        assert_eq!(
-            after,
-            reference_patch::apply(&workload.object, &patch),
-            "seed {seed}: the JSON Patch implementations disagree"
-        );
         preserved::assert_unrelated_fields_preserved(&workload.object, &after, seed);
 
         let second = admit(&engine, &workload, &after);

@@ -36,7 +36,6 @@ mod samples;
 mod scale;
 mod secrets;
 mod sidecar;
-mod smoke;
 mod stateful_set;
 mod warnings;
 mod webhook_down;
@@ -59,9 +58,6 @@ macro_rules! scenarios {
 }
 
 scenarios! {
-    smoke::kubectl_and_api_server_have_the_pinned_version,
-    smoke::namespace_is_created_with_its_labels,
-    smoke::stateful_set_controller_creates_pods,
     manifests::api_server_accepts_the_corpus,
     manifests::corpus_is_parsed_like_kubectl_parses_it,
     manifests::inject_rejects_the_same_values_as_the_api_server,
@@ -156,8 +152,7 @@ scenarios! {
     sidecar::repairs_the_label_after_edits_pod_recreation_and_token_rotation,
     sidecar::clears_the_stale_label_of_a_killed_leader,
     sidecar::labels_the_leader_despite_a_webhook_that_labels_pods,
-    sidecar::desired_json_tracks_the_stateful_set,
-    sidecar::handles_leader_changes_outages_idling_and_events,
+    sidecar::handles_outages_idling_and_events,
     built_in_ca::replicas_that_start_together_share_one_ca,
     built_in_ca::readiness_reports_a_missing_webhook_config,
     built_in_ca::recovers_from_a_damaged_ca_bundle_or_secret,

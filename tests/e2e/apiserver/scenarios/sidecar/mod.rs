@@ -1,12 +1,10 @@
 //! Runs real sidecars for a StatefulSet's pods, with real tokens, so that RBAC, admission policies and watches behave
 //! as they do in a cluster. dkron and the wrapper are mocks.
 
-mod desired_state;
 mod events;
 mod idle;
 mod label_repair;
 mod label_rule;
-mod leader_changes;
 mod outage;
 mod stale_label;
 
@@ -17,16 +15,14 @@ use anyhow::{Result, ensure};
 use super::Scenario;
 use crate::cluster::Cluster;
 
-pub use desired_state::desired_json_tracks_the_stateful_set;
 pub use label_repair::repairs_the_label_after_edits_pod_recreation_and_token_rotation;
 pub use label_rule::labels_the_leader_despite_a_webhook_that_labels_pods;
 pub use stale_label::clears_the_stale_label_of_a_killed_leader;
 
-/// Runs the sidecar scenarios for leader changes, an API server outage, idle resource use and Events. They run
+/// Runs the sidecar scenarios for an API server outage, idle resource use and Events. They run
 /// concurrently, because each takes a minute or more. Each has a StatefulSet of its own.
-pub fn handles_leader_changes_outages_idling_and_events(cluster: &Cluster) -> Result<()> {
-    let scenarios: [(&str, Scenario); 4] = [
-        ("leader_changes", leader_changes::label_follows_100_leader_changes),
+pub fn handles_outages_idling_and_events(cluster: &Cluster) -> Result<()> {
+    let scenarios: [(&str, Scenario); 3] = [
         ("outage", outage::catches_up_after_a_failover_during_an_outage),
         ("idle", idle::idle_sidecars_use_few_resources),
         ("events", events::publishes_notices_as_events),

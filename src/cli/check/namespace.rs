@@ -7,6 +7,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::rbac::v1::RoleBinding;
+use kube::ResourceExt as _;
 use serde_json::Value;
 
 use super::wrapper_port::Network;
@@ -203,8 +204,8 @@ impl NamespaceSnapshot<'_> {
     /// Checks that each dkron cluster has its two Services: the headless one that gives the servers their DNS names,
     /// and the one that routes to the Raft leader. Also checks that the headless Service is configured correctly.
     fn check_services(&self, observed: &ObservedState) -> Findings {
-        let mut faults = Vec::new();
         let clusters = find_clusters(observed);
+        let mut faults = orphan_faults(&observed.pods, &clusters);
         for cluster in &clusters {
             for name in [&cluster.service_name, &leader_service::name(&cluster.name)] {
                 let existing = self.services.as_ref()?;
@@ -277,6 +278,18 @@ impl NamespaceSnapshot<'_> {
 struct Grant<'a> {
     account: &'a str,
     role: &'a str,
+}
+
+/// Returns a fault for each cluster whose servers have lost their StatefulSet, as in a restore that stopped halfway.
+fn orphan_faults(pods: &[Pod], clusters: &[Cluster]) -> Vec<Fault> {
+    let ownerless = pods.iter().filter(|pod| pod.owner_references().is_empty() && !pod.metadata.is_terminating());
+    let mut names: BTreeSet<_> = ownerless.filter_map(|pod| pod.metadata.server_of()).collect();
+    names.retain(|name| clusters.iter().all(|cluster| cluster.name != *name));
+    let fault = |name| {
+        let problem = format!("the servers of {name} have no StatefulSet, so nothing maintains their Services");
+        Fault::new(diagnostics::SERVICE_MISCONFIGURED, problem, "restore or apply the StatefulSet")
+    };
+    names.into_iter().map(fault).collect()
 }
 
 /// Returns a fault for each container that is waiting for its image, such as with `ImagePullBackOff`.

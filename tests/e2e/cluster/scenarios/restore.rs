@@ -13,6 +13,7 @@ use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::report::RowExt as _;
 use crate::servers::{Servers, job_names};
 
+use super::job_recovery::run_cli;
 use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 
 const KINDS_IN_ORDER: [&str; 4] = ["pods", "services", "poddisruptionbudgets", "statefulsets"];
@@ -77,6 +78,9 @@ fn restore(servers: &Servers<'_>, delay_after_pods: Duration) -> Result<()> {
         }
         if kind == "pods" {
             pause(delay_after_pods)?;
+        } else if kind == "poddisruptionbudgets" && !delay_after_pods.is_zero() {
+            let output = run_cli(servers, &["check"])?;
+            ensure!(output.stdout.contains("have no StatefulSet"), "check accepts half a restore: {output}");
         }
     }
     Ok(())

@@ -38,7 +38,8 @@ pub fn test_pods(snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<TestPo
     }
     if snapshot.may_be_opted_in() {
         let engine = Engine::new(Settings::default(), Box::new(NoClusters));
-        let others = snapshot.other_workloads.iter().filter(|workload| !is_finished_or_derived(workload));
+        let is_dormant = |workload: &Value| workload["spec"]["replicas"] == 0 || workload["spec"]["suspend"] == true;
+        let others = snapshot.other_workloads.iter().filter(|it| !is_finished_or_derived(it) && !is_dormant(it));
         let is_agent = |pod: &TestPod| engine.examine_agent(snapshot.name, &pod.manifest.to_string()).is_some();
         pods.extend(others.filter_map(next_pod).filter(is_agent));
     }
@@ -55,7 +56,8 @@ impl TestPod {
         let status = WorkloadStatus::deserialize(&workload["status"]).unwrap_or_default();
         let exists = match kind {
             "DaemonSet" => status.current_number_scheduled >= status.desired_number_scheduled,
-            "Job" => status.active > 0 || workload["spec"]["suspend"] == true,
+            "Job" => status.active > 0,
+            "CronJob" => true,
             _ => status.conditions.iter().all(|condition| condition.r#type != "ReplicaFailure"),
         };
         Self { title: format!("a pod of {kind} {name}"), manifest, exists }

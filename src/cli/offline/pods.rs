@@ -28,14 +28,15 @@ pub fn pods_for_workload(workload: &Value) -> Vec<Value> {
     }
 }
 
-/// Whether the object creates no more pods, or is covered by the workload that has created it.
+/// Whether the object creates no more pods, or is covered by the workload that has created it. A CronJob does not
+/// cover its unfinished Job, because only the Job shows that it lacks a pod.
 pub fn is_finished_or_derived(object: &Value) -> bool {
     let owner = &object["metadata"]["ownerReferences"][0]["kind"];
     let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
     match object["kind"].as_str() {
         Some("Pod") => !owner.is_null(),
         Some("ReplicaSet") => owner == "Deployment" || object["spec"]["replicas"] == 0,
-        Some("Job") => owner == "CronJob" || conditions.any(|it| it["type"] == "Complete" || it["type"] == "Failed"),
+        Some("Job") => conditions.any(|it| it["type"] == "Complete" || it["type"] == "Failed"),
         _ => false,
     }
 }

@@ -80,6 +80,10 @@ pub fn check_reports_those_that_are_rejected_or_cut_off(cluster: &Cluster) -> Re
     namespace.apply(&agents("fitting", &json!({"dkron-ha.io/cpu-request": "25m"}), "--tag=a=b"))?;
     wait_for_results(&namespace, &["rejected-", "DKHA-509", "ratio per Container is 4"], KINDS.len())?;
 
+    namespace.run(&["scale", "deployment/rejected-deployment", "--replicas=0"])?;
+    namespace.run(&["patch", "cronjob/rejected-cronjob", "-p", r#"{"spec": {"suspend": true}}"#])?;
+    wait_for_results(&namespace, &["rejected-", "DKHA-509"], KINDS.len() - 2)?;
+
     // A full quota is no problem for a workload that has all its pods.
     for kind in ["deployment", "replicaset", "job", "statefulset"] {
         namespace.wait_for_pods(&format!("fitting-{kind}"), 1)?;
@@ -88,6 +92,8 @@ pub fn check_reports_those_that_are_rejected_or_cut_off(cluster: &Cluster) -> Re
     wait_for_results(&namespace, &["fitting-", r#""outcome":"ok""#], KINDS.len())?;
     namespace.run(&["rollout", "restart", "deployment/fitting-deployment"])?;
     wait_for_results(&namespace, &["fitting-", "exceeded quota"], 1)?;
+    namespace.run(&["create", "job", "due", "--from=cronjob/fitting-cronjob"])?;
+    wait_for_results(&namespace, &["Job due", "exceeded quota"], 1)?;
 
     let spec =
         json!({"podSelector": {"matchLabels": {"app": "fitting-job"}}, "ingress": [{"ports": [{"port": 6868}]}]});

@@ -9,6 +9,7 @@ use super::json::Pointer;
 use super::object::Object;
 use super::pod::{is_injected_as_server, is_long_running};
 use crate::common::config::options::Role;
+use crate::common::names::object;
 
 /// How an agent finds its servers, as far as its manifest shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +49,8 @@ impl AgentJoin {
         }
         let targets: Vec<_> = container.join_targets().into_iter().flatten().collect();
         let only_lists_pods = !targets.is_empty() && targets.iter().all(|target| target.starts_with("provider=k8s"));
-        if only_lists_pods && workload.service_account.is_none() {
+        let is_ours = |account| [object::AGENT_ACCOUNT, object::SERVER_ACCOUNT].contains(&account);
+        if only_lists_pods && workload.service_account.as_deref().is_none_or(is_ours) {
             Self::WithInjectedAccount
         } else {
             Self::Own(targets)

@@ -16,10 +16,13 @@ use crate::injection::{AgentJoin, Engine, KnownCluster, NoClusters};
 /// agents that name another cluster are left out. `lost_labels` are those that the servers lose.
 pub fn warnings(objects: &[Value], cluster: Option<&KnownCluster>, lost_labels: &[&str]) -> Vec<String> {
     let engine = Engine::new(Settings::default(), Box::new(NoClusters));
-    let leader_service = cluster.map(|cluster| leader_service::name(&cluster.name));
+    let is_leader_service = |host: &str| match cluster {
+        Some(cluster) => host == leader_service::name(&cluster.name),
+        None => host.ends_with(&leader_service::name("")),
+    };
     let is_lost = |target: &String| {
         lost_labels.iter().any(|label| target.contains(label))
-            || target.split(['.', ':']).next() == leader_service.as_deref()
+            || target.split(['.', ':']).next().is_some_and(is_leader_service)
     };
     let warning = |object: &Value| {
         let named = &first_pod(object.clone())?["metadata"]["annotations"][annotation::CLUSTER];
@@ -30,10 +33,10 @@ pub fn warnings(objects: &[Value], cluster: Option<&KnownCluster>, lost_labels: 
         uninject(&mut plain);
         let problem = match engine.examine_agent("", &first_pod(plain)?.to_string())? {
             AgentJoin::Injected => "has no join setting",
-            AgentJoin::MaybeInjected => "has no join setting, unless a script or a configuration file has one",
+            AgentJoin::MaybeInjected => "has no join setting, unless a script, envFrom or a configuration file has one",
             AgentJoin::WithInjectedAccount => "finds the servers with a ServiceAccount of dkron-ha",
             AgentJoin::Own(targets) if !targets.is_empty() && targets.iter().all(is_lost) => {
-                "finds the servers by a label that only injected pods have"
+                "finds the servers by the leader Service, or by a label that only injected pods have"
             }
             AgentJoin::Own(_) => return None,
         };
@@ -79,6 +82,7 @@ mod tests {
             ("--tag=kind=join", "own", true),
             ("--retry-join=cron-leader.billing:8946", "own", true),
             (&query("app"), "", true),
+            (&query("app"), "dkron-ha-agent", true),
             (&query(label::CLUSTER), "own", true),
             (&query("app"), "own", false),
             ("--retry-join=peers", "", false),
@@ -87,6 +91,8 @@ mod tests {
             let container = json!({"name": "dkron", "image": "dkron/dkron", "args": ["agent", flag]});
             let spec = json!({"serviceAccountName": account, "containers": [container]});
             let pod = json!({"kind": "Pod", "metadata": {"name": "worker"}, "spec": spec});
+            let in_a_file = warnings(std::slice::from_ref(&pod), None, &[label::CLUSTER]);
+            assert_eq!(in_a_file.len(), usize::from(is_warned), "{flag} as {account:?}");
             let text = warnings(&[pod], Some(&cluster), &[label::CLUSTER]).concat();
             assert_eq!(text.contains("--retry-join=peers"), is_warned, "{flag} as {account:?}: {text}");
         }

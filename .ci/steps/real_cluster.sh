@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 
 first_release=43cc76b
-previous_release=2c341dd
+previous_release=46b118e5
 
 # Nothing runs beside these scenarios. They measure CPU time, use a whole processor, or drain nodes under tight limits.
 alone=(adoption::opts_in_a_stalled idle::cpu job_recovery::benchmark jobs::resumes_a_large_restore

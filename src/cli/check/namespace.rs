@@ -7,7 +7,6 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::rbac::v1::RoleBinding;
-use kube::ResourceExt as _;
 use serde_json::Value;
 
 use super::wrapper_port::Network;
@@ -282,7 +281,7 @@ struct Grant<'a> {
 
 /// Returns a fault for each cluster whose servers have lost their StatefulSet, as in a restore that stopped halfway.
 fn orphan_faults(pods: &[Pod], clusters: &[Cluster]) -> Vec<Fault> {
-    let ownerless = pods.iter().filter(|pod| pod.owner_references().is_empty() && !pod.metadata.is_terminating());
+    let ownerless = pods.iter().filter(|pod| pod.metadata.owner_references.is_none() && !pod.metadata.is_terminating());
     let mut names: BTreeSet<_> = ownerless.filter_map(|pod| pod.metadata.server_of()).collect();
     names.retain(|name| clusters.iter().all(|cluster| cluster.name != *name));
     let fault = |name| {

@@ -4,7 +4,6 @@
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use kube::ResourceExt as _;
 
 use super::Fault;
 use crate::common::diagnostics::WRAPPER_PORT_BLOCKED;
@@ -70,7 +69,8 @@ impl Network<'_> {
         };
         let faults = |pod: &Pod| {
             let route = &format!("from the servers to the agent {}", pod.metadata.name());
-            self.policy_faults(cluster, &Target { labels: pod.labels(), pods: vec![pod], route }).collect::<Vec<_>>()
+            let labels = &pod.metadata.labels.clone().unwrap_or_default();
+            self.policy_faults(cluster, &Target { labels, pods: vec![pod], route }).collect::<Vec<_>>()
         };
         self.pods.iter().filter(is_agent).map(faults).find(|faults| !faults.is_empty()).unwrap_or_default()
     }

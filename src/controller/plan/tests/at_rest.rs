@@ -91,7 +91,8 @@ fn random_object(random: &mut Rng, kind: &str, name: &str) -> Option<Value> {
         metadata["labels"] = json!({ (label::MANAGED_BY): object::CONTROLLER, (label::CLUSTER): cluster });
     }
     if random.u8(..3) == 0 {
-        metadata["annotations"] = json!({ "kubectl.kubernetes.io/last-applied-configuration": "{}" });
+        let applied = if random.bool() { json!({}) } else { json!({ "spec": { "selector": selector } }) };
+        metadata["annotations"] = json!({ "kubectl.kubernetes.io/last-applied-configuration": applied.to_string() });
     }
     random.bool().then(
         || json!({ "apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": { "selector": selector } }),

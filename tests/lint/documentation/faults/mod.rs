@@ -56,8 +56,10 @@ fn series_of(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 /// The alerts that select a series which a healthy cluster's sidecar does not have.
-fn alerts_for(cluster: &Cluster) -> Vec<String> {
-    let changed = &series_of(cluster) - &series_of(&examples::healthy());
+fn alerts_for(mut cluster: Cluster) -> Vec<String> {
+    // A sidecar may not read budgets.
+    cluster.overlapping_budgets.clear();
+    let changed = &series_of(&cluster) - &series_of(&examples::healthy());
     rules()
         .into_iter()
         .filter(|rule| changed.iter().any(|series| rule.selects(series)))
@@ -80,7 +82,7 @@ fn every_code_has_a_finding_and_one_alert_or_a_reason() {
         };
         let findings = health::findings(&cluster);
         assert!(matches!(&findings[..], [finding] if finding.code == code), "{code}: {findings:?}");
-        let alerts = alerts_for(&cluster);
+        let alerts = alerts_for(cluster);
         assert_eq!(alerts.len(), usize::from(coverage == Coverage::Complete), "{code} fires {alerts:?}");
         match coverage {
             Coverage::Complete => {}

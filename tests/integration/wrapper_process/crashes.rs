@@ -1,9 +1,45 @@
-//! A dkron server that fails during its start ends the container, as it would without the wrapper.
+//! A dkron server that crashes is restarted. One that fails during its start ends the container, as it would without
+//! the wrapper.
 
 use std::fs;
+use std::net::Ipv4Addr;
 
-use crate::fakes::write_fake_dkron;
+use rustix::process::{Signal, kill_process};
+
+use crate::fakes::{FakeServer, write_fake_dkron};
+use crate::http::wait_for_readiness;
+use crate::probes::LOCAL_LEADER;
+use crate::process_tree::descendants;
 use crate::test_pod::TestPod;
+use crate::wrapper::RunningWrapper;
+
+/// Lets the pod's dkron answer as the leader until the wrapper has seen it, and kills it.
+pub fn crash_after_serving(pod: &TestPod, wrapper: &RunningWrapper) {
+    let _api = FakeServer::dkron(Ipv4Addr::LOCALHOST, pod.dkron_port, LOCAL_LEADER);
+    pod.set_raft_voters(&[0]);
+    wait_for_readiness(pod.wrapper_port, 200, "leader: a-0");
+    pod.clear_launch_record();
+    for pid in descendants(wrapper.pid()) {
+        // This fails for a short-lived command that has just exited.
+        let _ = kill_process(pid, Signal::KILL);
+    }
+}
+
+#[test]
+fn restarts_dkron_immediately_after_a_single_crash() {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    pod.set_desired_state(1, &[0]);
+    let wrapper = pod.wrapper_command(&[0]).spawn();
+    pod.wait_for_dkron_start();
+    crash_after_serving(&pod, &wrapper);
+
+    let launch = pod.capture_launch_and_kill(wrapper);
+    let log = &launch.wrapper_log;
+    // A delay would be named before the semicolon.
+    assert!(log.contains("dkron exited unexpectedly with code 137: restarting it;"), "{log}");
+    let bootstraps = launch.args_and_env.iter().any(|arg| arg.starts_with("--bootstrap-expect"));
+    assert!(!bootstraps, "its disk now counts as having Raft state: {:?}", launch.args_and_env);
+}
 
 #[test]
 fn exits_with_dkrons_code_after_one_failed_start() {

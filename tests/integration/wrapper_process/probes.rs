@@ -15,7 +15,7 @@ use crate::test_pod::{TestPod, pod_ip};
 use crate::wrapper::RunningWrapper;
 
 /// dkron's response to `/v1/leader` when the server under test is the leader.
-const LOCAL_LEADER: LeaderResponse = LeaderResponse {
+pub const LOCAL_LEADER: LeaderResponse = LeaderResponse {
     status: 200,
     body: r#"{"Name":"a-0","Addr":"127.0.0.10","Tags":{"rpc_addr":"127.0.0.10:6868"},"Status":1}"#,
 };

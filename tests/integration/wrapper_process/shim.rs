@@ -3,10 +3,11 @@
 
 use std::fs;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal};
 use serde_json::Value;
 use test_support::wait::eventually;
 
+use crate::crashes::crash_after_serving;
 use crate::fakes::{free_port, write_fake_dkron};
 use crate::http::{get_json, get_status};
 use crate::process_tree::{descendants, is_running};
@@ -108,19 +109,15 @@ fn default_node_name_is_the_hostname() {
 #[test]
 fn restart_runs_the_script_again_but_keeps_the_first_node_name_and_data_directory() {
     let script = "echo >> runs; run=$(grep -c '' runs)
-                  exec dkron agent --server --node-name=node-$run --data-dir=data-$run --log-level=level-$run";
+                  exec dkron agent --server --node-name=a-$((run - 1)) --data-dir=data-$run --log-level=level-$run";
     let pod = TestPod::standalone(&[]).with_script(script);
     let wrapper = start_single_server(&pod);
-    pod.clear_launch_record();
-    for pid in descendants(wrapper.pid()) {
-        // This fails for a short-lived command that has just exited.
-        let _ = kill_process(pid, Signal::KILL);
-    }
+    crash_after_serving(&pod, &wrapper);
 
     let launch = pod.capture_launch_and_kill(wrapper);
     let first_data_dir = fs::canonicalize(pod.path("")).expect("resolve the pod's directory").join("data-1");
     assert_eq!(flag_value(&launch, "--log-level"), Some("level-2"));
-    assert_eq!(flag_value(&launch, "--node-name"), Some("node-1"));
+    assert_eq!(flag_value(&launch, "--node-name"), Some("a-0"));
     assert_eq!(flag_value(&launch, "--data-dir"), first_data_dir.to_str());
     assert!(launch.has_arg(BIND_FLAG), "{:?}", launch.args_and_env);
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use test_support::report::Row;
 use test_support::wait::TimedOut;
+use test_support::workload::Report;
 use test_support::workload::jobs::{self, Job, Tag};
 
 use crate::cluster::{Cluster, is_terminating};
@@ -119,9 +120,12 @@ pub fn leader_evicted(cluster: &Cluster) -> Result<()> {
 
 pub fn node_shut_down(cluster: &Cluster) -> Result<()> {
     compare(cluster, "leader's node shut down", |servers| {
-        under_workload(servers, jobs::short(&Tag::agent()), seconds(40), || {
+        let mut observed = observe(servers, jobs::short(&Tag::agent()), seconds(40), || {
             stops::shut_down(servers, &find_leader(servers)?)
-        })
+        })?;
+        // The server waits for only 5 s, so a run of this 8 s job can end while it leaves. See docs/guarantees.md.
+        observed.report.unrecorded.retain(|run| !run.starts_with("overlapping "));
+        Ok(observed.measurements())
     })
 }
 
@@ -175,14 +179,23 @@ fn watch_terminations(servers: &Servers<'_>, period: Duration) -> Result<Duratio
     Ok(longest)
 }
 
-/// Observes the jobs for `period` after the disruption begins. The period is fixed, so that the same number of runs is
-/// due in both clusters. If `disrupt` has waited for a container to stop, it returns how long that took.
 fn under_workload(
     servers: &Servers<'_>,
     jobs: Vec<Job>,
     period: Duration,
     disrupt: impl FnOnce() -> Result<Duration>,
 ) -> Result<Vec<Measurement>> {
+    Ok(observe(servers, jobs, period, disrupt)?.measurements())
+}
+
+/// Observes the jobs for `period` after the disruption begins. The period is fixed, so that the same number of runs is
+/// due in both clusters. If `disrupt` has waited for a container to stop, it returns how long that took.
+fn observe(
+    servers: &Servers<'_>,
+    jobs: Vec<Job>,
+    period: Duration,
+    disrupt: impl FnOnce() -> Result<Duration>,
+) -> Result<Observed> {
     add_agents(servers)?;
     let mut workload = servers.start_workload(jobs)?;
     let time_to_stop = thread::scope(|scope| {
@@ -197,19 +210,33 @@ fn under_workload(
     };
     let report = workload.report()?;
     println!("    {}: {report}", servers.namespace);
-    let count = |name, runs: &[String]| Measurement { name, value: runs.len() as u64, limit: Limit::Zero };
-    let limit = Limit::NoWorseThanPlain;
-    Ok(vec![
-        count("runs missed", &report.missed),
-        count("runs duplicated", &report.duplicated),
-        count("runs killed", &report.killed),
-        count("runs unrecorded", &report.unrecorded),
-        count("jobs left blocked", &report.blocked),
-        Measurement { name: "longest scheduling gap, seconds", value: report.longest_gap.as_secs(), limit },
-        Measurement { name: "restarts unfinished at the end", value: unfinished.into(), limit },
-        // dkron-ha spends this time on saving runs.
-        Measurement { name: "longest time to stop, seconds", value: time_to_stop.as_secs(), limit: Limit::Any },
-    ])
+    Ok(Observed { report, unfinished, time_to_stop })
+}
+
+struct Observed {
+    report: Report,
+    /// Whether a server was still outdated, or no voter, at the end.
+    unfinished: bool,
+    time_to_stop: Duration,
+}
+
+impl Observed {
+    fn measurements(self) -> Vec<Measurement> {
+        let Self { report, unfinished, time_to_stop } = self;
+        let count = |name, runs: &[String]| Measurement { name, value: runs.len() as u64, limit: Limit::Zero };
+        let limit = Limit::NoWorseThanPlain;
+        vec![
+            count("runs missed", &report.missed),
+            count("runs duplicated", &report.duplicated),
+            count("runs killed", &report.killed),
+            count("runs unrecorded", &report.unrecorded),
+            count("jobs left blocked", &report.blocked),
+            Measurement { name: "longest scheduling gap, seconds", value: report.longest_gap.as_secs(), limit },
+            Measurement { name: "restarts unfinished at the end", value: unfinished.into(), limit },
+            // dkron-ha spends this time on saving runs.
+            Measurement { name: "longest time to stop, seconds", value: time_to_stop.as_secs(), limit: Limit::Any },
+        ]
+    }
 }
 
 /// Freezes the leader's dkron with SIGSTOP, and measures how long it takes until that server is a Raft voter again. Job

@@ -147,9 +147,13 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// For how long the cluster was healthy between a job's due time and its report.
+    /// For how long the cluster was healthy between a job's due time and the report of its miss.
     fn report_delay(&self, job: &DailyJob) -> Option<Duration> {
-        let reported_at = self.reported.get(&job.name)?.first_seen;
+        let &Reported { ref miss, first_seen: reported_at } = self.reported.get(&job.name)?;
+        // This run was not missed. It has lost its result, for which every new leader waits again.
+        if miss.outcome.state == "unknown" && !self.starts(job).is_empty() {
+            return None;
+        }
         let overlap = |fault: &Range<Duration>| fault.end.min(reported_at).saturating_sub(fault.start.max(job.due));
         Some(reported_at.saturating_sub(job.due).saturating_sub(self.disruptions.iter().map(overlap).sum()))
     }

@@ -6,8 +6,8 @@ previous_release=46b118e5
 # Nothing runs beside these scenarios. They measure CPU time, starve other pods, or have tight time limits.
 alone=(adoption::opts_in_a_stalled idle::cpu job_recovery::benchmark jobs::resumes_a_large_restore
   comparison::history_rolled job_runs::rolling_restarts_with_a_history
-  nodes::{drain,pool_replacement} production::survives_maintenance sizing:: findings::jobs::out_of_memory
-  shapes:: pro:: plain::forms_a_cluster scale::deleted_and_applied_again restart::recovers_from_pod_deletion)
+  nodes::{drain,api_server_outage,pool_replacement} production::survives_maintenance sizing:: findings::jobs::out_of_memory
+  shapes:: pro:: plain::forms_a_cluster scale::{deleted_and,to_zero} restart::recovers_from_pod_deletion)
 
 step_real_cluster() {
   [ -n "${DKRON_BIN:-}" ] || { skip real_cluster "DKRON_BIN does not name real dkron"; return; }

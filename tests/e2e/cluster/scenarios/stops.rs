@@ -114,7 +114,7 @@ pub fn children_beyond_the_grace_period(cluster: &Cluster) -> Result<()> {
 /// Measures for how long a leader that is leaving drops the results of old runs. One run ends every 0.2 s meanwhile.
 pub fn loss_window(cluster: &Cluster) -> Result<()> {
     const RUNS_PER_SECOND: u32 = 5;
-    const SPACING: Duration = Duration::from_millis(200);
+    const SPACING: Duration = Duration::from_millis(1000 / RUNS_PER_SECOND as u64);
     /// For how many seconds runs keep ending. That can delay the leadership transfer by 20 s.
     const SPAN: u32 = 30;
     let servers = start_with_agents(cluster)?;

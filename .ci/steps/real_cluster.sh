@@ -4,8 +4,8 @@ first_release=43cc76b
 previous_release=46b118e5
 
 # Nothing runs beside these scenarios. They measure CPU time, starve other pods, or have tight time limits.
-alone=(adoption::opts_in_a_stalled idle::cpu job_recovery::benchmark jobs::resumes_a_large_restore
-  comparison::history_rolled job_runs::rolling_restarts_with_a_history
+alone=(adoption::opts_in_a_stalled idle::cpu job_recovery::benchmark jobs::resumes_
+  comparison::history_rolled job_runs::{rolling_restarts_,routine_operations}
   nodes::{drain,api_server_outage,pool_replacement} production::survives_maintenance sizing:: findings::jobs::out_of_memory
   shapes:: pro:: plain::forms_a_cluster scale::{deleted_and,to_zero} restart::recovers_from_pod_deletion)
 

@@ -53,8 +53,11 @@ pub fn default_deny(cluster: &Cluster) -> Result<()> {
     apply_generated_policies(&servers)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let startup_time = allowed_at.elapsed();
+    // This also waits for the agents. If one joins while the leader leaves, Serf may list the leader as failed, and
+    // hold its name for longer.
+    run_job(&servers, "before")?;
     let recovery_time = servers.replace(&servers.leader()?, &[], seconds(90))?;
-    run_job(&servers)?;
+    run_job(&servers, "after")?;
 
     let leader = servers.leader_address()?;
     let webhook = webhook_address(cluster)?;
@@ -160,7 +163,7 @@ fn webhook_address(cluster: &Cluster) -> Result<Ipv4Addr> {
 
 /// Runs a job once, and waits until its success is recorded. The job runs on an agent with real dkron, and otherwise on
 /// a server, because the fake dkron's agents cannot discover their servers.
-fn run_job(servers: &Servers<'_>) -> Result<()> {
+fn run_job(servers: &Servers<'_>, name: &str) -> Result<()> {
     let tags = if servers.cluster.assets.is_real_dkron {
         servers.wait_for_members(5, seconds(60))?;
         json!({"worker": "cron:1"})
@@ -168,10 +171,10 @@ fn run_job(servers: &Servers<'_>) -> Result<()> {
         json!({"server": "true:1"})
     };
     let leader = servers.leader_service()?;
-    jobs::create(leader, "behind-policies", &jobs::in_two_seconds()?, "true", &tags)?;
+    jobs::create(leader, name, &jobs::in_two_seconds()?, "true", &tags)?;
     wait_until("the job's run to be recorded", seconds(30), || {
         let mut executions = jobs::Executions::new();
-        jobs::executions(leader, "behind-policies", &mut executions)?;
+        jobs::executions(leader, name, &mut executions)?;
         Ok(jobs::succeeded_exactly_once(&executions).then_some(()))
     })
 }

@@ -100,7 +100,9 @@ pub fn check_reports_those_that_are_rejected_or_cut_off(cluster: &Cluster) -> Re
     let policy =
         json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "a"}, "spec": spec});
     namespace.apply(&policy.to_string())?;
-    wait_for_results(&namespace, &["DKHA-512", "to the agent fitting-job", r#""outcome":"ok""#], 1)
+    wait_for_results(&namespace, &["DKHA-512", "to the agent fitting-job", r#""outcome":"ok""#], 1)?;
+    // The controllers would keep retrying the rejected pods, and later scenarios count admission requests.
+    namespace.delete()
 }
 
 pub fn check_says_why_the_backup_has_no_secret(cluster: &Cluster) -> Result<()> {

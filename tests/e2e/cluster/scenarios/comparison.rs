@@ -35,7 +35,7 @@ struct Measurement {
 /// What a measurement may be with dkron-ha.
 #[derive(Clone, Copy)]
 enum Limit {
-    Zero,
+    AtMost(u64),
     NoWorseThanPlain,
     Any,
 }
@@ -92,7 +92,7 @@ fn report(cluster: &Cluster, name: &str, plain: &[Measurement], injected: &[Meas
     for (plain, injected) in plain.iter().zip(injected) {
         let line = format!("| {name} | {} | {} | {} |", plain.name, plain.value, injected.value);
         let limit = match injected.limit {
-            Limit::Zero => 0,
+            Limit::AtMost(limit) => limit,
             Limit::NoWorseThanPlain => plain.value,
             Limit::Any => u64::MAX,
         };
@@ -120,12 +120,13 @@ pub fn leader_evicted(cluster: &Cluster) -> Result<()> {
 
 pub fn node_shut_down(cluster: &Cluster) -> Result<()> {
     compare(cluster, "leader's node shut down", |servers| {
-        let mut observed = observe(servers, jobs::short(&Tag::agent()), seconds(40), || {
+        let observed = observe(servers, jobs::short(&Tag::agent()), seconds(40), || {
             stops::shut_down(servers, &find_leader(servers)?)
         })?;
         // The server waits for only 5 s, so a run of this 8 s job can end while it leaves. See docs/guarantees.md.
-        observed.report.unrecorded.retain(|run| !run.starts_with("overlapping "));
-        Ok(observed.measurements())
+        // Two of its runs are in progress at any time.
+        let excused = observed.report.unrecorded.iter().filter(|run| run.starts_with("overlapping ")).take(2).count();
+        Ok(observed.measurements(excused as u64))
     })
 }
 
@@ -185,7 +186,7 @@ fn under_workload(
     period: Duration,
     disrupt: impl FnOnce() -> Result<Duration>,
 ) -> Result<Vec<Measurement>> {
-    Ok(observe(servers, jobs, period, disrupt)?.measurements())
+    Ok(observe(servers, jobs, period, disrupt)?.measurements(0))
 }
 
 /// Observes the jobs for `period` after the disruption begins. The period is fixed, so that the same number of runs is
@@ -221,15 +222,15 @@ struct Observed {
 }
 
 impl Observed {
-    fn measurements(self) -> Vec<Measurement> {
+    fn measurements(self, max_unrecorded: u64) -> Vec<Measurement> {
         let Self { report, unfinished, time_to_stop } = self;
-        let count = |name, runs: &[String]| Measurement { name, value: runs.len() as u64, limit: Limit::Zero };
+        let count = |name, runs: &[String]| Measurement { name, value: runs.len() as u64, limit: Limit::AtMost(0) };
         let limit = Limit::NoWorseThanPlain;
         vec![
             count("runs missed", &report.missed),
             count("runs duplicated", &report.duplicated),
             count("runs killed", &report.killed),
-            count("runs unrecorded", &report.unrecorded),
+            Measurement { limit: Limit::AtMost(max_unrecorded), ..count("runs unrecorded", &report.unrecorded) },
             count("jobs left blocked", &report.blocked),
             Measurement { name: "longest scheduling gap, seconds", value: report.longest_gap.as_secs(), limit },
             Measurement { name: "restarts unfinished at the end", value: unfinished.into(), limit },

@@ -193,7 +193,7 @@ impl<'a> Trial<'a> {
             .measure("reported", format!("{reports:?}"))
             .measure("duplicated", format!("{duplicated:?}"))
             .measure("cut off by a crash between start and record", format!("{cut_off:?}"))
-            .measure_time("longest healthy time until a report", delay)
+            .measure_time("longest healthy time until a miss is reported", delay)
             .at_most(delay, REPORT_LIMIT, "reporting a miss")
     }
 }

@@ -23,10 +23,12 @@ fn agents(prefix: &str, annotations: &Value, flag: &str) -> String {
             json!({"name": "dkron", "image": "dkron/dkron", "args": ["agent", flag], "resources": resources});
         let metadata = json!({"labels": {"app": name}, "annotations": annotations});
         let template = json!({"metadata": metadata, "spec": {"restartPolicy": restart, "containers": [container]}});
+        let selector = json!({"matchLabels": {"app": name}});
         let spec = match kind {
             "CronJob" => json!({"schedule": "0 0 29 2 *", "jobTemplate": {"spec": {"template": template}}}),
             "Job" => json!({"template": template}),
-            _ => json!({"selector": {"matchLabels": {"app": name}}, "template": template}),
+            "StatefulSet" => json!({"selector": selector, "template": template, "serviceName": name}),
+            _ => json!({"selector": selector, "template": template}),
         };
         json!({"apiVersion": format!("{group}/v1"), "kind": kind, "metadata": {"name": name}, "spec": spec})
     };

@@ -5,10 +5,10 @@ use libtest_mimic::Failed;
 use serde_json::{Value, json};
 
 use super::Check;
+use super::http_api::start_single_server;
 use super::job_updates::{job, run, update};
 use super::jobs::{create_job, executions, next_run, stored_job};
 use super::node::{Node, TestEnv, poll, seconds};
-use super::scheduling::start_scheduling_server;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -50,7 +50,7 @@ fn create_due_soon(node: &Node, schedule: impl Fn(Timestamp) -> String) -> Resul
 
 fn honours_start_and_expiry(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     create_job(&node, &job("parent", &json!({})))?;
     let periods = [
         ("expired", None, Some(EPOCH)),
@@ -76,7 +76,7 @@ fn honours_start_and_expiry(subject: &Subject) -> Result<(), Failed> {
 
 fn sets_next_to_the_start(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     let next = || stored_job(&node, "job").map(|job| job["next"].clone());
     create_job(&node, &job("job", &json!({"schedule": "@at 2090-01-01T00:00:00Z", "starts_at": EPOCH})))?;
     assert_eq!(next()?, "2090-01-01T00:00:00Z");
@@ -91,7 +91,7 @@ fn sets_next_to_the_start(subject: &Subject) -> Result<(), Failed> {
 
 fn replaces_tildes(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     // The characters of this name add up to 530, which gives minute 50, hour 2, day 27 and month 3.
     let save = |schedule: &str| create_job(&node, &job("tilde", &json!({"schedule": schedule, "disabled": true})));
     for (schedule, expected) in [
@@ -110,7 +110,7 @@ fn replaces_tildes(subject: &Subject) -> Result<(), Failed> {
 
 fn restarts_a_period(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     let period = SignedDuration::from_hours(1);
     let definition = job("job", &json!({"schedule": "@every 1h"}));
     create_job(&node, &definition)?;
@@ -128,7 +128,7 @@ fn restarts_a_period(subject: &Subject) -> Result<(), Failed> {
 
 fn runs_at_most_on_time(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     let just_passed = Timestamp::from_second(Timestamp::now().as_second())?;
     create_job(&node, &job("late", &json!({"schedule": format!("@at {just_passed}")})))?;
     let (name, due) = create_due_soon(&node, |due| format!("@at {due}"))?;
@@ -141,7 +141,7 @@ fn runs_at_most_on_time(subject: &Subject) -> Result<(), Failed> {
 
 fn runs_after(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     let an_hour_ago = Timestamp::from_second(Timestamp::now().as_second() - 3600)?;
     let create = |name, grace_period: &str| {
         create_job(&node, &job(name, &json!({"schedule": format!("@after {an_hour_ago} <{grace_period}")})))

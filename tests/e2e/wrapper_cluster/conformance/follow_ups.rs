@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use test_support::pod_client::jobs::in_two_seconds;
 
 use super::Check;
+use super::http_api::start_single_server;
 use super::job_updates::job;
 use super::jobs::{create_job, executions, tagged_servers_with_leader_last};
 use super::node::{Node, TestEnv, poll, seconds, watch};
 use super::rpc::timeout_now;
-use super::scheduling::start_scheduling_server;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -136,7 +136,7 @@ fn loses_a_retry_with_its_leadership(subject: &Subject) -> Result<(), Failed> {
 
 fn retries_a_broken_stream_since_4_1(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let server = start_scheduling_server(&env)?;
+    let server = start_single_server(&env)?;
     let start_agent = || env.start(9, 9, &[&format!("--retry-join={}", server.address), "--tag=here=yes"]);
     let mut agent = start_agent();
     let has_joined = || server.member(&agent.name)["Tags"]["rpc_addr"] == agent.rpc_address();

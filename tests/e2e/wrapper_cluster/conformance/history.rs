@@ -5,10 +5,10 @@ use libtest_mimic::Failed;
 use serde_json::{Value, json};
 
 use super::Check;
+use super::http_api::start_single_server;
 use super::job_updates::{job, run, status};
 use super::jobs::{create_job, executions, stored_job};
 use super::node::{Node, TestEnv};
-use super::scheduling::start_scheduling_server;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -37,21 +37,21 @@ fn assert_erases_by_prefix(node: &Node, erase: impl FnOnce()) -> Result<(), Fail
 
 fn erases_on_deletion(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     create_job(&node, &job("report-1", &json!({})))?;
     assert_erases_by_prefix(&node, || assert_eq!(status(&node, "DELETE", "report-1"), Some(200)))
 }
 
 fn erases_after_an_ephemeral_job(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     create_job(&node, &job("report-1", &json!({"ephemeral": true})))?;
     assert_erases_by_prefix(&node, || run(&node, "report-1"))
 }
 
 fn clears_a_history(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     let fields = json!({"schedule": "@every 1h", "error_count": 2, "last_error": "2020-01-02T03:04:05Z"});
     create_job(&node, &job("report-1", &fields))?;
     run(&node, "report-1");

@@ -8,7 +8,6 @@ use super::Check;
 use super::http_api::start_single_server;
 use super::jobs::{create_job, executions, stored_job};
 use super::node::{Node, TestEnv, poll, seconds};
-use super::scheduling::start_scheduling_server;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -192,7 +191,7 @@ fn merges_results(subject: &Subject) -> Result<(), Failed> {
 
 fn toggles_a_job(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
-    let node = start_scheduling_server(&env)?;
+    let node = start_single_server(&env)?;
     assert_eq!(status(&node, "POST", "job/toggle"), Some(404));
     create_job(&node, &job("job", &json!({})))?;
     let assert_toggles_to = |disabled: bool| {

@@ -40,13 +40,6 @@ pub fn wait_for_scheduler(node: &Node) -> Result<(), Failed> {
     Ok(started.ok_or_else(|| format!("the scheduler did not start:\n{}", node.log()))?)
 }
 
-/// Starts a single server, and waits for its scheduler, which starts a little after the election.
-pub fn start_scheduling_server(env: &TestEnv) -> Result<Node, Failed> {
-    let node = env.start_server(1, 1, &[1], &["--bootstrap-expect=1"]);
-    wait_for_scheduler(&node)?;
-    Ok(node)
-}
-
 fn wait_for_only_scheduler(nodes: &[Node], leader: &Node) -> Result<(), Failed> {
     let is_expected = |node: &Node| scheduler_started(node) == Some(u8::from(node.name == leader.name));
     poll(seconds(15), || nodes.iter().all(is_expected).then_some(())).ok_or_else(|| {

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use dkron_ha::wrapper::disk::marker;
 use fastrand::Rng;
 use test_support::report::{Row, Times};
-use test_support::wait::pause;
+use test_support::wait::{pause, wait_until};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel};
 use crate::report::RowExt as _;
@@ -125,6 +126,7 @@ fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
     Cluster::with(ClusterSpec::new(dkron, 3), "all-at-once", |cluster| {
         let servers = form_cluster(cluster, 3)?;
         for run in 0..runs {
+            wait_until_members_are_recorded(cluster, &servers)?;
             let (stop_time, start) = stop_and_start_all(cluster, outage, &servers, run as u64)?;
             stop_times.push(stop_time);
             election_times.push(cluster.wait_for_leader(start, seconds(120))?);
@@ -142,6 +144,17 @@ fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
         // a shutdown.
         .at_most(stop_times.longest(), seconds(30), "the slowest stop")
         .finish()
+}
+
+/// Waits until every marker file lists all servers. If the files disagree, wrappers of dkron 3 first wait for an election
+/// to fail before they correct the addresses.
+fn wait_until_members_are_recorded(cluster: &Cluster, servers: &[Ordinal]) -> Result<()> {
+    servers.iter().try_for_each(|server| {
+        wait_until(&format!("server {server} to record all members"), seconds(120), || {
+            let marker = marker::read(&cluster.data_path(*server, "")?)?;
+            Ok(marker.is_some_and(|marker| marker.members.len() == servers.len()).then_some(()))
+        })
+    })
 }
 
 /// Stops and starts all servers. Returns the duration of the slowest stop, and the time at which the new pods were

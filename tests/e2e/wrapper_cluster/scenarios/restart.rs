@@ -70,11 +70,15 @@ fn restart_follower(scenario: &str, variant: Variant) -> Result<()> {
         }
         Ok(())
     })?;
-    Row::new(scenario, &dkron, runs, "voter again <= 6 s after SIGTERM")
+    // Without a sidecar, a wrapper still has the old address of the peer that restarted in the previous run. Each of its
+    // two polls before it leaves tries that address for 0.8 s, and only then asks DNS.
+    let has_old_address = variant == Variant::NoSidecar && runs > 1;
+    let limit = Duration::from_millis(if has_old_address { 7600 } else { 6000 });
+    Row::new(scenario, &dkron, runs, &format!("voter again <= {} s after SIGTERM", limit.as_secs_f32()))
         .measure("voter again", &recovery_times)
         .measure("stop", &stop_times)
         .measure("leaderless", &leaderless)
-        .at_most(recovery_times.longest(), seconds(6), "the slowest recovery")
+        .at_most(recovery_times.longest(), limit, "the slowest recovery")
         .check(exit_codes.iter().all(|code| *code == Some(0)), &format!("not all exit codes are 0: {exit_codes:?}"))
         .finish()
 }

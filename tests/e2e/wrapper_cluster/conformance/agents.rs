@@ -10,6 +10,7 @@ use nix::sys::signal::Signal;
 
 use super::Check;
 use super::node::{Node, TestEnv, poll, seconds};
+use super::scheduling::wait_for_scheduler;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -32,8 +33,7 @@ pub const CHECKS: &[Check] = &[
 
 fn start_leader(env: &TestEnv, host: u8, args: &[&str]) -> Result<Node, Failed> {
     let node = env.start_server(1, host, &[host], &[&["--bootstrap-expect=1"], args].concat());
-    poll(seconds(15), || node.is_leader().then_some(()))
-        .ok_or_else(|| format!("the server did not become the leader:\n{}", node.log()))?;
+    wait_for_scheduler(&node)?;
     Ok(node)
 }
 

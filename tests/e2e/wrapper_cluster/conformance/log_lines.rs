@@ -9,6 +9,7 @@ use test_support::pod_client::jobs::in_two_seconds;
 use super::Check;
 use super::jobs::{create_job, executions, tagged_servers_with_leader_last};
 use super::node::{Node, TestEnv, poll, seconds};
+use super::scheduling::wait_for_scheduler;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -39,6 +40,7 @@ fn wait_for_lines(node: &Node, job: u64, expected: &[LineKind]) -> Result<(), Fa
 fn start(env: &TestEnv, flags: &[&str]) -> Result<Node, Failed> {
     let node = env.start_server(1, 1, &[1], &[&["--bootstrap-expect=1"], flags].concat());
     wait_for_lines(&node, NO_JOB, &[LineKind::Started, LineKind::SchedulerStarting])?;
+    wait_for_scheduler(&node)?;
     poll(seconds(10), || create(&node, "idle", &json!({"schedule": "@manually"})).ok()).ok_or("no job is accepted")?;
     Ok(node)
 }
@@ -113,6 +115,7 @@ fn applies_the_last_level(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     drop(start(&env, &["--log-level=warn", RECORDED_LEVEL_FLAG])?);
     let quiet = env.start_server(2, 2, &[2], &["--bootstrap-expect=1", "--log-level=WARN"]);
+    wait_for_scheduler(&quiet)?;
     poll(seconds(10), || create(&quiet, "nowhere", &json!({"tags": {"gpu": "yes"}})).ok())
         .ok_or("no job is accepted")?;
     wait_for_lines(&quiet, job_key("nowhere"), &[LineKind::NoNode])?;

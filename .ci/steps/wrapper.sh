@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 
-# The time limits of these scenarios are a few seconds, which leaves no room for other scenarios on the machine.
+# These scenarios have tight time limits, which leave no room for other scenarios on the machine.
 # `many_full_restarts` fills the machine by itself.
 timed_wrapper_scenarios=(first_start_ follower_restart_ kill_same_address all_at_once_ roll_idle scale_3_to_5_to_3
   many_full_restarts)

@@ -6,6 +6,7 @@ use anyhow::Result;
 use dkron_ha::wrapper::disk::marker;
 use fastrand::Rng;
 use test_support::report::{Row, Times};
+use test_support::time_limits;
 use test_support::wait::{pause, wait_until};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel};
@@ -126,7 +127,9 @@ fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
     Cluster::with(ClusterSpec::new(dkron, 3), "all-at-once", |cluster| {
         let servers = form_cluster(cluster, 3)?;
         for run in 0..runs {
-            wait_until_members_are_recorded(cluster, &servers)?;
+            if !dkron.is_v4_or_later() {
+                wait_until_members_are_recorded(cluster, &servers)?;
+            }
             let (stop_time, start) = stop_and_start_all(cluster, outage, &servers, run as u64)?;
             stop_times.push(stop_time);
             election_times.push(cluster.wait_for_leader(start, seconds(120))?);
@@ -150,7 +153,7 @@ fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
 /// to fail before they correct the addresses.
 fn wait_until_members_are_recorded(cluster: &Cluster, servers: &[Ordinal]) -> Result<()> {
     servers.iter().try_for_each(|server| {
-        wait_until(&format!("server {server} to record all members"), seconds(120), || {
+        wait_until(&format!("server {server} to record all members"), time_limits::timeout(seconds(15)), || {
             let marker = marker::read(&cluster.data_path(*server, "")?)?;
             Ok(marker.is_some_and(|marker| marker.members.len() == servers.len()).then_some(()))
         })

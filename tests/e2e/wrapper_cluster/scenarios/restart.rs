@@ -78,6 +78,7 @@ fn restart_follower(scenario: &str, variant: Variant) -> Result<()> {
         .measure("voter again", &recovery_times)
         .measure("stop", &stop_times)
         .measure("leaderless", &leaderless)
+        .at_most(recovery_times.0[0], seconds(6), "the first recovery")
         .at_most(recovery_times.longest(), limit, "the slowest recovery")
         .check(exit_codes.iter().all(|code| *code == Some(0)), &format!("not all exit codes are 0: {exit_codes:?}"))
         .finish()

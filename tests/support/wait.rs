@@ -12,7 +12,7 @@ use crate::interrupt;
 /// Longer than any ordinary step of an integration test takes.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Small compared with the time that one `kubectl` call takes.
+/// Small compared with the durations that scenarios measure.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]

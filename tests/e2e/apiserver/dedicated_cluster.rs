@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use tempfile::TempDir;
+use test_support::kubernetes::api::ApiClient;
 use test_support::wait::wait_until;
 
-use crate::api::ApiClient;
 use crate::components::Profile;
 use crate::control_plane::ControlPlane;
 use crate::installation::Installation;

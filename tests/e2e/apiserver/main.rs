@@ -5,7 +5,6 @@
 //! Without `KUBE_ASSETS`, as in a plain `cargo test`, the suite ignores every scenario.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the suite prints its own report")]
 
-mod api;
 mod assets;
 mod audit;
 mod cluster;

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-
-use crate::api::{ApiClient, ApiRequest};
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 
 /// Resources that change even in an idle cluster, and are therefore left out of the snapshot.
 const VOLATILE_RESOURCES: [&str; 2] = ["events", "leases"];

@@ -1,15 +1,19 @@
-//! Runs `kubectl` as a user would, isolated from the developer's own kubeconfig and environment.
+//! Runs `kubectl` as a user would, isolated from the developer's own kubeconfig and environment. The methods
+//! that only read objects call the API server directly.
 
 use std::fs;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
+use super::api::ApiClient;
 use super::ca::CertFiles;
 use super::command::{self, Output};
+use super::reader::Reader;
 
 /// How many times `kubectl replace` is retried after a conflict with a controller that updated the same object.
 const REPLACE_RETRIES: usize = 10;
@@ -34,13 +38,15 @@ pub struct Kubectl {
     /// The path of the user's kubeconfig, which is JSON and has one context.
     pub kubeconfig: PathBuf,
     home: PathBuf,
+    /// Shared by all copies for the same user.
+    reader: Arc<OnceLock<Reader>>,
 }
 
 impl Kubectl {
     /// `home` is the home directory for `kubectl`, and may be shared. It holds caches, and the kubeconfigs that
     /// `in_namespace` writes.
     pub fn new(program: PathBuf, kubeconfig: PathBuf, home: PathBuf) -> Self {
-        Self { program, kubeconfig, home }
+        Self { program, kubeconfig, home, reader: Arc::default() }
     }
 
     /// Returns a `Kubectl` for the same user with `namespace` as its default namespace. Unlike `kubectl -n`, it still
@@ -59,7 +65,7 @@ impl Kubectl {
         config["users"][0]["user"] = json!({"token": token.trim()});
         let kubeconfig = self.kubeconfig.with_extension(format!("{:x}.kubeconfig", RandomState::new().hash_one(token)));
         fs::write(&kubeconfig, config.to_string()).context("writing a kubeconfig")?;
-        Ok(Self { kubeconfig, ..self.clone() })
+        Ok(Self::new(self.program.clone(), kubeconfig, self.home.clone()))
     }
 
     /// Reads the user's kubeconfig.
@@ -125,11 +131,7 @@ impl Kubectl {
 
     /// Gets an object, if it exists. `namespace` is ignored for cluster-scoped kinds.
     pub fn find(&self, kind: &str, namespace: &str, name: &str) -> Result<Option<Value>> {
-        let found = self.run(&["get", kind, name, "-n", namespace, "-o", "json", "--ignore-not-found"], None)?.ok()?;
-        if found.stdout.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some(found.json()?))
+        self.reader()?.find(kind, namespace, name)
     }
 
     /// Gets an object that must exist.
@@ -142,10 +144,14 @@ impl Kubectl {
 
     /// Lists the objects of one kind in a namespace, sorted by name.
     pub fn list_json(&self, kind: &str, namespace: &str) -> Result<Vec<Value>> {
-        let mut list = self.run(&["get", kind, "-n", namespace, "-o", "json"], None)?.ok()?.json()?;
-        match list["items"].take() {
-            Value::Array(items) => Ok(items),
-            other => bail!("kubectl get {kind} did not return a list: {other}"),
+        self.reader()?.list(kind, namespace)
+    }
+
+    fn reader(&self) -> Result<&Reader> {
+        if let Some(reader) = self.reader.get() {
+            return Ok(reader);
         }
+        let api = ApiClient::for_user_of(self)?;
+        Ok(self.reader.get_or_init(|| Reader::new(api)))
     }
 }

@@ -17,8 +17,8 @@ mod other_resources;
 mod requests;
 
 use anyhow::Result;
+use test_support::kubernetes::api::{ApiClient, ApiRequest, ApiResponse};
 
-use crate::api::{ApiClient, ApiRequest, ApiResponse};
 pub use fixture::Fixture;
 
 /// How the API server responds to a request.

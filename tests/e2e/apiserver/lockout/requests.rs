@@ -1,8 +1,7 @@
 //! Builders for API requests, and for the objects in them. Every request is a server-side dry run.
 
 use serde_json::{Value, json};
-
-use crate::api::ApiRequest;
+use test_support::kubernetes::api::ApiRequest;
 
 const JSON: &str = "application/json";
 const MERGE_PATCH: &str = "application/merge-patch+json";

@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 use test_support::interrupt;
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 
 use super::objects;
-use crate::api::{ApiClient, ApiRequest};
 use crate::inspect::is_injected_pod;
 
 /// The StatefulSet controller retries after this delay, and doubles it after each further failure.

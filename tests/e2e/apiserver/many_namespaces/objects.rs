@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED, MANAGED_BY};
 use dkron_ha::common::names::object::{CONTROLLER, SERVER_ACCOUNT};
 use serde_json::{Value, json};
+use test_support::kubernetes::api::ApiRequest;
 
-use crate::api::ApiRequest;
 use crate::scenarios::{SERVERS, server_pod};
 
 /// The number of replicas in [`SERVERS`].

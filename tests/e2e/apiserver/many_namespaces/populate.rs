@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use test_support::interrupt;
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::wait::wait_until;
 
 use super::objects;
-use crate::api::{ApiClient, ApiRequest};
 use crate::dedicated_cluster::DedicatedCluster;
 use crate::inspect::is_injected_set;
 use crate::replica::Replica;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::memory;
 use test_support::wait::wait_until;
 
@@ -16,7 +17,6 @@ use super::populate::Population;
 use super::resync::{AuditTail, Resync};
 use super::traffic::{self, Traffic};
 use super::usage;
-use crate::api::{ApiClient, ApiRequest};
 use crate::dedicated_cluster::DedicatedCluster;
 use crate::replica::Replica;
 

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::objects;
 use super::populate::Population;
-use crate::api::ApiClient;
 use crate::inspect::is_injected_pod;
+use test_support::kubernetes::api::ApiClient;
 
 /// The time between the starts of two requests, unless the first takes longer.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);

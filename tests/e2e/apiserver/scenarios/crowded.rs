@@ -8,13 +8,13 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::label;
 use dkron_ha::common::names::object::SERVER_ACCOUNT;
 use serde_json::{Value, json};
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::memory::peak_resident_kib;
 use test_support::report::Row;
 use test_support::wait::wait_until;
 
 use super::controller::new_controller_managed_namespace;
 use super::rights::ForeignObject;
-use crate::api::{ApiClient, ApiRequest};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::namespace::Namespace;
 use crate::program;

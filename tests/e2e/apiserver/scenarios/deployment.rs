@@ -8,13 +8,13 @@ use anyhow::{Result, ensure};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use dkron_ha::common::names::object::{GUARD_POLICY, INSTALLATION};
 use serde_json::Value;
+use test_support::kubernetes::api::ApiClient;
 use test_support::kubernetes::command::Output;
 use test_support::kubernetes::kubectl::Kubectl;
 use test_support::wait::wait_until;
 
 use super::rendered::{DEPLOY_DIR, manifests_objects, manifests_yaml};
 use super::samples::{SERVERS, WEB_SET, server_pod, web_pod};
-use crate::api::ApiClient;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::installed_objects::{ObjectsByName, compare, fetch_live, index_by_name, normalize};
 use crate::snapshot::list_all_objects;

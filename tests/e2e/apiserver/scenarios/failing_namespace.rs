@@ -8,11 +8,11 @@ use anyhow::{Context, Result, bail, ensure};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use dkron_ha::common::names::object::{INSTALLATION, SERVER_ACCOUNT};
 use serde_json::json;
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::kubernetes::kubectl::Kubectl;
 use test_support::wait::wait_until;
 
 use super::samples::SERVERS;
-use crate::api::{ApiClient, ApiRequest};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::dedicated_cluster::DedicatedCluster;
 use crate::program;

@@ -2,8 +2,8 @@
 //! missing. [`crate::lockout`] defines the requests and their expected outcomes.
 
 use anyhow::{Result, ensure};
+use test_support::kubernetes::api::ApiClient;
 
-use crate::api::ApiClient;
 use crate::cluster::Cluster;
 use crate::lockout::{
     ClassResult, Fixture, GUARD_CLASSES, Outcome, RequestClass, WEBHOOK_DOWN_CLASSES, is_kubernetes_version_overridden,

@@ -8,12 +8,12 @@ use dkron_ha::common::names::object::{
     SERVER_ACCOUNT,
 };
 use dkron_ha::common::names::{annotation, injected, label, path};
+use test_support::kubernetes::api::ApiRequest;
 use test_support::kubernetes::command::Output;
 use test_support::wait::wait_until;
 
 use super::rights::{Verdict, client_of, dry_run};
 use super::samples::{SERVERS, server_pod};
-use crate::api::ApiRequest;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::find_named;
 use crate::namespace::Namespace;

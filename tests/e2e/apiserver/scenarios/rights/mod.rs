@@ -10,11 +10,11 @@ mod writes;
 use anyhow::{Context, Result, bail};
 use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::Value;
+use test_support::kubernetes::api::{ApiClient, ApiRequest, ApiResponse};
 use test_support::kubernetes::kubectl::Kubectl;
 use test_support::wait::wait_until;
 
 use super::rendered::manifests_objects;
-use crate::api::{ApiClient, ApiRequest, ApiResponse};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::dedicated_cluster::DedicatedCluster;
 

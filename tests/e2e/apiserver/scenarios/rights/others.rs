@@ -3,9 +3,9 @@
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 use serde_json::json;
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::wait::wait_until;
 
-use crate::api::{ApiClient, ApiRequest};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::scenarios::controller::new_controller_managed_namespace;
 use crate::scenarios::permissions::user_name;

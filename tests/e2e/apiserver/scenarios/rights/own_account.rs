@@ -4,10 +4,10 @@ use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::{SERVER_ACCOUNT, SERVER_ROLE_WITHOUT_PATCH};
 use dkron_ha::common::names::{annotation, label};
 use serde_json::{Value, json};
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::wait::wait_until;
 
 use super::{Verdict, client_of, dry_run, wait_until_refused};
-use crate::api::{ApiClient, ApiRequest};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::namespace::Namespace;
 use crate::scenarios::controller::new_controller_managed_namespace;

@@ -4,11 +4,11 @@ use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::{CONTROLLER, INSTALLATION, SERVER_ACCOUNT};
 use dkron_ha::common::names::{annotation, label};
 use serde_json::{Value, json};
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::wait::wait_until;
 
 use super::foreign_objects::ForeignObject;
 use super::{SHOP, Verdict, controller_client, dry_run, start_default_installation, wait_until_refused};
-use crate::api::{ApiClient, ApiRequest};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 
 const RBAC: &str = "rbac.authorization.k8s.io";

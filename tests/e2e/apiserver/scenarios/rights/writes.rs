@@ -6,12 +6,12 @@ use anyhow::{Context, Result, bail, ensure};
 use dkron_ha::common::names::object::{INSTALLATION, SERVER_ACCOUNT};
 use k8s_openapi::api::rbac::v1::Role;
 use serde_json::{Value, json};
+use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::kubernetes::kubectl::Kubectl;
 use test_support::wait::wait_until;
 
 use super::foreign_objects::ForeignObject;
 use super::{SHOP, Verdict, client_of, controller_client, dry_run, start_default_installation};
-use crate::api::{ApiClient, ApiRequest};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::scenarios::rendered::manifests_objects;
 

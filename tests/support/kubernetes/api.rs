@@ -1,17 +1,28 @@
 //! A client that sends raw HTTP requests to the API server. Unlike kubectl, it sends each request exactly as given, and
 //! can send many at once.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
 use futures_util::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use hyper::Request;
-use kube::client::Body;
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
-use test_support::kubernetes::kubectl::Kubectl;
 use tokio::runtime::Runtime;
 
+use super::kubectl::Kubectl;
+
 const MAX_CONCURRENT_REQUESTS: usize = 16;
+
+/// Longer than the API server's own limit for a request, which is one minute.
+const TIMEOUT: Duration = Duration::from_secs(70);
 
 #[derive(Clone, Debug)]
 pub struct ApiRequest {
@@ -65,23 +76,32 @@ impl ApiResponse {
     }
 }
 
-/// A blocking API client for one user.
+/// A blocking API client for one user. It does not use the crate `kube`, because the wrapper's unit tests would then
+/// have to compile all Kubernetes types.
 pub struct ApiClient {
     runtime: Runtime,
-    client: kube::Client,
+    client: Client<HttpsConnector<HttpConnector>, String>,
+    server: String,
+    token: Option<String>,
 }
 
 impl ApiClient {
     /// Creates a client that uses the kubeconfig of `kubectl`.
     pub fn for_user_of(kubectl: &Kubectl) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let kubeconfig = Kubeconfig::read_from(&kubectl.kubeconfig)?;
-        let client = runtime.block_on(async {
-            let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
-            config.default_retry = false; // send each request exactly once
-            anyhow::Ok(kube::Client::try_from(config)?)
-        })?;
-        Ok(Self { runtime, client })
+        let config = kubectl.config()?;
+        let cluster = &config["clusters"][0]["cluster"];
+        let user = &config["users"][0]["user"];
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        let tls = HttpsConnectorBuilder::new().with_tls_config(tls_config(cluster, user)?);
+        Ok(Self {
+            runtime,
+            client: Client::builder(TokioExecutor::new()).build(tls.https_only().enable_http1().wrap_connector(tcp)),
+            server: field(cluster, "server")?.to_owned(),
+            token: user["token"].as_str().map(str::to_owned),
+        })
     }
 
     /// Sends the requests concurrently, and returns the responses in the order of the requests.
@@ -101,16 +121,35 @@ impl ApiClient {
 
     async fn send_one(&self, request: &ApiRequest) -> Result<ApiResponse> {
         let describe = || format!("{} {}", request.method, request.path);
-        let body = if request.body.is_null() { Vec::new() } else { request.body.to_string().into_bytes() };
-        let http_request = Request::builder()
+        tokio::time::timeout(TIMEOUT, self.exchange(request)).await.with_context(describe)?.with_context(describe)
+    }
+
+    async fn exchange(&self, request: &ApiRequest) -> Result<ApiResponse> {
+        let body = if request.body.is_null() { String::new() } else { request.body.to_string() };
+        let mut head = Request::builder()
             .method(request.method)
-            .uri(&request.path)
-            .header("content-type", request.content_type)
-            .body(Body::from(body))
-            .with_context(describe)?;
-        let response = self.client.send(http_request).await.with_context(describe)?;
+            .uri(format!("{}{}", self.server, request.path))
+            .header("content-type", request.content_type);
+        if let Some(token) = &self.token {
+            head = head.header("authorization", format!("Bearer {token}"));
+        }
+        let response = self.client.request(head.body(body)?).await?;
         let status = response.status().as_u16();
-        let body = response.into_body().collect().await.with_context(describe)?.to_bytes();
+        let body = response.into_body().collect().await?.to_bytes();
         Ok(ApiResponse { status, body: serde_json::from_slice(&body).unwrap_or(Value::Null) })
     }
+}
+
+/// `cluster` and `user` are the entries of a kubeconfig.
+fn tls_config(cluster: &Value, user: &Value) -> Result<ClientConfig> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(field(cluster, "certificate-authority")?)?)?;
+    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let Some(certificate) = user["client-certificate"].as_str() else { return Ok(builder.with_no_client_auth()) };
+    let key = PrivateKeyDer::from_pem_file(field(user, "client-key")?)?;
+    Ok(builder.with_client_auth_cert(vec![CertificateDer::from_pem_file(certificate)?], key)?)
+}
+
+fn field<'a>(entry: &'a Value, name: &str) -> Result<&'a str> {
+    entry[name].as_str().with_context(|| format!("the kubeconfig has no {name}"))
 }

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::ports;
@@ -73,7 +73,7 @@ struct State {
 pub struct MockServer<Address = SocketAddr> {
     pub address: Address,
     state: Arc<Mutex<State>>,
-    _thread: ServerThread,
+    _listener: Listener,
 }
 
 impl MockServer {
@@ -105,8 +105,8 @@ impl<Address> MockServer<Address> {
     ) -> Self {
         let state = Arc::new(Mutex::new(State { handler: Box::new(handler), requests: vec![], connection_count: 0 }));
         let thread_state = Arc::clone(&state);
-        let handle = thread::spawn(move || serve(accept, &thread_state));
-        Self { address, state, _thread: ServerThread { listener: Some(listener), handle: Some(handle) } }
+        thread::spawn(move || serve(accept, &thread_state));
+        Self { address, state, _listener: Listener(Some(listener)) }
     }
 
     pub fn set_handler(&self, handler: impl Handler) {
@@ -124,19 +124,14 @@ impl<Address> MockServer<Address> {
     }
 }
 
-struct ServerThread {
-    listener: Option<OwnedFd>,
-    handle: Option<JoinHandle<()>>,
-}
+/// Dropping this ends the server's thread, but does not wait for it. That thread may be reading from a client that runs
+/// on the caller's own thread.
+struct Listener(Option<OwnedFd>);
 
-impl Drop for ServerThread {
+impl Drop for Listener {
     fn drop(&mut self) {
-        if let Some(listener) = self.listener.take() {
+        if let Some(listener) = self.0.take() {
             ports::close(listener);
-        }
-        if let Some(handle) = self.handle.take() {
-            // A handler that panicked has already printed its message.
-            let _ = handle.join();
         }
     }
 }

@@ -7,7 +7,7 @@ use test_support::wait::asynchronous::wait_until;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::neighbour::{Neighbour, follower, leader, refuse};
-use crate::sidecar::{TestSidecar, patient_timing};
+use crate::sidecar::{TestSidecar, fast_timing};
 
 #[tokio::test]
 async fn only_the_leader_announces_itself() {
@@ -23,7 +23,7 @@ async fn only_the_leader_announces_itself() {
     let dkron = Neighbour::start(follower());
     // All wrappers use the same port, so this mock is both the sidecar's own wrapper and the agent's.
     let wrapper = Neighbour::start(refuse(404));
-    let sidecar = TestSidecar::start(dkron.address, wrapper.address, kubernetes.address, patient_timing()).await;
+    let sidecar = TestSidecar::start(dkron.address, wrapper.address, kubernetes.address, fast_timing()).await;
     let find_announcement = || wrapper.requests().into_iter().find(|request| request.line().starts_with("POST "));
 
     dkron.wait_for_requests(10).await;

@@ -25,7 +25,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::neighbour::{Neighbour, POD, leader};
 use crate::net::{ask_proxy, free_port, listen_on_loopback, send_to_proxy};
-use crate::sidecar::{TestSidecar, patient_timing, test_config};
+use crate::sidecar::{TestSidecar, test_config};
 
 /// The fake dkron's response as the leader. It includes a cookie, which the API proxy must not pass on.
 const LEADER_RESPONSE: &[u8] =
@@ -148,7 +148,6 @@ async fn sends_an_acl_token_instead_of_the_password() {
     };
     config.dkron = SidecarConfig::from_env(get_env, config.kube_config.clone()).expect("a valid configuration").dkron;
     config.dkron.ca_file = Some(directory.path().join("ca.crt"));
-    config.timing = patient_timing();
     let sidecar = TestSidecar::with_config(config);
 
     assert_eq!(ask_proxy(&socket, "GET /v1/busy", &[]).await.status, 200);

@@ -20,7 +20,7 @@ use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::neighbour::{Neighbour, follower};
 use crate::net::{free_port, get, listen_on_loopback};
 use crate::pro_server::{PASSWORD, USERNAME};
-use crate::sidecar::{TestSidecar, patient_timing, test_config};
+use crate::sidecar::{TestSidecar, test_config};
 use crate::wrapper::{WrapperProcess, wrapper_command, wrapper_command_with_start_script};
 
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -99,7 +99,6 @@ impl Pod {
         kubernetes.state().stateful_set["spec"]["replicas"] = 1.into();
         let mut sidecar = test_config(dkron_port, free_port(), kubernetes.address, directory.path()).await;
         sidecar.dkron.pro_uses_tls = Some(Arc::default());
-        sidecar.timing = patient_timing();
         sidecar.timing.notice_poll_interval = NOTICE_POLL_INTERVAL;
         Self { directory, kubernetes, sidecar, dkron_port, uses_tls: true }
     }

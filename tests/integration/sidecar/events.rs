@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use dkron_ha::common::clock;
 use dkron_ha::common::protocol::notices::Notices;
+use dkron_ha::sidecar::Timing;
 use dkron_ha::wrapper::state_machine::{Reason, RestartCause};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -18,7 +19,7 @@ use tokio::time::sleep;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::listen_on_loopback;
-use crate::sidecar::{TestSidecar, test_config};
+use crate::sidecar::{TestSidecar, fast_timing, impatient_timing, test_config};
 
 /// The sidecar of `dkron-0`, next to a fake wrapper that serves a real notice queue.
 struct Fixture {
@@ -30,16 +31,18 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Self {
-        Self::with_wrapper_of("dkron-0").await
+        Self::with_wrapper_of("dkron-0", &fast_timing()).await
     }
 
     /// Starts the fixture with a wrapper that belongs to the pod `wrapper_pod`.
-    async fn with_wrapper_of(wrapper_pod: &str) -> Self {
+    async fn with_wrapper_of(wrapper_pod: &str, timing: &Timing) -> Self {
         let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "10.0.0.1", false)]).await;
         let notices = Arc::new(Mutex::new(Notices::new("jobs".into(), wrapper_pod.into(), clock::now().at)));
         let port = serve_notices(Arc::clone(&notices)).await.port();
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let sidecar = TestSidecar::with_config(test_config(port, port, kubernetes.address, directory.path()).await);
+        let mut config = test_config(port, port, kubernetes.address, directory.path()).await;
+        config.timing = *timing;
+        let sidecar = TestSidecar::with_config(config);
         Self { kubernetes, notices, sidecar, _directory: directory }
     }
 
@@ -107,12 +110,12 @@ async fn publishes_a_repeated_notice_as_one_event() {
 
 #[tokio::test]
 async fn publishes_a_notice_after_the_api_server_recovers() {
-    let fixture = Fixture::start().await;
+    let fixture = Fixture::with_wrapper_of("dkron-0", &impatient_timing()).await;
     fixture.queue_notice(&Reason::Restarting(RestartCause::EmptyRaft));
     fixture.wait_for_events(1).await;
     fixture.kubernetes.state().is_unresponsive = true;
     fixture.queue_notice(&Reason::Restarting(RestartCause::UnseenByPeers));
-    sleep(Duration::from_millis(800)).await;
+    sleep(impatient_timing().api_timeout * 3 / 2).await;
     fixture.kubernetes.state().is_unresponsive = false;
     let events = fixture.wait_for_events(2).await;
     assert!(events.iter().any(|event| event["reason"] == "ZombieRestarted"), "{events:?}");
@@ -135,7 +138,7 @@ async fn retries_an_event_after_a_temporary_error() {
 /// such a wrapper on the loopback interface if the two pods share a network namespace.
 #[tokio::test]
 async fn ignores_notices_from_the_wrapper_of_another_pod() {
-    let fixture = Fixture::with_wrapper_of("dkron-1").await;
+    let fixture = Fixture::with_wrapper_of("dkron-1", &fast_timing()).await;
     fixture.queue_notice(&Reason::Restarting(RestartCause::EmptyRaft));
     sleep(Duration::from_millis(500)).await;
     assert!(fixture.kubernetes.state().events.is_empty());

@@ -11,6 +11,7 @@ use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use test_support::wait::asynchronous::wait_until;
 use tokio::sync::broadcast;
 use tokio::task::JoinHandle;
 
@@ -123,6 +124,17 @@ impl FakeKubernetes {
         let object = self.state().pods.first().cloned().unwrap_or_default();
         // Ignore a failure to send the watch event, which only means that no watch is open yet.
         let _ = self.shared.watch_events.send(format!("{}\n", json!({"type": "MODIFIED", "object": object})));
+    }
+
+    /// Waits until this many watches are open. Unlike a real API server, this one does not send a watch earlier changes.
+    pub async fn wait_for_watches(&self, count: usize) {
+        wait_until("the watches to open", || self.shared.watch_events.receiver_count() >= count).await;
+    }
+
+    /// Waits for this many further requests, not counting watches.
+    pub async fn wait_for_more_requests(&self, count: usize) {
+        let total = self.state().request_count + count;
+        wait_until("more requests", || self.state().request_count >= total).await;
     }
 
     pub fn events_with_reason(&self, reason: &str) -> Vec<Value> {

@@ -2,7 +2,6 @@
 
 use std::io::Read as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::time::Duration;
 
 use test_support::http::Response;
 use test_support::leaky_client::{assert_answered_beside_leaks, assert_slow_request_outlasts_leaks};
@@ -10,11 +9,10 @@ use test_support::mock_server::{Behaviour, respond};
 use test_support::wait::DEFAULT_TIMEOUT;
 use tokio::net::TcpListener;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::sleep;
 
 use crate::neighbour::{Neighbour, POD, follower, leader};
 use crate::net::get;
-use crate::sidecar::{TestSidecar, config_without_files, fast_timing, patient_timing};
+use crate::sidecar::{TestSidecar, config_without_files, fast_timing, impatient_timing};
 
 #[tokio::test]
 async fn is_ready_when_the_wrapper_is_ready() {
@@ -32,7 +30,7 @@ async fn is_ready_when_the_wrapper_is_ready() {
 async fn is_unready_with_a_reason_when_the_wrapper_is_not_ready() {
     let wrapper = Neighbour::start(respond(503, "waiting for dkron-1"));
     let api_server = Neighbour::start(respond(200, POD));
-    let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, fast_timing()).await;
+    let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, impatient_timing()).await;
     let Response { head, body, .. } = get(sidecar.port, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503"), "{head}");
     assert_eq!(body, "wrapper answers 503: waiting for dkron-1\n");
@@ -43,7 +41,6 @@ async fn is_unready_with_a_reason_when_the_wrapper_is_not_ready() {
     assert!(body.contains("timed out after"), "{body}");
 
     drop(wrapper);
-    sleep(Duration::from_millis(50)).await;
     let Response { head, body, .. } = get(sidecar.port, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503"), "{head}");
     assert!(body.contains("failed to connect"), "{body}");
@@ -54,7 +51,7 @@ async fn is_unready_with_a_reason_when_the_wrapper_is_not_ready() {
 async fn with_ready_sidecar(client: fn(SocketAddr)) {
     let wrapper = Neighbour::start(respond(200, "ready"));
     let api_server = Neighbour::start(respond(200, POD));
-    let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, patient_timing()).await;
+    let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, fast_timing()).await;
     assert_eq!(get(sidecar.port, "/readyz").await.status, 200);
     let address = (Ipv4Addr::LOCALHOST, sidecar.port).into();
     spawn_blocking(move || client(address)).await.expect("the client's assertions hold");
@@ -86,7 +83,7 @@ async fn concurrent_probes_share_their_requests_to_the_wrapper() {
     const PROBES: usize = 20;
     let wrapper = Neighbour::start(Behaviour::Hang);
     let api_server = Neighbour::start(respond(200, POD));
-    let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, fast_timing()).await;
+    let sidecar = TestSidecar::start(wrapper.address, wrapper.address, api_server.address, impatient_timing()).await;
     let probes: JoinSet<_> = (0..PROBES).map(|_| get(sidecar.port, "/readyz")).collect();
     for response in probes.join_all().await {
         assert!(response.body.contains("timed out after"), "{response:?}");

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use crate::fake_dkron::{FakeDkron, Scheduler, SharedDkron, parse_jobs, serve};
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::get;
-use crate::sidecar::{TestSidecar, fast_timing, patient_timing};
+use crate::sidecar::{TestSidecar, fast_timing};
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/jobs/leases/dkron-ha-scheduler";
 const CONFIG_MAP: &str = "/api/v1/namespaces/jobs/configmaps/dkron-ha-missed-runs";
@@ -136,7 +136,7 @@ async fn a_terminating_leader_audits_its_last_runs_without_waiting_for_the_next_
 #[tokio::test]
 async fn the_next_leader_judges_runs_by_the_stored_lines_of_a_log_that_is_gone() {
     // A former leader has one audit interval in which to store the lines.
-    let timing = Timing { audit_interval: Timing::default().audit_interval, ..patient_timing() };
+    let timing = Timing { audit_interval: Timing::default().audit_interval, ..fast_timing() };
     let fixture = Fixture::start_with_timing(BTreeMap::new(), json!([]), &timing).await;
     fixture.dkron().scheduler = Scheduler::Started;
     wait_until("a heartbeat", || fixture.kubernetes.state().applied.contains_key(LEASE)).await;
@@ -161,7 +161,7 @@ async fn the_next_leader_judges_runs_by_the_stored_lines_of_a_log_that_is_gone()
 
 #[tokio::test]
 async fn a_miss_behind_an_undecided_run_is_reported_although_the_job_is_deleted() {
-    let fixture = Fixture::start_with_timing(BTreeMap::new(), json!([]), &patient_timing()).await;
+    let fixture = Fixture::start_with_timing(BTreeMap::new(), json!([]), &fast_timing()).await;
     fixture.dkron().scheduler = Scheduler::Started;
     wait_until("a heartbeat", || fixture.kubernetes.state().applied.contains_key(LEASE)).await;
     let audited_since = Timestamp::now();

@@ -1,15 +1,14 @@
 //! The sidecar keeps its pod's leader label in line with dkron's response to `/v1/isleader`.
 
 use std::net::Ipv4Addr;
-use std::time::Duration;
+use std::time::Instant;
 
 use serde_json::{Value, json};
 use test_support::mock_server::{Behaviour, respond};
 use tokio::net::TcpSocket;
-use tokio::time::sleep;
 
 use crate::neighbour::{Neighbour, POD, follower, leader, refuse};
-use crate::sidecar::{TestSidecar, fast_timing, patient_timing};
+use crate::sidecar::{TestSidecar, fast_timing, impatient_timing};
 
 #[tokio::test]
 async fn labels_a_follower_only_once() {
@@ -43,7 +42,7 @@ async fn sends_a_merge_patch_of_one_label_to_its_own_pod() {
 async fn patches_the_pod_itself_if_its_role_does_not_allow_the_status() {
     let dkron = Neighbour::start(leader());
     let api_server = Neighbour::start(refuse(403));
-    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, patient_timing()).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
     api_server.wait_for_requests(2).await;
     let requests = api_server.requests();
     let paths: Vec<_> = requests[..2].iter().filter_map(|request| request.path().split('?').next()).collect();
@@ -78,7 +77,7 @@ async fn resets_the_label_on_any_response_but_ok() {
     for behaviour in behaviours {
         let dkron = Neighbour::start(leader());
         let api_server = Neighbour::start(respond(200, POD));
-        let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+        let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, impatient_timing()).await;
         api_server.wait_for_requests(1).await;
         dkron.set_behaviour(behaviour);
         api_server.wait_for_requests(2).await;
@@ -120,7 +119,7 @@ async fn retries_a_failed_patch_after_a_delay() {
 async fn retries_a_patch_that_times_out() {
     let dkron = Neighbour::start(leader());
     let api_server = Neighbour::start(Behaviour::Hang);
-    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
+    let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, impatient_timing()).await;
     api_server.wait_for_requests(2).await;
     api_server.set_behaviour(respond(200, POD));
     api_server.wait_for_requests(3).await;
@@ -130,10 +129,12 @@ async fn retries_a_patch_that_times_out() {
 
 #[tokio::test]
 async fn polls_dkron_once_per_interval() {
+    let started_at = Instant::now();
     let dkron = Neighbour::start(follower());
     let api_server = Neighbour::start(respond(200, POD));
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, fast_timing()).await;
-    sleep(Duration::from_millis(500)).await;
-    assert!(dkron.requests().len() <= 12, "{} polls in ten intervals", dkron.requests().len());
+    dkron.wait_for_requests(13).await;
+    let elapsed = dkron.requests()[12].received_at - started_at;
+    assert!(elapsed > 10 * fast_timing().leader_poll_interval, "13 polls in {elapsed:?}");
     sidecar.stop().await;
 }

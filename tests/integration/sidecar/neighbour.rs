@@ -2,10 +2,12 @@
 //! only receives label patches.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use serde_json::Value;
 use test_support::mock_server::{Behaviour, Handler, MockServer, Request, respond};
 use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until};
+use tokio::sync::Notify;
 
 use crate::net::free_port;
 
@@ -50,6 +52,19 @@ impl Neighbour {
 
     pub fn set_behaviour(&self, behaviour: Behaviour) {
         self.server.set_handler(handler(behaviour));
+    }
+
+    /// Like [`Self::set_behaviour`]. The result is notified when a request arrives, even if its response is delayed.
+    pub fn set_observed_behaviour(&self, behaviour: Behaviour) -> Arc<Notify> {
+        let arrival = Arc::new(Notify::new());
+        let notifier = Arc::clone(&arrival);
+        self.server.set_handler(move |request: &Request| {
+            answer_unrelated(request).unwrap_or_else(|| {
+                notifier.notify_one();
+                behaviour.clone()
+            })
+        });
+        arrival
     }
 
     pub fn requests(&self) -> Vec<Request> {

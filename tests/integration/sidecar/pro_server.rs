@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use crate::fake_kubernetes::FakeKubernetes;
 use crate::neighbour::Neighbour;
 use crate::net::{ask_proxy, free_port};
-use crate::sidecar::{TestSidecar, patient_timing, test_config};
+use crate::sidecar::{TestSidecar, test_config};
 
 pub const USERNAME: &str = "ops";
 /// Has characters that must be encoded in the login header.
@@ -47,7 +47,6 @@ impl ProSidecar {
         let mut config = test_config(dkron_port, free_port(), kubernetes.address, directory.path()).await;
         config.dkron.pro_uses_tls = Some(Arc::default());
         config.dkron.basic_auth = password.map(|password| (USERNAME.into(), password.into()));
-        config.timing = patient_timing();
         let proxy_socket = config.proxy_socket.clone();
         Self { kubernetes, sidecar: TestSidecar::with_config(config), proxy_socket, _directory: directory }
     }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use test_support::mock_server::{Behaviour, respond};
 use test_support::time_limits::assert_below;
-use tokio::time::sleep;
+use test_support::wait::DEFAULT_TIMEOUT;
+use tokio::time::{sleep, timeout};
 
 use crate::neighbour::{Neighbour, POD, follower, leader, refuse};
-use crate::sidecar::{TestSidecar, fast_timing};
+use crate::sidecar::{TestSidecar, fast_timing, impatient_timing};
 
 #[tokio::test]
 async fn resets_the_leader_label_immediately() {
@@ -40,7 +41,7 @@ async fn retries_the_final_patch() {
 #[tokio::test]
 async fn gives_up_on_an_unresponsive_api_server() {
     let reset_timeout = Duration::from_millis(700);
-    let mut timing = fast_timing();
+    let mut timing = impatient_timing();
     timing.label_reset_timeout = reset_timeout;
     let dkron = Neighbour::start(leader());
     let api_server = Neighbour::start(respond(200, POD));
@@ -55,15 +56,15 @@ async fn gives_up_on_an_unresponsive_api_server() {
 #[tokio::test]
 async fn final_patch_does_not_overtake_a_patch_in_flight() {
     let mut timing = fast_timing();
-    timing.api_timeout = Duration::from_secs(5);
+    timing.label_reset_timeout = DEFAULT_TIMEOUT;
     let dkron = Neighbour::start(leader());
-    let api_server = Neighbour::start(Behaviour::RespondAfter { delay: Duration::from_secs(1), body: POD.into() });
+    let api_server = Neighbour::start(Behaviour::Hang);
+    let slow_response = Behaviour::RespondAfter { delay: Duration::from_secs(1), body: POD.into() };
+    let arrival = api_server.set_observed_behaviour(slow_response);
     let sidecar = TestSidecar::start(dkron.address, dkron.address, api_server.address, timing).await;
-    // Once dkron has responded that it is the leader, the patch that sets the leader label to "true" is in flight or
-    // about to be sent.
-    dkron.wait_for_requests(1).await;
-    sleep(Duration::from_millis(300)).await;
-    assert!(api_server.patched_labels().is_empty(), "the first patch should still be in flight");
+    timeout(DEFAULT_TIMEOUT, arrival.notified()).await.expect("the first patch arrives");
+    // If the sidecar did not wait for the first patch, the final one would now be recorded before it.
+    api_server.set_behaviour(respond(200, POD));
     sidecar.stop().await;
     assert_eq!(api_server.patched_labels(), ["true", "false"]);
 }

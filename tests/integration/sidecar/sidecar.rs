@@ -13,13 +13,16 @@ use tokio::time::{Instant, timeout};
 
 use crate::net::free_port;
 
-/// Returns sidecar intervals and timeouts that are much shorter than the defaults, to keep the tests fast. The ones
-/// that a test waits for, or that must not expire during a test, are shortened less or not at all.
+/// Short enough for a test to wait for it, and much longer than a mock takes to respond.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns sidecar intervals that are much shorter than the defaults, to keep the tests fast. The timeouts are so long
+/// that no request reaches them, even on a busy machine.
 pub fn fast_timing() -> Timing {
     Timing {
         leader_poll_interval: Duration::from_millis(50),
-        local_request_timeout: Duration::from_millis(300),
-        api_timeout: Duration::from_millis(500),
+        local_request_timeout: DEFAULT_TIMEOUT,
+        api_timeout: DEFAULT_TIMEOUT,
         retry_delay: Duration::from_millis(100),
         resync_interval: Duration::from_secs(2),
         stale_label_delay: Duration::from_millis(200),
@@ -40,9 +43,9 @@ pub fn fast_timing() -> Timing {
     }
 }
 
-/// Like [`fast_timing`], for tests in which no request may time out, even on a busy machine.
-pub fn patient_timing() -> Timing {
-    Timing { local_request_timeout: DEFAULT_TIMEOUT, api_timeout: DEFAULT_TIMEOUT, ..fast_timing() }
+/// Like [`fast_timing`], for tests in which a neighbour hangs.
+pub fn impatient_timing() -> Timing {
+    Timing { local_request_timeout: SHORT_TIMEOUT, api_timeout: SHORT_TIMEOUT, ..fast_timing() }
 }
 
 /// Returns a configuration with [`fast_timing`] and a free port, for a dkron that needs neither TLS nor credentials.

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::neighbour::{Neighbour, follower, leader};
-use crate::sidecar::{TestSidecar, fast_timing, test_config};
+use crate::sidecar::{TestSidecar, fast_timing, impatient_timing, test_config};
 
 /// The sidecar of `dkron-0`, with one mock server that acts as both dkron and the wrapper.
 struct Fixture {
@@ -102,11 +102,12 @@ async fn follows_the_stateful_set_that_adopts_its_pod() {
     }
     let fixture = Fixture::start(leader(), bare_pods, timing_without_resync()).await;
     fixture.wait_for_own_leader_label().await;
+    fixture.kubernetes.wait_for_watches(1).await;
     sleep(Duration::from_millis(300)).await;
     assert!(fixture.read_desired_file().is_none());
     fixture.kubernetes.update(|state| state.pods = three_servers());
     fixture.wait_for_desired_state("all pods", |desired| desired.replicas == 3 && desired.pods.len() == 3).await;
-    sleep(Duration::from_millis(300)).await;
+    fixture.kubernetes.wait_for_watches(2).await;
     fixture.kubernetes.update(|state| state.stateful_set["spec"]["replicas"] = json!(2));
     fixture.wait_for_desired_state("two replicas", |desired| desired.replicas == 2).await;
     fixture.sidecar.stop().await;
@@ -116,9 +117,7 @@ async fn follows_the_stateful_set_that_adopts_its_pod() {
 async fn writes_every_change_to_the_desired_file_promptly() {
     let fixture = Fixture::start(follower(), three_servers(), timing_without_resync()).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.replicas == 3 && desired.pods.len() == 3).await;
-    // Give the sidecar time to open its watches, which it only does after its first read of the StatefulSet and the
-    // pods.
-    sleep(Duration::from_millis(300)).await;
+    fixture.kubernetes.wait_for_watches(2).await;
     let started_at = Instant::now();
     fixture.kubernetes.update(|state| state.pods[2]["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z"));
     fixture.wait_for_desired_state("a terminating pod", |desired| desired.pods[2].deleting).await;
@@ -161,16 +160,17 @@ async fn finds_uninjected_servers_among_many_unrelated_pods() {
 
 #[tokio::test]
 async fn desired_file_has_the_timestamp_of_the_last_successful_read() {
-    let timing = Timing { resync_interval: Duration::from_millis(200), ..fast_timing() };
+    let timing = Timing { resync_interval: Duration::from_millis(200), ..impatient_timing() };
     let fixture = Fixture::start(follower(), three_servers(), timing).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
     let first = fixture.desired_timestamp();
     wait_until("a newer timestamp", || fixture.desired_timestamp() > first).await;
 
     fixture.kubernetes.state().is_unresponsive = true;
-    sleep(Duration::from_millis(600)).await;
+    // The first request may belong to a read that began before the outage.
+    fixture.kubernetes.wait_for_more_requests(2).await;
     let during_outage = fixture.desired_timestamp();
-    sleep(Duration::from_millis(600)).await;
+    fixture.kubernetes.wait_for_more_requests(2).await;
     assert_eq!(fixture.desired_timestamp(), during_outage, "the timestamp must not advance while reads fail");
 
     fixture.kubernetes.state().is_unresponsive = false;
@@ -182,7 +182,7 @@ async fn desired_file_has_the_timestamp_of_the_last_successful_read() {
 async fn corrects_a_leader_label_that_was_edited() {
     let fixture = Fixture::start(leader(), three_servers(), fast_timing()).await;
     fixture.wait_for_own_leader_label().await;
-    sleep(Duration::from_millis(300)).await;
+    fixture.kubernetes.wait_for_watches(1).await;
     fixture.overwrite_own_leader_label();
     fixture.wait_for_own_leader_label().await;
     fixture.sidecar.stop().await;
@@ -211,7 +211,7 @@ async fn corrects_the_labels_of_bare_pods_but_writes_no_desired_file() {
     let pods = vec![bare_pod("dkron-0", false), bare_pod("dkron-1", true)];
     let fixture = Fixture::start(leader(), pods, timing_without_resync()).await;
     fixture.wait_for_sole_leader_label().await;
-    sleep(Duration::from_millis(300)).await;
+    fixture.kubernetes.wait_for_watches(1).await;
     fixture.overwrite_own_leader_label();
     fixture.wait_for_own_leader_label().await;
     assert!(fixture.read_desired_file().is_none(), "bare pods have no desired number of replicas");

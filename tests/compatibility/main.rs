@@ -18,6 +18,7 @@ mod stored_data;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use dkron_ha::common::config::options::TABLE;
 use dkron_ha::common::names::port;
@@ -25,6 +26,9 @@ use serde::de::DeserializeOwned;
 use test_support::source;
 
 use observe::Build;
+
+/// Parsing the source takes seconds.
+static MODULES: LazyLock<Vec<source::Module>> = LazyLock::new(|| source::modules(&Build::current().checkout));
 
 fn fixture(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/releases").join(path)
@@ -79,8 +83,7 @@ fn json_output_of_check() {
 /// A line has the documented keys and values of one type. Some type must still have them all, whatever its name in Rust.
 #[test]
 fn json_keys_and_values() {
-    let modules = source::modules(&Build::current().checkout);
-    let types: Vec<_> = modules.into_iter().flat_map(|module| module.json_types).collect();
+    let types: Vec<_> = MODULES.iter().flat_map(|module| &module.json_types).collect();
     let still_exists = |line: &String| types.iter().any(|names| line.split(' ').all(|name| names.contains(name)));
     assert_nothing_removed("json-keys.txt", released("json-keys.txt").into_iter().filter(still_exists));
 }
@@ -114,11 +117,10 @@ fn default_ports() {
 
 #[test]
 fn module_names_in_log_directives() {
-    let modules = source::modules(&Build::current().checkout);
     for target in released("log-targets.txt") {
         let translated = dkron_ha::cli::log_targets::translate(&format!("{target}=debug"));
         let name = translated.trim_end_matches("=debug").replacen("dkron_ha", "crate", 1);
-        let logs = modules.iter().any(|module| module.name == name && module.uses("tracing"));
+        let logs = MODULES.iter().any(|module| module.name == name && module.uses("tracing"));
         assert!(logs, "{target} becomes {translated}, which does not log; see src/cli/log_targets.rs");
     }
 }
@@ -136,5 +138,5 @@ fn event_reasons() {
 /// The binaries cannot list their labels, environment variables, routes, object names and Event reasons. So the tests
 /// only check that each such name is still a string literal in the source. Other suites test their behaviour.
 fn string_literals() -> impl Iterator<Item = String> {
-    source::modules(&Build::current().checkout).into_iter().flat_map(|module| module.strings)
+    MODULES.iter().flat_map(|module| module.strings.iter().cloned())
 }

@@ -13,6 +13,7 @@
 //! | [`job_api`] | an in-memory model of dkron's job API |
 //! | [`memory`] | the memory use of a process |
 //! | [`report`], [`time_limits`] | the table of measurements that a suite prints, and when their limits apply |
+//! | [`scenario`] | the tiers, which decide in which run a scenario is included |
 //! | [`skip`] | reports a test that did not run |
 //! | [`markdown`], [`source`] | read the manual and the product's source |
 #![allow(clippy::missing_errors_doc, clippy::missing_panics_doc, reason = "an error or a panic fails the test")]
@@ -32,6 +33,7 @@ pub mod namespaces;
 pub mod pod_client;
 pub mod ports;
 pub mod report;
+pub mod scenario;
 pub mod skip;
 pub mod source;
 pub mod time_limits;

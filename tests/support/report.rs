@@ -106,7 +106,7 @@ impl Row {
     pub fn at_most(self, time: Duration, limit: Duration, what: &str) -> Self {
         let limit = limit * self.time_factor;
         let text = format!("{what} took {:.2} s, more than {:.2} s", time.as_secs_f64(), limit.as_secs_f64());
-        self.check(time <= limit || !time_limits::are_checked(), &text)
+        self.check(time_limits::allow(time <= limit), &text)
     }
 
     /// Adds this row to the suite's table of results, and fails if any of the row's checks failed.
@@ -142,13 +142,13 @@ pub fn print_table_of(cells: &[&str]) -> Result<()> {
     let names = cells.join(" | ");
     let line = "| --- ".repeat(cells.len() + 2);
     let head = format!("| {names} | measured (min / median / max) | verdict |\n{line}|\n");
-    let text: String = [head].into_iter().chain(rows.iter().map(Row::line)).collect();
+    let mut text: String = [head].into_iter().chain(rows.iter().map(Row::line)).collect();
+    if !time_limits::are_checked() {
+        text.push_str("\nLimits on time and memory were not checked. Set DKRON_HA_TIMED=1 to check them.\n");
+    }
     if let Some(path) = std::env::var_os("DKRON_HA_TABLE") {
         fs::write(&path, &text).context("writing the file that DKRON_HA_TABLE names")?;
     }
     println!("{text}");
-    if !time_limits::are_checked() {
-        println!("Time limits were not checked. Set DKRON_HA_TIMED=1 to check them.");
-    }
     Ok(())
 }

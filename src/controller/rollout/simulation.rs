@@ -393,7 +393,8 @@ fn an_undisturbed_rollout_causes_one_failover_even_if_the_controller_is_killed()
 
 /// The safety assertions of this test are in [`Simulation::assert_safe`], which checks every pod deletion.
 #[test]
-fn a_disturbed_rollout_never_breaks_quorum_and_eventually_finishes() {
+#[ignore = "slow"]
+fn slow_a_disturbed_rollout_never_breaks_quorum_and_eventually_finishes() {
     for seed in 0..60 {
         let replicas = u32::try_from(1 + seed % 5).expect("a small number");
         let mut simulation =

@@ -147,7 +147,8 @@ fn keeps_ten_gaps_with_misses_and_the_latest_gap_for_ever() {
 }
 
 #[test]
-fn holds_ten_thousand_jobs_counts_those_that_do_not_fit_and_keeps_every_claim() {
+#[ignore = "slow"]
+fn slow_holds_ten_thousand_jobs_counts_those_that_do_not_fit_and_keeps_every_claim() {
     let mut random = fastrand::Rng::with_seed(1);
     let new_job = |number: u32| Job { success_count: random.u32(..1000), ..job(&number.to_string()) };
     let known_jobs = KnownJobs::new((0..10_000).map(new_job).collect::<Vec<_>>().iter());

@@ -2,7 +2,6 @@
 //! kubectl.
 //!
 //! `tests/e2e/apiserver/run` builds those programs, sets `KUBE_ASSETS` to their directory, and runs every scenario.
-//! Without `KUBE_ASSETS`, as in a plain `cargo test`, the suite ignores every scenario.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the suite prints its own report")]
 
 mod assets;
@@ -41,7 +40,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use anyhow::{Context, Result};
 use libtest_mimic::{Arguments, Failed, Trial};
+use test_support::scenario::Run;
 use test_support::{interrupt, kill_with_parent};
 
 use crate::scenarios::Scenario;
@@ -52,25 +53,21 @@ fn main() -> ExitCode {
     if let Some(exit_code) = kill_with_parent::exec_if_launcher() {
         return exit_code;
     }
+    run_suite().unwrap_or_else(|error| {
+        eprintln!("{error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run_suite() -> Result<ExitCode> {
     // Run the scenarios one at a time on the main thread. The kernel kills a background process when the thread that
     // started it exits, and the control plane must outlive the first scenario.
     let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };
-    let Some(assets_dir) = std::env::var_os("KUBE_ASSETS").map(PathBuf::from) else {
-        if !arguments.list {
-            println!("To run the apiserver suite, use tests/e2e/apiserver/run.");
-        }
-        let ignored_trial =
-            |name: &str| Trial::test(name, || Err("KUBE_ASSETS is not set".into())).with_ignored_flag(true);
-        let names = scenarios::ALL.iter().map(|&(name, _)| name).chain([many_namespaces::NAME]);
-        return libtest_mimic::run(&arguments, names.map(ignored_trial).collect()).exit_code();
-    };
-    let shard = match interrupt::install().and_then(|()| Shard::from_environment()) {
-        Ok(shard) => shard,
-        Err(error) => {
-            eprintln!("{error:#}");
-            return ExitCode::FAILURE;
-        }
-    };
+    let assets_dir = std::env::var_os("KUBE_ASSETS").context("KUBE_ASSETS is not set; use tests/e2e/apiserver/run")?;
+    let assets_dir = PathBuf::from(assets_dir);
+    interrupt::install()?;
+    let run = Run::from_environment()?;
+    let shard = Shard::from_environment()?;
     let has_helm = assets_dir.join("helm").is_file();
     if !has_helm && !arguments.list {
         println!("SKIPPED: chart scenarios and own_objects::win_with_helm: helm is not in KUBE_ASSETS");
@@ -79,23 +76,19 @@ fn main() -> ExitCode {
     if !can_upgrade && !arguments.list {
         println!("SKIPPED: previous_release scenarios: they need helm, and the Git history");
     }
-    let benchmark = many_namespaces::trial(assets_dir.clone());
+    let benchmark = run.includes(&many_namespaces::SCENARIO).then(|| many_namespaces::trial(assets_dir.clone()));
     let suite = Arc::new(Suite::new(assets_dir));
-    let trial = |&(name, scenario): &(&'static str, Scenario)| {
+    let trial = |&scenario: &Scenario| {
+        let name = scenario.name;
         let suite = Arc::clone(&suite);
-        Trial::test(name, move || suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))))
+        Trial::test(name, move || suite.run(scenario).map_err(|error| Failed::from(format!("{error:#}"))))
             .with_ignored_flag(
                 ((name.starts_with("chart::") || name.ends_with("with_helm")) && !has_helm)
                     || (name.starts_with("previous_release::") && !can_upgrade),
             )
     };
-    let trials = scenarios::ALL.iter().map(trial).chain([benchmark]);
+    let trials = scenarios::ALL.iter().filter(|scenario| run.includes(scenario)).map(trial).chain(benchmark);
     let conclusion = libtest_mimic::run(&arguments, shard.select(trials).collect());
-    match suite.finish() {
-        Ok(()) => conclusion.exit_code(),
-        Err(error) => {
-            eprintln!("{error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    suite.finish()?;
+    Ok(conclusion.exit_code())
 }

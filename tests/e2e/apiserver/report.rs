@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use test_support::report::{self, Row};
+use test_support::time_limits;
 
 use crate::program;
 
@@ -10,8 +11,8 @@ pub trait RowExt: Sized {
     /// Starts a row in the table of measurements, for a scenario and the requirement that it must meet.
     fn new(scenario: &'static str, requirement: &'static str) -> Self;
 
-    /// Records `failure` unless `passed` is true, but only if the sidecar is a release binary (see
-    /// [`program::sidecar_path`]). With any other binary, the row is marked as not verified.
+    /// Records `failure` unless `passed` is true, but only if limits are checked and the sidecar is a release binary
+    /// (see [`program::sidecar_path`]). With any other binary, the row is marked as not verified.
     #[must_use]
     fn check_if_release_binary(self, passed: bool, failure: &str) -> Self;
 
@@ -26,7 +27,7 @@ impl RowExt for Row {
 
     fn check_if_release_binary(mut self, passed: bool, failure: &str) -> Self {
         if program::is_release_binary() {
-            return self.check(passed, failure);
+            return self.check(time_limits::allow(passed), failure);
         }
         self.caveat = Some("not verified: needs a release binary in DKRON_HA_PROGRAM");
         self

@@ -40,7 +40,7 @@ impl Suite {
     }
 
     /// Runs one scenario, starting the cluster first if necessary. Concurrent calls run one at a time.
-    pub fn run(&self, name: &'static str, scenario: Scenario) -> Result<()> {
+    pub fn run(&self, scenario: Scenario) -> Result<()> {
         interrupt::check()?;
         let mut state = self.lock_state();
         if matches!(state.cluster, ClusterState::NotStarted) {
@@ -54,8 +54,8 @@ impl Suite {
             bail!("the control plane failed to start; see the error of the first scenario");
         };
         let started = Instant::now();
-        let outcome = scenario(cluster);
-        state.durations.push((name, started.elapsed()));
+        let outcome = scenario.run(|body| body(cluster));
+        state.durations.push((scenario.name, started.elapsed()));
         outcome
     }
 

@@ -28,7 +28,7 @@ pub struct Assets {
     /// The directory into which the script `tests/support/kubernetes/tools/build` puts tools such as `kubelet` and
     /// `etcd`.
     tool_dir: PathBuf,
-    /// The release build of `dkron-ha`, for running CLI commands outside the cluster.
+    /// The `dkron-ha` of the image, for running CLI commands outside the cluster.
     pub dkron_ha: PathBuf,
     /// The dkron-ha image, as an OCI archive.
     pub image: PathBuf,

@@ -208,7 +208,7 @@ impl Cluster {
         &self.objects_before_install
     }
 
-    /// Runs the release build of `dkron-ha` with an empty environment, so without access to the cluster.
+    /// Runs the image's `dkron-ha` with an empty environment, so without access to the cluster.
     pub fn run_dkron_ha(&self, arguments: &[&str]) -> Result<Output> {
         let title = format!("dkron-ha {}", arguments.join(" "));
         command::run(Command::new(&self.assets.dkron_ha).args(arguments).env_clear(), "", title)?.ok()

@@ -4,8 +4,7 @@
 //! with a kubelet, containerd, runc, CNI plugins and kube-proxy. It starts with one node, and scenarios add more.
 //! dkron-ha is installed from its image, and dkron runs in pods.
 //!
-//! Run the suite with `tests/e2e/cluster/run`, which builds everything that it needs. A plain `cargo test` reports all
-//! scenarios as ignored.
+//! Run the suite with `tests/e2e/cluster/run`, which builds everything that it needs.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a test program prints its report")]
 
 mod admission_probe;
@@ -39,6 +38,7 @@ use std::{fs, thread};
 
 use anyhow::{Context, Result};
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use test_support::scenario::{Need, Run};
 use test_support::{interrupt, kill_with_parent, namespaces};
 
 use crate::assets::Assets;
@@ -48,6 +48,9 @@ use crate::suite::Suite;
 
 /// With this flag the program runs no scenario, and keeps the cluster running until it is interrupted.
 const UP_FLAG: &str = "--up";
+
+/// With more scenarios at once, dkron leaders starve on a machine with two cores.
+const SHARED_THREADS: usize = 4;
 
 fn main() -> ExitCode {
     if let Some(exit_code) = kill_with_parent::exec_if_launcher() {
@@ -65,17 +68,14 @@ fn main() -> ExitCode {
 /// The main function of the process that stays outside the suite's Linux namespaces. It checks the prerequisites, and
 /// runs a copy of this program in new namespaces.
 fn run_outer(arguments: &Arguments) -> Result<ExitCode> {
-    if std::env::var_os("KUBE_ASSETS").is_none() {
-        println!("To run the cluster suite, use tests/e2e/cluster/run.");
-        return Ok(ignore_all_scenarios(arguments));
-    }
+    let run = Run::from_environment()?;
     if arguments.list {
-        return Ok(ignore_all_scenarios(arguments));
+        return Ok(ignore_all_scenarios(run, arguments));
     }
     match Assets::from_environment().and_then(|assets| assets.check_prerequisites()).and_then(|()| enter_namespaces()) {
         Err(error) if std::env::var_os("DKRON_HA_ALLOW_SKIP").is_some_and(|value| value == "1") => {
             println!("SKIPPED: cluster suite: {error:#}");
-            Ok(ignore_all_scenarios(arguments))
+            Ok(ignore_all_scenarios(run, arguments))
         }
         result => result,
     }
@@ -94,12 +94,12 @@ fn enter_namespaces() -> Result<ExitCode> {
 }
 
 /// Passes every scenario to the test harness as ignored, so that its name is still listed.
-fn ignore_all_scenarios(arguments: &Arguments) -> ExitCode {
-    let ignored_trial = |&(name, _): &(&str, Scenario)| {
-        Trial::test(name, || Err("start this scenario with tests/e2e/cluster/run".into())).with_ignored_flag(true)
+fn ignore_all_scenarios(run: Run, arguments: &Arguments) -> ExitCode {
+    let ignored_trial = |scenario: &Scenario| {
+        Trial::test(scenario.name, || Err("this machine cannot run the cluster suite".into())).with_ignored_flag(true)
     };
-    let batches = [&scenarios::SLOW[..], &scenarios::CONCURRENT, &scenarios::MULTI_NODE, &scenarios::EXCLUSIVE];
-    libtest_mimic::run(arguments, batches.concat().iter().map(ignored_trial).collect()).exit_code()
+    let scenarios = scenarios::ALL.iter().filter(|scenario| run.includes(scenario));
+    libtest_mimic::run(arguments, scenarios.map(ignored_trial).collect()).exit_code()
 }
 
 /// The main function of the copy of this program that runs inside the suite's Linux namespaces. It starts the
@@ -119,36 +119,31 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let skips = unavailable_scenarios(&assets);
-    let run_batch = |scenarios: &[(&'static str, Scenario)], threads| {
-        let trial = |&(name, scenario): &(&'static str, Scenario)| {
+    let run = Run::from_environment()?;
+    let run_batch = |scenarios, need, threads| {
+        let trial = |scenario: Scenario| {
+            let name = scenario.name;
             let suite = Arc::clone(&suite);
             let skip_reason = skips.iter().find(|skip| name.starts_with(skip.name_prefix)).map(|skip| skip.reason);
             Trial::ignorable_test(name, move || match skip_reason {
                 Some(reason) => Ok(Completion::ignored_with(format!("SKIPPED: {reason}"))),
-                None => suite.run(name, scenario).map_err(|error| Failed::from(format!("{error:#}"))),
+                None => suite.run(scenario).map_err(|error| Failed::from(format!("{error:#}"))),
             })
         };
         let test_threads = arguments.test_threads.into_iter().chain([threads]).min();
         let arguments = Arguments { test_threads, ..arguments.clone() };
-        libtest_mimic::run(&arguments, scenarios.iter().map(trial).collect())
+        libtest_mimic::run(&arguments, run.batch(scenarios, need).map(trial).collect())
     };
     if std::env::var_os(scenarios::RECORD_VARIABLE).is_some() {
-        return Ok(run_batch(&scenarios::RECORDING, 1).exit_code());
+        return Ok(run_batch(scenarios::RECORDING, Need::Alone, 1).exit_code());
     }
+    let shared = run_batch(scenarios::ALL, Need::Shared, SHARED_THREADS);
     // If `run_batch` is given one thread, it runs the scenarios on the main thread. Scenarios that start nodes need
     // this: a child process is killed when the thread that started it exits, so a node started from a worker thread
     // would die with that thread.
-    let shared = if assets.is_real_dkron {
-        // Run the `CONCURRENT` scenarios one at a time, so that they do not distort each other's timings.
-        vec![run_batch(&scenarios::SLOW, 4), run_batch(&scenarios::CONCURRENT, 1)]
-    } else {
-        // The fake's timings are not meaningful, so both kinds share the same threads.
-        vec![run_batch(&[&scenarios::SLOW[..], &scenarios::CONCURRENT].concat(), 5)]
-    };
-    let multi_node = run_batch(&scenarios::MULTI_NODE, 1);
-    let exclusive = run_batch(&scenarios::EXCLUSIVE, 1);
+    let alone = run_batch(scenarios::ALL, Need::Alone, 1);
     suite.print_summary()?;
-    let failed = shared.into_iter().chain([multi_node, exclusive]).find(libtest_mimic::Conclusion::has_failed);
+    let failed = [shared, alone].into_iter().find(libtest_mimic::Conclusion::has_failed);
     Ok(failed.map_or(ExitCode::SUCCESS, |conclusion| conclusion.exit_code()))
 }
 

@@ -1,28 +1,19 @@
-//! Shares the scenarios among several runs of the suite, which may be concurrent or follow each other.
+//! Remembers which scenarios have passed, so that `.ci/run --resume` can leave them out.
 //!
-//! `DKRON_HA_PROGRESS` names a directory. A run claims a scenario by creating a file there that is named after
-//! the scenario, and fills the file if the scenario passes. A run's exit code covers only the scenarios that it has
-//! claimed. To repeat those that have not passed, delete the empty files.
+//! `DKRON_HA_PROGRESS` names a directory, which gets a file for each scenario that passes.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::Duration;
+use std::{fs, io};
 
-fn directory() -> Option<PathBuf> {
-    std::env::var_os("DKRON_HA_PROGRESS").map(PathBuf::from)
+fn file(scenario: &str) -> Option<PathBuf> {
+    std::env::var_os("DKRON_HA_PROGRESS").map(|directory| PathBuf::from(directory).join(scenario))
 }
 
-/// Returns false if another run has claimed the scenario.
-pub fn claim(scenario: &str) -> io::Result<bool> {
-    let Some(directory) = directory() else { return Ok(true) };
-    match File::create_new(directory.join(scenario)) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
-        result => result.map(|_| true),
-    }
+pub fn has_passed(scenario: &str) -> bool {
+    file(scenario).is_some_and(|file| file.exists())
 }
 
 pub fn record_pass(scenario: &str, duration: Duration) -> io::Result<()> {
-    let text = format!("passed in {} s\n", duration.as_secs());
-    directory().map_or(Ok(()), |directory| fs::write(directory.join(scenario), text))
+    file(scenario).map_or(Ok(()), |file| fs::write(file, format!("passed in {} s\n", duration.as_secs())))
 }

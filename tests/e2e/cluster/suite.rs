@@ -33,17 +33,19 @@ impl Suite {
     }
 
     /// Runs one scenario on the current thread, saves diagnostics if it fails, and deletes its namespaces.
-    pub fn run(&self, name: &'static str, scenario: Scenario) -> Result<Completion> {
+    pub fn run(&self, scenario: Scenario) -> Result<Completion> {
+        let name = scenario.name;
         interrupt::check()?;
-        if !progress::claim(name)? {
-            return Ok(Completion::ignored_with("another run has taken it"));
+        if progress::has_passed(name) {
+            return Ok(Completion::ignored_with("passed in an earlier run"));
         }
         self.cluster.provide_volumes()?;
         let started_at = Instant::now();
-        let result = scenario(&self.cluster).map_err(|error| match diagnostics::save(&self.cluster, name) {
-            Ok(directory) => error.context(format!("diagnostics are in {}", directory.display())),
-            Err(save_error) => error.context(format!("could not save diagnostics: {save_error:#}")),
-        });
+        let result =
+            scenario.run(|body| body(&self.cluster)).map_err(|error| match diagnostics::save(&self.cluster, name) {
+                Ok(directory) => error.context(format!("diagnostics are in {}", directory.display())),
+                Err(save_error) => error.context(format!("could not save diagnostics: {save_error:#}")),
+            });
         self.cluster.delete_scenario_namespaces();
         self.durations.lock().unwrap_or_else(PoisonError::into_inner).push((name, started_at.elapsed()));
         if let Some(reason) = result.as_ref().err().and_then(|error| error.downcast_ref::<NotApplicable>()) {

@@ -36,6 +36,7 @@ mod time_zones;
 use std::ops::RangeInclusive;
 
 use libtest_mimic::{Failed, Trial};
+use test_support::scenario::{Need, Scenario, Tier};
 
 use subject::Subject;
 
@@ -56,8 +57,13 @@ impl Check {
     }
 }
 
+/// All checks have the same tier. They prove little without real dkron, which the default run lacks. Their limits
+/// describe dkron and not the wrapper, so they share the machine even in the measurements.
+pub const ALL: Scenario<fn() -> Vec<Trial>> =
+    Scenario::<fn() -> _>::new(Tier::Release, Need::Shared, "conformance", trials).timed();
+
 /// Creates a test for each check and each available dkron that the check applies to.
-pub fn trials() -> Vec<Trial> {
+fn trials() -> Vec<Trial> {
     let checks = || {
         [
             command_line::CHECKS,

@@ -218,7 +218,8 @@ const WHILE_RUNNING: &[(&str, Damage)] = &[
 ];
 
 #[test]
-fn repairs_every_broken_state_without_manual_help() {
+#[ignore = "slow"]
+fn slow_repairs_every_broken_state_without_manual_help() {
     let new_cluster = || Cluster::new(MockApiServer::freshly_installed(), 1, 7);
     let mut slowest = Duration::ZERO;
     for (name, damage) in AT_STARTUP {

@@ -1,7 +1,7 @@
 //! Tests the webhook's built-in CA through rotations, races and damage. The rotation logic, the TLS acceptor and the
 //! verifying clients are real. The API server and the time are simulated.
 //!
-//! For a longer run, set these variables for `cargo test --release --test ca_rotation -- --nocapture`:
+//! For a longer run, set these variables for `cargo test --release --test ca_rotation -- --include-ignored`:
 //!
 //! | variable | meaning |
 //! | --- | --- |

@@ -14,7 +14,8 @@ use crate::number_from_env;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(400);
 
 #[test]
-fn racing_replicas_never_break_each_others_certificates() {
+#[ignore = "slow"]
+fn slow_racing_replicas_never_break_each_others_certificates() {
     let started = Instant::now();
     let schedules = number_from_env("DKRON_HA_RACES", 30);
     let mut handshakes = 0;

@@ -38,7 +38,8 @@ struct Disturbances {
 }
 
 #[test]
-fn no_handshake_fails_while_leaf_certificates_and_cas_are_rotated() {
+#[ignore = "slow"]
+fn slow_no_handshake_fails_while_leaf_certificates_and_cas_are_rotated() {
     let target_leaves = number_from_env("DKRON_HA_ROTATIONS", 40);
     let started = Instant::now();
     let mut total = Counts::default();

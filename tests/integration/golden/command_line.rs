@@ -108,7 +108,8 @@ fn explain_knows_every_alert_and_the_reasons_of_events() {
 }
 
 #[test]
-fn inject_is_idempotent() {
+#[ignore = "slow"]
+fn slow_inject_is_idempotent() {
     for file in manifest_files() {
         let first = run_inject(&["-f", &file.to_string_lossy()], b"");
         let second = run_inject(&["-f", "-"], &first.stdout);

@@ -9,7 +9,8 @@ use std::process::Command;
 use tokio::runtime::Runtime;
 
 #[test]
-fn inject_prints_the_same_objects_as_the_https_webhook() {
+#[ignore = "slow"]
+fn slow_inject_prints_the_same_objects_as_the_https_webhook() {
     let runtime = Runtime::new().expect("a Tokio runtime");
     let known_clusters = SharedClusters::default();
     let server = runtime.block_on(TestServer::start(known_clusters.clone()));

@@ -94,7 +94,8 @@ fn reads_utf16_and_explains_copy_and_paste_mistakes() {
 }
 
 #[test]
-fn rejects_excessive_alias_expansion_and_nesting() {
+#[ignore = "slow"]
+fn slow_rejects_excessive_alias_expansion_and_nesting() {
     let add_alias_level = |text, number| format!("{text}a{number}: &a{number} [*a{0}, *a{0}]\n", number - 1);
     let exponential_aliases = (1..30).fold("a0: &a0 [x]\n".to_owned(), add_alias_level);
     let many_keys: String = (0..20_000).map(|number| format!("k{number}: 1, ")).collect();

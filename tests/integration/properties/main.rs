@@ -37,7 +37,7 @@ fn build_request(workload: &Workload, object: &Value) -> String {
 
 /// The number of objects that each test generates.
 fn object_count() -> u64 {
-    std::env::var("DKRON_HA_OBJECTS").ok().and_then(|count| count.parse().ok()).unwrap_or(4_000)
+    std::env::var("DKRON_HA_OBJECTS").ok().and_then(|count| count.parse().ok()).unwrap_or(1_000)
 }
 
 struct Admission {

@@ -81,7 +81,8 @@ struct Peak {
 }
 
 #[test]
-fn the_worst_case_of_concurrent_requests_fits_into_the_memory_limit() {
+#[ignore = "slow"]
+fn slow_the_worst_case_of_concurrent_requests_fits_into_the_memory_limit() {
     let limits = Limits::default();
     let small_bytes =
         usize::try_from(limits.large_review_bytes.min(limits.small_body_bytes)).expect("the limit fits into a usize");

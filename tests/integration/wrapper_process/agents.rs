@@ -133,7 +133,8 @@ fn wait_for_restart_decision(description: &str, mut condition: impl FnMut() -> b
 }
 
 #[test]
-fn restarts_a_lost_agent_only_when_no_job_is_running() {
+#[ignore = "slow"]
+fn slow_restarts_a_lost_agent_only_when_no_job_is_running() {
     let idle = TestAgent::new();
     let with_job_process = TestAgent::new().with_running_job();
     let with_job_connection = TestAgent::new();

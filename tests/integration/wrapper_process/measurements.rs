@@ -30,6 +30,7 @@ const PROBES: usize = 5_000;
 const MAX_START_DELAY: Duration = Duration::from_millis(500);
 
 #[test]
+#[ignore = "measures memory; see .ci/run --measurements"]
 fn memory_stays_within_the_limits() {
     let pod = TestPod::standalone(&["--server"]).with_data_dir();
     pod.set_desired_state(1, &[0]);

@@ -30,6 +30,7 @@ use anyhow::{Context, Result, ensure};
 use libtest_mimic::{Failed, Trial};
 use test_support::kubernetes::stopwatch::Stopwatch;
 use test_support::report::{Row, Times};
+use test_support::scenario::{Need, Scenario, Tier};
 
 use self::populate::Population;
 use self::restart::Measurements;
@@ -37,7 +38,8 @@ use crate::dedicated_cluster::DedicatedCluster;
 use crate::program;
 use crate::report::RowExt as _;
 
-pub const NAME: &str = "many_namespaces::webhook_restart_stays_within_its_limits";
+pub const SCENARIO: Scenario<fn(&Path) -> Result<()>> =
+    Scenario::new(Tier::Measurement, Need::Alone, "many_namespaces::webhook_restart_stays_within_its_limits", run);
 
 const NAMESPACES_VARIABLE: &str = "DKRON_HA_NAMESPACES";
 
@@ -50,8 +52,10 @@ const MAX_FIRST_POD_DELAY: Duration = Duration::from_secs(5);
 
 /// The benchmark, which is ignored unless `DKRON_HA_NAMESPACES` is set.
 pub fn trial(assets_dir: PathBuf) -> Trial {
-    Trial::test(NAME, move || run(&assets_dir).map_err(|error| Failed::from(format!("{error:#}"))))
-        .with_ignored_flag(env::var_os(NAMESPACES_VARIABLE).is_none())
+    Trial::test(SCENARIO.name, move || {
+        SCENARIO.run(|body| body(&assets_dir)).map_err(|error| Failed::from(format!("{error:#}")))
+    })
+    .with_ignored_flag(env::var_os(NAMESPACES_VARIABLE).is_none())
 }
 
 fn run(assets_dir: &Path) -> Result<()> {

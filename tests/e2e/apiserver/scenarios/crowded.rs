@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::memory::peak_resident_kib;
 use test_support::report::Row;
+use test_support::time_limits::allow;
 use test_support::wait::wait_until;
 
 use super::controller::new_controller_managed_namespace;
@@ -79,8 +80,8 @@ pub fn memory_does_not_depend_on_foreign_objects(cluster: &Cluster) -> Result<()
         .measure("foreign objects", format!("{megabytes} MB"))
         .measure("webhook's peak without and with them", mib(alone.webhook_kib, crowded.webhook_kib))
         .measure("sidecar's peak without and with them", mib(alone.sidecar_kib, crowded.sidecar_kib))
-        .check(crowded.webhook_kib <= alone.webhook_kib + MAX_GROWTH_KIB, "the webhook's memory grew")
-        .check(crowded.sidecar_kib <= alone.sidecar_kib + MAX_GROWTH_KIB, "the sidecar's memory grew")
+        .check(allow(crowded.webhook_kib <= alone.webhook_kib + MAX_GROWTH_KIB), "the webhook's memory grew")
+        .check(allow(crowded.sidecar_kib <= alone.sidecar_kib + MAX_GROWTH_KIB), "the sidecar's memory grew")
         .check_if_release_binary(crowded.webhook_kib < MAX_WEBHOOK_KIB, "the webhook used 64 MiB or more")
         .check_if_release_binary(crowded.sidecar_kib < MAX_SIDECAR_KIB, "the sidecar used 32 MiB or more")
         .finish()

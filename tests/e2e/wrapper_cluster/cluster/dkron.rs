@@ -47,11 +47,14 @@ impl Dkron {
         Ok(Self { raft_tls: true, ..Self::fake("4")? })
     }
 
-    /// The dkron releases that `DKRON_BINS` lists, separated by colons and oldest first.
+    /// The dkron releases that `DKRON_BINS` lists, separated by colons and oldest first. The default is `DKRON_BIN_V3`
+    /// and then `DKRON_BIN`.
     pub fn releases() -> Result<Vec<Self>> {
-        let server_bin_dir = std::env::var_os("DKRON_BINS").unwrap_or_default();
-        let paths = std::env::split_paths(&server_bin_dir).filter(|program| !program.as_os_str().is_empty());
-        paths.map(|program| Self::real(&program)).collect()
+        let paths: Vec<PathBuf> = match std::env::var_os("DKRON_BINS") {
+            Some(list) => std::env::split_paths(&list).filter(|program| !program.as_os_str().is_empty()).collect(),
+            None => ["DKRON_BIN_V3", "DKRON_BIN"].iter().filter_map(std::env::var_os).map(PathBuf::from).collect(),
+        };
+        paths.iter().map(|program| Self::real(program)).collect()
     }
 
     fn real(program: &Path) -> Result<Self> {

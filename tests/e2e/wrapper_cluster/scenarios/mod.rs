@@ -29,205 +29,160 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use fastrand::Rng;
 use libtest_mimic::{Completion, Failed, Trial};
+use test_support::scenario::Need::{self, Alone, Shared};
+use test_support::scenario::Run;
+use test_support::scenario::Tier::{Default, Extended, Release};
 use test_support::skip::NotApplicable;
 
 use crate::cluster::{Cluster, IpStack, Ordinal, log_dirs};
 
 /// A scenario fails if the cluster misbehaves or a measurement exceeds its limit.
-type Scenario = fn() -> Result<()>;
+type Scenario = test_support::scenario::Scenario<fn() -> Result<()>>;
 
 /// All scenarios except those in the lists below.
-const SCENARIOS: [(&str, Scenario); 55] = [
-    ("stray_follower_healed_by_a_removal", stray_follower::healed_by_a_removal),
-    ("stray_follower_healed_by_a_restart", stray_follower::healed_by_a_restart),
-    ("first_start_of_3", first_start::three_servers),
-    ("first_start_of_5", first_start::five_servers),
-    ("first_start_of_2", first_start::two_servers),
-    ("first_start_of_1", first_start::one_server),
-    ("first_start_within_3s", first_start::staggered),
-    ("follower_restart_disk_kept", restart::follower_with_disk_kept),
-    ("follower_restart_disk_lost", restart::follower_without_volume),
-    ("follower_restart_volume_lost", restart::follower_with_volume_lost),
-    ("follower_restart_no_sidecar", restart::follower_without_sidecar),
-    ("leader_restart", restart::leader),
-    ("two_servers", two_servers::restart_follower_and_leader),
-    ("scale_3_to_1", scale::three_to_one),
-    ("scale_5_to_2", scale::five_to_two),
-    ("scale_3_to_5_to_3", scale::up_and_down),
-    ("scale_by_killing", scale::down_by_killing),
-    ("roll_while_one_is_down", quorum::roll_while_one_is_down),
-    ("two_stopped_half_a_second_apart", quorum::two_stopped_half_a_second_apart),
-    ("long_job_on_the_leader", long_job::on_the_leader),
-    ("agents_after_all_servers_moved", agents::after_all_servers_moved),
-    ("agents_after_all_servers_moved_v3", agents::after_all_servers_moved_v3),
-    ("agents_with_encrypted_gossip", agents::with_encrypted_gossip),
-    ("agents_started_before_the_servers", agents::started_before_the_servers),
-    ("agents_stop", agents::stopping),
-    ("all_at_once_scaled", all_at_once::scaled),
-    ("all_at_once_deleted", all_at_once::deleted),
-    ("all_at_once_killed", all_at_once::killed),
-    ("all_at_once_disk_lost", all_at_once::scaled_with_one_disk_lost),
-    ("all_at_once_disk_lost_v3", all_at_once::scaled_with_one_disk_lost_v3),
-    ("all_at_once_scaled_v3", all_at_once::scaled_v3),
-    ("all_at_once_deleted_v3", all_at_once::deleted_v3),
-    ("all_at_once_late_addresses", all_at_once::addresses_published_late),
-    ("all_at_once_one_returns", all_at_once::one_returns),
-    ("kill_same_address", kill::with_the_same_address),
-    ("kill_new_address", kill::with_a_new_address),
-    ("frozen_leader", job_runs::frozen_leader),
-    ("frozen_follower", job_runs::frozen_follower),
-    ("roll_idle", roll::idle),
-    ("plugins_exit", plugins::exit_everywhere),
-    ("dkron_upgrade", versions::rolling_upgrade),
-    ("plain_stalled_set", plain::stalled_set_gets_the_wrapper),
-    ("mixed_start", plain::mixed_start),
-    ("start_styles", start_styles::plain_and_injected),
-    ("running_dkron", start_styles::same_behaviour),
-    ("peer_never_starts", missing_peer::never_starts),
-    ("storage_corrupt_header", damaged_storage::overwritten_header),
-    ("storage_corrupt_in_new_pod", damaged_storage::overwritten_header_in_a_new_pod),
-    ("storage_corrupt_without_quorum", damaged_storage::without_a_quorum),
-    ("storage_corrupt_only_server", damaged_storage::on_the_only_server),
-    ("storage_intact_other_crash", damaged_storage::crash_for_another_reason),
-    ("storage_full", damaged_storage::full_volume),
-    ("storage_full_and_corrupt", damaged_storage::full_volume_with_corrupt_database),
-    ("storage_read_only", damaged_storage::read_only_volume),
-    ("snapshot_placed_after_restart", merged_snapshot::placed_by_the_test),
+const SCENARIOS: &[Scenario] = &[
+    Scenario::new(Release, Shared, "stray_follower_healed_by_a_removal", stray_follower::healed_by_a_removal).timed(),
+    Scenario::new(Release, Shared, "stray_follower_healed_by_a_restart", stray_follower::healed_by_a_restart).timed(),
+    Scenario::new(Default, Shared, "first_start_of_3", first_start::three_servers).timed(),
+    Scenario::new(Release, Shared, "first_start_of_5", first_start::five_servers).timed(),
+    Scenario::new(Release, Shared, "first_start_of_2", first_start::two_servers).timed(),
+    Scenario::new(Default, Shared, "first_start_of_1", first_start::one_server).timed(),
+    Scenario::new(Default, Shared, "first_start_within_3s", first_start::staggered).timed(),
+    Scenario::new(Default, Shared, "follower_restart_disk_kept", restart::follower_with_disk_kept).timed(),
+    Scenario::new(Default, Shared, "follower_restart_disk_lost", restart::follower_without_volume).timed(),
+    Scenario::new(Release, Shared, "follower_restart_volume_lost", restart::follower_with_volume_lost).timed(),
+    Scenario::new(Release, Shared, "follower_restart_no_sidecar", restart::follower_without_sidecar).timed(),
+    Scenario::new(Default, Shared, "leader_restart", restart::leader).timed(),
+    Scenario::new(Default, Shared, "two_servers", two_servers::restart_follower_and_leader).timed(),
+    Scenario::new(Default, Shared, "scale_3_to_1", scale::three_to_one).timed(),
+    Scenario::new(Release, Shared, "scale_5_to_2", scale::five_to_two).timed(),
+    Scenario::new(Default, Shared, "scale_3_to_5_to_3", scale::up_and_down).timed(),
+    Scenario::new(Release, Shared, "scale_by_killing", scale::down_by_killing).timed(),
+    Scenario::new(Default, Shared, "roll_while_one_is_down", quorum::roll_while_one_is_down).timed(),
+    Scenario::new(Release, Shared, "two_stopped_half_a_second_apart", quorum::two_stopped_half_a_second_apart).timed(),
+    Scenario::new(Default, Shared, "long_job_on_the_leader", long_job::on_the_leader),
+    Scenario::new(Default, Shared, "agents_after_all_servers_moved", agents::after_all_servers_moved).timed(),
+    Scenario::new(Release, Shared, "agents_after_all_servers_moved_v3", agents::after_all_servers_moved_v3).timed(),
+    Scenario::new(Release, Shared, "agents_with_encrypted_gossip", agents::with_encrypted_gossip).timed(),
+    Scenario::new(Release, Shared, "agents_started_before_the_servers", agents::started_before_the_servers).timed(),
+    Scenario::new(Default, Shared, "agents_stop", agents::stopping),
+    Scenario::new(Release, Shared, "all_at_once_scaled", all_at_once::scaled).timed(),
+    Scenario::new(Default, Shared, "all_at_once_deleted", all_at_once::deleted).timed(),
+    Scenario::new(Default, Shared, "all_at_once_killed", all_at_once::killed).timed(),
+    Scenario::new(Default, Shared, "all_at_once_disk_lost", all_at_once::scaled_with_one_disk_lost).timed(),
+    Scenario::new(Release, Shared, "all_at_once_disk_lost_v3", all_at_once::scaled_with_one_disk_lost_v3).timed(),
+    Scenario::new(Release, Shared, "all_at_once_scaled_v3", all_at_once::scaled_v3).timed(),
+    Scenario::new(Release, Shared, "all_at_once_deleted_v3", all_at_once::deleted_v3).timed(),
+    Scenario::new(Release, Shared, "all_at_once_late_addresses", all_at_once::addresses_published_late).timed(),
+    Scenario::new(Release, Shared, "all_at_once_one_returns", all_at_once::one_returns).timed(),
+    Scenario::new(Default, Shared, "kill_same_address", kill::with_the_same_address).timed(),
+    Scenario::new(Release, Shared, "kill_new_address", kill::with_a_new_address).timed(),
+    Scenario::new(Release, Shared, "frozen_leader", job_runs::frozen_leader).timed(),
+    Scenario::new(Release, Shared, "frozen_follower", job_runs::frozen_follower).timed(),
+    Scenario::new(Release, Shared, "roll_idle", roll::idle).timed(),
+    Scenario::new(Release, Shared, "plugins_exit", plugins::exit_everywhere).timed(),
+    Scenario::new(Release, Shared, "dkron_upgrade", versions::rolling_upgrade).timed(),
+    Scenario::new(Extended, Shared, "plain_stalled_set", plain::stalled_set_gets_the_wrapper).timed(),
+    Scenario::new(Release, Shared, "mixed_start", plain::mixed_start).timed(),
+    Scenario::new(Release, Shared, "start_styles", start_styles::plain_and_injected),
+    Scenario::new(Default, Shared, "running_dkron", start_styles::same_behaviour),
+    Scenario::new(Default, Shared, "peer_never_starts", missing_peer::never_starts).timed(),
+    Scenario::new(Default, Shared, "storage_corrupt_header", damaged_storage::overwritten_header),
+    Scenario::new(Release, Shared, "storage_corrupt_in_new_pod", damaged_storage::overwritten_header_in_a_new_pod),
+    Scenario::new(Default, Shared, "storage_corrupt_without_quorum", damaged_storage::without_a_quorum),
+    Scenario::new(Release, Shared, "storage_corrupt_only_server", damaged_storage::on_the_only_server),
+    Scenario::new(Release, Shared, "storage_intact_other_crash", damaged_storage::crash_for_another_reason),
+    Scenario::new(Release, Shared, "storage_full", damaged_storage::full_volume),
+    Scenario::new(Release, Shared, "storage_full_and_corrupt", damaged_storage::full_volume_with_corrupt_database),
+    Scenario::new(Release, Shared, "storage_read_only", damaged_storage::read_only_volume),
+    Scenario::new(Default, Shared, "snapshot_placed_after_restart", merged_snapshot::placed_by_the_test),
 ];
 
-/// Scenarios that depend on real dkron's Serf, its database format or its snapshots. They only run with `--full`, and
-/// take up to ten minutes.
-const REAL_DKRON_SCENARIOS: [(&str, Scenario); 9] = [
-    ("uncommitted_entries_taken_address", uncommitted_entries::with_a_taken_address),
-    ("uncommitted_entries_scale_down", uncommitted_entries::with_a_scale_down),
-    ("uncommitted_entries_v3", uncommitted_entries::with_dkron_3),
-    ("stray_follower_while_the_network_stays_cut", stray_follower::network_stays_cut),
-    ("stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader),
-    ("many_full_restarts", stray_follower::many_full_restarts),
-    ("storage_corrupt_truncated", damaged_storage::truncated),
-    ("storage_corrupt_data_pages", damaged_storage::overwritten_data_pages),
-    ("snapshot_missed_deletion", merged_snapshot::deleted_job_stays_deleted),
+/// Scenarios that depend on real dkron's Serf, its database format or its snapshots.
+const REAL_DKRON_SCENARIOS: &[Scenario] = &[
+    Scenario::new(Release, Alone, "uncommitted_entries_taken_address", uncommitted_entries::with_a_taken_address)
+        .timed(),
+    Scenario::new(Release, Alone, "uncommitted_entries_scale_down", uncommitted_entries::with_a_scale_down),
+    Scenario::new(Release, Alone, "uncommitted_entries_v3", uncommitted_entries::with_dkron_3),
+    Scenario::new(Release, Alone, "stray_follower_while_the_network_stays_cut", stray_follower::network_stays_cut)
+        .timed(),
+    Scenario::new(Release, Alone, "stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader).timed(),
+    Scenario::new(Extended, Alone, "many_full_restarts", stray_follower::many_full_restarts),
+    Scenario::new(Release, Shared, "storage_corrupt_truncated", damaged_storage::truncated),
+    Scenario::new(Release, Shared, "storage_corrupt_data_pages", damaged_storage::overwritten_data_pages),
+    Scenario::new(Release, Alone, "snapshot_missed_deletion", merged_snapshot::deleted_job_stays_deleted),
 ];
 
 /// Scenarios that need a kernel with IPv6.
-const IPV6_SCENARIOS: [(&str, Scenario); 1] = [("ipv6_only", ipv6::only)];
-
-/// Scenarios that need a kernel with IPv6, and only run with `--full` because they take about three minutes.
-const SLOW_IPV6_SCENARIOS: [(&str, Scenario); 1] = [("dual_stack_opt_in", ipv6::dual_stack_opt_in)];
-
-/// Scenarios that count lost and duplicated job runs. `.ci/run` selects them by the prefix `job_runs_`. The long
-/// ones come first, so that the threads end at about the same time.
-const JOB_RUN_SCENARIOS: [(&str, Scenario); 11] = [
-    ("job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
-    ("job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
-    ("job_runs_rolling_restart", job_runs::rolling_restart),
-    ("job_runs_last_server_with_a_long_run", job_runs::last_server_with_a_long_run),
-    ("job_runs_transfer_rejected", job_runs::transfer_rejected),
-    ("job_runs_single_server", job_runs::single_server),
-    ("job_runs_leader_last_roll", roll::with_a_job_every_second),
-    ("job_runs_all_servers_together", job_runs::all_servers_together),
-    ("job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs),
-    ("job_runs_agent_deployments", job_runs::agent_deployments),
-    ("job_runs_node_shutdown", job_runs::node_shutdown),
+const IPV6_SCENARIOS: &[Scenario] = &[
+    Scenario::new(Release, Shared, "ipv6_only", ipv6::only),
+    Scenario::new(Extended, Shared, "dual_stack_opt_in", ipv6::dual_stack_opt_in),
 ];
 
-/// Scenarios that count job runs and keep the processors busy. They would delay the results of the other scenarios' jobs
-/// into a leadership transfer, which loses them.
-const BUSY_JOB_RUN_SCENARIOS: [(&str, Scenario); 1] =
-    [("job_runs_rolling_restart_with_a_history", job_runs::rolling_restart_with_a_history)];
+/// Scenarios that count lost and duplicated job runs. Their jobs call `wget`. They run alone, because an election on an
+/// overloaded machine loses job results whatever the wrapper does. The step `job_runs` selects them by their prefix.
+const JOB_RUN_SCENARIOS: &[Scenario] = &[
+    Scenario::new(Release, Alone, "job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
+    Scenario::new(Release, Alone, "job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
+    Scenario::new(Release, Alone, "job_runs_rolling_restart", job_runs::rolling_restart).timed(),
+    Scenario::new(Release, Alone, "job_runs_last_server_with_a_long_run", job_runs::last_server_with_a_long_run)
+        .timed(),
+    Scenario::new(Release, Alone, "job_runs_transfer_rejected", job_runs::transfer_rejected).timed(),
+    Scenario::new(Default, Alone, "job_runs_single_server", job_runs::single_server),
+    Scenario::new(Default, Alone, "job_runs_leader_last_roll", roll::with_a_job_every_second).timed(),
+    Scenario::new(Release, Alone, "job_runs_all_servers_together", job_runs::all_servers_together),
+    Scenario::new(Default, Alone, "job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs).timed(),
+    Scenario::new(Release, Alone, "job_runs_agent_deployments", job_runs::agent_deployments).timed(),
+    Scenario::new(Release, Alone, "job_runs_node_shutdown", job_runs::node_shutdown).timed(),
+    Scenario::new(Release, Alone, "job_runs_rolling_restart_with_a_history", job_runs::rolling_restart_with_a_history)
+        .timed(),
+];
 
-/// The scenarios that `cargo test` runs. `tests/e2e/wrapper_cluster/run` also runs all other scenarios.
-const QUICK_SCENARIOS: [&str; 3] = ["first_start_of_3", "leader_restart", "all_at_once_deleted"];
-
-/// The environment variable that enables the full test suite. Its value sets how often scenarios repeat: `few`, `full`
-/// or a number.
+/// Sets how often scenarios repeat: `few`, `full` or a number.
 const REPEAT_VARIABLE: &str = "DKRON_HA_REPEAT";
-
-/// Whether to run every scenario and the conformance checks, instead of only [`QUICK_SCENARIOS`].
-pub fn is_full_suite() -> bool {
-    std::env::var_os(REPEAT_VARIABLE).is_some()
-}
 
 /// Whether the suite was started with `--full`, or with a number of repetitions.
 fn repeats_fully() -> bool {
     std::env::var(REPEAT_VARIABLE).is_ok_and(|value| value != "few")
 }
 
-pub fn trials() -> Vec<Trial> {
-    let mut trials = runnable(&SCENARIOS);
-    trials.extend(ipv6_trials());
-    trials.extend(if repeats_fully() && std::env::var_os("DKRON_BIN").is_some() {
-        runnable(&REAL_DKRON_SCENARIOS)
-    } else {
-        ignored(&REAL_DKRON_SCENARIOS, "needs --full and DKRON_BIN")
-    });
-    for style in start_styles::unavailable_styles() {
-        trials.extend(skipped(&[(style.name, start_styles::plain_and_injected)], style.reason));
+/// The scenarios of this run that have this need. With an `obstacle`, all are reported as skipped for that reason.
+pub fn trials(run: Run, need: Need, obstacle: Option<&str>) -> Vec<Trial> {
+    let mut trials = Vec::new();
+    let mut add = |scenarios, missing: Option<&str>| {
+        trials.extend(run.batch(scenarios, need).map(|scenario: Scenario| match obstacle.or(missing) {
+            Some(reason) => skipped(scenario.name, reason),
+            None => runnable(scenario),
+        }));
+    };
+    add(SCENARIOS, None);
+    add(IPV6_SCENARIOS, (!IpStack::has_ipv6()).then_some("the kernel has no IPv6"));
+    add(REAL_DKRON_SCENARIOS, std::env::var_os("DKRON_BIN").is_none().then_some("DKRON_BIN does not name real dkron"));
+    add(JOB_RUN_SCENARIOS, Command::new("wget").arg("--help").output().is_err().then_some("wget is not installed"));
+    if run.batch(SCENARIOS, need).any(|scenario| scenario.name == "start_styles") {
+        trials.extend(start_styles::unavailable_styles().iter().map(|style| skipped(style.name, style.reason)));
     }
     trials
 }
 
-fn ipv6_trials() -> Vec<Trial> {
-    if !IpStack::has_ipv6() {
-        return skipped(&[IPV6_SCENARIOS, SLOW_IPV6_SCENARIOS].concat(), "the kernel has no IPv6");
-    }
-    let slow =
-        if repeats_fully() { runnable(&SLOW_IPV6_SCENARIOS) } else { ignored(&SLOW_IPV6_SCENARIOS, "needs --full") };
-    runnable(&IPV6_SCENARIOS).into_iter().chain(slow).collect()
+fn runnable(scenario: Scenario) -> Trial {
+    let name = scenario.name;
+    Trial::ignorable_test(format!("scenario {name}"), move || {
+        let started = Instant::now();
+        let outcome = scenario.run(|body| body());
+        println!("    {name}: {:.0} s", started.elapsed().as_secs_f64());
+        match outcome {
+            Ok(()) => log_dirs::remove().map(|()| Completion::Completed).map_err(|error| format!("{error:#}").into()),
+            Err(error) if error.is::<NotApplicable>() => Ok(Completion::ignored_with(format!("SKIPPED: {error}"))),
+            Err(error) => Err(Failed::from(format!("{error:#}\nlogs: {}", log_dirs::keep()))),
+        }
+    })
 }
 
-/// The scenarios that count lost and duplicated job runs, in groups that must not run at the same time. They are
-/// skipped if `wget` is not installed, because their shell jobs call it.
-pub fn job_run_groups() -> [Vec<Trial>; 2] {
-    let has_wget = Command::new("wget").arg("--help").output().is_ok();
-    [&JOB_RUN_SCENARIOS[..], &BUSY_JOB_RUN_SCENARIOS]
-        .map(|group| if has_wget { runnable(group) } else { skipped(group, "wget is not installed") })
-}
-
-fn runnable(scenarios: &[(&'static str, Scenario)]) -> Vec<Trial> {
-    let full_suite = is_full_suite();
-    let trial = |(name, scenario): (&'static str, Scenario)| {
-        Trial::ignorable_test(format!("scenario {name}"), move || {
-            let started = Instant::now();
-            let outcome = scenario();
-            println!("    {name}: {:.0} s", started.elapsed().as_secs_f64());
-            match outcome {
-                Ok(()) => {
-                    log_dirs::remove().map(|()| Completion::Completed).map_err(|error| format!("{error:#}").into())
-                }
-                Err(error) if error.is::<NotApplicable>() => Ok(Completion::ignored_with(error)),
-                Err(error) => Err(Failed::from(format!("{error:#}\nlogs: {}", log_dirs::keep()))),
-            }
-        })
-        .with_ignored_flag(!full_suite && !QUICK_SCENARIOS.contains(&name))
-    };
-    scenarios.iter().copied().map(trial).collect()
-}
-
-/// Lists every scenario as skipped, for a machine that cannot run them.
-pub fn all_skipped(reason: &str) -> Vec<Trial> {
-    let lists = [
-        &SCENARIOS[..],
-        &IPV6_SCENARIOS,
-        &SLOW_IPV6_SCENARIOS,
-        &REAL_DKRON_SCENARIOS,
-        &JOB_RUN_SCENARIOS,
-        &BUSY_JOB_RUN_SCENARIOS,
-    ];
-    skipped(&lists.concat(), reason)
-}
-
-/// For scenarios that this machine cannot run. See [`test_support::skip`].
-fn skipped(scenarios: &[(&str, Scenario)], reason: &str) -> Vec<Trial> {
-    ignored(scenarios, &format!("SKIPPED: {reason}"))
-}
-
-fn ignored(scenarios: &[(&str, Scenario)], reason: &str) -> Vec<Trial> {
-    let trial = |(name, _): &(&str, Scenario)| {
-        let message = reason.to_owned();
-        Trial::test(format!("scenario {name} ({reason})"), move || Err(Failed::from(message))).with_ignored_flag(true)
-    };
-    scenarios.iter().map(trial).collect()
+/// For a scenario that this machine cannot run. See [`test_support::skip`].
+fn skipped(name: &str, reason: &str) -> Trial {
+    let message = format!("SKIPPED: {reason}");
+    Trial::ignorable_test(format!("scenario {name}"), move || Ok(Completion::ignored_with(message)))
 }
 
 /// Chooses a repetition count, or another size such as a number of agents: `few` by default and in CI, and `full` with

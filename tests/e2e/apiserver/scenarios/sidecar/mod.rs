@@ -12,7 +12,7 @@ use std::thread::{self, ScopedJoinHandle};
 
 use anyhow::{Result, ensure};
 
-use super::Scenario;
+use super::Body;
 use crate::cluster::Cluster;
 
 pub use label_repair::repairs_the_label_after_edits_pod_recreation_and_token_rotation;
@@ -22,7 +22,7 @@ pub use stale_label::clears_the_stale_label_of_a_killed_leader;
 /// Runs the sidecar scenarios for an API server outage, idle resource use and Events. They run
 /// concurrently, because each takes a minute or more. Each has a StatefulSet of its own.
 pub fn handles_outages_idling_and_events(cluster: &Cluster) -> Result<()> {
-    let scenarios: [(&str, Scenario); 3] = [
+    let scenarios: [(&str, Body); 3] = [
         ("outage", outage::catches_up_after_a_failover_during_an_outage),
         ("idle", idle::idle_sidecars_use_few_resources),
         ("events", events::publishes_notices_as_events),

@@ -82,14 +82,17 @@ install_deny() {
 can_run_cluster() {
   if ! has go; then
     skip "$1" "Go is not installed"
-  elif [ ! -f "$IMAGE_ARCHIVE" ]; then
-    skip "$1" "the step 'image' has not built the image"
   elif ! can_run_nodes; then
     skip "$1" "it needs root, namespaces, the kernel module br_netfilter, containerd, runc, the CNI plugins and a static busybox"
   else
     return 0
   fi
   return 1
+}
+
+# has_image STEP: reports the step as skipped if the shipped image is missing.
+has_image() {
+  [ -f "$IMAGE_ARCHIVE" ] || { skip "$1" "the step 'image' has not built the image"; return 1; }
 }
 
 run_cluster_suite() {

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 
 step_image() {
-  if [ ! -x "$WRAPPER_PROGRAM" ]; then
+  if [ ! -x "$MAIN_PROGRAM" ]; then
     skip image "the step 'programs' has not built the programs"
   elif has jq || install_debian jq; then
     check_again image build_image

@@ -1,5 +1,11 @@
 # shellcheck shell=bash
 
 step_lint() {
-  check lint cargo clippy --quiet --workspace --all-targets --locked -- -D warnings
+  check lint run_clippy
+}
+
+run_clippy() {
+  cargo clippy --quiet --workspace --all-targets --locked -- -D warnings &&
+    # --all-targets leaves out the suites with `test = false`.
+    cargo clippy --quiet --workspace --test '*' --locked -- -D warnings
 }

@@ -15,14 +15,15 @@ has_musl() {
 }
 
 build_programs() {
-  image/compile amd64 || return 1
-  for program in "$WRAPPER_PROGRAM" "$MAIN_PROGRAM"; do
-    echo "$program: $(stat -c %s "$program") bytes"
-    if ldd "$program" 2>/dev/null | grep -q '=>'; then
-      echo "$program is not static" >&2
-      return 1
-    fi
-  done
-  # The wrapper is copied into every dkron pod.
-  [ "$(stat -c %s "$WRAPPER_PROGRAM")" -le 3145728 ] || { echo "$WRAPPER_PROGRAM is larger than 3 MiB" >&2; return 1; }
+  build_wrapper && build_program "$MAIN_PROGRAM"
+}
+
+# build_program PATH
+build_program() {
+  image/compile amd64 "${1##*/}" || return 1
+  echo "$1: $(stat -c %s "$1") bytes"
+  if ldd "$1" 2>/dev/null | grep -q '=>'; then
+    echo "$1 is not static" >&2
+    return 1
+  fi
 }

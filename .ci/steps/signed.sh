@@ -5,7 +5,7 @@ cosign_version=3.0.4
 step_signed() {
   local root=$PWD/target/ci
   local PATH=$root/cosign/bin:$root/helm/bin:$root/registry/usr/bin:$PATH
-  [ -f "$IMAGE_ARCHIVE" ] || { skip signed "the step 'image' has not built the image"; return; }
+  has_image signed || return
   unshare --map-root-user --net true 2>/dev/null || { skip signed "it needs unshare and user namespaces"; return; }
   # Installing Debian's registry would start a server, so the package is only unpacked.
   if { has ip skopeo || install_debian iproute2 skopeo; } && has_helm_4 "$root/helm" &&

@@ -1,26 +1,19 @@
 # shellcheck shell=bash
 
-# These scenarios have tight time limits, which leave no room for other scenarios on the machine.
-# `many_full_restarts` fills the machine by itself.
-timed_wrapper_scenarios=(first_start_ follower_restart_ kill_same_address all_at_once_ roll_idle scale_3_to_5_to_3
-  many_full_restarts)
-
 step_wrapper() {
-  install_namespace_tools
-  if [ -n "$ALL" ]; then
-    run_every_wrapper_scenario
-  else
-    # `plain_stalled_set` takes three minutes.
-    check wrapper tests/e2e/wrapper_cluster/run --skip plain_stalled_set --skip job_runs_
-  fi
+  check_wrappers wrapper --skip job_runs_
+  if is_run extended; then DKRON_HA_RUN=all check_wrappers start_styles --full start_styles; fi
 }
 
-run_every_wrapper_scenario() {
-  local name run=(env DKRON_HA_REPEAT=2 tests/e2e/wrapper_cluster/run) others=(--skip start_styles --skip job_runs_)
-  for name in "${timed_wrapper_scenarios[@]}"; do
-    check "${name%_}" "${run[@]}" --test-threads 1 "$name"
-    others+=(--skip "$name")
-  done
-  check wrapper "${run[@]}" --test-threads 4 "${others[@]}"
-  check start_styles tests/e2e/wrapper_cluster/run --full start_styles
+# check_wrappers NAME ARGUMENT...: runs the wrapper suite with the shipped wrapper.
+check_wrappers() {
+  install_namespace_tools
+  has_musl || { skip "$1" "musl-gcc or the Rust target for musl is not installed"; return; }
+  check "$1" run_wrapper_suite "${@:2}"
 }
+
+run_wrapper_suite() (
+  # Repeating also enables the slow parts of some scenarios.
+  if is_run release measurements extended; then export DKRON_HA_REPEAT=2; fi
+  build_wrapper && DKRON_HA_INIT=${DKRON_HA_INIT:-$PWD/$WRAPPER_PROGRAM} tests/e2e/wrapper_cluster/run "$@"
+)

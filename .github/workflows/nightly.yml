@@ -1,4 +1,5 @@
-# Runs every step of `.ci/run --all`, checks for security advisories, and tries what needs Docker or real dkron.
+# Spreads the release run, the measurements and the extended run over several jobs. Also checks for security advisories,
+# and tries what needs Docker.
 # The step `workflows` of .ci/run fails if a step is missing here.
 name: Nightly
 
@@ -15,38 +16,40 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps:
+        arguments:
           - advisories
-          - format lint dependencies workflows macos installed demo test peers properties
-          - programs reproducible arm64 pid_one
-          - rotations rollouts
-          - simulation
-          - wrapper
-          - job_runs
-          - programs apiserver
-          - programs many_namespaces
-          - programs image cluster
-          - programs image signed
-          - dockerfile
+          - --release format lint dependencies workflows demo test slow_tests properties rotations
+          - --release simulation
+          - --release programs apiserver
+          - --measurements programs test slow_tests pid_one rollouts
+          - --measurements programs apiserver many_namespaces
+          - --extended macos installed peers wrapper_program reproducible arm64
+          - --extended programs apiserver
+          - --extended programs image signed
+          - --extended dockerfile
+          # Pull requests run this step with the shipped image, and not with the unoptimised one.
+          - cluster
     uses: ./.github/workflows/run.yml
     with:
-      arguments: --all ${{ matrix.steps }}
+      arguments: ${{ matrix.arguments }}
 
-  # Checks that the fake dkron behaves like the official releases, and runs the wrapper's scenarios with those.
-  conformance:
+  # The step `wrapper` also checks that the fake dkron behaves like these official releases.
+  real-dkron:
+    strategy:
+      fail-fast: false
+      matrix:
+        run:
+          - --release
+          - --measurements
+          - --extended
+        steps:
+          - wrapper job_runs
+          - programs image real_cluster
     uses: ./.github/workflows/run.yml
     with:
-      # Real dkron turns the time limits on, and only --all runs the scenarios with the tightest ones alone.
-      arguments: --all --strict wrapper
+      arguments: --strict ${{ matrix.run }} ${{ matrix.steps }}
       dkron_version: 4.1.2
       dkron_3_version: 3.2.7
-
-  # The job workload on real wrappers, and every cluster scenario, with an official release of dkron.
-  real-dkron:
-    uses: ./.github/workflows/run.yml
-    with:
-      arguments: --strict job_runs programs image real_cluster
-      dkron_version: 4.1.2
 
   # The commands of the README, exactly as they are written. The runner has Docker, kind, kubectl and rustup.
   quick-start:

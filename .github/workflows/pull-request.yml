@@ -14,15 +14,16 @@ concurrency:
 
 jobs:
   # Together these jobs run every step of a plain `.ci/run`. The step `workflows` fails if one is missing here.
+  # They also build and test the shipped image, and check that the CLI compiles for macOS.
   ci:
     strategy:
       fail-fast: false
       matrix:
         steps:
           - format lint macos dependencies workflows
-          - demo test simulation
-          - wrapper job_runs
-          - programs apiserver
+          - demo test slow_tests simulation
+          - wrapper_program wrapper job_runs
+          - apiserver
           - programs image cluster
     uses: ./.github/workflows/run.yml
     with:

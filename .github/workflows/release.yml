@@ -18,6 +18,11 @@ jobs:
     with:
       arguments: --strict
 
+  shipped:
+    uses: ./.github/workflows/run.yml
+    with:
+      arguments: --strict macos programs image apiserver cluster
+
   advisories:
     uses: ./.github/workflows/run.yml
     with:
@@ -53,7 +58,7 @@ jobs:
 
   # Only this job has credentials. Of the repository and its dependencies, it runs nothing but image/sign.
   publish:
-    needs: [ci, advisories, build]
+    needs: [ci, shipped, advisories, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

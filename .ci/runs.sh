@@ -1,0 +1,71 @@
+# shellcheck shell=bash
+# The steps of each run, in their order. The scenarios within a step declare their own tiers.
+
+# is_run NAME...: whether this is one of these runs. --all counts as each of them.
+is_run() {
+  [[ $DKRON_HA_RUN = all || " $* " = *" $DKRON_HA_RUN "* ]]
+}
+
+run_steps() {
+  local step
+  for step in "$@"; do "step_$step"; done
+}
+
+# This takes minutes on a new machine. If it fails here, the step that needs the tools builds them again and shows the error.
+build_kubernetes_tools() {
+  for suite in apiserver cluster; do nice -n 19 tests/support/kubernetes/tools/build "$suite"; done
+}
+
+build_shipped_programs() {
+  if is_run release extended measurements; then run_steps programs image; else run_steps wrapper_program; fi
+  if is_run extended; then run_steps reproducible arm64; fi
+}
+
+# Everything is compiled first, so that the tests have the processors to themselves.
+compile() {
+  # apt cannot install for two steps at once.
+  install_namespace_tools
+  if is_run default release; then run_steps workflows; fi
+  ! has go || in_background /dev/null build_kubernetes_tools
+  in_background target/ci/programs.out build_shipped_programs
+  if is_run default release; then run_steps format lint dependencies; fi
+  # `installed` overwrites the debug programs, so it must end before any test starts.
+  if is_run extended; then run_steps macos installed; fi
+  check_again compile cargo test --quiet --locked --no-run --lib --bins --test '*'
+  wait_for_background target/ci/programs.out
+}
+
+test_components() {
+  if is_run measurements; then
+    run_steps apiserver test slow_tests pid_one rollouts many_namespaces
+  else
+    # Its scenarios mostly wait.
+    in_background target/ci/apiserver.out step_apiserver
+    if is_run default release; then run_steps test slow_tests; fi
+  fi
+  if is_run default release; then run_steps demo simulation; fi
+  if is_run release; then run_steps properties rotations; fi
+  if is_run extended; then run_steps peers; fi
+  is_run measurements || wait_for_background target/ci/apiserver.out
+}
+
+# Nothing runs beside these: a starved leader steps down, and dkron drops job results until the next one is elected.
+test_clusters() {
+  run_steps wrapper job_runs
+  if [ "$DKRON_HA_RUN" = default ]; then
+    run_steps cluster
+  elif [ -n "${DKRON_BIN:-}" ]; then
+    run_steps real_cluster
+  else
+    # The second step reports itself as skipped.
+    run_steps cluster real_cluster
+  fi
+}
+
+run_everything() {
+  compile
+  test_components
+  test_clusters
+  # `release` comes last, because it compiles other addresses into the programs.
+  if is_run extended; then run_steps dockerfile signed release; fi
+}

@@ -3,7 +3,7 @@
 
 # is_run NAME...: whether this is one of these runs. --all counts as each of them.
 is_run() {
-  [[ $DKRON_HA_RUN = all || " $* " = *" $DKRON_HA_RUN "* ]]
+  [[ $DKRON_HA_TEST_RUN = all || " $* " = *" $DKRON_HA_TEST_RUN "* ]]
 }
 
 run_steps() {
@@ -52,7 +52,7 @@ test_components() {
 # Nothing runs beside these: a starved leader steps down, and dkron drops job results until the next one is elected.
 test_clusters() {
   run_steps wrapper job_runs
-  if [ "$DKRON_HA_RUN" = default ]; then
+  if [ "$DKRON_HA_TEST_RUN" = default ]; then
     run_steps cluster
   elif [ -n "${DKRON_BIN:-}" ]; then
     run_steps real_cluster

@@ -16,7 +16,7 @@ step_apiserver() {
     wait $!
     cat target/ci/apiserver_2.log
   fi
-  if is_run extended; then DKRON_HA_RUN=all test_other_versions; fi
+  if is_run extended; then DKRON_HA_TEST_RUN=all test_other_versions; fi
 }
 
 test_other_versions() {

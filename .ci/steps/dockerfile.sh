@@ -12,7 +12,7 @@ step_dockerfile() {
     skip dockerfile_quick_start "the image was not built"
   elif has go && can_run_nodes; then
     check dockerfile_quick_start env DKRON_HA_ADDONS=0 DKRON_HA_IMAGE_TAR="$out/dkron-ha.oci.tar" DKRON_HA_PROGRAM="$out/dkron-ha" \
-      DKRON_HA_RUN=all tests/e2e/cluster/run quick_start::
+      DKRON_HA_TEST_RUN=all tests/e2e/cluster/run quick_start::
   else
     skip dockerfile_quick_start "it needs the same tools as the step 'cluster'"
   fi

@@ -11,7 +11,7 @@ step_real_cluster() {
 }
 
 run_real_cluster() (
-  [ "$DKRON_HA_RUN" != default ] || export DKRON_HA_RUN=all DKRON_HA_ADDONS=1
+  [ "$DKRON_HA_TEST_RUN" != default ] || export DKRON_HA_TEST_RUN=all DKRON_HA_ADDONS=1
   if is_run measurements extended; then DKRON_HA_FIRST_IMAGE_TAR=$(image/released "$first_release") || return 1; fi
   DKRON_HA_PREVIOUS_IMAGE_TAR=$(image/released "$previous_release") || return 1
   export DKRON_HA_FIRST_IMAGE_TAR DKRON_HA_PREVIOUS_IMAGE_TAR DKRON_HA_PROGRESS=$PROGRESS/scenarios

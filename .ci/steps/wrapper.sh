@@ -2,7 +2,7 @@
 
 step_wrapper() {
   check_wrappers wrapper --skip job_runs_
-  if is_run extended; then DKRON_HA_RUN=all check_wrappers start_styles --full start_styles; fi
+  if is_run extended; then DKRON_HA_TEST_RUN=all check_wrappers start_styles --full start_styles; fi
 }
 
 # check_wrappers NAME ARGUMENT...: runs the wrapper suite with the shipped wrapper.

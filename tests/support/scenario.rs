@@ -1,12 +1,12 @@
 //! Decides which end-to-end scenarios a run includes, and which of them may run at the same time.
 //!
-//! Every scenario declares a [`Tier`]. `DKRON_HA_RUN` names the [`Run`], and `.ci/run` sets it.
+//! Every scenario declares a [`Tier`]. `DKRON_HA_TEST_RUN` names the [`Run`], and `.ci/run` sets it.
 
 use anyhow::{Result, bail, ensure};
 
 use crate::time_limits;
 
-const RUN_VARIABLE: &str = "DKRON_HA_RUN";
+const RUN_VARIABLE: &str = "DKRON_HA_TEST_RUN";
 
 /// The first run that includes a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

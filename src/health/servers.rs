@@ -13,6 +13,7 @@ use crate::common::diagnostics::{
 };
 use crate::common::job_error::JobError;
 use crate::common::names::label;
+use crate::common::protocol::desired::ScaleUp;
 use crate::common::protocol::diagnosis::DkronSettings;
 use crate::common::text::{Names, excerpt, list_names};
 
@@ -39,6 +40,7 @@ pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
     let unreachable = unreachable.or(cluster.plain_servers.iter().find_map(|server| server.leads.as_ref().err()));
     let mut creation_times = servers.iter().map(|server| server.pod.created_at).collect::<Vec<_>>();
     creation_times.extend(replicas.filter(|_| servers.is_empty()).map(|replicas| replicas.created_at));
+    let below_quorum = check_replicas(cluster);
     let finding = match (leaders.count, unreachable) {
         (1, _) if cluster.leaders().next().is_none() => {
             let problem =
@@ -64,6 +66,7 @@ pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
         (0, _) if servers.iter().any(|server| server.volume_fault().is_some()) => {
             Some(Finding::new(Error, NO_SCHEDULER, NO_LEADER, "make the data volumes writable again"))
         }
+        (0, _) if below_quorum.is_some() => below_quorum,
         (0, _) if creation_times.iter().all(|time| !cluster.has_lasted(*time, START_TIME)) => Some(Finding::new(
             Warning,
             NO_SCHEDULER,
@@ -80,6 +83,15 @@ pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
         }
     };
     finding.into_iter().collect()
+}
+
+/// Reports that a server needs more replicas for a quorum than the StatefulSet has.
+fn check_replicas(cluster: &Cluster) -> Option<Finding> {
+    let required =
+        cluster.servers.iter().flat_map(|server| &server.state).filter_map(|it| it.required_replicas).max()?;
+    let current = u32::try_from(cluster.replicas?.desired).ok().filter(|current| *current < required)?;
+    let fix = ScaleUp { namespace: (*cluster.namespace).into(), set: (*cluster.name).into(), current, required };
+    Some(Finding::new(Error, NO_SCHEDULER, format!("{NO_LEADER}: {}", ScaleUp::CAUSE), fix.to_string()))
 }
 
 pub(super) fn check_settings(cluster: &Cluster) -> Vec<Finding> {

@@ -112,6 +112,18 @@ fn crash_loop(message: &str) -> Value {
 }
 
 #[test]
+fn a_cluster_scaled_below_its_quorum_gets_the_commands_at_once() {
+    let state = json!({"leads": false, "leader": null, "requiredReplicas": 3});
+    let case = Case::healthy()
+        .with(json!({"pods": {"cron-1": null, "cron-2": null}, "desired": 1, "existing": 1, "jobs": null}))
+        .with_pod("cron-0", json!({"pod": {"metadata": {"creationTimestamp": ago(15)}}, path::STATE: state}));
+    let [finding] = &case.findings()[..] else { panic!("{}", case.describe()) };
+    assert!(finding.severity == Severity::Error && finding.problem.contains("scaled down"), "{finding:?}");
+    assert!(finding.fix.contains("`kubectl -n n scale statefulset/cron --replicas=3 && "), "{finding:?}");
+    assert!(!case.with(json!({"desired": 3})).describe().contains("scaled down"), "the advice has been followed");
+}
+
+#[test]
 fn no_stage_of_a_rolling_restart_is_a_finding() {
     let stage = |name, patch| Case::healthy().with_pod(name, patch).with(json!({"jobs": {"survey": {"members": []}}}));
     let new = |seconds, state| json!({"pod": {"metadata": {"creationTimestamp": ago(seconds)}, "status": not_ready(seconds, container(state, json!({})))}});

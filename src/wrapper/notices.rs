@@ -25,12 +25,11 @@ pub fn event_kind(reason: &Reason) -> Option<NoticeKind> {
         }
         Reason::NameConflict(_) => delayed_warning("WaitingForName", NAME_WAIT_EVENT_DELAY),
         Reason::ForeignRaftState(_) => warning("DiskOfAnotherCluster"),
-        Reason::NoLeader(_) | Reason::RecoveryFailed(_) => warning("NoLeader"),
+        Reason::NoLeader(_) | Reason::ScaledBelowQuorum(_) => warning("NoLeader"),
         Reason::StillNotFollowing(_) => warning("NotFollowingLeader"),
         Reason::Starting(StartMode::Bootstrap) => normal("FoundingCluster"),
         Reason::Starting(StartMode::Vote) => warning("EmptyDiskVotes"),
-        Reason::Starting(StartMode::Recover(_)) => normal("AddressesReplaced"),
-        Reason::VotersDropped(_) => warning("VotersDropped"),
+        Reason::AddressesReplaced => normal("AddressesReplaced"),
         Reason::Crashed { .. } => warning("DkronDied"),
         Reason::CrashLooping(_) | Reason::StartFailed(_) | Reason::FilesUnwritable(_) | Reason::AddressTaken { .. } => {
             warning("DkronGivenUp")

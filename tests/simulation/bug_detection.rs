@@ -92,6 +92,14 @@ pub fn targeted_operations(bug: Bug) -> Option<Vec<TimedOperation>> {
             force_delete(40_000, 2, false),
             timed(40_000, Operation::HealNetwork),
         ],
+        // Server 1 misses some entries. After a full stop it returns first, and gets the address of server 0.
+        Bug::TrustsStoredAddresses => vec![
+            timed(30_000, Operation::NodeOutage { slot: 1, duration: 30_000 }),
+            timed(40_000, Operation::Scale(0)),
+            timed(60_000, Operation::NodeOutage { slot: 0, duration: 20_000 }),
+            timed(60_000, Operation::NodeOutage { slot: 2, duration: 20_000 }),
+            timed(60_000, Operation::Scale(3)),
+        ],
         _ => return None,
     })
 }

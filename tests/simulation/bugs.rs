@@ -47,6 +47,7 @@ bugs! {
     IgnoresNameConflict = "does not notice that dkron has lost a Serf name conflict",
     RemovesRunningPeer = "removes running peers from the Raft configuration",
     WritesPeersJson = "replaces a Raft configuration through peers.json",
+    TrustsStoredAddresses = "starts dkron with the stored addresses, whichever server has them now",
 }
 
 /// Applies a [`Bug`] to one wrapper.
@@ -217,6 +218,7 @@ fn fake_empty_peer(world: &World, slot: Slot, pod: &Name) -> WrapperState {
         formed: false,
         expecting: false,
         complete: false,
+        required_replicas: None,
         reason: None,
         up: false,
         leader: None,

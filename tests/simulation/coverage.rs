@@ -48,7 +48,7 @@ counters! {
     OtherProtocolStart = "container starts with another protocol version",
     LivenessRestart = "restarts after failed liveness probes",
     ConfigurationReplaced = "Raft configurations replaced on disk",
-    ForeignAddressFound = "starts with another cluster at a stored address",
+    ScaledUpForQuorum = "scale-ups that a wrapper has asked for",
     GracePeriodExpired = "grace periods that expired",
     AddressReused = "IP addresses reused",
     PolledOtherSet = "polls that reached a pod of the other StatefulSet",

@@ -10,7 +10,8 @@ use dkron_ha::common::protocol::state::Phase;
 use crate::coverage::{Counter, Recovery};
 use crate::driver::node_clock;
 use crate::kubernetes::PodKind;
-use crate::names::{MAX_REPLICAS, SLOT_COUNT, Slot, bit, ordinal_of, set_of, slot_of};
+use crate::names::{MAIN_SET, MAX_REPLICAS, SLOT_COUNT, Slot, bit, ordinal_of, set_of, slot_of};
+use crate::schedule::Operation;
 use crate::world::World;
 
 /// A cluster that has not reached its desired state (see `World::is_settled`) this many milliseconds after the injected
@@ -158,6 +159,7 @@ impl World {
     pub fn check_recovery(&mut self) {
         let Some(healed_at) = self.healed_at else { return };
         let now = self.now;
+        self.follow_advice_to_scale();
         if (0..self.sets.len()).all(|set| self.sets[set].uid == 0 || self.is_settled(set)) {
             let settled_since = *self.settled_since.get_or_insert(now);
             if now - settled_since >= MIN_SETTLED_TIME {
@@ -185,6 +187,26 @@ impl World {
             self.needs_manual_recovery = true;
             self.coverage.count(Counter::NeedsManualRecovery);
             self.check_failure_is_reported();
+        }
+    }
+
+    /// Acts as an administrator whose wrappers ask for more replicas: scales up, waits, and scales down again.
+    fn follow_advice_to_scale(&mut self) {
+        let advice =
+            |slot: Slot| self.wrappers[slot].as_ref()?.machine.state(node_clock(slot, self.now)).required_replicas;
+        let current = self.sets[MAIN_SET].replicas;
+        let replicas = match Self::slots(MAIN_SET).filter_map(advice).max().map(|replicas| replicas as usize) {
+            Some(required) if required > current => {
+                self.coverage.count(Counter::ScaledUpForQuorum);
+                self.intended_replicas.get_or_insert(current);
+                Some(required)
+            }
+            _ if self.is_settled(MAIN_SET) => self.intended_replicas.take(),
+            _ => None,
+        };
+        if let Some(replicas) = replicas {
+            self.recovery_blocked_at = self.now;
+            self.apply(&Operation::Scale(replicas));
         }
     }
 

@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use dkron_ha::common::protocol::state::{Name, PROTOCOL_VERSION, Phase, RaftServer};
+use dkron_ha::common::protocol::state::{Name, PROTOCOL_VERSION, Phase};
 use dkron_ha::wrapper::state_machine::{AddressPoll, Input, Reply};
 
 use crate::coverage::Counter;
@@ -72,15 +72,6 @@ impl World {
         let results = if results.is_empty() { Err(self.names.error.clone()) } else { Ok(results) };
         let started_at = node_clock(slot, self.now).at;
         self.send_input(slot, latency, Input::PeerPolled { pod, started_at, results });
-    }
-
-    /// Polls the stored Raft addresses. If another cluster has one of them, returns the configuration that replaces them.
-    pub fn without_foreign_addresses(&mut self, slot: Slot) -> Option<Vec<RaftServer>> {
-        let stored = self.stored_configuration(slot);
-        let ips = self.wrappers[slot].as_ref()?.machine.as_current()?.unverified_addresses(|| stored.clone());
-        let polls: Vec<_> = ips.into_iter().filter_map(pod_ip).map(|ip| self.poll_address(slot, ip, false)).collect();
-        let machine = self.wrappers[slot].as_ref()?.machine.as_current()?;
-        polls.iter().any(|poll| machine.is_foreign(poll)).then(|| machine.with_own_addresses(&stored))
     }
 
     fn resolve_peer(&mut self, set: usize, ordinal: usize) -> Option<Ip> {

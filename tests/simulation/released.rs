@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::net::IpAddr;
 
 use dkron_ha::common::moment::{Moment, Now};
-use dkron_ha::common::protocol::state::{Name, WrapperState};
+use dkron_ha::common::protocol::state::{Name, RaftServer, WrapperState};
 use dkron_ha::wrapper::state_machine::{
     Action, AddressPoll, DiskPreparation, DkronVersion, DkronView, Health, Input, Launch, LocalServer, PeerName,
     PollIntervals, RaftConfiguration, Reason, Reply, Storage,
@@ -29,6 +29,8 @@ pub struct Released {
     /// The last log message with a `DKHA-` error code. It is kept here because the wrapper of dkron-ha's first release
     /// only logs such messages, and does not include them in its state.
     last_coded_message: Option<Name>,
+    /// The file `peers.json` that the latest start has written.
+    pub peers_json: Option<Vec<RaftServer>>,
 }
 
 /// Converts between a type of dkron-ha's first release and its current counterpart, in either direction, by serializing
@@ -103,13 +105,16 @@ fn to_old_input(input: Input) -> old::Input {
     }
 }
 
-fn from_old_action(action: old::Action) -> Action {
+fn from_old_action(action: old::Action, peers_json: &mut Option<Vec<RaftServer>>) -> Action {
     match action {
         old::Action::Start(launch) => {
             let disk = match &launch.disk {
                 old::Prepare::Keep => DiskPreparation::Keep,
                 old::Prepare::MoveAside => DiskPreparation::MoveAside,
-                old::Prepare::Recover(servers) => DiskPreparation::KeepOnly(via_json(servers)),
+                old::Prepare::Recover(servers) => {
+                    *peers_json = Some(via_json(servers));
+                    DiskPreparation::Keep
+                }
             };
             Action::Start(Launch { join: launch.join, bootstrap_expect: launch.expect, disk })
         }
@@ -154,7 +159,7 @@ impl Released {
             founding: local.new_cluster_id,
         };
         let machine = old::Procedure::new(old_local);
-        Self { machine, now: Cell::default(), start_unconfirmed: false, last_coded_message: None }
+        Self { machine, now: Cell::default(), start_unconfirmed: false, last_coded_message: None, peers_json: None }
     }
 
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
@@ -165,7 +170,8 @@ impl Released {
             old_actions.extend(self.machine.step(now, old::Input::Started));
         }
         old_actions.extend(self.machine.step(now, to_old_input(input)));
-        let actions: Vec<_> = old_actions.into_iter().map(from_old_action).collect();
+        let actions: Vec<_> =
+            old_actions.into_iter().map(|action| from_old_action(action, &mut self.peers_json)).collect();
         self.start_unconfirmed = actions.iter().any(|action| matches!(action, Action::Start(_)));
         for action in &actions {
             if let Action::Log(reason) = action {

@@ -35,6 +35,7 @@ struct Limits {
     manual_recovery_percent: u64,
 }
 
+const INTACT_DISK_LIMITS: Limits = Limits { split_brain: 0, entries_lost: 0, manual_recovery_percent: 1 };
 const EXTREME_LIMITS: Limits = Limits { split_brain: 20, entries_lost: 4, manual_recovery_percent: 10 };
 
 /// Returns the value of an environment variable, or `None` if it is not set to a number.
@@ -44,7 +45,12 @@ pub fn env_number(name: &str) -> Option<u64> {
 
 /// Runs fault schedules with restarts, crashes, scaling, network partitions, node failures and API server outages.
 pub fn run_ordinary() -> Result<(), String> {
-    run_schedules(Profile::Ordinary, &Limits { split_brain: 0, entries_lost: 1, manual_recovery_percent: 1 })
+    run_schedules(Profile::Ordinary, &INTACT_DISK_LIMITS)
+}
+
+/// Runs the schedules of `run_ordinary`, each followed by a restart of all servers.
+pub fn run_full_restarts() -> Result<(), String> {
+    run_schedules(Profile::FullRestart, &INTACT_DISK_LIMITS)
 }
 
 /// Runs fault schedules that, in addition to the failures of `run_ordinary`, have lost disks, servers without a

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use dkron_ha::common::moment::{Moment, Now};
-use dkron_ha::common::protocol::state::WrapperState;
+use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
 use dkron_ha::wrapper::state_machine::{Action, Health, Input, LocalServer, PeerName, PollIntervals, StateMachine};
 
 #[cfg(feature = "released")]
@@ -40,12 +40,12 @@ impl VersionedStateMachine {
         Self::Current(Box::new(StateMachine::new(local)))
     }
 
-    #[allow(clippy::unnecessary_wraps, reason = "the other variant depends on a feature")]
-    pub fn as_current(&self) -> Option<&StateMachine> {
+    /// The Raft configuration that replaces the `stored` one in the start that the last step has requested.
+    pub fn take_new_configuration(&mut self, stored: &[RaftServer]) -> Option<Vec<RaftServer>> {
         match self {
-            Self::Current(machine) => Some(machine),
+            Self::Current(machine) => machine.must_check_addresses().then(|| machine.with_trusted_addresses(stored)),
             #[cfg(feature = "released")]
-            Self::Released(_) => None,
+            Self::Released(machine) => machine.peers_json.take(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The desired state of a StatefulSet, which the sidecar reads from Kubernetes and passes to the wrapper.
 
+use std::fmt;
 use std::net::IpAddr;
 use std::ops::Range;
 
@@ -58,4 +59,31 @@ pub struct DesiredPod {
 /// The IP address that Kubernetes reports for the pod `name`.
 pub fn find_pod_ip(pods: &[DesiredPod], name: &str) -> Option<IpAddr> {
     pods.iter().find(|pod| &*pod.name == name)?.ip
+}
+
+/// The remedy for a cluster that was scaled below its quorum. `Display` gives the commands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScaleUp {
+    pub namespace: Name,
+    pub set: Name,
+    pub current: u32,
+    /// The number of replicas that includes every voter.
+    pub required: u32,
+}
+
+impl ScaleUp {
+    pub const CAUSE: &str =
+        "the StatefulSet was scaled down while it had no leader, and too few voters are left to elect one";
+}
+
+impl fmt::Display for ScaleUp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { namespace, set, current, required } = self;
+        write!(
+            f,
+            "scale up, wait, and scale down again: `kubectl -n {namespace} scale statefulset/{set} --replicas={required} && \
+             kubectl -n {namespace} wait statefulset/{set} --for=jsonpath='{{.status.readyReplicas}}'={required} --timeout=10m && \
+             kubectl -n {namespace} scale statefulset/{set} --replicas={current}`"
+        )
+    }
 }

@@ -5,6 +5,7 @@
 //! little-endian on both supported architectures.
 
 use std::fs::File;
+use std::io;
 use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -57,79 +58,107 @@ impl Meta {
 }
 
 impl Database {
-    /// Returns `None` unless the file is a Bolt database.
-    pub fn open(path: &Path) -> Option<Self> {
-        let file = File::open(path).ok()?;
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let file = File::open(path)?;
         let first = Meta::read(&file, 0);
         let second = Meta::read(&file, first.as_ref().map_or(4096, |meta| meta.page_size));
-        let Meta { page_size, root, .. } = first.into_iter().chain(second).max_by_key(|meta| meta.transaction)?;
-        Some(Self { page_count: file.metadata().ok()?.len().checked_div(page_size)?, file, page_size, root })
+        let latest = first.into_iter().chain(second).filter(|meta| meta.page_size > 0).max_by_key(|it| it.transaction);
+        let Meta { page_size, root, .. } = latest.ok_or_else(|| io::Error::other("it has no valid BoltDB header"))?;
+        Ok(Self { page_count: file.metadata()?.len() / page_size, file, page_size, root })
     }
 
-    /// Calls `visit` with the keys and values of a bucket, the last key first. Returns `None` if the file is damaged, or
-    /// lacks that bucket.
-    pub fn visit_backwards<T>(
+    /// Calls `visit` with the values of a bucket in descending order of their keys, from `last_key` on, until it breaks.
+    pub fn visit_backwards(
         &self,
-        bucket: &[u8],
-        visit: impl FnMut(&[u8], Located<&[u8]>) -> ControlFlow<T>,
-    ) -> Option<ControlFlow<T>> {
-        let find = |key: &[u8], Located { offset, bytes }: Located<&[u8]>| {
-            if key == bucket {
-                ControlFlow::Break(Located { offset, bytes: bytes.to_vec() })
-            } else {
-                ControlFlow::Continue(())
-            }
-        };
-        let header = self.walk(self.read_page(self.root)?, find)?.break_value()?;
+        bucket: &str,
+        last_key: &[u8],
+        mut visit: impl FnMut(Located<&[u8]>) -> io::Result<ControlFlow<()>>,
+    ) -> io::Result<()> {
+        let mut header = None;
+        self.walk(self.read_page(self.root)?, bucket.as_bytes(), |key, Located { offset, bytes }| {
+            header = (key == bucket.as_bytes()).then(|| Located { offset, bytes: bytes.to_vec() });
+            Ok(ControlFlow::Break(()))
+        })?;
+        let Located { offset, bytes } = header.ok_or_else(|| io::Error::other(format!("it has no bucket {bucket}")))?;
         // A small bucket has no page of its own, and follows its header.
-        let root = match u64_at(&header.bytes, 0)? {
-            0 => Located { offset: header.offset + UNIT as u64, bytes: header.bytes.get(UNIT..)?.to_vec() },
-            id => self.read_page(id)?,
+        let root = match u64_at(&bytes, 0).zip(bytes.get(UNIT..)).ok_or_else(|| damaged(offset))? {
+            (0, page) => Located { offset: offset + UNIT as u64, bytes: page.to_vec() },
+            (id, _) => self.read_page(id)?,
         };
-        self.walk(root, visit)
+        self.walk(root, last_key, |_, value| visit(value))
     }
 
-    fn walk<T>(
+    fn walk(
         &self,
-        mut current: Located<Vec<u8>>,
-        mut visit: impl FnMut(&[u8], Located<&[u8]>) -> ControlFlow<T>,
-    ) -> Option<ControlFlow<T>> {
+        mut page: Located<Vec<u8>>,
+        last_key: &[u8],
+        mut visit: impl FnMut(&[u8], Located<&[u8]>) -> io::Result<ControlFlow<()>>,
+    ) -> io::Result<()> {
         let mut unvisited = Vec::new();
         for _ in 0..self.page_count {
-            let page = &current.bytes;
-            let (kind, count) = (u16::from_le_bytes(bytes_at(page, 8)?), u16::from_le_bytes(bytes_at(page, 10)?));
-            let elements = (1..=usize::from(count)).map(|number| page.get(number * UNIT..));
-            match kind {
-                BRANCH_PAGE if (unvisited.len() as u64) < self.page_count => {
-                    unvisited.extend(elements.map(|element| u64_at(element?, 8)).collect::<Option<Vec<_>>>()?);
-                }
-                LEAF_PAGE => {
-                    for element in elements.rev() {
-                        let size_at = |offset| usize::try_from(u32_at(element?, offset)?).ok();
-                        let (key, rest) = element?.get(size_at(4)?..)?.split_at_checked(size_at(8)?)?;
-                        let offset = current.offset + (page.len() - rest.len()) as u64;
-                        let value = Located { offset, bytes: rest.get(..size_at(12)?)? };
-                        if let found @ ControlFlow::Break(_) = visit(key, value) {
-                            return Some(found);
+            let elements = parse_page(&page).filter(|_| (unvisited.len() as u64) < self.page_count);
+            let first_child = unvisited.len();
+            for Element { key, target } in elements.ok_or_else(|| damaged(page.offset))?.into_iter().rev() {
+                match target {
+                    _ if key > last_key => {}
+                    Target::Child(id) => unvisited.push(id),
+                    Target::Value(value) => {
+                        if visit(key, value)?.is_break() {
+                            return Ok(());
                         }
                     }
                 }
-                _ => return None,
             }
-            let Some(next) = unvisited.pop() else { return Some(ControlFlow::Continue(())) };
-            current = self.read_page(next)?;
+            unvisited[first_child..].reverse();
+            let Some(next) = unvisited.pop() else { return Ok(()) };
+            page = self.read_page(next)?;
         }
-        None
+        Err(damaged(page.offset))
     }
 
-    fn read_page(&self, id: u64) -> Option<Located<Vec<u8>>> {
-        let offset = id.checked_mul(self.page_size)?;
+    fn read_page(&self, id: u64) -> io::Result<Located<Vec<u8>>> {
+        let offset = id.saturating_mul(self.page_size);
+        let read = |bytes: &mut [u8]| {
+            self.file.read_exact_at(bytes, offset).map_err(|error| io::Error::other(format!("page {id}: {error}")))
+        };
         let mut header = [0; UNIT];
-        self.file.read_exact_at(&mut header, offset).ok()?;
-        let length = (u64::from(u32_at(&header, 12)?) + 1).checked_mul(self.page_size)?;
-        let mut page = vec![0; usize::try_from(length).ok().filter(|_| length <= MAX_PAGE_BYTES)?];
-        self.file.read_exact_at(&mut page, offset).ok().map(|()| Located { offset, bytes: page })
+        read(&mut header)?;
+        let length = u32_at(&header, 12).map(|overflow| (u64::from(overflow) + 1).saturating_mul(self.page_size));
+        let length = length.filter(|length| *length <= MAX_PAGE_BYTES).and_then(|length| length.try_into().ok());
+        let mut bytes = vec![0; length.ok_or_else(|| io::Error::other(format!("page {id} is larger than 16 MiB")))?];
+        read(&mut bytes).map(|()| Located { offset, bytes })
     }
+}
+
+struct Element<'a> {
+    key: &'a [u8],
+    target: Target<'a>,
+}
+
+enum Target<'a> {
+    /// The page whose keys begin with the element's key.
+    Child(u64),
+    Value(Located<&'a [u8]>),
+}
+
+fn parse_page(Located { offset, bytes: page }: &Located<Vec<u8>>) -> Option<Vec<Element<'_>>> {
+    let (kind, count) = (u16::from_le_bytes(bytes_at(page, 8)?), u16::from_le_bytes(bytes_at(page, 10)?));
+    let parse = |number| {
+        let element = page.get(number * UNIT..)?;
+        let size_at = |offset| usize::try_from(u32_at(element, offset)?).ok();
+        if kind == BRANCH_PAGE {
+            let key = element.get(size_at(0)?..)?.get(..size_at(4)?)?;
+            return Some(Element { key, target: Target::Child(u64_at(element, 8)?) });
+        }
+        let (key, rest) = element.get(size_at(4)?..)?.split_at_checked(size_at(8)?)?;
+        let value = Located { offset: offset + (page.len() - rest.len()) as u64, bytes: rest.get(..size_at(12)?)? };
+        Some(Element { key, target: Target::Value(value) })
+    };
+    matches!(kind, BRANCH_PAGE | LEAF_PAGE).then(|| (1..=usize::from(count)).map(parse).collect())?
+}
+
+fn damaged(offset: u64) -> io::Error {
+    io::Error::other(format!("the page at byte {offset} is damaged"))
 }
 
 fn bytes_at<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {

@@ -156,20 +156,23 @@ impl DataDir {
         Some(Volume { free_bytes, total_bytes, fault })
     }
 
-    /// The Raft configuration with which dkron would start, if it can be read. It cannot with another storage engine.
-    pub fn raft_configuration(&self) -> Option<Vec<RaftServer>> {
-        Stored::read(&self.raft_dir().join(LOG_FILE), self.snapshot_dirs().ok()?)?.latest()
+    /// The Raft configuration with which dkron would start.
+    ///
+    /// # Errors
+    /// The Raft log cannot be read, for example because it belongs to another storage engine.
+    pub fn raft_configuration(&self) -> io::Result<Vec<RaftServer>> {
+        Ok(Stored::read(&self.raft_dir().join(LOG_FILE), self.snapshot_dirs()?)?.latest())
     }
 
     pub fn has_peers_json(&self) -> bool {
         self.raft_dir().join(PEERS_FILE).exists()
     }
 
-    /// Changes the servers in the stored Raft configuration. dkron must not be running.
+    /// Changes the addresses in the stored Raft configuration, and returns whether any differed. dkron must not be running.
     ///
     /// # Errors
     /// The Raft log cannot be read or written.
-    pub fn edit_raft_configuration(&self, edit: &Edit<'_>) -> io::Result<()> {
+    pub fn edit_raft_configuration(&self, edit: &Edit<'_>) -> io::Result<bool> {
         raft_configuration::edit(&self.raft_dir().join(LOG_FILE), self.snapshot_dirs()?, edit)
     }
 

@@ -2,15 +2,18 @@
 //!
 //! Raft's own way to replace a configuration, `peers.json`, turns the whole log into a snapshot. The server then takes
 //! its uncommitted entries as applied, and never applies those that a later leader has put at the same indexes. An edit
-//! changes only the list of servers, so Raft still decides which entries are committed.
+//! changes only the servers' addresses, so Raft still decides which entries are committed.
 //!
 //! An entry is overwritten in place, which leaves Bolt's structure as it is. Longer addresses fit because the new entry
 //! omits the optional fields and, if necessary, the names of the others. The structs here therefore have their fields in
 //! Raft's order. Raft ignores the bytes that follow an entry.
 
+use std::cmp::Reverse;
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io;
 use std::ops::ControlFlow::{Break, Continue};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -50,6 +53,8 @@ struct Snapshot {
     term: u64,
     index: u64,
     configuration: Configuration,
+    /// The index of the log entry that `configuration` came from.
+    configuration_index: u64,
     #[serde(flatten)]
     other_fields: serde_json::Map<String, serde_json::Value>,
 }
@@ -79,9 +84,9 @@ impl Configuration {
         self.servers.iter().map(convert).collect()
     }
 
-    /// Returns `None` if `edit` changes nothing, or leaves no server.
+    /// Returns `None` if `edit` changes nothing.
     fn edited(&self, edit: &Edit<'_>) -> Option<Self> {
-        let members = Some(edit(&self.members())).filter(|new| !new.is_empty() && *new != self.members())?;
+        let members = Some(edit(&self.members())).filter(|new| *new != self.members())?;
         let convert = |member: &RaftServer| Server {
             id: member.id.to_string(),
             address: member.address.to_string(),
@@ -101,78 +106,120 @@ struct LoggedConfiguration {
     length: usize,
 }
 
-/// The configurations that Raft can still use, or send to a follower.
+/// The snapshots, and the configurations that the log has after the newest of them.
 pub struct Stored {
-    /// The latest comes first.
+    database: Database,
+    /// The latest comes first, here and in `snapshots`.
     logged: Vec<LoggedConfiguration>,
-    snapshot: Option<Snapshot>,
+    snapshots: Vec<Snapshot>,
 }
 
 impl Stored {
-    /// Returns `None` if the log is damaged, or is not a Bolt database.
-    pub fn read(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>) -> Option<Self> {
+    /// Like Raft, this ignores a snapshot whose `meta.json` is unreadable.
+    pub fn read(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>) -> io::Result<Self> {
         let read_snapshot = |dir: PathBuf| {
             let path = dir.join("meta.json");
             serde_json::from_slice(&fs::read(&path).ok()?).ok().map(|snapshot| Snapshot { path, ..snapshot })
         };
-        let newest = snapshot_dirs.filter_map(read_snapshot).max_by_key(|snapshot| (snapshot.term, snapshot.index));
-        let mut logged = Vec::new();
-        let mut add = |Located { offset, bytes }: Located<&[u8]>| {
-            let entry: Entry = decode(bytes)?;
-            if entry.r#type == CONFIGURATION_ENTRY {
-                let configuration = decode(entry.data.as_ref()?)?;
-                logged.push(LoggedConfiguration { entry, configuration, offset, length: bytes.len() });
-            }
-            Some(logged.len())
-        };
-        let end = Database::open(log)?.visit_backwards(b"logs", |_, value| match add(value) {
-            Some(..CONFIGURATIONS_IN_USE) => Continue(()),
-            count => Break(count),
-        })?;
-        let is_in_use = |snapshot: &Snapshot| {
-            logged.iter().filter(|logged| logged.entry.index > snapshot.index).count() < CONFIGURATIONS_IN_USE
-        };
-        (end != Break(None)).then_some(Self { snapshot: newest.filter(is_in_use), logged })
+        let mut snapshots: Vec<_> = snapshot_dirs.filter_map(read_snapshot).collect();
+        snapshots.sort_by_key(|snapshot| Reverse((snapshot.term, snapshot.index)));
+        let database = Database::open(log).map_err(|error| failure("read", &error))?;
+        let first_index = snapshots.first().map_or(0, |snapshot| snapshot.index.saturating_add(1));
+        Ok(Self { logged: read_configurations(&database, first_index..=u64::MAX)?, database, snapshots })
     }
 
     /// The configuration with which dkron would start.
-    pub fn latest(&self) -> Option<Vec<RaftServer>> {
-        let snapshot_index = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
-        match self.logged.first().filter(|logged| logged.entry.index > snapshot_index) {
-            Some(logged) => Some(logged.configuration.members()),
-            None => Some(self.snapshot.as_ref()?.configuration.members()),
+    pub fn latest(&self) -> Vec<RaftServer> {
+        let logged = self.logged.first().map(|logged| &logged.configuration);
+        let latest = logged.or(self.snapshots.first().map(|snapshot| &snapshot.configuration));
+        latest.map(Configuration::members).unwrap_or_default()
+    }
+}
+
+/// Reads the last [`CONFIGURATIONS_IN_USE`] among the log entries with these indexes, the latest first.
+fn read_configurations(database: &Database, indexes: RangeInclusive<u64>) -> io::Result<Vec<LoggedConfiguration>> {
+    let mut found = Vec::new();
+    let visited = database.visit_backwards("logs", &indexes.end().to_be_bytes(), |Located { offset, bytes }| {
+        let invalid = || io::Error::other(format!("the log entry at byte {offset} is invalid"));
+        let entry: Entry = decode(bytes).ok_or_else(invalid)?;
+        let is_last = entry.index <= *indexes.start();
+        if entry.r#type == CONFIGURATION_ENTRY && indexes.contains(&entry.index) {
+            let configuration = entry.data.as_ref().and_then(|data| decode(data)).ok_or_else(invalid)?;
+            found.push(LoggedConfiguration { entry, configuration, offset, length: bytes.len() });
+        }
+        Ok(if is_last || found.len() == CONFIGURATIONS_IN_USE { Break(()) } else { Continue(()) })
+    });
+    visited.map(|()| found).map_err(|error| failure("read", &error))
+}
+
+/// Applies `edit` to each configuration that Raft can still use, and returns whether that has changed any. A single
+/// server never returns to an earlier configuration, so only its latest one decides whether anything is written.
+///
+/// # Errors
+/// A file cannot be written. Or the log is unreadable, locked or has no room for the result: nothing has then changed.
+pub fn edit(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>, edit: &Edit<'_>) -> io::Result<bool> {
+    let file = File::options().write(true).open(log).map_err(|error| failure("open", &error))?;
+    // Bolt holds the same lock while dkron runs.
+    file.try_lock().map_err(|error| failure("lock", &error))?;
+    let stored = Stored::read(log, snapshot_dirs)?;
+    let latest = stored.latest();
+    if latest.len() <= 1 && edit(&latest) == latest {
+        return Ok(false);
+    }
+    let Stored { database, mut logged, snapshots } = stored;
+    // If a snapshot is damaged, Raft loads the one before it, and finds the damaged one's configuration in the log.
+    for index in snapshots.iter().map(|snapshot| snapshot.configuration_index) {
+        if logged.iter().all(|known| known.entry.index != index) {
+            logged.extend(read_configurations(&database, index..=index)?);
+        }
+    }
+    let writes = logged.iter().rev().filter_map(|old| Some(EntryWrite::new(old, old.configuration.edited(edit)?)));
+    let writes = writes.collect::<io::Result<Vec<_>>>()?;
+    let mut has_changed = !writes.is_empty();
+    for snapshot in snapshots {
+        let Some(configuration) = snapshot.configuration.edited(edit) else { continue };
+        let snapshot = Snapshot { configuration, ..snapshot };
+        atomic_file::write(&snapshot.path, &serde_json::to_vec(&snapshot)?, WriteMode::Durable)
+            .map_err(|error| io::Error::other(format!("cannot write {}: {error}", snapshot.path.display())))?;
+        has_changed = true;
+    }
+    writes.iter().try_for_each(|write| write.apply(&file, &database)).map(|()| has_changed)
+}
+
+/// The replacement of one log entry.
+struct EntryWrite<'a> {
+    old: &'a LoggedConfiguration,
+    configuration: Configuration,
+    bytes: Vec<u8>,
+}
+
+impl<'a> EntryWrite<'a> {
+    fn new(old: &'a LoggedConfiguration, configuration: Configuration) -> io::Result<Self> {
+        let encode_entry = |with_names| {
+            encode(&Entry { data: Some(encode(&configuration, with_names)?.into()), ..old.entry }, with_names)
+        };
+        let fitting = [true, false].into_iter().filter_map(encode_entry).find(|bytes| bytes.len() <= old.length);
+        let mut bytes = fitting.ok_or_else(|| failure("edit", &"the new addresses are too long for their entry"))?;
+        bytes.resize(old.length, 0);
+        Ok(Self { old, configuration, bytes })
+    }
+
+    /// Writes the entry, and reads it back through Bolt's tree.
+    fn apply(&self, file: &File, database: &Database) -> io::Result<()> {
+        let written = file.write_all_at(&self.bytes, self.old.offset).and_then(|()| file.sync_data());
+        written.map_err(|error| failure("write", &error))?;
+        let Entry { index, term, .. } = self.old.entry;
+        match read_configurations(database, index..=index)?.first() {
+            Some(new) if new.entry.term == term && new.configuration.members() == self.configuration.members() => {
+                Ok(())
+            }
+            _ => Err(failure("edit", &format_args!("log entry {index} differs from what was written"))),
         }
     }
 }
 
-/// Applies `edit` to each configuration that is in use.
-///
-/// # Errors
-/// A file cannot be written. Or the log is unreadable, locked or has no room for the result: nothing has then changed.
-pub fn edit(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>, edit: &Edit<'_>) -> io::Result<()> {
-    let file = File::options().write(true).open(log)?;
-    // Bolt holds the same lock while dkron runs.
-    file.try_lock().map_err(|error| io::Error::other(format!("cannot lock raft.db: {error}")))?;
-    let stored =
-        Stored::read(log, snapshot_dirs).ok_or_else(|| io::Error::other("raft.db is not a readable BoltDB file"))?;
-    let mut writes = Vec::new();
-    for LoggedConfiguration { entry, configuration, offset, length } in stored.logged.into_iter().rev() {
-        let Some(configuration) = configuration.edited(edit) else { continue };
-        let encode_entry =
-            |with_names| encode(&Entry { data: Some(encode(&configuration, with_names)?.into()), ..entry }, with_names);
-        let fitting = [true, false].into_iter().filter_map(encode_entry).find(|bytes| bytes.len() <= length);
-        let mut bytes =
-            fitting.ok_or_else(|| io::Error::other("the new addresses are too long for their entry in raft.db"))?;
-        bytes.resize(length, 0);
-        writes.push(Located { offset, bytes });
-    }
-    if let Some(snapshot) = stored.snapshot
-        && let Some(configuration) = snapshot.configuration.edited(edit)
-    {
-        let snapshot = Snapshot { configuration, ..snapshot };
-        atomic_file::write(&snapshot.path, &serde_json::to_vec(&snapshot)?, WriteMode::Durable)?;
-    }
-    writes.iter().try_for_each(|write| file.write_all_at(&write.bytes, write.offset).and_then(|()| file.sync_data()))
+fn failure(action: &str, cause: &dyn Display) -> io::Error {
+    io::Error::other(format!("cannot {action} raft.db: {cause}"))
 }
 
 fn encode(value: &impl Serialize, with_names: bool) -> Option<Vec<u8>> {

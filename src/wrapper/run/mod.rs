@@ -9,17 +9,17 @@
 //! | `context` | derives the configuration of the state machines from dkron's settings |
 //! | `events` | the queue on which a main loop waits |
 //! | `server` | the main loop for a dkron server |
-//! | `foreign_addresses` | checks the stored Raft addresses before a server's dkron starts |
+//! | `addresses` | checks the stored Raft addresses before a server's dkron starts |
 //! | `requests` | runs a server's slow actions in the background |
 //! | `non_server` | the main loop for an agent, and for a dkron that is not managed |
 //! | `agent_requests` | runs an agent's slow actions in the background |
 //! | `report` | the final log line |
 
+mod addresses;
 mod agent_requests;
 mod container;
 mod context;
 mod events;
-mod foreign_addresses;
 mod launcher;
 mod mode;
 mod non_server;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal};
 use time::OffsetDateTime;
 
+use super::addresses;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
-use super::foreign_addresses;
 use super::launcher::Launcher;
 use super::requests::Requests;
 use crate::common::clock;
@@ -36,7 +36,6 @@ use crate::wrapper::process::{child, process_tree};
 use crate::wrapper::run::report;
 use crate::wrapper::state_machine::{
     Action, DiskPreparation, EVENT_RESERVE, Input, Launch, Reason, RestartCause, SIGTERM_EXIT_CODE, StateMachine,
-    keep_only,
 };
 
 /// Supervises a dkron server until it has exited and will not be restarted.
@@ -301,24 +300,19 @@ impl<'a> Supervisor<'a> {
             (None, _) | (_, DiskPreparation::Keep) => Ok(()),
             (Some(data_dir), DiskPreparation::MoveAside) => data_dir.move_raft_state_aside(),
             (Some(data_dir), DiskPreparation::Quarantine) => data_dir.quarantine_raft_state(),
-            (Some(data_dir), DiskPreparation::KeepOnly(servers)) => {
-                // dkron starts even after a failure, so that an operator can reach the container.
-                if let Err(error) = data_dir.edit_raft_configuration(&|stored| keep_only(servers, stored)) {
-                    self.report(&Reason::RecoveryFailed(error.to_string().into()));
-                }
-                Ok(())
-            }
         };
         if let Err(error) = prepared {
             warn(format_args!(
                 "cannot prepare the Raft directory: {error}; check whether the data volume is full or read-only"
             ));
         }
-        if let Some(data_dir) = &self.data_dir
-            && let Err(obstacle) = foreign_addresses::replace(data_dir, &self.state_machine, &self.poller)
-        {
-            self.refuse_start(&obstacle);
-            return Ok(());
+        match self.data_dir.as_ref().and_then(|dir| addresses::replace(dir, &self.state_machine, &self.poller)) {
+            Some(obstacle @ Reason::AddressTaken { .. }) => {
+                self.refuse_start(&obstacle);
+                return Ok(());
+            }
+            Some(reason) => self.report(&reason),
+            None => {}
         }
         let start =
             ServerStart { join: launch.join.clone(), bootstrap_expect: launch.bootstrap_expect, pod_ip: self.pod_ip };

@@ -18,9 +18,6 @@ pub struct FullStop {
     since: Moment,
     /// When this server last had to wait for the leader's job runs to end.
     last_waited_for_runs: Moment,
-    /// The last moment at which this server, while waiting for the leader's job runs, knew that its Raft log had every
-    /// committed entry.
-    log_last_complete: Option<Moment>,
     /// This server has led during this shutdown. It then reports `Phase::Leaving`, which makes the followers wait.
     pub has_led: bool,
     /// When this server, as the leader, called `/v1/leave` on its dkron.
@@ -43,15 +40,12 @@ impl StateMachine {
         let wait_limit = self.wait_limit().min(self.view.grace_period() / 2);
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let Some(full_stop) = &mut shutdown.full_stop else { return };
-        let view = &mut self.view;
+        let view = &self.view;
         let now = view.now.at;
 
         let is_leading = self.dkron.dispatches.is_leading && !full_stop.leave_finished;
         if !out_of_time && (is_leading || view.is_leader_finishing_runs(full_stop.since)) {
             full_stop.last_waited_for_runs = now;
-            if view.has_complete_log {
-                full_stop.log_last_complete = Some(now);
-            }
             full_stop.has_led |= is_leading;
             // A team that scales to zero or deletes the StatefulSet wants no further runs.
             let keeps_scheduling = !view.is_no_server_desired()
@@ -66,27 +60,13 @@ impl StateMachine {
         }
 
         // Wait for the peers with higher ordinals to exit first, so that the server with the lowest ordinal exits last
-        // and has every committed Raft entry. That server may later be the only one that is started again.
-        let peers_have_quorum = view.peers_have_quorum();
+        // and has every committed Raft entry. Its volume is the one that a scale-down always keeps.
         let higher_ordinal_is_serving = view.serving_peers().any(|peer| !view.has_lower_ordinal(peer));
         let waited = now.since(full_stop.last_waited_for_runs);
-        if peers_have_quorum && higher_ordinal_is_serving && waited < times::EXIT_ORDER_TIMEOUT {
+        if view.peers_have_quorum() && higher_ordinal_is_serving && waited < times::EXIT_ORDER_TIMEOUT {
             return;
         }
 
-        // Write the marker file (`dkron-ha.json`) only if it lists Raft members. A file without members would make the
-        // disk count as empty at the next start, although this server may just have joined the cluster.
-        if !view.marker.members.is_empty() {
-            // If the Raft log had every committed entry a moment ago, assume that it still does. Servers notice at
-            // slightly different times that the leader has left, which briefly looks like a network partition and so
-            // clears `has_complete_log`.
-            let was_just_complete =
-                full_stop.log_last_complete.is_some_and(|moment| now.since(moment) < times::PROPAGATION_DELAY);
-            // Do not record that the Raft log has every committed entry if the peers still have a quorum, because they
-            // could commit more entries after this server has exited.
-            view.marker.has_complete_log = (view.has_complete_log || was_just_complete) && !peers_have_quorum;
-            self.write_marker();
-        }
         if out_of_time {
             self.report_unstarted_children();
         }

@@ -24,10 +24,9 @@
 //! | `stop` | the graceful shutdown after SIGTERM |
 //! | `transfer`, `drain`, `full_stop` | how a shutdown protects job runs, with and without remaining servers |
 //! | `liveness` | when dkron is killed |
-//! | `quorum` | whether the cluster can spare this server, or needs its vote |
+//! | `quorum` | whether the cluster can spare this server, or needs its vote or more replicas |
 //! | `raft` | reading the Raft configuration, saving it in the marker file, and removing servers from it |
-//! | `recovery` | replacing a Raft configuration that can never reach quorum again |
-//! | `foreign_addresses` | replacing stored Raft addresses that belong to another cluster |
+//! | `addresses` | which of the stored Raft addresses can be trusted |
 //! | `reset` | discarding Raft state that is corrupt, or that may contain deleted jobs |
 //! | `reason` | the messages for logs and Events |
 //! | `times` | the timeouts and intervals, and the reasons for their values |
@@ -41,16 +40,15 @@
 //! - A disk **has Raft state** unless it is known to be **empty**. `ClusterView::new` decides this at startup.
 
 mod action;
+mod addresses;
 mod cluster_view;
 mod drain;
-mod foreign_addresses;
 mod full_stop;
 mod input;
 mod liveness;
 mod quorum;
 mod raft;
 mod reason;
-mod recovery;
 mod rejoin;
 mod replay;
 mod reset;
@@ -71,7 +69,6 @@ pub use input::{
     PeerName, RaftConfiguration, Reply, RunState, Storage,
 };
 pub use reason::{Reason, RestartCause, StartMode, StateFault, write_with_code};
-pub use recovery::keep_only;
 pub use times::{EVENT_RESERVE, JOB_LIST_TIMEOUT, PROBE_TIMEOUT};
 
 use crate::common::moment::{ConditionTimer, Moment, Now, millis};
@@ -186,7 +183,6 @@ impl StateMachine {
         self.view.now = now;
         self.view.wrapper_started.get_or_insert(now.at);
         self.handle_input(input);
-        self.view.update_log_completeness();
         self.check_liveness();
         if matches!(self.stage, Stage::Waiting(_) | Stage::Running) {
             self.query_uninjected_peers();
@@ -298,7 +294,8 @@ impl StateMachine {
             owner: has_raft_state.then(|| view.marker.owner.clone()),
             formed: has_raft_state || self.dkron.has_known_leader,
             expecting: self.dkron.is_bootstrapping() && !matches!(self.stage, Stage::Waiting(_)),
-            complete: view.has_complete_log,
+            complete: false,
+            required_replicas: self.current_reason.reason.required_replicas(),
             reason: Some(self.current_reason.text.clone()),
             up: local_dkron.is_some(),
             leads: view.is_leader(),

@@ -1,11 +1,12 @@
-//! The quorum rules: whether the cluster can spare this server, and whether an election needs this server's vote
-//! although its disk is empty.
+//! The quorum rules: whether the cluster can spare this server, whether an election needs this server's vote although
+//! its disk is empty, and whether it needs more replicas.
 //!
 //! Every server in a Raft configuration counts as a voter here. Each wrapper applies these rules by itself, so servers
 //! that decide at the same time break ties by ordinal.
 
-use super::cluster_view::{ClusterView, Peer, majority};
+use super::cluster_view::{ClusterView, Peer, majority, ordinal, set_name};
 use super::times;
+use crate::common::protocol::desired::ScaleUp;
 use crate::common::protocol::state::{Phase, RaftServer, contains_server};
 
 /// What would happen to the cluster if this server left now.
@@ -123,6 +124,24 @@ impl ClusterView {
         peers.filter(|peer| contains_server(members, peer.node())).count() >= majority(members.len())
     }
 
+    /// If a scale-down has left too few voters with Raft state for a quorum, returns the scale-up that brings all of them back. A smaller
+    /// one could leave out the only voter that has the latest entries.
+    pub fn scale_up_for_quorum(&self) -> Option<ScaleUp> {
+        let (desired, members) = (self.fresh_desired()?, &self.marker.members);
+        let scaled_away = members.iter().filter(|member| self.is_scaled_away(&member.id));
+        let missing = scaled_away.filter_map(|member| ordinal(&member.id)).filter(|it| *it >= desired.ordinals().end);
+        let empty = members.iter().filter(|member| self.peer(&member.id).is_some_and(Peer::is_waiting_with_empty_disk));
+        if members.len().saturating_sub(missing.clone().count() + empty.count()) >= majority(members.len()) {
+            return None;
+        }
+        Some(ScaleUp {
+            namespace: self.local.namespace.clone(),
+            set: set_name(&self.local.pod)?.into(),
+            current: desired.replicas,
+            required: (missing.max()? - desired.ordinals_start).saturating_add(1),
+        })
+    }
+
     /// Whether this server must wait for a peer before it restarts dkron to fix a fault. Servers restart one at a time,
     /// the highest ordinal first.
     pub fn is_peer_restart_ahead(&self) -> bool {
@@ -137,8 +156,8 @@ impl ClusterView {
     /// elect a leader.
     ///
     /// A server with an empty log votes for any candidate, even one that lacks committed entries. To limit that risk,
-    /// every server within the StatefulSet's replicas must be reachable, and every member with Raft state must already
-    /// be running. Also, only as many servers with empty disks start as are missing for a quorum, the lowest ordinals
+    /// every member and every server within the StatefulSet's replicas must be reachable, and every member with Raft
+    /// state must already be running. Also, only as many servers with empty disks start as are missing for a quorum, the lowest ordinals
     /// first.
     pub fn is_empty_vote_needed(&self) -> bool {
         let all_desired_are_reachable =
@@ -160,7 +179,10 @@ impl ClusterView {
         let started = members().filter(|peer| has_started_dkron(peer)).count();
         let empty_before_us =
             members().filter(|peer| peer.is_waiting_with_empty_disk() && self.has_lower_ordinal(peer)).count();
+        // A member that was scaled away may still have its volume.
+        let all_are_present = members().filter(|peer| peer.is_reachable()).count() + 1 == configuration.len();
         all_with_state_have_started
+            && all_are_present
             && contains_server(configuration, &self.local.node)
             && started + empty_before_us < majority(configuration.len())
     }

@@ -102,13 +102,9 @@ impl StateMachine {
         let mut marker = view.marker.clone();
         marker.members.clone_from(&raft.servers);
         if raft.from_leader {
-            // Clear the record that the local Raft log had every committed entry at the last shutdown, because there is
-            // now a leader that can commit new entries.
-            marker.has_complete_log = false;
             marker.owner.cluster_id = view.leader_cluster_id().or(marker.owner.cluster_id);
         }
         view.disk = DiskState::HasRaftState;
-        view.members_confirmed = true;
         view.marker = marker;
         self.write_marker();
     }

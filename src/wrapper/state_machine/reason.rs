@@ -11,8 +11,9 @@ use super::cluster_view::Peer;
 use super::input::LocalServer;
 use super::times;
 use crate::common::diagnostics::{self, Code};
+use crate::common::protocol::desired::ScaleUp;
 use crate::common::protocol::diagnosis::VolumeFault;
-use crate::common::protocol::state::{DiskState, Name, RaftServer};
+use crate::common::protocol::state::{DiskState, Name};
 use crate::common::text::list_names;
 
 /// What a server is doing or waiting for. `Display` gives the message.
@@ -31,15 +32,19 @@ pub enum Reason {
     /// Serf still reserves this server's node name for this IP, which is not the pod's current one, so dkron is not
     /// started yet.
     NameConflict(IpAddr),
+    /// Serf still lists this other server at this pod's IP, so dkron is not started yet.
+    AddressConflict(Name),
     /// DKHA-301: the local Raft state belongs to another cluster. The text describes the mismatch.
     ForeignRaftState(Name),
     /// DKHA-302: a cluster exists, but this server has had no leader for a minute. The texts describe the servers that
     /// an operator should check.
     NoLeader(Vec<Name>),
+    /// DKHA-302: there is no leader, because a scale-down has left too few voters for a quorum.
+    ScaledBelowQuorum(ScaleUp),
     /// dkron is being started.
     Starting(StartMode),
-    /// These servers are taken out of the Raft configuration without a quorum.
-    VotersDropped(Vec<Name>),
+    /// The untrusted addresses in the stored Raft configuration have been replaced.
+    AddressesReplaced,
     /// dkron's API answered for the first time, this long after the start.
     ApiUp(Duration),
     /// The normal state: this server is a voter under this leader, which may be the server itself.
@@ -64,10 +69,10 @@ pub enum Reason {
     StartFailed(u8),
     /// DKHA-316: dkron is not started, because it may not write the files that this text describes.
     FilesUnwritable(Name),
-    /// DKHA-317: another cluster has this stored address, and `error` has kept the wrapper from replacing it.
+    /// DKHA-317: another server has this stored address, and `error` has kept the wrapper from replacing it.
     AddressTaken { ip: IpAddr, error: Name },
-    /// DKHA-317: this error has prevented [`StartMode::Recover`].
-    RecoveryFailed(Name),
+    /// DKHA-317: this error has kept the wrapper from replacing addresses that no other server is known to have.
+    AddressesKept(Name),
     /// DKHA-305: dkron exited with this error about its Raft state.
     StateCorrupt(Name),
     /// DKHA-306: dkron has merged a snapshot from the leader into its older state.
@@ -130,8 +135,6 @@ pub enum StartMode {
     Elect,
     /// DKHA-303: vote with an empty log, because the servers with Raft state are too few for a quorum.
     Vote,
-    /// Start with these servers as the Raft configuration, because the old configuration cannot reach quorum.
-    Recover(Vec<RaftServer>),
 }
 
 /// The fault that the wrapper tries to fix by restarting dkron.
@@ -139,8 +142,8 @@ pub enum StartMode {
 pub enum RestartCause {
     /// There is no leader, and the local Raft configuration is empty.
     EmptyRaft,
-    /// There is no leader, and the Raft configuration can never reach quorum.
-    QuorumImpossible,
+    /// There is no leader, and dkron 3 dials a member at an address that it no longer has.
+    OutdatedAddress,
     /// The peers do not see this server as alive in Serf.
     UnseenByPeers,
     /// The peers see this server, but have a leader that it does not follow.
@@ -166,14 +169,20 @@ pub enum StateFault {
 }
 
 impl Reason {
+    /// The number of replicas without which the cluster cannot elect a leader, if it has fewer.
+    pub fn required_replicas(&self) -> Option<u32> {
+        if let Self::ScaledBelowQuorum(scale_up) = self { Some(scale_up.required) } else { None }
+    }
+
     /// How often the message is logged again while the reason lasts. `None` if it is logged only once.
     pub fn repeat_interval(&self) -> Option<Duration> {
         match self {
             Self::WaitingForServers(_)
             | Self::WaitingForMembers(_)
             | Self::WaitingForFirstServer(_)
+            | Self::AddressConflict(_)
             | Self::NameConflict(_) => Some(times::WAIT_LOG_INTERVAL),
-            Self::ForeignRaftState(_) | Self::NoLeader(_) | Self::StillNotFollowing(_) => {
+            Self::ForeignRaftState(_) | Self::NoLeader(_) | Self::ScaledBelowQuorum(_) | Self::StillNotFollowing(_) => {
                 Some(times::PROBLEM_LOG_INTERVAL)
             }
             _ => None,
@@ -201,15 +210,18 @@ impl fmt::Display for Reason {
                 "the other servers still see this node name at {ip}: waiting for Serf to release it; \
                  if this takes much longer than a minute, check whether the pod is running twice"
             ),
+            Self::AddressConflict(server) => {
+                write!(f, "the other servers still see {server} at this pod's IP: waiting for Serf to notice that it is gone")
+            }
             Self::ForeignRaftState(mismatch) => write_with_code(f, diagnostics::DISK_FROM_OTHER_CLUSTER, mismatch),
             Self::NoLeader(peers) => write_with_code(f, diagnostics::NO_LEADER, &peers.join(", ")),
             Self::Starting(mode) => mode.fmt(f),
-            Self::VotersDropped(servers) => write!(
-                f,
-                "dropping {} from Raft without a quorum: a change that only they had stored is lost, \
-                 so check the last changes to your jobs",
-                servers.join(", ")
-            ),
+            Self::ScaledBelowQuorum(scale_up) => {
+                write_with_code(f, diagnostics::NO_LEADER, &format!("{}; {scale_up}", ScaleUp::CAUSE))
+            }
+            Self::AddressesReplaced => {
+                f.write_str("replaced the outdated addresses in the stored Raft configuration; the voters stay the same")
+            }
             Self::ApiUp(elapsed) => write!(f, "dkron's API is up after {:.2} s", elapsed.as_secs_f32()),
             Self::ActiveVoter(leader) => write!(f, "leader: {leader}"),
             Self::ApplyingLog => f.write_str("applying the Raft log: this server's jobs are still behind the leader's"),
@@ -253,12 +265,15 @@ impl fmt::Display for Reason {
             Self::AddressTaken { ip, error } => write_with_code(
                 f,
                 diagnostics::RAFT_EDIT_FAILED,
-                &format!("{error}; not starting dkron, because another cluster has the stored address {ip}"),
+                &format!(
+                    "{error}; not starting dkron, because another server now has a member's stored address {ip}; \
+                     delete the pod with that address, so that it gets a new one"
+                ),
             ),
-            Self::RecoveryFailed(error) => write_with_code(
+            Self::AddressesKept(error) => write_with_code(
                 f,
                 diagnostics::RAFT_EDIT_FAILED,
-                &format!("{error}; the old configuration stays, so bring its servers back or recover by hand"),
+                &format!("{error}; starting dkron with the stored addresses"),
             ),
             Self::StateCorrupt(error) => write_with_code(
                 f,
@@ -347,14 +362,6 @@ impl fmt::Display for StartMode {
                 diagnostics::EMPTY_DISK_VOTES,
                 "starting dkron; the new leader may lack recent changes, so check your jobs afterwards",
             ),
-            Self::Recover(servers) => {
-                let ids: Vec<_> = servers.iter().map(|server| &*server.id).collect();
-                write!(
-                    f,
-                    "the old Raft configuration cannot reach quorum: starting dkron with a new one that lists {}",
-                    ids.join(", ")
-                )
-            }
         }
     }
 }
@@ -366,9 +373,9 @@ impl fmt::Display for RestartCause {
                 "there is no leader and the local Raft configuration is empty: \
                  stopping dkron until it can join or bootstrap a cluster"
             }
-            Self::QuorumImpossible => {
-                "there is no leader and the Raft configuration cannot reach quorum: \
-                 restarting dkron to recover with the remaining servers"
+            Self::OutdatedAddress => {
+                "there is no leader and a member has a new address, which dkron 3 cannot look up: \
+                 restarting dkron to replace the stored address"
             }
             Self::UnseenByPeers => {
                 "the other servers do not see this server as alive: restarting dkron; \

@@ -7,8 +7,7 @@
 //!
 //! A server bootstraps only if it has the lowest ordinal and the disks of all servers are empty.
 //!
-//! Two exceptions apply when there is no leader. A server with an empty disk may start in order to vote (see `quorum`),
-//! and servers with Raft state may replace a configuration that cannot reach quorum (see `recovery`).
+//! If there is no leader, a server with an empty disk may also start in order to vote (see `quorum`).
 //! If there is a leader, Raft state with a fault is discarded (see `reset`).
 
 use std::net::SocketAddr;
@@ -80,13 +79,6 @@ impl StateMachine {
                 view.forget_raft_state();
                 launch.disk = DiskPreparation::MoveAside;
             }
-            StartMode::Recover(servers) => {
-                let members = view.marker.members.iter().map(|member| member.id.clone());
-                let dropped: Vec<_> = members.filter(|id| !contains_server(servers, id)).collect();
-                self.actions.extend((!dropped.is_empty()).then_some(Action::Log(Reason::VotersDropped(dropped))));
-                view.marker.members.clone_from(servers);
-                launch.disk = DiskPreparation::KeepOnly(servers.clone());
-            }
             StartMode::Join(_) | StartMode::Elect | StartMode::Vote => {}
         }
         if !view.has_raft_state() && view.local.storage == Storage::Persistent {
@@ -95,13 +87,7 @@ impl StateMachine {
             view.marker.peers_with_state =
                 view.peers().filter(|peer| peer.has_raft_state()).map(|peer| peer.name.pod.clone()).collect();
         }
-        // If any peer's dkron API answers, the marker file (`dkron-ha.json`) must no longer claim that the local Raft
-        // log has every committed entry. Such peers may elect a leader and commit entries from now on, with or without
-        // this server.
-        let loses_complete_flag = view.marker.has_complete_log && view.has_serving_peer();
-        if loses_complete_flag {
-            view.marker.has_complete_log = false;
-        }
+        let loses_complete_flag = std::mem::take(&mut view.marker.complete);
         view.raft = None;
         self.dkron = DkronProcess::new(view.now.at, mode.clone());
         self.dkron.catch_up.is_first_snapshot_harmless = !view.has_raft_state();
@@ -138,16 +124,20 @@ impl ClusterView {
         if let Some(mismatch) = self.foreign_raft_state() {
             return StartupDecision::Wait(Reason::ForeignRaftState(mismatch));
         }
+        if let Some(server) = self.address_conflict() {
+            return StartupDecision::Wait(Reason::AddressConflict(server.clone()));
+        }
         if let Some(leader) = self.leader().filter(|leader| leader.name != self.local.node) {
             return self.join_leader(&leader.name, wait);
         }
 
         // If no peer's dkron API answers, wait briefly before starting dkron, so that Kubernetes can report peers that
-        // were added or have a new IP. A dkron 3 server whose own IP has changed also waits for the peers to confirm
-        // the list of Raft members, so that its first start can already use a Raft configuration with the new IPs.
-        let awaits_member_agreement =
-            self.has_raft_state() && self.has_stale_raft_address() && !self.all_agree_on_members();
-        let lacks_information = awaits_member_agreement || !self.has_polled_all_since_published();
+        // were added or have a new IP. A dkron 3 server whose own IP has changed also waits for the other members, so
+        // that its first start can already use their new IPs.
+        let awaits_addresses = self.has_raft_state()
+            && self.has_stale_raft_address()
+            && self.marker.members.iter().any(|member| self.current_ip(&member.id).is_none());
+        let lacks_information = awaits_addresses || !self.has_polled_all_since_published();
         // A kubelet can take seconds to publish an IP. Servers that start before then would each join no peer.
         let awaits_publication = self.has_raft_state()
             && self.fresh_desired().is_some()
@@ -212,9 +202,7 @@ impl ClusterView {
             .filter_map(Peer::raft_configuration)
             .any(|servers| !contains_server(servers, &self.local.node));
         let removed_for = wait.missing_from_peer_raft.track(was_removed, now);
-        let defers_to_members = removed_for.is_some_and(|elapsed| elapsed < times::REMOVED_SERVER_START_DELAY);
-        let needs_recovery = self.is_quorum_impossible();
-        if defers_to_members || (needs_recovery && !self.can_recover(wait.since.unwrap_or(now))) {
+        if removed_for.is_some_and(|elapsed| elapsed < times::REMOVED_SERVER_START_DELAY) {
             return StartupDecision::Wait(Reason::WaitingForMembers(self.describe_missing_members()));
         }
 
@@ -230,7 +218,6 @@ impl ClusterView {
         let waited_for_first = wait.peer_starts_first.track(first.is_some(), now);
         match first.filter(|_| waited_for_first < Some(times::STARTUP_TIMEOUT)) {
             Some(first) => StartupDecision::Wait(Reason::WaitingForFirstServer(first.name.pod.clone())),
-            None if needs_recovery => StartupDecision::Start(StartMode::Recover(self.recovery_configuration())),
             None => StartupDecision::Start(StartMode::Elect),
         }
     }

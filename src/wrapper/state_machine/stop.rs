@@ -396,10 +396,9 @@ impl ClusterView {
     /// Whether a shutdown that has just begun should read the Raft configuration before it decides anything.
     ///
     /// A server may have joined, or a leader may have been elected, since the configuration was last read. The marker
-    /// file (`dkron-ha.json`) must be up to date in case this server is later started alone: it has to name the other
-    /// members, and record whether the local Raft log has every committed entry.
+    /// file (`dkron-ha.json`) must name the other members, in case this server is later started alone.
     fn needs_initial_raft_read(&self, sigterm_at: Moment) -> bool {
-        let is_outdated = !self.members_confirmed || (self.local_knows_leader() && !self.is_voter());
+        let is_outdated = self.raft.is_none() || (self.local_knows_leader() && !self.is_voter());
         is_outdated && self.local_dkron.is_some() && self.now.at.since(sigterm_at) < times::PROPAGATION_DELAY
     }
 

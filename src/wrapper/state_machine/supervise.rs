@@ -36,9 +36,8 @@ pub struct DkronProcess {
     pub restart_cause: Option<RestartCause>,
     /// Since when the local dkron's `/health` endpoint has been failing.
     unhealthy: ConditionTimer,
-    /// Since when the cluster has had no leader and also a Raft configuration in which too few members remain for a
-    /// quorum.
-    quorum_impossible: ConditionTimer,
+    /// Since when the cluster has had no leader while this dkron process dials a member at an outdated address.
+    outdated_address: ConditionTimer,
     /// Since when this dkron process has known no Raft leader.
     leaderless: ConditionTimer,
     /// Since when the peers have had a leader while this dkron process has known none.
@@ -185,16 +184,21 @@ impl DkronProcess {
             Some(_) if view.is_voter() && self.replay.is_waiting() => Reason::ApplyingLog,
             Some(leader) if view.is_voter() => Reason::ActiveVoter(leader),
             Some(leader) => Reason::NotInRaft(leader),
-            None if is_overdue => Reason::NoLeader(view.describe_missing_members()),
-            None => Reason::WaitingForElection,
+            None => match view.scale_up_for_quorum() {
+                Some(scale_up) if leaderless_for >= Some(times::ELECTION_WAIT_TIMEOUT) => {
+                    Reason::ScaledBelowQuorum(scale_up)
+                }
+                _ if is_overdue => Reason::NoLeader(view.describe_missing_members()),
+                _ => Reason::WaitingForElection,
+            },
         }
     }
 
     /// Updates the timers of dkron's faults. If a fault has lasted so long that dkron must be restarted now, returns
     /// that fault.
     ///
-    /// This function itself checks two faults: an empty Raft configuration, and one that cannot reach quorum. Both only
-    /// occur without a leader, so restarting dkron for them needs no coordination with the peers.
+    /// This function itself checks two faults: an empty Raft configuration, and an outdated address in it. Both only
+    /// matter without a leader, so restarting dkron for them needs no coordination with the peers.
     /// `check_for_coordinated_restart` checks the other faults.
     fn check_for_restart(&mut self, view: &ClusterView, restarts: &Restarts) -> Option<RestartCause> {
         let now = view.now.at;
@@ -210,10 +214,9 @@ impl DkronProcess {
             return Some(RestartCause::EmptyRaft);
         }
 
-        let impossible_for = self.quorum_impossible.track(is_leaderless && view.is_quorum_impossible(), now);
-        let timeout = if view.is_dkron_v3() { times::ELECTION_WAIT_TIMEOUT } else { times::LEADERLESS_TIMEOUT };
-        if impossible_for >= Some(timeout) {
-            return Some(RestartCause::QuorumImpossible);
+        let outdated_for = self.outdated_address.track(is_leaderless && view.dials_outdated_address(), now);
+        if outdated_for >= Some(times::ELECTION_WAIT_TIMEOUT) {
+            return Some(RestartCause::OutdatedAddress);
         }
         self.check_for_coordinated_restart(view, restarts)
     }

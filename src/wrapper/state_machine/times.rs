@@ -125,8 +125,6 @@ pub const STILL_NOT_FOLLOWING_TIMEOUT: Duration = Duration::from_secs(20);
 pub const UNHEALTHY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// After this long without a leader, the server reports the error DKHA-302 (the cluster has Raft state but no leader).
-/// The wrapper also restarts dkron 4 after this long if its Raft configuration cannot reach quorum, in order to recover
-/// the cluster.
 pub const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// After the wrapper has restarted dkron to fix any fault, it waits this long before a restart that it coordinates with

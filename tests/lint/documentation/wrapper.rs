@@ -7,11 +7,12 @@ use std::time::Duration;
 use dkron_ha::common::moment::Moment;
 use dkron_ha::common::names::{env, path};
 use dkron_ha::common::protocol::desired::DesiredState;
+use dkron_ha::common::protocol::desired::ScaleUp;
 use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::diagnosis::{Diagnosis, VolumeFault};
 use dkron_ha::common::protocol::notices::{AsEvent as _, Notices};
 use dkron_ha::common::protocol::run_log::RunLog;
-use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
+use dkron_ha::common::protocol::state::WrapperState;
 use dkron_ha::wrapper::agent::{AgentMessage, MemberReport};
 use dkron_ha::wrapper::notices;
 use dkron_ha::wrapper::state_machine::{Marker, Reason, RestartCause, StartMode, StateFault};
@@ -31,26 +32,29 @@ fn page() -> String {
 /// variant does not compile until it is added here.
 #[allow(clippy::too_many_lines, reason = "one exhaustive match makes the compiler ask for every new message")]
 fn server_reasons() -> impl Iterator<Item = Reason> {
-    let server = |id: &str| RaftServer { id: id.into(), address: "".into(), voter: true };
     successors(Some(Reason::DiscoveringPeers), move |reason| {
         Some(match reason {
             Reason::DiscoveringPeers => Reason::WaitingForServers(vec!["dkron-1 (empty disk)".into()]),
             Reason::WaitingForServers(_) => Reason::WaitingForMembers(vec!["dkron-1 (has Raft state)".into()]),
             Reason::WaitingForMembers(_) => Reason::WaitingForFirstServer("dkron-0".into()),
             Reason::WaitingForFirstServer(_) => Reason::NameConflict([10, 0, 0, 7].into()),
-            Reason::NameConflict(_) => Reason::ForeignRaftState("…".into()),
+            Reason::NameConflict(_) => Reason::AddressConflict("dkron-2".into()),
+            Reason::AddressConflict(_) => Reason::ForeignRaftState("…".into()),
             Reason::ForeignRaftState(_) => Reason::NoLeader(vec!["dkron-1 (scaled away)".into()]),
-            Reason::NoLeader(_) => Reason::Starting(StartMode::Join("dkron-1".into())),
+            Reason::NoLeader(_) => Reason::ScaledBelowQuorum(ScaleUp {
+                namespace: "billing".into(),
+                set: "dkron".into(),
+                current: 1,
+                required: 3,
+            }),
+            Reason::ScaledBelowQuorum(_) => Reason::Starting(StartMode::Join("dkron-1".into())),
             Reason::Starting(StartMode::Join(_)) => Reason::Starting(StartMode::Bootstrap),
             Reason::Starting(StartMode::Bootstrap) => Reason::Starting(StartMode::Elect),
             Reason::Starting(StartMode::Elect) => Reason::Starting(StartMode::Vote),
-            Reason::Starting(StartMode::Vote) => {
-                Reason::Starting(StartMode::Recover(vec![server("dkron-0"), server("dkron-1")]))
-            }
-            Reason::Starting(StartMode::Recover(_)) => Reason::VotersDropped(vec!["dkron-2".into()]),
-            Reason::VotersDropped(_) => Reason::AddressTaken { ip: [10, 0, 0, 7].into(), error: "…".into() },
-            Reason::AddressTaken { .. } => Reason::RecoveryFailed("…".into()),
-            Reason::RecoveryFailed(_) => Reason::ApiUp(Duration::from_millis(840)),
+            Reason::Starting(StartMode::Vote) => Reason::AddressesReplaced,
+            Reason::AddressesReplaced => Reason::AddressTaken { ip: [10, 0, 0, 7].into(), error: "…".into() },
+            Reason::AddressTaken { .. } => Reason::AddressesKept("…".into()),
+            Reason::AddressesKept(_) => Reason::ApiUp(Duration::from_millis(840)),
             Reason::ApiUp(_) => Reason::ApplyingLog,
             Reason::ApplyingLog => Reason::LogReplayTimedOut,
             Reason::LogReplayTimedOut => Reason::ActiveVoter("dkron-1".into()),
@@ -63,8 +67,8 @@ fn server_reasons() -> impl Iterator<Item = Reason> {
             Reason::CrashLooping(_) => Reason::StartFailed(1),
             Reason::StartFailed(_) => Reason::FilesUnwritable("…".into()),
             Reason::FilesUnwritable(_) => Reason::Restarting(RestartCause::EmptyRaft),
-            Reason::Restarting(RestartCause::EmptyRaft) => Reason::Restarting(RestartCause::QuorumImpossible),
-            Reason::Restarting(RestartCause::QuorumImpossible) => Reason::Restarting(RestartCause::UnseenByPeers),
+            Reason::Restarting(RestartCause::EmptyRaft) => Reason::Restarting(RestartCause::OutdatedAddress),
+            Reason::Restarting(RestartCause::OutdatedAddress) => Reason::Restarting(RestartCause::UnseenByPeers),
             Reason::Restarting(RestartCause::UnseenByPeers) => Reason::Restarting(RestartCause::NotFollowing),
             Reason::Restarting(RestartCause::NotFollowing) => Reason::RemovedToRejoin,
             Reason::RemovedToRejoin => Reason::Restarting(RestartCause::Unhealthy),

@@ -1,7 +1,5 @@
 //! A model of the two ways to replace a Raft configuration while dkron is not running.
 
-use std::net::SocketAddr;
-
 use dkron_ha::common::protocol::state::RaftServer;
 
 use crate::bugs::Bug;
@@ -13,7 +11,17 @@ use crate::world::World;
 use super::Voters;
 
 impl World {
-    pub fn stored_configuration(&self, slot: Slot) -> Vec<RaftServer> {
+    /// Changes the stored configuration as the wrapper does before it starts dkron. In this model, an edit never fails.
+    pub fn prepare_configuration(&mut self, slot: Slot) {
+        let stored = self.stored_configuration(slot);
+        let Some(wrapper) = self.wrappers[slot].as_mut() else { return };
+        let servers = wrapper.machine.take_new_configuration(&stored);
+        if let Some(servers) = servers.filter(|_| self.params.bug != Bug::TrustsStoredAddresses) {
+            self.replace_configuration(slot, &servers);
+        }
+    }
+
+    fn stored_configuration(&self, slot: Slot) -> Vec<RaftServer> {
         let voters = self.volumes[slot].log.voters;
         let describe = |ordinal: usize| RaftServer {
             id: self.names.nodes[ordinal].clone(),
@@ -25,16 +33,15 @@ impl World {
 
     /// The current wrapper edits the entry that holds the configuration. Earlier ones wrote `peers.json`, with which
     /// `raft.RecoverCluster` also turns the whole log into a snapshot, whether its end is committed or not.
-    pub fn replace_configuration(&mut self, slot: Slot, servers: &[RaftServer]) {
+    fn replace_configuration(&mut self, slot: Slot, servers: &[RaftServer]) {
         if self.volumes[slot].log.is_empty() || servers.is_empty() {
             return;
         }
         let mut voters = Voters::default();
         for server in servers {
-            let address = server.address.parse::<SocketAddr>().ok().filter(|address| address.port() != 0);
             if let Some(ordinal) = self.names.find_ordinal(&server.id) {
                 // No pod has the address 0.
-                voters = voters.with(ordinal, address.and_then(|address| pod_ip(address.ip())).unwrap_or(0));
+                voters = voters.with(ordinal, server.dialable_ip().and_then(pod_ip).unwrap_or(0));
             }
         }
         self.coverage.count(Counter::ConfigurationReplaced);

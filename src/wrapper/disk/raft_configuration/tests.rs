@@ -22,7 +22,7 @@ fn describe(log: &[u8], snapshot: &str) -> Option<String> {
     fs::write(directory.path().join("raft.db"), log).unwrap();
     fs::write(directory.path().join("meta.json"), snapshot).unwrap();
     let servers =
-        Stored::read(&directory.path().join("raft.db"), [directory.path().to_owned()].into_iter())?.latest()?;
+        Stored::read(&directory.path().join("raft.db"), [directory.path().to_owned()].into_iter()).ok()?.latest();
     let voters = servers.iter().filter(|server| server.voter);
     Some(voters.map(|server| format!("{}={}", server.id, server.address)).collect::<Vec<_>>().join(" "))
 }
@@ -36,7 +36,7 @@ fn reads_the_later_of_the_configurations_in_the_log_and_the_snapshot() {
     assert_eq!(describe(&log, &SNAPSHOT.replace(r#""Index":56"#, r#""Index":2"#)).as_deref(), in_log);
     assert_eq!(describe(&log, SNAPSHOT).as_deref(), in_snapshot);
     assert_eq!(describe(&unpack(RECOVERED), SNAPSHOT).as_deref(), in_snapshot);
-    assert_eq!([describe(&unpack(RECOVERED), ""), describe(b"another engine", SNAPSHOT)], [None, None]);
+    assert_eq!([describe(&unpack(RECOVERED), ""), describe(b"another engine", SNAPSHOT)], [Some(String::new()), None]);
 }
 
 #[test]
@@ -52,9 +52,13 @@ fn a_damaged_log_causes_no_panic() {
 }
 
 struct Edited {
-    result: io::Result<()>,
+    result: io::Result<bool>,
     log: Vec<u8>,
     snapshot: String,
+}
+
+fn moved(members: &[RaftServer], address: &str) -> Vec<RaftServer> {
+    members.iter().map(|member| RaftServer { address: address.into(), ..member.clone() }).collect()
 }
 
 /// Gives every member this address.
@@ -62,22 +66,79 @@ fn move_to(address: &str, log: &[u8], snapshot: &str) -> Edited {
     let directory = tempfile::tempdir().unwrap();
     let [log_path, snapshot_path] = ["raft.db", "meta.json"].map(|name| directory.path().join(name));
     fs::write(&log_path, log).and_then(|()| fs::write(&snapshot_path, snapshot)).unwrap();
-    let result = edit(&log_path, [directory.path().to_owned()].into_iter(), &|members| {
-        members.iter().map(|member| RaftServer { address: address.into(), ..member.clone() }).collect()
-    });
+    let result = edit(&log_path, [directory.path().to_owned()].into_iter(), &|members| moved(members, address));
     Edited { result, log: fs::read(log_path).unwrap(), snapshot: fs::read_to_string(snapshot_path).unwrap() }
 }
 
-fn entries(log: &[u8]) -> Vec<Entry> {
+/// Every entry of the log, the latest first, and its offset in the file.
+fn located_entries(log: &[u8]) -> Vec<Located<Entry>> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, log).unwrap();
     let mut entries = Vec::new();
-    let end = Database::open(file.path()).unwrap().visit_backwards(b"logs", |_, value| {
-        entries.push(decode(value.bytes).unwrap());
-        Continue::<()>(())
-    });
-    assert!(end.is_some());
+    let add = |Located { offset, bytes }: Located<&[u8]>| {
+        entries.push(Located { offset, bytes: decode(bytes).unwrap() });
+        Ok(Continue(()))
+    };
+    Database::open(file.path()).unwrap().visit_backwards("logs", &[u8::MAX], add).unwrap();
     entries
+}
+
+fn entries(log: &[u8]) -> Vec<Entry> {
+    located_entries(log).into_iter().map(|entry| entry.bytes).collect()
+}
+
+/// A snapshot of [`THREE_VOTERS`] up to `index`, as dkron would have taken it.
+fn snapshot_at(index: u64) -> String {
+    let entries = entries(&unpack(THREE_VOTERS));
+    let entry = entries.iter().find(|entry| entry.index <= index && entry.r#type == CONFIGURATION_ENTRY).unwrap();
+    let configuration = decode(entry.data.as_ref().unwrap()).unwrap();
+    let original = serde_json::from_str(SNAPSHOT).unwrap();
+    serde_json::to_string(&Snapshot { index, configuration, configuration_index: entry.index, ..original }).unwrap()
+}
+
+#[test]
+fn reads_no_command_that_the_snapshot_covers() {
+    let mut log = unpack(THREE_VOTERS);
+    let entries = located_entries(&log);
+    assert!(entries.windows(2).all(|pair| pair[0].bytes.index == pair[1].bytes.index + 1));
+    let covered = entries[3].bytes.index;
+    for entry in entries[3..].iter().filter(|entry| entry.bytes.r#type != CONFIGURATION_ENTRY) {
+        // MessagePack never uses this byte.
+        log[usize::try_from(entry.offset).unwrap()] = 0xc1;
+    }
+    assert!(move_to("10.0.0.1:1", &log, &snapshot_at(covered)).result.unwrap());
+    let error = move_to("10.0.0.1:1", &log, &snapshot_at(covered - 1)).result.unwrap_err().to_string();
+    assert_eq!(error, format!("cannot read raft.db: the log entry at byte {} is invalid", entries[3].offset));
+}
+
+#[test]
+fn a_damaged_snapshot_does_not_bring_the_old_addresses_back() {
+    let (directory, log) = (tempfile::tempdir().unwrap(), unpack(THREE_VOTERS));
+    let entries = entries(&log);
+    let last_change = entries.iter().find(|entry| entry.r#type == CONFIGURATION_ENTRY).unwrap().index;
+    let dirs = [entries[0].index, entries[3].index, last_change - 1].map(|index| {
+        let dir = directory.path().join(index.to_string());
+        fs::create_dir(&dir).and_then(|()| fs::write(dir.join("meta.json"), snapshot_at(index))).unwrap();
+        dir
+    });
+    let path = directory.path().join("raft.db");
+    fs::write(&path, log).unwrap();
+    edit(&path, dirs.iter().cloned(), &|members| moved(members, "10.0.0.1:1")).unwrap();
+    for damaged in 0..=dirs.len() {
+        let stored = Stored::read(&path, dirs[damaged..].iter().cloned()).unwrap();
+        assert_eq!(stored.latest().len(), 3);
+        let logged = stored.logged.iter().map(|logged| &logged.configuration);
+        for configuration in logged.chain(stored.snapshots.iter().map(|snapshot| &snapshot.configuration)) {
+            assert!(configuration.servers.iter().all(|server| server.address == "10.0.0.1:1"), "{damaged}");
+        }
+    }
+}
+
+#[test]
+fn writes_nothing_without_a_change() {
+    let first = move_to("10.0.0.1:1", &unpack(THREE_VOTERS), "");
+    let second = move_to("10.0.0.1:1", &first.log, "");
+    assert!(first.result.unwrap() && !second.result.unwrap() && second.log == first.log);
 }
 
 #[test]
@@ -104,9 +165,17 @@ fn an_edit_keeps_the_other_fields_of_a_snapshot() {
 
 #[test]
 fn an_edit_that_cannot_succeed_changes_nothing() {
-    for (address, log) in [("1".repeat(60), unpack(THREE_VOTERS)), ("10.0.0.1:1".into(), b"another engine".to_vec())] {
-        let edited = move_to(&address, &log, SNAPSHOT);
-        assert!(edited.result.is_err() && edited.log == log && edited.snapshot == SNAPSHOT, "{address}");
+    let truncated = unpack(THREE_VOTERS)[..8192].to_vec();
+    for (address, log, cause) in [
+        (&*"1".repeat(60), unpack(THREE_VOTERS), "cannot edit raft.db: the new addresses are too long"),
+        ("10.0.0.1:1", b"another engine".to_vec(), "cannot read raft.db: it has no valid BoltDB header"),
+        ("10.0.0.1:1", truncated, "cannot read raft.db: page "),
+    ] {
+        let snapshot = snapshot_at(40);
+        let edited = move_to(address, &log, &snapshot);
+        assert!(edited.log == log && edited.snapshot == snapshot, "{cause}");
+        let error = edited.result.unwrap_err().to_string();
+        assert!(error.starts_with(cause), "{error}");
     }
 }
 

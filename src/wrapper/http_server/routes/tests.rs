@@ -31,6 +31,7 @@ pub fn snapshot() -> Snapshot {
             formed: true,
             expecting: false,
             complete: false,
+            required_replicas: None,
             reason: Some("leader: a-1".into()),
             up: true,
             leader: Some(Leader { name: "a-1".into(), rpc_addr: "10.0.0.3:6868".into() }),

@@ -75,10 +75,7 @@ impl ClusterView {
     /// can lose Serf's name conflict resolution, and then keeps running without Serf.
     pub fn name_conflict(&self) -> Option<IpAddr> {
         let now = self.now.at;
-        if self.wrapper_started.is_some_and(|started| now.since(started) >= times::NAME_CONFLICT_TIMEOUT) {
-            return None;
-        }
-        let local_ip = self.local.ip?;
+        let local_ip = self.contestable_ip()?;
         let reserves_name = |entry: &&TrackedMember| match entry.member.status {
             MemberStatus::Alive | MemberStatus::Leaving => true,
             MemberStatus::Failed => now.since(entry.since) < times::NAME_RELEASE_DELAY,
@@ -89,6 +86,21 @@ impl ClusterView {
             .filter(reserves_name)
             .map(|entry| entry.member.ip)
             .find(|ip| *ip != local_ip)
+    }
+
+    /// Returns the server that had this pod's IP before, if a peer's Serf has not yet noticed that it is gone. dkron would
+    /// learn that entry when it joins, dial itself in place of that server, and count its own vote twice.
+    pub fn address_conflict(&self) -> Option<&Name> {
+        let local_ip = self.contestable_ip()?;
+        let mut members = self.peers().filter_map(Peer::dkron).flat_map(|dkron| &dkron.members);
+        let is_listed = |member: &SerfMember| matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving);
+        members.find(|it| it.ip == local_ip && it.name != self.local.node && is_listed(it)).map(|it| &it.name)
+    }
+
+    /// This server's IP, for as long as the wrapper still waits for the peers' Serf to resolve a conflict.
+    fn contestable_ip(&self) -> Option<IpAddr> {
+        let waited = self.now.at.since(self.wrapper_started.unwrap_or(self.now.at));
+        self.local.ip.filter(|_| waited < times::NAME_CONFLICT_TIMEOUT)
     }
 
     /// Whether the other servers do not see this server as alive in Serf.

@@ -22,8 +22,7 @@ use crate::common::protocol::state::{
     DiskOwner, DiskState, DkronPorts, Leader, Name, RaftServer, SerfMember, contains_server,
 };
 
-use peer::set_name;
-pub use peer::{Peer, ordinal};
+pub use peer::{Peer, ordinal, set_name};
 
 /// The cluster as one server sees it. Any part of it can be slightly out of date.
 #[derive(Debug)]
@@ -39,11 +38,6 @@ pub struct ClusterView {
     pub disk: DiskState,
     /// The contents of the marker file (`dkron-ha.json`), including changes that have not been written yet.
     pub marker: Marker,
-    /// The local Raft log has every committed entry. See [`Self::update_log_completeness`].
-    pub has_complete_log: bool,
-    /// Whether the list of Raft members in `marker.members` has been read from Raft since the wrapper started. Until
-    /// then the list comes from the file `dkron-ha.json`, which may lack the last membership change.
-    pub members_confirmed: bool,
     /// The latest response of the local dkron, or `None` if its HTTP API does not answer.
     pub local_dkron: Option<DkronView>,
     /// Since when the HTTP API of the local dkron has been answering.
@@ -118,9 +112,7 @@ impl ClusterView {
             now: Now::default(),
             wrapper_started: None,
             disk,
-            has_complete_log: marker.has_complete_log,
             marker,
-            members_confirmed: false,
             local_dkron: None,
             local_serving: ConditionTimer::default(),
             raft: None,
@@ -135,25 +127,6 @@ impl ClusterView {
             view.add_peer(&name.pod);
         }
         view
-    }
-
-    /// Updates `has_complete_log`, which says whether the local Raft log is known to have every committed entry.
-    /// `recovery` relies on it to drop Raft members without losing committed entries.
-    ///
-    /// The value is true while this server is a voter that knows its leader. Afterwards it stays true only as long as
-    /// no leader is known, and the other members cannot have elected one unnoticed. An unnoticed election is possible
-    /// if, while the local dkron's API answers, a majority of the members is unreachable without having announced a
-    /// shutdown.
-    pub fn update_log_completeness(&mut self) {
-        let members = &self.marker.members;
-        let unaccounted_members = self
-            .peers()
-            .filter(|peer| contains_server(members, peer.node()))
-            .filter(|peer| !peer.is_reachable() && !peer.announced_shutdown)
-            .count();
-        let may_have_hidden_leader = self.local_dkron.is_some() && unaccounted_members >= majority(members.len());
-        let is_still_complete = self.has_complete_log && self.leader().is_none() && !may_have_hidden_leader;
-        self.has_complete_log = self.is_active_voter() || is_still_complete;
     }
 
     /// Whether the local disk has Raft state, or may have.

@@ -2,7 +2,7 @@
 
 #![allow(clippy::cast_possible_truncation, reason = "ordinals are small")]
 
-mod foreign_addresses;
+mod addresses;
 mod harness;
 mod job_runs;
 mod liveness;

@@ -1,9 +1,7 @@
 //! Tests when the wrapper starts dkron, and with which options.
 
-use super::harness::{
-    Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, server, servers,
-};
-use crate::common::protocol::state::{MemberStatus, RaftServer, SerfMember};
+use super::harness::{Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, servers};
+use crate::common::protocol::state::{MemberStatus, SerfMember};
 use crate::wrapper::state_machine::*;
 
 /// The launch options for a dkron that keeps its disk, does not bootstrap, and joins the servers with these ordinals.
@@ -249,67 +247,54 @@ fn without_desired_state_learns_of_new_peers_from_their_polls() {
 }
 
 #[test]
-fn clears_the_complete_flag_before_starting_next_to_serving_peers() {
-    let mut harness = Harness::new(0, 3, Some(Marker { has_complete_log: true, ..marker(&[0, 1, 2]) }));
-    let electing = |peer| WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(peer, &[0, 1, 2]) };
-    harness.peers = [1, 2].map(|peer| (peer, electing(peer))).into();
-    harness.advance(500);
+fn clears_an_earlier_releases_complete_flag_before_starting() {
+    let mut harness = Harness::new(0, 3, Some(Marker { complete: true, ..marker(&[0, 1, 2]) }));
+    harness.advance(11_000);
     let actions = harness.take_actions();
     let [Action::WriteMarker(written), Action::Start(_)] = &actions[..] else { panic!("{actions:?}") };
-    assert!(!written.has_complete_log, "after a crash, this server could lack entries that the peers commit");
+    assert!(!written.complete, "after a downgrade, this server would drop the other voters");
 }
 
-/// A harness for the only server that remains after a scale-down from three, once it has been without quorum for a
-/// minute. `has_complete_log` says whether its Raft log is known to have every committed entry.
-fn sole_survivor(has_complete_log: bool) -> Harness {
-    let mut harness = Harness::new(0, 3, Some(Marker { has_complete_log, ..marker(&[0, 1, 2]) }));
-    harness.set_desired(1, &[0]);
-    harness.raft = servers(&[0, 1, 2]);
+/// A harness for server 0, which has had no leader for 11 s after a stopped cluster of `voters` was scaled down.
+fn scaled_while_stopped(voters: &[u32], replicas: u32) -> Harness {
+    let mut harness = Harness::new(0, 3, Some(Marker { complete: true, ..marker(voters) }));
+    harness.set_desired(replicas, &[0]);
+    harness.raft = servers(voters);
     harness.advance(500);
+    assert!(harness.take_launch().is_some());
     harness.serve(None, &[0]);
-    harness.advance(61_500);
+    harness.advance(11_000);
     harness
 }
 
 #[test]
-fn a_survivor_with_a_complete_log_recovers_without_the_scaled_away_members() {
-    let mut harness = sole_survivor(true);
-    assert_eq!(harness.take_actions().last(), Some(&Action::Terminate));
-    harness.local_dkron = None;
-    harness.send(Input::DkronExited(0));
-    assert_eq!(harness.take_launch(), None, "the last report may predate a scale-up");
-    harness.advance(250);
-    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::KeepOnly(vec![server(0)])));
-    assert!(harness.logged.contains(&Reason::VotersDropped(vec!["a-1".into(), "a-2".into()])));
-}
-
-#[test]
-fn a_survivor_with_an_incomplete_log_waits_and_names_the_missing_members() {
-    let mut harness = sole_survivor(false);
-    harness.local_dkron = None;
-    harness.send(Input::DkronExited(0));
-    harness.take_actions();
-    harness.advance(61_000);
-    assert_eq!(harness.take_launch(), None);
+fn a_minority_keeps_the_voters_and_asks_for_all_of_them() {
+    let mut harness = scaled_while_stopped(&[0, 1, 2], 1);
     let reason = harness.reason().to_string();
-    assert!(reason.contains("DKHA-302") && reason.contains("a-1 (scaled away), a-2 ("), "{reason}");
+    assert!(reason.starts_with("DKHA-302") && reason.contains("scale statefulset/a --replicas=3 &&"), "{reason}");
+    harness.advance(300_000);
+    let actions = harness.take_actions();
+    assert!(!actions.contains(&Action::Terminate), "{actions:?}");
+
+    let required = |voters, replicas| scaled_while_stopped(voters, replicas).reason().required_replicas();
+    assert_eq!(required(&[0, 1, 2, 3, 4], 2), Some(5));
+    assert_eq!(required(&[0, 2], 2), Some(3), "server 1 had left");
+    assert_eq!(required(&[0, 1, 2], 2), None, "server 1 is only late");
 }
 
 #[test]
-fn dkron_3_recovers_at_once_if_all_ips_changed_and_all_agree_on_the_members() {
-    let mut moved = marker(&[0, 1]);
-    for (server, address) in moved.members.iter_mut().zip(["10.0.0.77:6868", "10.0.0.78:6868"]) {
-        server.address = address.into();
-    }
-    let preparation = |peer_raft: &[RaftServer]| {
-        let mut harness = Harness::new(0, 2, Some(moved.clone()));
-        harness.send(Input::DkronVersion(DkronVersion::V3));
-        harness.peers.insert(1, WrapperState { raft: Some(peer_raft.to_vec()), ..peer_with_state(1, &[0, 1]) });
-        harness.advance(1_000);
-        harness.take_launch().map(|launch| launch.disk)
-    };
-    assert_eq!(preparation(&moved.members), Some(DiskPreparation::KeepOnly(servers(&[0, 1]))));
-    assert_eq!(preparation(&moved.members[1..]), None, "one server may have missed the last membership change");
+fn dkron_3_restarts_without_a_leader_once_a_member_appears_at_a_new_address() {
+    let mut harness = Harness::new(0, 2, Some(marker(&[0, 1])));
+    harness.send(Input::DkronVersion(DkronVersion::V3));
+    harness.raft = servers(&[0, 1]);
+    harness.raft[1].address = "127.0.0.2:0".into();
+    harness.advance(11_000);
+    harness.serve(None, &[0]);
+    harness.advance(30_000);
+    assert!(!harness.take_actions().contains(&Action::Terminate), "a restart would change nothing");
+    harness.peers.insert(1, peer_with_state(1, &[0, 1]));
+    harness.advance(11_000);
+    assert_eq!(harness.reason(), &Reason::Restarting(RestartCause::OutdatedAddress));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests the graceful shutdown of a server.
 
-use super::harness::{Harness, after_sigterm, healthy_peer, ip, marker, name, peer_with_state, rpc_address, servers};
+use super::harness::{Harness, after_sigterm, healthy_peer, ip, marker, name, rpc_address, servers};
 use crate::wrapper::state_machine::*;
 
 /// Lets dkron exit, and checks that the wrapper exits too.
@@ -106,17 +106,16 @@ fn all_servers_stay_voters_when_scaled_to_zero() {
     assert_eq!(harness.take_actions(), [], "the highest ordinal must exit first");
     harness.peers.remove(&2);
     harness.advance(250);
-    let complete = Marker { has_complete_log: true, ..marker(&[0, 1, 2]) };
-    assert_eq!(harness.take_actions(), [Action::WriteMarker(complete), Action::Terminate]);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
     assert_eq!(*harness.reason(), Reason::NoServerRemains);
     assert_exits_with_dkron(harness);
 }
 
 #[test]
-fn does_not_claim_a_complete_log_if_it_exits_while_the_peers_have_quorum() {
+fn the_highest_ordinal_exits_at_once_and_the_lowest_after_a_timeout() {
     let mut highest = Harness::in_cluster(2, 1, &[0, 1, 2]);
     highest.set_desired(0, &[0, 1, 2]);
-    assert_eq!(after_sigterm(highest, 500).take_actions(), [Action::Terminate], "the marker file must not change");
+    assert_eq!(after_sigterm(highest, 500).take_actions(), [Action::Terminate]);
     let mut lowest = Harness::in_cluster(0, 1, &[0, 1, 2]);
     lowest.set_desired(0, &[0, 1, 2]);
     assert_eq!(after_sigterm(lowest, 4_500).take_actions(), [Action::Terminate], "the peers still have a quorum");
@@ -139,26 +138,6 @@ fn a_server_that_has_just_joined_saves_the_members_only_if_raft_lists_it() {
     };
     assert_eq!(members_after_full_stop(&[0, 1, 2]), Some(servers(&[0, 1, 2])));
     assert_eq!(members_after_full_stop(&[0, 2]), None, "a marker file without members would claim an empty disk");
-}
-
-#[test]
-fn a_newly_elected_leader_records_a_complete_log_in_a_full_stop() {
-    let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
-    harness.peers = [1, 2].map(|peer| (peer, peer_with_state(peer, &[0, 1, 2]))).into();
-    harness.raft = servers(&[0, 1, 2]);
-    harness.advance(4_000);
-    harness.serve(None, &[0, 1, 2]);
-    harness.advance(1_000);
-    harness.serve(Some(0), &[0, 1, 2]);
-    harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 0, &[0, 1, 2]))).into();
-    harness.set_desired(0, &[0, 1, 2]);
-    harness.send(Input::Stop);
-    harness.send(Input::LocalPolled(harness.local_dkron.clone()));
-    harness.peers.remove(&2);
-    harness.advance(500);
-    harness.send(Input::Left(Ok(())));
-    let written = harness.take_marker().expect("a marker");
-    assert!(written.has_complete_log, "the flag lets this server recover alone");
 }
 
 #[test]

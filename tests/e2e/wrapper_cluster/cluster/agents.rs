@@ -31,7 +31,7 @@ impl Cluster {
 
     pub fn start_agent(&self, number: u32) -> Result<()> {
         let pod = self.agent(number)?;
-        let (sandbox, log) = self.create_sandbox(pod)?;
+        let (sandbox, log) = self.create_sandbox(pod, None)?;
         let address = sandbox.addresses().primary;
         log.line(format_args!("--- {} at {address}", pod.name()));
         let bin_dir = self.dir.join("bin");

@@ -1,5 +1,6 @@
 //! Starts, deletes and kills pods as Kubernetes does, and injects faults.
 
+use std::net::IpAddr;
 use std::sync::PoisonError;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -40,11 +41,20 @@ impl Cluster {
     /// Creates the pod with a new IP address. `launch_mode` decides whether dkron runs under the wrapper in this pod,
     /// and overrides the cluster's default.
     pub fn start_as(&self, ordinal: Ordinal, launch_mode: LaunchMode) -> Result<()> {
+        self.create_pod(ordinal, launch_mode, None)
+    }
+
+    /// Creates the pod with the IP address that a deleted pod of this cluster had.
+    pub fn start_at(&self, ordinal: Ordinal, address: IpAddr) -> Result<()> {
+        self.create_pod(ordinal, self.spec.launch_mode, Some(address))
+    }
+
+    fn create_pod(&self, ordinal: Ordinal, launch_mode: LaunchMode, reused: Option<IpAddr>) -> Result<()> {
         let pod = self.pod(ordinal)?;
         if !self.spec.persistent {
             pod.wipe_disk()?;
         }
-        let (sandbox, log) = self.create_sandbox(pod)?;
+        let (sandbox, log) = self.create_sandbox(pod, reused)?;
         let addresses = sandbox.addresses();
         let address = addresses.primary;
         log.line(format_args!("--- {} at {address}, {launch_mode:?}", pod.name()));
@@ -86,8 +96,8 @@ impl Cluster {
     }
 
     /// Creates the namespaces and the network link that the pod needs each time it is created, and opens the pod's log.
-    pub(super) fn create_sandbox(&self, pod: &Pod) -> Result<(Sandbox, Log)> {
-        let sandbox = Sandbox::build(pod.name(), self.hosts.path(), &self.resolv_conf, &self.network)?;
+    pub(super) fn create_sandbox(&self, pod: &Pod, reused: Option<IpAddr>) -> Result<(Sandbox, Log)> {
+        let sandbox = Sandbox::build(pod.name(), self.hosts.path(), &self.resolv_conf, &self.network, reused)?;
         Ok((sandbox, Log::open(&self.dir.join(format!("{}.log", pod.name())), self.clock)?))
     }
 

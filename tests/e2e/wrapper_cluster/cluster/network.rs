@@ -1,7 +1,8 @@
 //! The pod network. The test process's network namespace is the router, and each pod is connected to it by a veth pair.
 //!
-//! Each cluster gets its own /24 and /64, in which no address is used twice. Depending on the network plugin, Kubernetes either
-//! drops packets to a deleted pod or refuses the connection. [`DeadAddress`] selects between the two.
+//! Each cluster gets its own /24 and /64, in which an address is used twice only on request. Depending on the network
+//! plugin, Kubernetes either drops packets to a deleted pod or refuses the connection. [`DeadAddress`] selects between
+//! the two.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -112,9 +113,13 @@ impl Drop for Network {
 }
 
 impl Network {
-    /// Connects the network namespace of process `pid` to the router, with new addresses.
-    pub fn connect(&self, pid: u32) -> Result<Link> {
-        let pod = self.pod_count.fetch_add(1, Ordering::Relaxed) + 1;
+    /// Connects the network namespace of process `pid` to the router, with new addresses or those of a deleted pod.
+    pub fn connect(&self, pid: u32, reused: Option<IpAddr>) -> Result<Link> {
+        let pod = match reused {
+            Some(IpAddr::V4(address)) => address.octets()[3],
+            Some(IpAddr::V6(address)) => address.octets()[15],
+            None => self.pod_count.fetch_add(1, Ordering::Relaxed) + 1,
+        };
         ensure!(pod < 255, "the cluster has no address left for another pod");
         let v4 = IpAddr::from(Ipv4Addr::new(10, 77, self.cluster, pod));
         let v6 = IpAddr::from(Ipv6Addr::new(0xfd00, 0x77, self.cluster.into(), 0, 0, 0, 0, pod.into()));

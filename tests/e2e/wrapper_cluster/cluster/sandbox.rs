@@ -1,6 +1,7 @@
 //! The pod sandbox, which outlives container restarts: the pod's network, hostname and name resolution.
 
 use std::io::{BufRead, BufReader};
+use std::net::IpAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -25,8 +26,14 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    /// Creates a sandbox with a new IP address.
-    pub fn build(hostname: &str, hosts: &Path, resolv_conf: &Path, network: &Network) -> Result<Self> {
+    /// Creates a sandbox with a new IP address, or with the `reused` one.
+    pub fn build(
+        hostname: &str,
+        hosts: &Path,
+        resolv_conf: &Path,
+        network: &Network,
+        reused: Option<IpAddr>,
+    ) -> Result<Self> {
         let mut holder = Command::new("unshare")
             .args([
                 "--net",
@@ -51,7 +58,7 @@ impl Sandbox {
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line).context("reading from the sandbox")?;
         ensure!(line == "ready\n", "failed to set up the sandbox of {hostname}");
-        sandbox.link = Some(network.connect(sandbox.pid())?);
+        sandbox.link = Some(network.connect(sandbox.pid(), reused)?);
         Ok(sandbox)
     }
 

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use dkron_ha::wrapper::disk::marker;
 use fastrand::Rng;
 use test_support::report::{Row, Times};
-use test_support::time_limits;
-use test_support::wait::{pause, wait_until};
+use test_support::wait::pause;
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel};
 use crate::report::RowExt as _;
@@ -82,43 +80,6 @@ pub fn addresses_published_late() -> Result<()> {
         .finish()
 }
 
-/// Scales from three servers to zero and then to one. That server is not a majority of the old voters, but must still
-/// become the leader. The other two must be able to rejoin later.
-pub fn one_returns() -> Result<()> {
-    let dkron = Dkron::primary()?;
-    let runs = repetitions(1, 10);
-    let mut election_times = Times::default();
-    let mut settle_times = Times::default();
-    for _ in 0..runs {
-        Cluster::with(ClusterSpec::new(&dkron, 3), "one-returns", |cluster| {
-            let servers = form_cluster(cluster, 3)?;
-            cluster.set_replicas(0);
-            in_parallel(&servers, &[], |server| cluster.delete(server).map(drop))?;
-            pause(seconds(2))?;
-            let start = cluster.now();
-            cluster.set_replicas(1);
-            cluster.start(0)?;
-            election_times.push(cluster.wait_for_leader(start, seconds(150))?);
-            cluster.wait_until_settled(&[0], start, seconds(150))?;
-            let start = cluster.now();
-            cluster.set_replicas(3);
-            in_parallel(&[1, 2], &[], |server| cluster.start(server))?;
-            settle_times.push(cluster.wait_until_settled(&servers, start, seconds(120))?);
-            Ok(())
-        })?;
-    }
-    Row::new(
-        "scaled to 0, then to 1, then to 3",
-        &dkron,
-        runs,
-        "the single server is leader <= 90 s, with no manual step",
-    )
-    .measure("leader after", &election_times)
-    .measure("three voters after", &settle_times)
-    .at_most(election_times.longest(), seconds(90), "electing a leader")
-    .finish()
-}
-
 fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
     let runs = repetitions(1, 10);
     let mut election_times = Times::default();
@@ -127,9 +88,6 @@ fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
     Cluster::with(ClusterSpec::new(dkron, 3), "all-at-once", |cluster| {
         let servers = form_cluster(cluster, 3)?;
         for run in 0..runs {
-            if !dkron.is_v4_or_later() {
-                wait_until_members_are_recorded(cluster, &servers)?;
-            }
             let (stop_time, start) = stop_and_start_all(cluster, outage, &servers, run as u64)?;
             stop_times.push(stop_time);
             election_times.push(cluster.wait_for_leader(start, seconds(120))?);
@@ -147,17 +105,6 @@ fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
         // a shutdown.
         .at_most(stop_times.longest(), seconds(30), "the slowest stop")
         .finish()
-}
-
-/// Waits until every marker file lists all servers. If the files disagree, wrappers of dkron 3 first wait for an election
-/// to fail before they correct the addresses.
-fn wait_until_members_are_recorded(cluster: &Cluster, servers: &[Ordinal]) -> Result<()> {
-    servers.iter().try_for_each(|server| {
-        wait_until(&format!("server {server} to record all members"), time_limits::timeout(seconds(15)), || {
-            let marker = marker::read(&cluster.data_path(*server, "")?)?;
-            Ok(marker.is_some_and(|marker| marker.members.len() == servers.len()).then_some(()))
-        })
-    })
 }
 
 /// Stops and starts all servers. Returns the duration of the slowest stop, and the time at which the new pods were

@@ -4,6 +4,7 @@ mod agents;
 mod all_at_once;
 mod damaged_storage;
 mod first_start;
+mod full_restart;
 mod ipv6;
 mod job_runs;
 mod kill;
@@ -74,7 +75,15 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Shared, "all_at_once_scaled_v3", all_at_once::scaled_v3).timed(),
     Scenario::new(Release, Shared, "all_at_once_deleted_v3", all_at_once::deleted_v3).timed(),
     Scenario::new(Release, Shared, "all_at_once_late_addresses", all_at_once::addresses_published_late).timed(),
-    Scenario::new(Release, Shared, "all_at_once_one_returns", all_at_once::one_returns).timed(),
+    Scenario::new(Default, Shared, "full_restart_stale_of_3", full_restart::stale_server_of_three),
+    Scenario::new(Release, Shared, "full_restart_stale_of_5", full_restart::stale_servers_of_five),
+    Scenario::new(Default, Shared, "full_restart_swapped", full_restart::swapped_addresses),
+    Scenario::new(Release, Shared, "full_restart_late_server", full_restart::late_server).timed(),
+    Scenario::new(Default, Shared, "full_restart_below_quorum", full_restart::scaled_below_quorum).timed(),
+    Scenario::new(Release, Shared, "full_restart_no_volumes", full_restart::scaled_below_quorum_without_volumes)
+        .timed(),
+    Scenario::new(Release, Shared, "full_restart_no_volumes_v3", full_restart::scaled_below_quorum_without_volumes_v3)
+        .timed(),
     Scenario::new(Default, Shared, "kill_same_address", kill::with_the_same_address).timed(),
     Scenario::new(Release, Shared, "kill_new_address", kill::with_a_new_address).timed(),
     Scenario::new(Release, Shared, "frozen_leader", job_runs::frozen_leader).timed(),
@@ -100,8 +109,7 @@ const SCENARIOS: &[Scenario] = &[
 
 /// Scenarios that depend on real dkron's Serf, its database format or its snapshots.
 const REAL_DKRON_SCENARIOS: &[Scenario] = &[
-    Scenario::new(Release, Alone, "uncommitted_entries_taken_address", uncommitted_entries::with_a_taken_address)
-        .timed(),
+    Scenario::new(Release, Alone, "uncommitted_entries_new_addresses", uncommitted_entries::with_new_addresses).timed(),
     Scenario::new(Release, Alone, "uncommitted_entries_scale_down", uncommitted_entries::with_a_scale_down),
     Scenario::new(Release, Alone, "uncommitted_entries_v3", uncommitted_entries::with_dkron_3),
     Scenario::new(Release, Alone, "stray_follower_while_the_network_stays_cut", stray_follower::network_stays_cut)

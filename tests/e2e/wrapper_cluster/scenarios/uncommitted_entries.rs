@@ -1,18 +1,15 @@
 //! A leader fails with entries that it could not commit, and the others go on changing jobs. Later the wrapper has to
-//! replace that server's Raft configuration. Every server must end with exactly the acknowledged jobs.
+//! edit that server's Raft configuration. Every server must end with exactly the acknowledged jobs.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use dkron_ha::common::names::port::DKRON_RPC;
-use dkron_ha::wrapper::disk::marker;
+use anyhow::{Result, ensure};
 use serde_json::json;
 use test_support::report::{Row, Times};
 use test_support::wait::wait_until;
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, LaunchMode, Ordinal, in_parallel, pod_name};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, Ordinal, in_parallel};
 use crate::report::RowExt as _;
 
 use super::{form_cluster, repetitions, seconds};
@@ -21,29 +18,21 @@ const TIMEOUT: Duration = seconds(240);
 const OLD_LEADER: Ordinal = 1;
 const ACKNOWLEDGED: [&str; 2] = ["invoices", "payroll"];
 
-pub fn with_a_taken_address() -> Result<()> {
+pub fn with_new_addresses() -> Result<()> {
     let dkron = Dkron::primary()?;
     let runs = repetitions(1, 10);
     let mut times = Times::default();
-    let plain = ClusterSpec { launch_mode: LaunchMode::Plain, ..ClusterSpec::new(&dkron, 1) };
-    Cluster::with(plain, "neighbour", |neighbour| {
-        form_cluster(neighbour, 1)?;
-        let restart = |first, later| {
-            Cluster::with(ClusterSpec::new(&dkron, 3), "taken-address", |cluster| {
-                stop_with_different_logs(cluster, 3)?;
-                pretend_address_of_server_0(cluster, neighbour.address_of(&pod_name(0))?)?;
-                restart_and_compare(cluster, first, later, "belongs to another cluster")
-            })
-        };
-        // Server 2 returns after the election. This is not timed: as with plain dkron, the leader first waits 30 s for
-        // an answer from its old address.
-        restart(&[0, 1], &[2])?;
-        for _ in 0..runs {
-            times.push(restart(&[0, 1, 2], &[])?);
-        }
-        Ok(())
-    })?;
-    Row::new("uncommitted entries, and a full restart with a taken address", &dkron, runs, "same jobs; ready <= 30 s")
+    let restart = |first, later| {
+        Cluster::with(ClusterSpec::new(&dkron, 3), "new-addresses", |cluster| {
+            stop_with_different_logs(cluster, 3)?;
+            restart_and_compare(cluster, first, later)
+        })
+    };
+    times.push(restart(&[0, 1], &[2])?);
+    for _ in 0..runs {
+        times.push(restart(&[0, 1, 2], &[])?);
+    }
+    Row::new("uncommitted entries, and a full restart with new addresses", &dkron, runs, "same jobs; ready <= 30 s")
         .measure("ready after", &times)
         .at_most(times.longest(), seconds(30), "the restart")
         .finish()
@@ -55,11 +44,10 @@ pub fn with_a_scale_down() -> Result<()> {
     for _ in 0..runs {
         Cluster::with(ClusterSpec::new(&dkron, 4), "uncommitted-scale", |cluster| {
             stop_with_different_logs(cluster, 4)?;
-            restart_and_compare(cluster, &[0, 1], &[], "starting dkron with a new one")?;
-            cluster.wait_for_notice(0, "VotersDropped", TIMEOUT)
+            restart_and_compare(cluster, &[0, 1, 2], &[])
         })?;
     }
-    Row::new("uncommitted entries, and scaling from 4 to 0 to 2", &dkron, runs, "same jobs").finish()
+    Row::new("uncommitted entries, and scaling from 4 to 0 to 3", &dkron, runs, "same jobs").finish()
 }
 
 pub fn with_dkron_3() -> Result<()> {
@@ -68,7 +56,7 @@ pub fn with_dkron_3() -> Result<()> {
     for _ in 0..runs {
         Cluster::with(ClusterSpec::new(&dkron, 3), "uncommitted-v3", |cluster| {
             stop_with_different_logs(cluster, 3)?;
-            restart_and_compare(cluster, &[0, 1, 2], &[], "starting dkron with a new one")
+            restart_and_compare(cluster, &[0, 1, 2], &[])
         })?;
     }
     Row::new("uncommitted entries, and a full restart", &dkron, runs, "same jobs").finish()
@@ -102,21 +90,8 @@ fn stop_with_different_logs(cluster: &Cluster, replicas: u32) -> Result<()> {
     in_parallel(&others, &[], |server| cluster.delete(server)).map(drop)
 }
 
-/// This network never reuses an address, so the marker files say that server 0 had the neighbour's.
-fn pretend_address_of_server_0(cluster: &Cluster, address: IpAddr) -> Result<()> {
-    for server in 0..3 {
-        let directory = cluster.data_path(server, "")?;
-        let mut content = marker::read(&directory)?.context("no marker file")?;
-        let member = content.members.iter_mut().find(|member| *member.id == pod_name(0)).context("no member 0")?;
-        member.address = format!("{address}:{DKRON_RPC}").into();
-        marker::write(&directory, &content)?;
-    }
-    Ok(())
-}
-
-/// Returns how long the servers needed to become ready. `remedy` is what the old leader logs when it replaces its
-/// configuration. The `later` servers start once there is a leader.
-fn restart_and_compare(cluster: &Cluster, first: &[Ordinal], later: &[Ordinal], remedy: &str) -> Result<Duration> {
+/// Returns how long the servers needed to become ready. The `later` servers start once there is a leader.
+fn restart_and_compare(cluster: &Cluster, first: &[Ordinal], later: &[Ordinal]) -> Result<Duration> {
     let servers = &[first, later].concat();
     let start = cluster.now();
     cluster.set_replicas(servers.len().try_into()?);
@@ -126,7 +101,8 @@ fn restart_and_compare(cluster: &Cluster, first: &[Ordinal], later: &[Ordinal], 
     cluster.wait_until_settled(servers, start, TIMEOUT)?;
     wait_until_all_are_ready(cluster, servers)?;
     let elapsed = cluster.since(start);
-    ensure!(cluster.count_in_log(OLD_LEADER, remedy)? > 0, "the old leader has kept its configuration");
+    let edits = cluster.count_in_log(OLD_LEADER, "replaced the outdated addresses")?;
+    ensure!(edits > 0, "the old leader has kept its configuration");
     let expected = BTreeSet::from(ACKNOWLEDGED.map(str::to_owned));
     for server in servers {
         cluster.wait_for_jobs(*server, &expected, seconds(20))?;

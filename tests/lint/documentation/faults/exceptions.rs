@@ -85,7 +85,7 @@ pub fn of_event(reason: &str) -> Option<Event> {
         "JobsNotCopied" => Reports(codes::BACKUP_TOO_LARGE),
         "JobsNotRestored" => Reports(codes::JOBS_REJECTED),
         "JobsCopyFailed" => Reports(codes::JOBS_INACCESSIBLE),
-        "JobsVanished" | "VotersDropped" => Reports(codes::JOBS_VANISHED),
+        "JobsVanished" => Reports(codes::JOBS_VANISHED),
         "ServiceCannotWork" => Reports(codes::SERVICE_MISCONFIGURED),
         "NamespaceTooLarge" => Reports(codes::NAMESPACE_TOO_LARGE),
         "JobBlocked" => Reports(codes::JOB_BLOCKED),

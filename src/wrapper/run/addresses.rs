@@ -1,0 +1,24 @@
+//! Replaces the untrusted addresses in the stored Raft configuration, before dkron starts.
+
+use crate::common::protocol::state::RaftServer;
+use crate::wrapper::disk::DataDir;
+use crate::wrapper::polling::Poller;
+use crate::wrapper::state_machine::{Reason, StateMachine};
+
+/// Returns what there is to report. After [`Reason::AddressTaken`], dkron must not start.
+pub fn replace(data_dir: &DataDir, machine: &StateMachine, poller: &Poller) -> Option<Reason> {
+    // An operator's own `peers.json` replaces the addresses anyway.
+    if !machine.must_check_addresses() || data_dir.has_peers_json() {
+        return None;
+    }
+    let error = match data_dir.edit_raft_configuration(&|stored| machine.with_trusted_addresses(stored)) {
+        Ok(has_changed) => return has_changed.then_some(Reason::AddressesReplaced),
+        Err(error) => error.to_string().into(),
+    };
+    let members = machine.untrusted_members(data_dir.raft_configuration().ok());
+    let polls = poller.poll_addresses(members.iter().filter_map(RaftServer::dialable_ip));
+    match polls.iter().find(|poll| members.iter().any(|member| machine.is_address_taken(member, poll))) {
+        Some(poll) => Some(Reason::AddressTaken { ip: poll.ip, error }),
+        None => (!members.is_empty()).then_some(Reason::AddressesKept(error)),
+    }
+}

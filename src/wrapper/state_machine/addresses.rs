@@ -1,0 +1,97 @@
+//! Keeps Raft from dialing an address that another server now has.
+//!
+//! Raft dials the stored address of every member that Serf does not list, and does not check who answers. Pods get new
+//! addresses when they restart, and a volume may be a copy. So the answer can come from this server or a peer, whose
+//! vote then counts twice, or from another cluster's server, whose log a leader overwrites.
+//!
+//! A stored address is therefore trusted only if that very member is known to have it now. The wrapper replaces the
+//! others before dkron starts. It never changes who votes: only a Raft leader does that.
+
+use std::net::SocketAddr;
+
+use super::StateMachine;
+use super::cluster_view::ClusterView;
+use super::input::{AddressPoll, Reply};
+use crate::common::protocol::state::RaftServer;
+
+impl StateMachine {
+    /// Whether the stored addresses must be checked before dkron starts. A leader corrects this server's own entry, which
+    /// is all that a rolling restart needs. But this server can stand for election before it has heard from that leader.
+    pub fn must_check_addresses(&self) -> bool {
+        let view = &self.view;
+        let members = &view.marker.members;
+        let has_untrusted = members.is_empty() || members.iter().any(|member| view.is_untrusted(member));
+        view.has_raft_state() && (view.leader().is_none() || has_untrusted)
+    }
+
+    /// Gives each other member that is absent or has moved an address at which nothing can listen. dkron 4 finds it
+    /// through Serf. The next leader then logs its real address, which also corrects the servers that join later.
+    /// dkron 3 does not ask Serf, so it gets the real addresses at once.
+    pub fn with_trusted_addresses(&self, members: &[RaftServer]) -> Vec<RaftServer> {
+        let view = &self.view;
+        // A single server dials no other. But dkron 3 would later remove itself from Raft to correct its own address.
+        if members.len() == 1 && view.peers.is_empty() && !view.is_dkron_v3() {
+            return members.to_vec();
+        }
+        let replace = |(member, number): (&RaftServer, u8)| {
+            let is_usable = member.id == view.local.node || view.is_dkron_v3() || view.is_at_stored_address(member);
+            let current = view.current_address(&member.id).filter(|_| is_usable);
+            // Raft rejects a configuration that has an address twice.
+            let address = current.unwrap_or(SocketAddr::from(([127, 0, 0, number], 0)));
+            RaftServer { address: address.to_string().into(), ..member.clone() }
+        };
+        members.iter().zip(1..=u8::MAX).map(replace).collect()
+    }
+
+    /// The other members that this server would dial at an untrusted address, if the edit has failed. Without a readable
+    /// configuration, the marker file says which those are. With a leader there are none: only joining it can correct them.
+    pub fn untrusted_members(&self, stored: Option<Vec<RaftServer>>) -> Vec<RaftServer> {
+        if self.view.leader().is_some() {
+            return Vec::new();
+        }
+        let mut members = stored.unwrap_or_else(|| self.view.marker.members.clone());
+        members.retain(|member| self.view.is_untrusted(member));
+        members
+    }
+
+    /// Whether `poll` shows that another server than `member` has that member's stored address.
+    pub fn is_address_taken(&self, member: &RaftServer, poll: &AddressPoll) -> bool {
+        if member.dialable_ip() != Some(poll.ip) {
+            return false;
+        }
+        let Reply::Answer(state) = &poll.wrapper else { return matches!(poll.dkron, Reply::Answer(_)) };
+        let view = &self.view;
+        // A copy in another Kubernetes cluster can have the same names.
+        let is_other_set =
+            state.set_uid.as_ref().zip(view.fresh_desired()).is_some_and(|(uid, own)| *uid != own.set_uid);
+        let is_other_cluster = state.namespace != view.local.namespace || state.cluster != view.local.cluster;
+        state.node != member.id || is_other_cluster || is_other_set
+    }
+}
+
+impl ClusterView {
+    /// Whether the member is known to have the address in its Raft entry. This is false for an unreachable peer.
+    fn is_at_stored_address(&self, member: &RaftServer) -> bool {
+        member.address.parse().is_ok_and(|address| Some(address) == self.current_address(&member.id))
+    }
+
+    /// Whether this server would dial the member at an address that the member is not known to have.
+    fn is_untrusted(&self, member: &RaftServer) -> bool {
+        member.id != self.local.node && member.dialable_ip().is_some() && !self.is_at_stored_address(member)
+    }
+
+    /// Whether this is dkron 3, and the last known Raft configuration (in `dkron-ha.json`) does not list this server at
+    /// its current address.
+    pub fn has_stale_raft_address(&self) -> bool {
+        let local_entry = self.marker.members.iter().find(|server| server.id == self.local.node);
+        self.is_dkron_v3() && !local_entry.is_some_and(|server| self.is_at_stored_address(server))
+    }
+
+    /// Whether this is dkron 3, and it dials a member at another address than the one that the member now has. Only a
+    /// leader or a restart corrects that.
+    pub fn dials_outdated_address(&self) -> bool {
+        let has_moved =
+            |member: &RaftServer| self.current_address(&member.id).is_some() && !self.is_at_stored_address(member);
+        self.is_dkron_v3() && self.raft.iter().flat_map(|raft| &raft.servers).any(has_moved)
+    }
+}

@@ -81,6 +81,7 @@ fn to_old_input(input: Input) -> old::Input {
         | Input::LogPositions(_)
         | Input::StateCorrupt(_)
         | Input::JobsCompared { .. }
+        | Input::PeersJsonFound
         | Input::SnapshotSaved
         | Input::VolumeUnusable(_)
         | Input::VolumeRecovered => old::Input::Tick,

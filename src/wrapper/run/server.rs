@@ -316,6 +316,7 @@ impl<'a> Supervisor<'a> {
         }
         let start =
             ServerStart { join: launch.join.clone(), bootstrap_expect: launch.bootstrap_expect, pod_ip: self.pod_ip };
+        let has_peers_json = self.data_dir.as_ref().is_some_and(DataDir::has_peers_json);
         let changes = Changes::Server { start, config_dir: Some(self.context.settings.run_dir.clone()) };
         self.child = Some(self.launcher.start(changes)?);
         self.counters.dkron_starts += 1;
@@ -323,7 +324,7 @@ impl<'a> Supervisor<'a> {
         if std::mem::take(&mut self.needs_version_check) {
             self.requests.detect_version(self.dkron_executable());
         }
-        Ok(())
+        if has_peers_json { self.step(Input::PeersJsonFound) } else { Ok(()) }
     }
 
     /// Exits the container as a dkron that cannot start would, so that the kubelet tries again with its back-off.

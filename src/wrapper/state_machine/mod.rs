@@ -210,6 +210,7 @@ impl StateMachine {
             Input::DkronVersion(major_version) => self.view.local.dkron_version = major_version,
             Input::DkronExited(code) => self.on_dkron_exited(code),
             Input::StateCorrupt(error) => self.on_state_corrupt(error),
+            Input::PeersJsonFound => self.dkron.catch_up.is_first_snapshot_harmless = true,
             Input::SnapshotSaved => self.on_snapshot_saved(),
             Input::VolumeUnusable(fault) => self.log(Reason::VolumeUnusable(fault)),
             Input::VolumeRecovered => self.dkron.catch_up.observe(true, self.view.now.at),

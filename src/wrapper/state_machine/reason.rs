@@ -267,7 +267,7 @@ impl fmt::Display for Reason {
                 diagnostics::RAFT_EDIT_FAILED,
                 &format!(
                     "{error}; not starting dkron, because another server now has a member's stored address {ip}; \
-                     delete the pod with that address, so that it gets a new one"
+                     if the cluster has no leader in two minutes, delete the pod that has this address"
                 ),
             ),
             Self::AddressesKept(error) => write_with_code(

@@ -24,7 +24,7 @@ use crate::common::protocol::state::{Name, contains_server};
 pub struct CatchUp {
     /// Until when a snapshot may arrive. `None` until dkron has responded.
     until: Option<Moment>,
-    /// Whether the first snapshot is harmless, because dkron has started without Raft state.
+    /// Whether the first snapshot is harmless, because dkron has started without Raft state, or with a `peers.json`.
     pub is_first_snapshot_harmless: bool,
 }
 

@@ -135,3 +135,17 @@ fn a_later_snapshot_counts_as_merged_only_after_a_loss_of_contact() {
     }
     assert!(!is_merged(&mut Harness::in_cluster(0, 0, &ALL)), "a leader receives no snapshots");
 }
+
+#[test]
+fn the_snapshot_that_a_peers_json_causes_is_not_taken_for_the_leaders() {
+    for has_peers_json in [false, true] {
+        let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
+        harness.advance(11_000);
+        assert!(harness.take_launch().is_some());
+        if has_peers_json {
+            harness.send(Input::PeersJsonFound);
+        }
+        harness.send(Input::SnapshotSaved);
+        assert_eq!(harness.logged.contains(&Reason::SnapshotMerged), !has_peers_json);
+    }
+}

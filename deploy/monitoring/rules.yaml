@@ -84,6 +84,14 @@ spec:
       annotations:
         summary: The last run of a job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has failed.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and their last output.
+    # max_over_time keeps the alert firing until a new leader has found the run again.
+    - alert: DkronRunTooLong
+      expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_findings{code="DKHA-623"}[2m])) > 0
+      for: 0m
+      labels: {severity: warning}
+      annotations:
+        summary: A run of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} takes too long. If its job forbids overlapping runs, dkron skips that job.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the job and its node, and "dkron-ha explain DKHA-623" for how to end the run.
     - alert: DkronAgentsNotJoined
       expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-312"}) > 0
       for: 5m
@@ -107,11 +115,11 @@ spec:
         summary: A data volume of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} is almost full, full or read-only.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the servers and the fix.
     - alert: DkronJobsMisconfigured
-      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{code=~"DKHA-(609|619|620)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{code=~"DKHA-(609|619|620|624)"}) > 0
       for: 15m
       labels: {severity: warning}
       annotations:
-        summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} never runs, runs twice, or will not be caught up, because of how it was saved.
+        summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} never runs, runs twice, or has a setting that dkron-ha ignores, because of how it was saved.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and the fix.
     # This covers every error that has no alert of its own.
     - alert: DkronUnhealthy

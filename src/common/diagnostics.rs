@@ -181,6 +181,8 @@ codes! {
     CHILD_DECLARED_TWICE = 620, "a child job is declared twice, and so runs twice";
     API_CHANGED = 621, "dkron's API answers in an unknown format";
     LEADER_SERVICE_WRONG = 622, "the leader Service does not point to the leader";
+    RUN_TOO_LONG = 623, "a run takes too long";
+    EXPECTED_DURATION_INVALID = 624, "a job has an invalid value for dkron-ha.io/expected-duration";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.

@@ -76,6 +76,8 @@ pub mod annotation {
     pub const UNBLOCK_JOBS: &str = "dkron-ha.io/unblock-jobs";
     /// How late a missed run may still be started. It is the default on a server pod, and a key of a job's metadata.
     pub const CATCH_UP: &str = "dkron-ha.io/catch-up";
+    /// The key of a job's metadata that says how long a run may take before it is reported.
+    pub const EXPECTED_DURATION: &str = "dkron-ha.io/expected-duration";
     /// The request of `dkron-ha jobs unblock` to the leader's sidecar, as JSON on the leader's pod. The key is not under
     /// [`DOMAIN`](super::DOMAIN), where the webhook rejects every annotation that is not an option.
     pub const UNBLOCK_REQUEST: &str = "request.dkron-ha.io/unblock";

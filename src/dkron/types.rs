@@ -50,9 +50,9 @@ pub struct Job {
     pub dependent_jobs: Option<Box<[Box<str>]>>,
     #[serde(deserialize_with = "job_tags")]
     pub tags: Box<[JobTag]>,
-    /// The value of `dkron-ha.io/catch-up` in the job's metadata.
-    #[serde(rename = "metadata", deserialize_with = "catch_up_value")]
-    pub catch_up: Option<Box<str>>,
+    /// `None` if the job's metadata has none of our keys.
+    #[serde(deserialize_with = "own_metadata")]
+    pub metadata: Option<Box<Metadata>>,
     #[serde(deserialize_with = "optional_time")]
     pub last_success: Option<Timestamp>,
     #[serde(deserialize_with = "optional_time")]
@@ -67,6 +67,13 @@ pub struct Job {
     /// ignores the job's `timezone`.
     #[serde(deserialize_with = "optional_time")]
     pub next: Option<Timestamp>,
+}
+
+/// The values of our keys in a job's metadata.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Metadata {
+    pub catch_up: Option<Box<str>>,
+    pub expected_duration: Option<Box<str>>,
 }
 
 /// A tag that a node must have to run a job. The value may end with a colon and the number of nodes to choose.
@@ -107,6 +114,16 @@ impl Job {
             job[field] = value;
         }
         serde_json::from_value(job)
+    }
+
+    /// The value of `dkron-ha.io/catch-up`.
+    pub fn catch_up(&self) -> Option<&str> {
+        self.metadata.as_ref()?.catch_up.as_deref()
+    }
+
+    /// The value of `dkron-ha.io/expected-duration`.
+    pub fn expected_duration(&self) -> Option<&str> {
+        self.metadata.as_ref()?.expected_duration.as_deref()
     }
 
     /// Whether dkron may choose a node with these tags, if it is in the leader's region.
@@ -321,9 +338,13 @@ fn job_tags<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<[JobTag]>,
     Ok(tags.into_iter().flatten().map(|(key, value)| JobTag { key, value }).collect())
 }
 
-fn catch_up_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<str>>, D::Error> {
-    let metadata = Option::<BTreeMap<Box<str>, Box<str>>>::deserialize(deserializer)?;
-    Ok(metadata.and_then(|mut metadata| metadata.remove(annotation::CATCH_UP)))
+fn own_metadata<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Metadata>>, D::Error> {
+    let mut all = Option::<BTreeMap<Box<str>, Box<str>>>::deserialize(deserializer)?.unwrap_or_default();
+    let own = Metadata {
+        catch_up: all.remove(annotation::CATCH_UP),
+        expected_duration: all.remove(annotation::EXPECTED_DURATION),
+    };
+    Ok((own != Metadata::default()).then(|| Box::new(own)))
 }
 
 /// A client can set the counters to any number.

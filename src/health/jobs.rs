@@ -6,10 +6,11 @@ use super::cluster::{Cluster, JobsReport};
 use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, explain};
 use crate::common::diagnostics::{
-    CATCH_UP_INVALID, CHILD_DECLARED_TWICE, JOB_BLOCKED, JOB_NEVER_RUNS, JOBS_FAILING, JOBS_WITHOUT_NODE,
-    LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, RUNS_MISSED, RUNS_NOT_CHECKED,
+    CATCH_UP_INVALID, CHILD_DECLARED_TWICE, EXPECTED_DURATION_INVALID, JOB_BLOCKED, JOB_NEVER_RUNS, JOBS_FAILING,
+    JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, RUN_TOO_LONG, RUNS_MISSED, RUNS_NOT_CHECKED,
 };
 use crate::common::text::{Names, count_of, excerpt, list_names};
+use crate::job_runs::long_runs::LongRun;
 use crate::job_runs::report::NeverRuns;
 use crate::job_runs::status::{BlockCause, BlockedJob, JobsStatus};
 use crate::job_runs::survey::{FailingJob, Survey, TagGroup};
@@ -17,7 +18,7 @@ use crate::job_runs::survey::{FailingJob, Survey, TagGroup};
 /// A new leader with many jobs or a long Raft log can take this long to start its scheduler.
 const SCHEDULER_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
-/// The number of blocked jobs that get a finding of their own.
+/// The number of blocked jobs, and of long runs, that get a finding of their own.
 const MAX_EXPLAINED_JOBS: usize = 5;
 
 pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
@@ -40,6 +41,7 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
         JobsReport::Received(status) => status,
     };
     let mut findings = check_blocked(cluster, &status.blocked);
+    findings.extend(check_long_runs(cluster, &status.long_runs));
     if let Some(since) = status.waiting_since.filter(|since| cluster.has_lasted(*since, SCHEDULER_TIMEOUT)) {
         let problem = format!("the leader has been without a scheduler since {since:.0}, so no job starts");
         findings.push(Finding::new(Error, NO_SCHEDULER, problem, "read the leader's log"));
@@ -92,6 +94,29 @@ fn check_blocked(cluster: &Cluster, blocked: &[BlockedJob]) -> Vec<Finding> {
     if others.count > 0 {
         let fix = format!("for the causes: dkron-ha status -n {namespace} {name} -o json");
         findings.push(Finding::new(Error, JOB_BLOCKED, format!("also blocked: {others}"), fix).about(others));
+    }
+    findings
+}
+
+fn check_long_runs(cluster: &Cluster, runs: &[LongRun]) -> Vec<Finding> {
+    let describe = |LongRun { job, node, started_at, has_caused_skip }: &LongRun| {
+        let (subject, node) = (Names::from_iter([&**job]), list_names([&**node]));
+        let age = SignedDuration::from_secs(cluster.now.duration_since(*started_at).as_secs());
+        let effect = if *has_caused_skip { ", so dkron skips the job" } else { "" };
+        let problem = format!("the run of {subject} on {node} has not finished after {age:#}{effect}");
+        let fix = format!(
+            "to end it, kill its process on {node} or delete that pod; if it is healthy, raise \
+             dkron-ha.io/expected-duration in the job's metadata; if it no longer exists, see `{}`",
+            explain(RUN_TOO_LONG)
+        );
+        Finding::new(Warning, RUN_TOO_LONG, problem, fix).about(subject)
+    };
+    let mut findings: Vec<_> = runs.iter().take(MAX_EXPLAINED_JOBS).map(describe).collect();
+    let others: Names = runs.iter().skip(MAX_EXPLAINED_JOBS).map(|run| &*run.job).collect();
+    if others.count > 0 {
+        let fix = format!("for the nodes: dkron-ha status -n {} {} -o json", cluster.namespace, cluster.name);
+        findings
+            .push(Finding::new(Warning, RUN_TOO_LONG, format!("also running too long: {others}"), fix).about(others));
     }
     findings
 }
@@ -177,6 +202,12 @@ fn check_audit(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
         CATCH_UP_INVALID,
         |jobs| format!("{jobs} will not be caught up"),
         "set dkron-ha.io/catch-up to a duration such as 30m, or 0",
+    );
+    warn_about(
+        &status.invalid_expected_duration,
+        EXPECTED_DURATION_INVALID,
+        |jobs| format!("the expected duration of {jobs} is ignored"),
+        "set dkron-ha.io/expected-duration to a duration such as 90s or 6h, or 0",
     );
     warn_about(
         &audit.unchecked_jobs,

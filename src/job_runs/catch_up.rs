@@ -39,7 +39,7 @@ pub fn parse_window(text: &str) -> Result<Window, InvalidWindow> {
 /// # Errors
 /// Fails if the job's value is invalid.
 pub fn window_of(job: &Job, default: Window) -> Result<Window, InvalidWindow> {
-    job.catch_up.as_deref().map_or(Ok(default), parse_window)
+    job.catch_up().map_or(Ok(default), parse_window)
 }
 
 /// Whether a job asks for catch-up.
@@ -228,7 +228,7 @@ mod tests {
     use super::*;
     use crate::common::protocol::run_log::LineKind::{Failed, Received, Sent, Unreachable};
     use crate::job_runs::report::JobStamp;
-    use crate::job_runs::test_data::{Logged, at, finished, job, logs, nodes, running};
+    use crate::job_runs::test_data::{Logged, at, catch_up, finished, job, logs, nodes, running};
 
     const HALF_AN_HOUR: Window = Some(SignedDuration::from_mins(30));
 
@@ -363,7 +363,7 @@ mod tests {
 
     #[test]
     fn a_job_overrides_the_default_and_an_invalid_value_counts_as_off() {
-        let with = |value: &str| Job { catch_up: Some(value.into()), ..job("@daily") };
+        let with = |value: &str| Job { metadata: catch_up(value), ..job("@daily") };
         let outcome = |job: &Job, default| first_outcome(job, default, at(0), at(100));
         assert_eq!(outcome(&job("@daily"), None), Outcome::Lost);
         assert_eq!(outcome(&job("@daily"), HALF_AN_HOUR), Outcome::Waiting { deadline: at(1800) });
@@ -393,7 +393,7 @@ mod tests {
             Job { disabled: true, ..daily() },
             Job { expires_at: Some(at(3650)), ..daily() },
             Job { starts_at: Some(at(9000)), ..daily() },
-            Job { catch_up: Some("0".into()), ..daily() },
+            Job { metadata: catch_up("0"), ..daily() },
         ];
         for job in jobs.iter().map(Some).chain([None]) {
             assert_eq!(decide(job, &[], 3700), Decision::Finish(Outcome::Cancelled), "{job:?}");

@@ -24,6 +24,7 @@ pub mod catch_up;
 pub mod history;
 mod jobs;
 pub mod logs;
+pub mod long_runs;
 pub mod report;
 pub mod schedule;
 pub mod state;

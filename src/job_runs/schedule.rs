@@ -52,7 +52,7 @@ impl Schedule {
         if schedule.is_empty() || schedule == "@manually" {
             return Ok(Self::Never);
         }
-        if let Some(arguments) = schedule.strip_prefix("@at ").or_else(|| schedule.strip_prefix("@after ")) {
+        if let Some(arguments) = one_off_arguments(schedule) {
             let time = arguments.split_whitespace().next().and_then(|time| time.parse().ok());
             return time.map(Self::Once).ok_or_else(unsupported);
         }
@@ -88,6 +88,15 @@ impl Schedule {
     pub fn has_fixed_times(&self) -> bool {
         matches!(self, Self::Cron { .. } | Self::Once(_))
     }
+}
+
+/// Whether a job with this `schedule` is due only once.
+pub fn is_one_off(schedule: &str) -> bool {
+    one_off_arguments(schedule).is_some()
+}
+
+fn one_off_arguments(schedule: &str) -> Option<&str> {
+    schedule.strip_prefix("@at ").or_else(|| schedule.strip_prefix("@after "))
 }
 
 /// A schedule, divided into the name of its time zone and the rest.

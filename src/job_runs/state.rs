@@ -16,6 +16,8 @@ use crate::dkron::types::Job;
 #[serde(rename_all = "camelCase")]
 pub enum JobState {
     Blocked,
+    /// A run has [exceeded its limit](super::long_runs).
+    TooLong,
     NoNode,
     /// It is waiting for a catch-up that dkron keeps failing to deliver.
     Undelivered,
@@ -38,7 +40,7 @@ pub enum JobState {
 }
 
 impl JobState {
-    /// Returns any state but `Blocked`, `Undelivered`, `NeverRuns` and `Running`, which only the sidecar can tell.
+    /// Returns any state but `Blocked`, `TooLong`, `Undelivered`, `NeverRuns` and `Running`, which only the sidecar can tell.
     pub fn of(job: &Job, jobs: &Jobs, has_node: bool, now: Timestamp) -> Self {
         let mut ancestors = successors(jobs.get(&job.parent_job), |job| jobs.get(&job.parent_job)).take(MAX_DEPTH);
         let has_idle_ancestor = ancestors.any(|ancestor| Self::why_idle(ancestor, now).is_some());
@@ -71,6 +73,7 @@ impl JobState {
     pub fn text(self) -> &'static str {
         match self {
             Self::Blocked => "blocked",
+            Self::TooLong => "runs too long",
             Self::NoNode => "no node",
             Self::Undelivered => "undelivered",
             Self::NeverRuns => "never runs",
@@ -85,6 +88,16 @@ impl JobState {
             Self::Unknown => "unknown",
         }
     }
+}
+
+/// When dkron will next start the job by its schedule. Only dkron knows the phase of an `@every` job, and the times in a
+/// zone that is not among `zones`.
+pub fn next_run(job: &Job, zones: &Zones, now: Timestamp) -> Option<Timestamp> {
+    let next = match Schedule::of(job, zones) {
+        Ok(Schedule::Every(_)) | Err(_) => job.next.filter(|next| *next >= now),
+        Ok(schedule) => schedule.next_after(job.starts_at.map_or(now, |start| start.max(now))),
+    };
+    next.filter(|next| job.is_scheduled() && job.is_active_at(*next))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::long_runs::LongRun;
 use super::report::{GapSummary, NeverRuns};
 use super::survey::Survey;
 use crate::common::diagnostics::JOBS_VANISHED;
@@ -28,6 +29,9 @@ pub struct JobsStatus {
     pub blocked: Vec<BlockedJob>,
     /// The jobs with a run that is still in progress, although no server is waiting for its result.
     pub running: Vec<String>,
+    pub long_runs: Vec<LongRun>,
+    /// The enabled jobs with an invalid value for `dkron-ha.io/expected-duration`.
+    pub invalid_expected_duration: Vec<String>,
     /// The enabled jobs with an `@every` period of an hour or more, which do not ask for catch-up.
     pub long_periods: Vec<String>,
     pub last_gap: Option<GapSummary>,

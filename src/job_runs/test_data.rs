@@ -5,7 +5,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::logs::Logs;
 use super::report::NodeHistory;
 use crate::common::protocol::run_log::{LineKind, LogLine, NO_JOB, RunLog, job_key};
-use crate::dkron::types::{Execution, Job, Member, Tags};
+use crate::dkron::types::{Execution, Job, Member, Metadata, Tags};
 
 pub const MIDNIGHT: i64 = 20_000 * 86_400;
 
@@ -84,4 +84,10 @@ pub fn logs(nodes: &str, lines: &[Logged]) -> Logs {
     let tags = Tags::default();
     logs.finish(at(-100_000), |_| Some(&tags));
     logs
+}
+
+/// A job's metadata with this value for `dkron-ha.io/catch-up`.
+#[expect(clippy::unnecessary_wraps, reason = "it is the type of the job's field")]
+pub fn catch_up(value: &str) -> Option<Box<Metadata>> {
+    Some(Box::new(Metadata { catch_up: Some(value.into()), ..Metadata::default() }))
 }

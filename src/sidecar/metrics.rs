@@ -7,6 +7,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Metric, Registry};
 
+use super::job_metrics::JobMetrics;
 use crate::health::Finding;
 use crate::job_runs::status::{JobsStatus, SchedulerState};
 
@@ -37,6 +38,7 @@ pub struct Metrics {
     waiting_jobs: Gauge,
     catch_ups: LabeledCounter,
     findings: Family<[(&'static str, String); 2], Gauge>,
+    pub jobs_by_name: JobMetrics,
 }
 
 impl Default for Metrics {
@@ -82,12 +84,13 @@ impl Default for Metrics {
             waiting_jobs: register(&mut registry, "jobs_awaiting_catch_up", "Jobs that are waiting for catch-up"),
             catch_ups: register(&mut registry, "catch_ups", "Finished catch-ups, by outcome"),
             findings: register(&mut registry, "findings", "Pods or jobs with a problem that dkron-ha status shows"),
+            jobs_by_name: JobMetrics::register(&mut registry),
             registry,
         }
     }
 }
 
-fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+pub(super) fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
     let metric = M::default();
     registry.register(name, help, metric.clone());
     metric

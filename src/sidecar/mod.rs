@@ -25,6 +25,7 @@ mod config;
 mod desired;
 mod events;
 mod http_server;
+mod job_metrics;
 mod labels;
 mod leader;
 mod metrics;

@@ -13,9 +13,8 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::annotation;
 use crate::common::text::excerpt;
 use crate::dkron::Dkron;
-use crate::dkron::types::{Execution, Job, Nodes};
-use crate::job_runs::schedule::Schedule;
-use crate::job_runs::state::JobState;
+use crate::dkron::types::{Execution, Nodes};
+use crate::job_runs::state::{JobState, next_run};
 use crate::job_runs::status::JobsStatus;
 use crate::job_runs::survey::NodeCounter;
 use crate::job_runs::zones::Zones;
@@ -80,6 +79,7 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
 impl List {
     fn new(jobs: &Jobs, observed: &Observed<'_>) -> Self {
         let blocked: BTreeSet<_> = observed.status.blocked.iter().map(|blocked| &*blocked.job).collect();
+        let too_long: BTreeSet<_> = observed.status.long_runs.iter().map(|run| &*run.job).collect();
         let unfinished = observed.dispatched.iter().filter(|execution| execution.ended_at().is_none());
         let running: BTreeSet<_> = unfinished
             .map(|execution| &execution.job_name)
@@ -97,19 +97,20 @@ impl List {
             let own_state = JobState::of(job, jobs, nodes > 0, jobs.read_at);
             let state = match (blocked.contains(&*job.name), running.contains(&*job.name)) {
                 (true, _) => JobState::Blocked,
+                _ if too_long.contains(&*job.name) => JobState::TooLong,
                 (false, true) => own_state.min(JobState::Running),
                 (false, false) if undelivered.contains(&*job.name) => own_state.min(JobState::Undelivered),
                 (false, false) if never_run.contains(&*job.name) => own_state.min(JobState::NeverRuns),
                 (false, false) => own_state,
             };
             let starts = if job.parent_job.is_empty() { 1 } else { jobs.starts_after_parent(job) };
-            let window = job.catch_up.as_deref().or(observed.default_catch_up);
+            let window = job.catch_up().or(observed.default_catch_up);
             entries.push(Entry {
                 name: job.name.to_string(),
                 state,
                 schedule: job.schedule.to_string(),
                 parent: Some(job.parent_job.to_string()).filter(|parent| !parent.is_empty()),
-                next_run: next_run(job, jobs.read_at),
+                next_run: next_run(job, &Zones::default(), jobs.read_at),
                 last_result: job.last_result().map(|at| LastResult { success: job.last_success == Some(at), at }),
                 nodes,
                 runs: nodes.min(job.max_nodes()) * starts,
@@ -156,20 +157,12 @@ impl Entry {
     }
 }
 
-/// Only dkron knows the phase of an `@every` job, and the time zone of a job that names none.
-fn next_run(job: &Job, now: Timestamp) -> Option<Timestamp> {
-    let next = match Schedule::of(job, &Zones::default()) {
-        Ok(Schedule::Every(_)) | Err(_) => job.next.filter(|next| *next >= now),
-        Ok(schedule) => schedule.next_after(job.starts_at.map_or(now, |start| start.max(now))),
-    };
-    next.filter(|next| job.is_scheduled() && job.is_active_at(*next))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::dkron::types::Job;
 
     fn list(jobs: Value) -> List {
         let node = |name| {
@@ -181,7 +174,10 @@ mod tests {
         let observed = Observed {
             nodes: &Nodes { local: vec![node("a"), node("b")], ..Nodes::default() },
             dispatched: &[Execution { job_name: "busy".into(), ..Execution::default() }],
-            status: &serde_json::from_value(json!({"blocked": [blocked], "audit": audit})).unwrap(),
+            status: &serde_json::from_value(
+                json!({"blocked": [blocked], "longRuns": [{"job": "hung"}], "audit": audit}),
+            )
+            .unwrap(),
             default_catch_up: Some("30m"),
         };
         let jobs: Vec<serde_json::Value> = serde_json::from_value(jobs).unwrap();
@@ -198,18 +194,20 @@ mod tests {
             {"name": "busy", "schedule": "@every 1h", "next": "2026-06-01T12:30:00Z", "metadata": {"dkron-ha.io/catch-up": "0"}},
             {"name": "child", "parent_job": "bill", "last_error": "2026-06-01T09:00:02Z"},
             {"name": "gpu", "schedule": "@manually", "tags": {"pool": "gpu"}},
+            {"name": "hung", "schedule": "@manually"},
             {"name": "saved", "schedule": "@every 1m"},
             {"name": "stuck", "schedule": "@manually"},
         ]));
         let expected = "\
-NAME   STATE       SCHEDULE     NEXT RUN              LAST RESULT                  NODES  RUNS  CATCH-UP
-stuck  blocked     @manually    -                     -                            2      2     30m
-gpu    no node     @manually    -                     -                            0      0     30m
-saved  never runs  @every 1m    -                     -                            2      2     30m
-child  failing     after bill   -                     failed 2026-06-01T09:00:02Z  2      4     30m
-busy   running     @every 1h    2026-06-01T12:30:00Z  -                            2      2     -
-bill   ok          0 0 9 * * *  2026-06-02T09:00:00Z  ok 2026-06-01T09:00:01Z      2      1     30m
-a-off  disabled    @daily       -                     -                            2      2     30m
+NAME   STATE          SCHEDULE     NEXT RUN              LAST RESULT                  NODES  RUNS  CATCH-UP
+stuck  blocked        @manually    -                     -                            2      2     30m
+hung   runs too long  @manually    -                     -                            2      2     30m
+gpu    no node        @manually    -                     -                            0      0     30m
+saved  never runs     @every 1m    -                     -                            2      2     30m
+child  failing        after bill   -                     failed 2026-06-01T09:00:02Z  2      4     30m
+busy   running        @every 1h    2026-06-01T12:30:00Z  -                            2      2     -
+bill   ok             0 0 9 * * *  2026-06-02T09:00:00Z  ok 2026-06-01T09:00:01Z      2      1     30m
+a-off  disabled       @daily       -                     -                            2      2     30m
 ";
         assert_eq!(list.format().unwrap(), expected);
     }

@@ -63,6 +63,7 @@ impl Context {
     pub(super) fn reset(&self) {
         self.status.send_replace(JobsStatus::default());
         self.metrics.set_findings(&[]);
+        self.metrics.jobs_by_name.clear();
         *self.limiter() = EventLimiter::default();
     }
 

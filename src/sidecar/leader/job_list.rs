@@ -22,7 +22,7 @@ use crate::job_backup::list::{self, JobList, JobListBuilder};
 use crate::job_runs::schedule::Zoned;
 use crate::job_runs::survey::Survey;
 use crate::job_runs::zones::{self, Zones};
-use crate::job_runs::{Jobs, catch_up, schedule};
+use crate::job_runs::{Jobs, catch_up, long_runs, schedule};
 use crate::sidecar::wrapper_client::WrapperError;
 
 /// An `@every` period of this length is likely to be cut short by a change of leader.
@@ -182,7 +182,10 @@ impl<'a> JobReader<'a> {
                 && schedule::every_period(&job.schedule) >= Some(LONG_PERIOD)
                 && !catch_up::is_requested(job, default_window)
         };
+        let invalid = jobs.all().iter().filter(|job| !job.disabled && long_runs::has_invalid_limit(job));
+        self.context.metrics.jobs_by_name.set(jobs);
         self.context.show(|status| {
+            status.invalid_expected_duration = invalid.map(|job| job.name.to_string()).collect();
             status.count = Some(jobs.all().len());
             status.long_periods = jobs.all().iter().filter(has_long_period).map(|job| job.name.to_string()).collect();
             status.survey.clone_from(&self.survey);

@@ -290,6 +290,30 @@ async fn waits_for_a_live_process_and_reports_the_job_if_grpc_is_out_of_reach() 
 }
 
 #[tokio::test]
+async fn a_run_that_takes_too_long_is_reported_by_every_leader_until_it_ends() {
+    let job = |name, limit| json!({"name": name, "schedule": "@manually", "executor": "shell", "metadata": {"dkron-ha.io/expected-duration": limit}});
+    let execution = json!({"job_name": "bill", "node_name": "dkron-0", "started_at": hours_ago(1)});
+    let fixture = Fixture::start(parse_jobs([job("bill", "30m"), job("typo", "soon")]), json!([execution])).await;
+    let process = json!({"startedAt": hours_ago(1).as_millisecond(), "identified": true, "orphaned": false});
+    fixture.dkron().processes = Some(json!([process]));
+    let has_series = async |text| get(fixture.sidecar.port, "/metrics").await.body.contains(text);
+    for term in 1..=2 {
+        fixture.dkron().scheduler = Scheduler::Started;
+        wait_until("the Event", || fixture.notes("RunTooLong").len() >= term).await;
+        assert!(has_series("DKHA-623").await && has_series("success_timestamp_seconds{job_name=\"bill\"} 0").await);
+        fixture.dkron().scheduler = Scheduler::Stopped;
+        fixture.wait_for_status(|status| status.count.is_none()).await;
+        assert!(!has_series("job_name").await, "only a leader has the series");
+    }
+    assert!(fixture.notes("RunTooLong")[0].contains("the run of bill on dkron-0 has not finished after 1h"));
+    fixture.dkron().scheduler = Scheduler::Started;
+    fixture.wait_for_status(|status| status.long_runs.len() == 1).await;
+    wait_until("the Event of the invalid value", || !fixture.notes("ExpectedDurationInvalid").is_empty()).await;
+    fixture.dkron().executions[0]["finished_at"] = json!(Timestamp::now());
+    fixture.wait_for_status(|status| status.count.is_some() && status.long_runs.is_empty()).await;
+}
+
+#[tokio::test]
 async fn a_job_without_proof_is_blocked_until_its_result_arrives() {
     let fixture = Fixture::with_lost_result().await;
     fixture.dkron().processes = None;

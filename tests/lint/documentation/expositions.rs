@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use dkron_ha::common::diagnostics;
 use dkron_ha::common::job_error::JobError;
+use dkron_ha::dkron::types::Job;
+use dkron_ha::job_runs::Jobs;
 use dkron_ha::job_runs::status::JobsStatus;
 use dkron_ha::pki::ca::ReconcileMetrics as _;
 use dkron_ha::sidecar;
@@ -11,6 +13,7 @@ use dkron_ha::webhook::admission::{Outcome, ReviewLabels};
 use dkron_ha::webhook::server;
 use dkron_ha::wrapper::http_server::shared_status::{Counters, Snapshot};
 use dkron_ha::wrapper::state_machine::Health;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 pub fn webhook() -> String {
@@ -37,6 +40,8 @@ pub fn sidecar() -> String {
     metrics.record_event("written");
     metrics.record_catch_ups("started", 1);
     metrics.set_findings(&dkron_ha::health::findings(&dkron_ha::health::Cluster::default()));
+    let job = Job::from_definition(r#"{"name": "bill", "schedule": "0 0 9 * * *", "timezone": "UTC"}"#).expect("a job");
+    metrics.jobs_by_name.set(&Jobs::new(vec![job], Timestamp::UNIX_EPOCH));
     let recent_losses = vec![JobError::new(diagnostics::JOBS_REJECTED, "bill")];
     metrics.set_jobs_status(&JobsStatus { recent_losses, ..JobsStatus::default() });
     metrics.render().expect("a text")

@@ -1,8 +1,6 @@
 //! Derives the cluster's [findings](crate::health) while this server is the leader, and publishes them as metrics and
 //! Events.
 
-use std::slice;
-
 use hyper::Method;
 use k8s_openapi::jiff::Timestamp;
 use tokio::time::sleep;
@@ -26,7 +24,13 @@ pub async fn run(context: &Context, pods: &Pods) {
         for finding in &findings {
             let Some(reason) = event_reason(finding, &cluster) else { continue };
             let note = JobError::new(finding.code, format!("{}; {}", finding.problem, finding.fix)).to_string();
-            context.warn_once(slice::from_ref(&finding.problem), MONITORING, reason, &note).await;
+            // The text about a long run has its age, which is different each time.
+            let key = if finding.code == diagnostics::RUN_TOO_LONG {
+                format!("{reason} {}", finding.subjects)
+            } else {
+                finding.problem.clone()
+            };
+            context.warn_once(&[key], MONITORING, reason, &note).await;
         }
     }
 }
@@ -40,6 +44,8 @@ fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
         diagnostics::SETTINGS_DIFFER => Some("SettingsDiffer"),
         diagnostics::JOBS_WITHOUT_NODE => Some("JobsWithoutNode"),
         diagnostics::LEADER_SERVICE_WRONG => Some("LeaderServiceWrong"),
+        diagnostics::RUN_TOO_LONG => Some("RunTooLong"),
+        diagnostics::EXPECTED_DURATION_INVALID => Some("ExpectedDurationInvalid"),
         _ => None,
     }
 }

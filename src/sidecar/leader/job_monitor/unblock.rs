@@ -1,5 +1,6 @@
 //! Finds the executions whose result was lost, and passes them to the audit. For a job with `concurrency: forbid`, it
-//! also closes those whose run has provably ended, and reports the jobs that stay blocked.
+//! also closes those whose run has provably ended, and reports the jobs that stay blocked. Of all the
+//! unfinished executions that it sees, it reports those that [take too long](long_runs).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
@@ -17,10 +18,9 @@ use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::types::{Execution, Job, Member};
 use crate::dkron::{DkronError, grpc, if_found};
-use crate::job_runs::Jobs;
-use crate::job_runs::audit;
 use crate::job_runs::budget::Budget;
 use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
+use crate::job_runs::{Jobs, audit, long_runs};
 use crate::sidecar::leader::context::{Context, MONITORING};
 use crate::sidecar::leader::job_list::LatestJobs;
 use crate::sidecar::stateful_set::Snapshot;
@@ -130,11 +130,15 @@ impl<'a> Unblocker<'a> {
         self.unfinished.retain(|name, _| is_enabled(name));
         let members = all_jobs.nodes.iter().flat_map(|nodes| &nodes.local);
         let failed: BTreeSet<_> = members.filter(|member| member.has_failed()).map(|member| &member.name).collect();
+        let is_followed = |job: &Job| job.can_be_blocked() || (!job.disabled && long_runs::has_limit(job));
         let mut blocks_on_lost_results = false;
         // A job that a server is waiting for needs no search: `/v1/busy` already shows its execution.
         let mut dispatched = BTreeMap::<_, Vec<_>>::new();
-        if all_jobs.all().iter().any(Job::can_be_blocked) || !failed.is_empty() {
-            blocks_on_lost_results = self.context.dkron().own_tags().await?.blocks_on_lost_results();
+        if all_jobs.all().iter().any(is_followed) || !failed.is_empty() {
+            blocks_on_lost_results = match &all_jobs.nodes {
+                Some(nodes) => nodes.leader.blocks_on_lost_results(),
+                None => self.context.dkron().own_tags().await?.blocks_on_lost_results(),
+            };
             for execution in self.context.dkron().dispatched_executions().await? {
                 dispatched.entry(execution.job_name.clone()).or_default().push(execution);
             }
@@ -145,7 +149,7 @@ impl<'a> Unblocker<'a> {
             let last_read = self.last_read.get(&job.name).copied();
             let is_blocking = job.can_be_blocked() && blocks_on_lost_results;
             let mut executions = dispatched.remove(&*job.name).unwrap_or_default();
-            executions.retain(|execution| job.can_be_blocked() || failed.contains(&execution.node_name));
+            executions.retain(|execution| is_followed(job) || failed.contains(&execution.node_name));
             let priority = if !executions.is_empty() {
                 self.track(job, all_jobs, executions, job.can_be_blocked());
                 // Once the run has left `/v1/busy`, the job is a suspect until it has a newer result.
@@ -160,7 +164,9 @@ impl<'a> Unblocker<'a> {
             };
             queue.extend(priority.map(|priority| Candidate { is_blocking, priority, last_read, job }));
         }
-        queue.sort_by_key(|candidate| (!candidate.is_blocking, candidate.priority, candidate.last_read));
+        queue.sort_by_key(|candidate| {
+            (!candidate.is_blocking, !is_followed(candidate.job), candidate.priority, candidate.last_read)
+        });
         for Candidate { job, is_blocking, .. } in queue {
             let read_at = Timestamp::now();
             if !self.budget.is_available(read_at) {
@@ -174,6 +180,8 @@ impl<'a> Unblocker<'a> {
             }
             self.track(job, all_jobs, executions, is_blocking);
         }
+        let found = long_runs::find(all_jobs, self.unfinished.values().flatten().map(|entry| &entry.execution));
+        self.context.show(|status| status.long_runs = found);
         Ok(())
     }
 

@@ -88,6 +88,8 @@ pub fn of_event(reason: &str) -> Option<Event> {
         "JobsVanished" => Reports(codes::JOBS_VANISHED),
         "ServiceCannotWork" => Reports(codes::SERVICE_MISCONFIGURED),
         "NamespaceTooLarge" => Reports(codes::NAMESPACE_TOO_LARGE),
+        "RunTooLong" => Reports(codes::RUN_TOO_LONG),
+        "ExpectedDurationInvalid" => Reports(codes::EXPECTED_DURATION_INVALID),
         "JobBlocked" => Reports(codes::JOB_BLOCKED),
         "RunsMissed" | "JobUnblocked" => Reports(codes::RUNS_MISSED),
         "RunsAbandoned" => Reports(codes::RUNS_ABANDONED),

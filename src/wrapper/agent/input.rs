@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::PluginCount;
 use crate::common::protocol::announcement::{Announcement, ClusterRef};
 use crate::common::protocol::state::{MemberStatus, Name, SerfMember};
 use crate::wrapper::state_machine::Outcome;
@@ -67,6 +68,8 @@ pub enum Input {
     Tick,
     /// A check of the agent's membership has finished.
     Polled(Membership),
+    /// dkron's plugins have been counted, after a check that showed that it has started.
+    PluginsCounted(PluginCount),
     /// The leader of a cluster has announced itself. That need not be this agent's cluster.
     Announced(Announcement),
     /// The response to `Action::Introduce`.

@@ -21,6 +21,10 @@ pub enum AgentMessage {
     Disconnected(Obstacle),
     /// The agent is missing from the cluster, so dkron is restarted to join again.
     Restarting,
+    /// One of dkron's plugins has exited.
+    PluginExited { can_restart: bool },
+    /// dkron is restarted to get that plugin back.
+    RestartingForPlugin,
     /// The wrapper has received SIGTERM.
     Stopping,
     /// DKHA-313: the run that delays dkron's exit could not be started, because of this error.
@@ -52,7 +56,7 @@ impl AgentMessage {
     }
 
     pub fn is_warning(&self) -> bool {
-        matches!(self, Self::Disconnected(_) | Self::ExitNotDelayed(_))
+        matches!(self, Self::Disconnected(_) | Self::ExitNotDelayed(_) | Self::PluginExited { .. })
     }
 }
 
@@ -68,6 +72,16 @@ impl fmt::Display for AgentMessage {
             Self::Restarting => {
                 f.write_str("the servers do not see this agent and no job is running: restarting dkron to rejoin")
             }
+            Self::PluginExited { can_restart } => write!(
+                f,
+                "a plugin of dkron has exited, so every run that needs it fails; {}; if this repeats, check the memory limit",
+                if *can_restart {
+                    "dkron will be restarted once no job is running"
+                } else {
+                    "restart dkron or this pod"
+                }
+            ),
+            Self::RestartingForPlugin => f.write_str("no job is running: restarting dkron to get its plugin back"),
             Self::Stopping => f.write_str("stopping"),
             Self::ExitNotDelayed(error) => write_with_code(
                 f,

@@ -2,7 +2,7 @@
 //!
 //! dkron joins its cluster once. If it reaches only other agents then, or if all servers change their IPs later, it never
 //! finds a server again. The wrapper therefore checks the agent's membership, and introduces the agent to a server if it
-//! is missing. If that does not help and no job is running, it restarts dkron.
+//! is missing. If that does not help and no job is running, it restarts dkron. It does the same if a plugin has exited.
 //!
 //! Like the [`state_machine`](super::state_machine) of a server, this module does no I/O: [`Input`]s and the current
 //! time go in, and [`Action`]s come out.
@@ -10,12 +10,14 @@
 mod discovery;
 mod input;
 mod message;
+mod plugins;
 mod servers;
 
 use std::mem;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use self::plugins::Plugins;
 use self::servers::Servers;
 use super::state_machine::{Health, Outcome};
 use crate::common::moment::{ConditionTimer, Moment};
@@ -24,6 +26,7 @@ use crate::common::protocol::announcement::Announcement;
 pub use discovery::DiscoveryQuery;
 pub use input::{Input, LocalAgent, MemberReport, Membership};
 pub use message::{AgentMessage, Obstacle};
+pub use plugins::PluginCount;
 
 /// How often the wrapper checks the membership of an agent that is a member. The interval is long because the check can
 /// be expensive: a server that runs without the wrapper can only answer by listing every agent.
@@ -59,6 +62,9 @@ const MAX_JITTER_MILLIS: u32 = 15_000;
 /// The minimum time that dkron gets to exit after the SIGTERM for a restart. It applies if the pod's termination grace
 /// period is shorter.
 const MIN_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How often the wrapper looks for a moment without jobs, in which it can restart a dkron that has lost a plugin.
+const IDLE_SEARCH_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The time until the state machine needs its next `Input::Tick`, while it is not waiting for any timeout.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(3600);
@@ -123,6 +129,7 @@ enum Standing {
 pub struct Agent {
     local: LocalAgent,
     servers: Servers,
+    plugins: Plugins,
     stage: Stage,
     /// When dkron was last started.
     started_at: Moment,
@@ -150,6 +157,7 @@ impl Agent {
         Self {
             servers: Servers::new(&local),
             local,
+            plugins: Plugins::default(),
             stage: Stage::NotStarted,
             started_at: Moment::default(),
             start_attempts: 0,
@@ -171,6 +179,15 @@ impl Agent {
             (Input::Tick, Stage::Restarting { since }) if now.since(since) >= self.exit_timeout() => {
                 self.stage = Stage::Restarting { since: now };
                 self.actions.push(Action::CountJobs);
+            }
+            // A dkron that is stopping takes no runs, not even for its other plugins. So it is only stopped while it is idle.
+            (Input::Tick, Stage::Running) if self.plugins.needs_restart() => self.actions.push(Action::CountJobs),
+            (Input::PluginsCounted(count), Stage::Running) => {
+                let was_known = self.plugins.has_lost_one();
+                self.plugins.record(count);
+                if self.plugins.has_lost_one() && !was_known {
+                    self.actions.push(Action::Log(AgentMessage::PluginExited { can_restart: count.can_restart }));
+                }
             }
             (Input::Polled(membership), Stage::Running) => self.on_polled(now, membership),
             (Input::Announced(announcement), _) => {
@@ -205,6 +222,7 @@ impl Agent {
     pub fn next_tick(&self, now: Moment) -> Moment {
         match self.stage {
             Stage::Restarting { since } => since + self.exit_timeout(),
+            Stage::Running if self.plugins.needs_restart() => now + IDLE_SEARCH_INTERVAL,
             _ => now + IDLE_TICK_INTERVAL,
         }
     }
@@ -252,6 +270,7 @@ impl Agent {
     fn start_dkron(&mut self, now: Moment) {
         self.stage = Stage::Running;
         self.started_at = now;
+        self.plugins = Plugins::default();
         self.start_attempts += 1;
         self.actions.push(Action::Start);
     }
@@ -343,8 +362,11 @@ impl Agent {
         match self.stage {
             Stage::Running if jobs == 0 => {
                 self.stage = Stage::Restarting { since: now };
-                self.actions.extend([Action::Log(AgentMessage::Restarting), Action::Terminate]);
+                let message =
+                    if self.is_member() { AgentMessage::RestartingForPlugin } else { AgentMessage::Restarting };
+                self.actions.extend([Action::Log(message), Action::Terminate]);
             }
+            Stage::Running if self.is_member() => {}
             Stage::Running => self.log_once(AgentMessage::Disconnected(Obstacle::JobsRunning(jobs))),
             Stage::Restarting { .. } if jobs == 0 => {
                 self.actions.extend([Action::Log(AgentMessage::Killing), Action::Kill]);

@@ -380,3 +380,32 @@ fn exits_when_dkron_exits_by_itself() {
     harness.send(Input::DkronExited(1));
     assert_eq!(harness.take_actions(), [Action::Exit(1)]);
 }
+
+#[test]
+fn restarts_dkron_for_a_lost_plugin_once_no_job_is_running() {
+    let count = |running, can_restart| Input::PluginsCounted(PluginCount { running, can_restart });
+    for can_restart in [false, true] {
+        let mut harness = Harness::new(local_agent());
+        harness.send(Input::Polled(seen()));
+        harness.send(count(2, can_restart));
+        harness.jobs = 1;
+        for input in [count(1, can_restart), Input::Tick, count(1, can_restart), Input::Tick] {
+            harness.send(input);
+        }
+        let actions = harness.take_actions();
+        let warning = Action::Log(AgentMessage::PluginExited { can_restart });
+        assert!(
+            actions.iter().filter(|action| **action == warning).count() == 1 && !actions.contains(&Action::Terminate)
+        );
+
+        harness.jobs = 0;
+        harness.send(Input::Tick);
+        assert_eq!(harness.take_actions().contains(&Action::Terminate), can_restart);
+        if can_restart {
+            for input in [Input::DkronExited(0), count(1, true), Input::Tick] {
+                harness.send(input);
+            }
+            assert_eq!(harness.take_actions(), [Action::Start], "a new dkron has its own plugins");
+        }
+    }
+}

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
+use std::iter::successors;
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -27,6 +28,9 @@ const BUILT_IN_PLUGINS: [&[u8]; 2] = [b"shell", b"http"];
 
 /// The variable in which dkron's shell plugin passes a job its name.
 const JOB_NAME_VARIABLE: &str = "ENV_JOB_NAME";
+
+/// The programs that are known to exit when their only child has.
+const WAITING_PARENTS: [&[u8]; 6] = [b"sh", b"ash", b"bash", b"dash", b"tini", b"dumb-init"];
 
 /// The unit of the times in `/proc/PID/stat`. It is the same on all supported architectures.
 const MILLIS_PER_TICK: u64 = 10;
@@ -184,6 +188,24 @@ pub fn count_job_processes(dkron: Pid) -> usize {
     let is_child_of_dkron =
         |pid: i32| processes.iter().any(|process| process.pid == pid && process.parent_pid == dkron.as_raw_pid());
     processes.iter().filter(|process| !process.is_zombie && is_child_of_dkron(process.parent_pid)).count()
+}
+
+/// Counts the plugins of the dkron that `child` is or has started.
+pub fn count_plugins(child: Pid) -> usize {
+    let dkron = find_dkron(child).as_raw_pid();
+    list_processes().iter().filter(|process| process.parent_pid == dkron && !process.is_zombie).count()
+}
+
+/// Whether `child` exits when dkron does: it is dkron, or only shells and init programs that wait for dkron lie between.
+pub fn ends_with_dkron(child: Pid) -> bool {
+    let (processes, dkron) = (list_processes(), find_dkron(child).as_raw_pid());
+    let only_child_of = |pid: &i32| {
+        let name = processes.iter().find(|process| process.pid == *pid)?.file_name();
+        let mut children = processes.iter().filter(|process| process.parent_pid == *pid);
+        let only_child = children.next().filter(|_| children.next().is_none())?;
+        WAITING_PARENTS.contains(&name).then_some(only_child.pid)
+    };
+    successors(Some(child.as_raw_pid()), only_child_of).any(|pid| pid == dkron)
 }
 
 /// A process that is not part of dkron itself, together with its descendants.

@@ -15,7 +15,7 @@ use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
 use super::mode::Mode;
 use crate::common::clock;
-use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
+use crate::wrapper::agent::{Action, Agent, Input, LocalAgent, PluginCount};
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
@@ -139,6 +139,12 @@ impl Supervisor<'_> {
     fn handle_next_event(&mut self, events: &EventQueue, timeout: Duration) -> Result<(), FatalError> {
         match events.next(timeout) {
             None => self.step(Input::Tick),
+            Some(Event::AgentInput(Input::Polled(membership))) if membership.has_started => {
+                self.step(Input::Polled(membership))?;
+                let Some(child) = self.child else { return Ok(()) };
+                let (running, can_restart) = (process_tree::count_plugins(child), process_tree::ends_with_dkron(child));
+                self.step(Input::PluginsCounted(PluginCount { running, can_restart }))
+            }
             Some(Event::AgentInput(input)) => self.step(input),
             Some(Event::Signal(CaughtSignal::Child)) => self.reap(),
             Some(Event::Signal(CaughtSignal::ForDkron(Signal::TERM | Signal::INT))) if self.mode == Mode::Agent => {

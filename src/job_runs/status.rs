@@ -137,7 +137,7 @@ pub enum BlockCause {
     NodeUnreachable,
     /// The node runs in a new container, but Kubernetes did not report the end of the old one.
     PodReplaced,
-    /// The node has failed or was replaced, but the dispatching server is still waiting for the result.
+    /// The node has failed, has vanished or was replaced, but the dispatching server is still waiting for the result.
     StillDispatched,
     /// The run has ended, but the dispatching server does not finish with it, because a notification gets no answer.
     NotificationStuck,

@@ -28,6 +28,24 @@ pub struct RunActivity {
     pub local_zone: Option<LocalZone>,
 }
 
+/// The names with which a wrapper signs an answer about runs.
+#[derive(Clone, Copy)]
+pub struct Signature<'a> {
+    pub namespace: &'a str,
+    pub node: Option<&'a str>,
+}
+
+impl Signature<'_> {
+    /// Whether the answer is from the member `node` of a cluster whose servers are in `namespace`.
+    ///
+    /// The address of a member that is gone may belong to another pod by now. Servers of different clusters often have
+    /// the same names, so theirs only count in their own namespace. An agent can live in any.
+    pub fn is_of(self, node: &str, is_server: bool, namespace: &str) -> bool {
+        let is_local = self.namespace == namespace;
+        self.node.map_or(is_local, |name| name == node && (is_local || !is_server))
+    }
+}
+
 /// The topmost process of a process tree that is not part of dkron itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -8,6 +8,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{AuditError, Auditor, Environment, LogAnswer, Versioned};
 use crate::common::protocol::run_log::{PAGE_SIZE, RunLog, RunLogQuery};
+use crate::common::protocol::runs::Signature;
 use crate::job_runs::logs::Line;
 use crate::job_runs::report::Report;
 
@@ -116,10 +117,8 @@ impl Auditor {
 }
 
 impl Source {
-    /// The address of a node that is gone may belong to another pod by now, even to a server of the same name.
     fn is_author_of(&self, page: &RunLog, namespace: &str) -> bool {
-        let Some(node) = &self.node else { return true };
-        let is_local = *page.namespace == *namespace;
-        page.node.as_deref().map_or(is_local, |name| name == node && (is_local || !self.is_server))
+        let signature = Signature { namespace: &page.namespace, node: page.node.as_deref() };
+        self.node.as_ref().is_none_or(|node| signature.is_of(node, self.is_server, namespace))
     }
 }

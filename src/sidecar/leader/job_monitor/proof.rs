@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::common::k8s::pod::PodExt as _;
-use crate::common::protocol::runs::{JobProcess, RunActivity};
+use crate::common::protocol::runs::{JobProcess, RunActivity, Signature};
 use crate::dkron::types::{Execution, Member};
 use crate::job_runs::status::BlockCause;
 
@@ -96,16 +96,19 @@ pub struct Evidence<'a> {
     pub member: Option<&'a Member>,
     /// The answer of the wrapper at the member's address.
     pub activity: Option<&'a RunActivity>,
+    /// Whether the member has left Serf and has no wrapper that answers, but its dkron still accepts connections.
+    pub is_listening: bool,
     pub namespace: &'a str,
     pub terminations: &'a Terminations,
 }
 
 pub fn assess(execution: &Execution, evidence: &Evidence<'_>) -> Verdict {
     let is_alive = evidence.member.is_some_and(Member::is_alive);
-    // The address of a member that has failed may belong to another pod by now.
+    let is_server = evidence.member.is_none_or(Member::is_server);
     let activity = evidence.activity.filter(|activity| {
-        let is_same_node = activity.node.as_deref().map_or(is_alive, |node| node == execution.node_name);
-        is_same_node && *activity.namespace == *evidence.namespace
+        let signature = Signature { namespace: &activity.namespace, node: activity.node.as_deref() };
+        // Without a name, only Serf can vouch for the address.
+        (is_alive || signature.node.is_some()) && signature.is_of(&execution.node_name, is_server, evidence.namespace)
     });
     let started_at = execution.started_at.as_millisecond();
     let same_container = activity.filter(|activity| activity.since.is_some_and(|since| since <= started_at));
@@ -119,7 +122,8 @@ pub fn assess(execution: &Execution, evidence: &Evidence<'_>) -> Verdict {
         if evidence.follow_up == FollowUp::Stalled || (evidence.follow_up == FollowUp::NotBegun && has_ended()) {
             return Verdict::Unproven(BlockCause::NotificationStuck);
         }
-        let seems_healthy = is_alive || evidence.member.is_some_and(Member::has_left);
+        // Serf no longer probes a member that has left, and so would not notice if its machine vanished.
+        let seems_healthy = is_alive || evidence.is_listening;
         let may_deliver_result = if activity.is_some() { same_container.is_some() } else { seems_healthy };
         return if may_deliver_result { Verdict::Dispatched } else { Verdict::Unproven(BlockCause::StillDispatched) };
     }
@@ -127,7 +131,9 @@ pub fn assess(execution: &Execution, evidence: &Evidence<'_>) -> Verdict {
         return assess_live_container(started_at, activity, evidence);
     }
     let pod = activity.map_or(&*execution.node_name, |activity| &activity.pod);
-    if evidence.terminations.covers(pod, execution.started_at) {
+    // The terminations are those of the servers' namespace, where another pod can have the same name.
+    let is_local = activity.is_none_or(|activity| *activity.namespace == *evidence.namespace);
+    if is_local && evidence.terminations.covers(pod, execution.started_at) {
         return Verdict::Ended(Proof::ContainerTerminated);
     }
     Verdict::Unproven(if activity.is_some() { BlockCause::PodReplaced } else { BlockCause::NodeUnreachable })
@@ -136,18 +142,17 @@ pub fn assess(execution: &Execution, evidence: &Evidence<'_>) -> Verdict {
 /// Assesses a run that started at `started_at` in the container that reports `activity`.
 fn assess_live_container(started_at: i64, activity: &RunActivity, evidence: &Evidence<'_>) -> Verdict {
     let start_window = started_at - CLOCK_TOLERANCE_MILLIS..=started_at + START_WINDOW_MILLIS;
-    let is_the_run = |process: &JobProcess| match (process.identified, process.orphaned) {
-        (true, false) => true,
-        (true, true) => process.started_at >= started_at - EARLIER_RUN_MILLIS,
-        (false, orphaned) => !orphaned && start_window.contains(&process.started_at),
-    };
+    let is_the_run =
+        |process: &JobProcess| !process.orphaned && (process.identified || start_window.contains(&process.started_at));
     if activity.now <= *start_window.end() || activity.processes.iter().any(is_the_run) {
         return Verdict::Running;
     }
-    // An orphan may have been started at any time during the run, by a parent that has died since. It may also be
-    // unrelated and never end, so the job is reported while the sidecar waits for it.
-    let mut is_ambiguous =
-        activity.processes.iter().any(|process| process.orphaned && process.started_at >= *start_window.start());
+    // An orphan may be the run itself, or work that it has started. It may also be a daemon that never ends, even if it
+    // names the job. So the job is reported while the sidecar waits for it.
+    let mut is_ambiguous = activity.processes.iter().any(|process| {
+        let earliest = if process.identified { started_at - EARLIER_RUN_MILLIS } else { *start_window.start() };
+        process.orphaned && process.started_at >= earliest
+    });
     if !evidence.is_shell_job {
         // The socket per run is a detail of how dkron calls its plugins, so its absence only proves something for the
         // versions that are known to open it.
@@ -234,6 +239,7 @@ mod tests {
         follow_up: FollowUp,
         member: Member,
         activity: Option<RunActivity>,
+        is_listening: bool,
         terminations: Terminations,
     }
 
@@ -254,6 +260,7 @@ mod tests {
             follow_up: FollowUp::InProgress,
             member,
             activity: Some(activity),
+            is_listening: false,
             terminations,
         };
         change(&mut case);
@@ -264,6 +271,7 @@ mod tests {
             follow_up: case.follow_up,
             member: Some(&case.member),
             activity: case.activity.as_ref(),
+            is_listening: case.is_listening,
             namespace: "jobs",
             terminations: &case.terminations,
         };
@@ -305,10 +313,10 @@ mod tests {
             assess_with(|case| case.activity().processes.push(process))
         };
         for orphaned in [false, true] {
-            assert_eq!(verdict(10, true, orphaned), Verdict::Running);
             assert_eq!(verdict(-5000, false, orphaned), ENDED);
         }
-        assert_eq!(verdict(10, false, false), Verdict::Running);
+        assert_eq!([verdict(10, true, false), verdict(10, false, false)], [Verdict::Running; 2]);
+        assert_eq!(verdict(10, true, true), AMBIGUOUS, "the run may have left a daemon behind");
         assert_eq!(verdict(50_000, false, true), AMBIGUOUS, "the run may have left a child behind");
         assert_eq!(verdict(50_000, false, false), ENDED, "a later run of a job that hides its name");
         assert_eq!(verdict(-600_000, true, true), ENDED, "a daemon from an earlier run");
@@ -354,7 +362,12 @@ mod tests {
         let [alive, left, failed] = [1, 3, 4];
         let stuck = Verdict::Unproven(BlockCause::StillDispatched);
         assert_eq!(verdict(alive, None), Verdict::Dispatched);
-        assert_eq!(verdict(left, None), Verdict::Dispatched, "a stopping agent finishes its runs");
+        assert_eq!(verdict(left, Some(-5000)), Verdict::Dispatched, "a stopping agent finishes its runs");
+        assert_eq!(verdict(left, None), stuck, "its machine has vanished meanwhile");
+        let uninjected = assess_with(|case| {
+            (case.is_dispatched, case.member.status, case.activity, case.is_listening) = (true, left, None, true);
+        });
+        assert_eq!(uninjected, Verdict::Dispatched);
         assert_eq!(verdict(failed, Some(-5000)), Verdict::Dispatched);
         assert_eq!(verdict(failed, None), stuck);
         assert_eq!(verdict(alive, Some(30_000)), stuck, "the replacement of a pod whose node lost power");
@@ -365,12 +378,37 @@ mod tests {
         let unreachable = Verdict::Unproven(BlockCause::NodeUnreachable);
         assert_eq!(assess_with(|case| case.activity = None), unreachable);
         assert_eq!(assess_with(|case| case.activity().node = Some("dkron-1".into())), unreachable);
-        assert_eq!(assess_with(|case| case.activity().namespace = "other".into()), unreachable);
+        let server_of_another_cluster = assess_with(|case| {
+            case.member.tags.0.insert("server".into(), "true".into());
+            case.activity().namespace = "other".into();
+        });
+        assert_eq!(server_of_another_cluster, unreachable);
         let nameless_at_failed_address = assess_with(|case| {
             case.activity().node = None;
             case.member.status = 4;
         });
         assert_eq!(nameless_at_failed_address, unreachable);
+    }
+
+    #[test]
+    fn an_agent_in_another_namespace_answers_for_its_own_container_only() {
+        let far = |change: fn(&mut Case)| {
+            assess_with(|case| {
+                case.activity().namespace = "shop".into();
+                change(case);
+            })
+        };
+        assert_eq!(far(|_| {}), ENDED);
+        let running = far(|case| {
+            case.activity().processes.push(JobProcess { started_at: START, identified: true, orphaned: false })
+        });
+        assert_eq!(running, Verdict::Running);
+        assert_eq!(far(|case| case.activity().node = None), Verdict::Unproven(BlockCause::NodeUnreachable));
+        let with_a_namesake = far(|case| {
+            case.activity().since = Some(START + 30_000);
+            case.record_pod(-100, 20, "OOMKilled");
+        });
+        assert_eq!(with_a_namesake, Verdict::Unproven(BlockCause::PodReplaced));
     }
 
     #[test]

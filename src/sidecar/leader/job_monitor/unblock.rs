@@ -7,9 +7,10 @@ use std::time::Instant;
 
 use futures_util::FutureExt as _;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::proof::{self, Evidence, FollowUp, Proof, Terminations, Verdict};
 use super::scan::{self, Priority};
@@ -28,7 +29,7 @@ use crate::sidecar::stateful_set::Snapshot;
 /// The start of the output of every execution that the sidecar closes.
 const CLOSED_OUTPUT: &str = "dkron-ha closed this execution because its result was lost";
 
-/// While a server is waiting for a run, its wrapper is asked about it only once the run is this old.
+/// While a server is waiting for a run on a live member, its wrapper is asked about it only once the run is this old.
 const LONG_RUN: SignedDuration = SignedDuration::from_secs(60);
 
 /// A job's descendants beyond this number are ignored.
@@ -129,12 +130,12 @@ impl<'a> Unblocker<'a> {
         self.last_read.retain(|name, _| is_enabled(name));
         self.unfinished.retain(|name, _| is_enabled(name));
         let members = all_jobs.nodes.iter().flat_map(|nodes| &nodes.local);
-        let failed: BTreeSet<_> = members.filter(|member| member.has_failed()).map(|member| &member.name).collect();
+        let gone: BTreeSet<_> = members.filter(|member| !member.is_alive()).map(|member| &member.name).collect();
         let is_followed = |job: &Job| job.can_be_blocked() || (!job.disabled && long_runs::has_limit(job));
         let mut blocks_on_lost_results = false;
         // A job that a server is waiting for needs no search: `/v1/busy` already shows its execution.
         let mut dispatched = BTreeMap::<_, Vec<_>>::new();
-        if all_jobs.all().iter().any(is_followed) || !failed.is_empty() {
+        if all_jobs.all().iter().any(is_followed) || !gone.is_empty() {
             blocks_on_lost_results = match &all_jobs.nodes {
                 Some(nodes) => nodes.leader.blocks_on_lost_results(),
                 None => self.context.dkron().own_tags().await?.blocks_on_lost_results(),
@@ -149,7 +150,7 @@ impl<'a> Unblocker<'a> {
             let last_read = self.last_read.get(&job.name).copied();
             let is_blocking = job.can_be_blocked() && blocks_on_lost_results;
             let mut executions = dispatched.remove(&*job.name).unwrap_or_default();
-            executions.retain(|execution| is_followed(job) || failed.contains(&execution.node_name));
+            executions.retain(|execution| is_followed(job) || gone.contains(&execution.node_name));
             let priority = if !executions.is_empty() {
                 self.track(job, all_jobs, executions, job.can_be_blocked());
                 // Once the run has left `/v1/busy`, the job is a suspect until it has a newer result.
@@ -228,7 +229,7 @@ impl<'a> Unblocker<'a> {
         }
         let dispatched = self.context.dkron().dispatched_executions().await?;
         let members = self.context.dkron().members().await?;
-        let mut check = Check { dispatched, members, unreachable: BTreeSet::new() };
+        let mut check = Check { dispatched, members, silent: BTreeMap::new() };
         let mut unblocked = Vec::new();
         for (job, entries) in std::mem::take(&mut self.unfinished) {
             let mut remaining = Vec::new();
@@ -302,13 +303,20 @@ impl<'a> Unblocker<'a> {
         let execution = &entry.execution;
         let is_dispatched = check.dispatched.iter().any(|other| other.is_same(execution));
         let member = check.members.iter().find(|member| member.name == execution.node_name);
+        let has_left = member.is_some_and(Member::has_left);
+        let is_old = Timestamp::now().duration_since(execution.started_at) >= LONG_RUN;
         let mut activity = None;
-        if let Some(ip) = member.and_then(|member| member.addr)
-            && (!is_dispatched || Timestamp::now().duration_since(execution.started_at) >= LONG_RUN)
-            && !check.unreachable.contains(&execution.node_name)
+        if let Some(member) = member
+            && let Some(ip) = member.addr
+            && (!is_dispatched || is_old || has_left)
+            && !check.silent.contains_key(&member.name)
         {
             activity = self.context.run_activity(ip, &execution.job_name).await;
-            check.unreachable.extend(activity.is_none().then(|| execution.node_name.clone()));
+            if activity.is_none() {
+                check
+                    .silent
+                    .insert(member.name.clone(), Silent { is_listening: has_left && self.is_listening(member).await });
+            }
         }
         let family = check.dispatched.iter().filter(|other| entry.family.iter().any(|job| **job == other.job_name));
         let evidence = Evidence {
@@ -317,10 +325,17 @@ impl<'a> Unblocker<'a> {
             follow_up: FollowUp::of(execution, family, Timestamp::now()),
             member,
             activity: activity.as_ref(),
+            is_listening: check.silent.get(&execution.node_name).is_some_and(|node| node.is_listening),
             namespace: &self.context.config.namespace,
             terminations: &self.terminations.borrow(),
         };
         proof::assess(execution, &evidence)
+    }
+
+    /// Asks the port to which the servers send runs, because no network policy can close that one to them.
+    async fn is_listening(&self, member: &Member) -> bool {
+        let Some(address) = member.tags.rpc_address() else { return false };
+        matches!(timeout(self.context.config.timing.api_timeout, TcpStream::connect(address)).await, Ok(Ok(_)))
     }
 
     async fn close_if_unfinished(&self, execution: &Execution, proof: Proof) -> Result<Progress, String> {
@@ -434,7 +449,12 @@ struct Check {
     dispatched: Vec<Execution>,
     members: Vec<Member>,
     /// The nodes whose wrapper did not answer. They are not asked again in this round.
-    unreachable: BTreeSet<String>,
+    silent: BTreeMap<String, Silent>,
+}
+
+struct Silent {
+    /// See [`Evidence::is_listening`].
+    is_listening: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -458,7 +478,7 @@ impl Unfinished {
                 format!("{node} was replaced, and Kubernetes did not confirm that its old container stopped; {verify}")
             }
             BlockCause::StillDispatched => format!(
-                "{node} has failed or restarted, but a server is still waiting for its result; make sure that the run has ended, \
+                "{node} has failed, vanished or restarted, but a server is still waiting for its result; make sure that the run has ended, \
                  then restart the server that was the leader when the run started"
             ),
             BlockCause::NotificationStuck => "the run has ended, but dkron is waiting without a timeout for the answer to a \

@@ -131,6 +131,8 @@ pub(super) struct Times {
     pub now: Timestamp,
     /// The end of the time that this round examines.
     pub round_end: Timestamp,
+    /// When the first scheduler after the due time started, if there has been another.
+    pub resumed_at: Option<Timestamp>,
     pub scheduler_start: Option<Timestamp>,
     /// Since when the job's executions have been needed.
     pub unread_since: Timestamp,

@@ -195,6 +195,7 @@ impl Sources<'_> {
             due: self.due.at,
             now,
             round_end: self.audit.until,
+            resumed_at: self.next_gap().map(|gap| gap.end),
             scheduler_start: self.job.scheduler_start(),
             unread_since: if self.is_scheduled() { self.due.at } else { self.job.checked_until() },
             dispatch_limit,

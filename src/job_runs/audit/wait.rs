@@ -6,11 +6,15 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::evidence::{Evidence, Obstacle, StartSign};
 use super::rule::{Proof, find_proof};
 
-/// How long a new leader waits for the result of a run that an earlier one has sent, or for proof that it has ended.
+/// How long later leaders together wait for the result of a run that an earlier one has sent, or for proof that it has
+/// ended.
 const RESULT_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
 
 /// How long the sidecar keeps asking a node that does not answer, even if the run is long overdue.
 const ANSWER_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
+
+/// A new leader needs this long to look for unfinished executions, however long its predecessors have waited.
+const FIRST_SEARCH_TIME: SignedDuration = SignedDuration::from_secs(10);
 
 /// How long a due time stays undecided because the job's executions have not been read.
 const READ_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
@@ -24,9 +28,10 @@ pub(super) fn is_too_early(evidence: &Evidence) -> bool {
 }
 
 fn awaits_executions(Evidence { start, obstacle, executions, times, .. }: &Evidence) -> bool {
-    let waited_since = |time| times.now.duration_since(times.scheduler_start.into_iter().fold(time, Timestamp::max));
+    let waited_since = |time| times.now.duration_since(times.resumed_at.into_iter().fold(time, Timestamp::max));
+    let is_new_leader = times.scheduler_start.is_some_and(|start| times.now < start + FIRST_SEARCH_TIME);
     let lacks_result = *start == StartSign::Possible || *obstacle == Some(Obstacle::Unexamined);
-    (lacks_result && waited_since(times.due) < RESULT_TIMEOUT)
+    (lacks_result && (waited_since(times.due) < RESULT_TIMEOUT || is_new_leader))
         || (!executions.are_known && waited_since(times.unread_since) < READ_TIMEOUT)
 }
 

@@ -7,11 +7,13 @@ use tokio::task::coop::consume_budget;
 
 use super::read_logs::Scope;
 use super::{Auditor, Environment, Observed};
+use crate::common::protocol::run_log::LineKind;
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::audit::{Audit, Finding, JobAudit, Need, Previous};
 use crate::job_runs::budget::Budget;
 use crate::job_runs::history::History;
+use crate::job_runs::logs::Line;
 use crate::job_runs::report::{
     Cause, Change, DISPATCH_DELAY, Doubt, Gap, JobMark, JobStamp, KnownJobs, Miss, Outcome, RETENTION, Report, Trigger,
 };
@@ -61,6 +63,13 @@ impl Rounds {
     }
 }
 
+#[derive(PartialEq, Eq)]
+enum Round {
+    Complete,
+    /// An execution has shown a scheduler where the round had assumed none.
+    Disproved,
+}
+
 /// A job whose executions should be read.
 struct DueJob<'a> {
     need: Need,
@@ -100,16 +109,39 @@ impl Auditor {
         if !self.rounds.has_begun {
             self.notice_older_disks(jobs);
         }
-        let mut findings = Findings::default();
-        let due_jobs = self.find_due_jobs(jobs, &self.facts(jobs, observed, env.now()), &mut findings).await;
-        if !due_jobs.is_empty() {
-            if !has_read_logs {
-                self.read_logs(env, observed.dispatch_limit, Scope::AllNodes).await;
+        // A sign of a scheduler disproves what the round has found so far. Each gap can have only one such surprise.
+        loop {
+            let mut findings = Findings::default();
+            let due_jobs = self.find_due_jobs(jobs, &self.facts(jobs, observed, env.now()), &mut findings).await;
+            if !due_jobs.is_empty() {
+                if !has_read_logs {
+                    self.read_logs(env, observed.dispatch_limit, Scope::AllNodes).await;
+                }
+                self.notice_logged_dispatches(jobs, env.now());
+                if self.check_due_jobs(env, jobs, observed, due_jobs, &mut findings).await? == Round::Disproved {
+                    continue;
+                }
             }
-            self.check_due_jobs(env, jobs, observed, due_jobs, &mut findings).await?;
+            self.apply(findings, jobs, observed, env.now());
+            return Ok(());
         }
-        self.apply(findings, jobs, observed, env.now());
-        Ok(())
+    }
+
+    /// See [`Report::notice_dispatch`]. A leader goes on starting children and retries after its scheduler has stopped, so
+    /// only the first attempts of other jobs count.
+    fn notice_dispatches(&mut self, job: &Job, times: impl Iterator<Item = Timestamp>, now: Timestamp) -> bool {
+        let news = times.filter(|time| job.parent_job.is_empty() && self.report.notice_dispatch(*time, now)).count();
+        self.is_changed |= news > 0;
+        news > 0
+    }
+
+    /// A line does not say which attempt it is about, so those of jobs with retries are left out.
+    fn notice_logged_dispatches(&mut self, jobs: &Jobs, now: Timestamp) {
+        let is_dispatch = |line: &&Line| matches!(line.kind, LineKind::Sent | LineKind::Received);
+        for job in jobs.all().iter().filter(|job| job.retries == 0) {
+            let times: Vec<_> = self.logs.about(&job.name).iter().filter(is_dispatch).map(|line| line.at).collect();
+            self.notice_dispatches(job, times.into_iter(), now);
+        }
     }
 
     /// A leader that lacks the latest result of the previous one may lack later executions too.
@@ -217,7 +249,7 @@ impl Auditor {
         observed: &Observed<'_>,
         due_jobs: Vec<DueJob<'_>>,
         findings: &mut Findings,
-    ) -> Result<(), DkronError> {
+    ) -> Result<Round, DkronError> {
         let now = env.now();
         // Read `/v1/busy` first. A run that ends in between then shows as finished in its job's executions.
         let dispatched = Dkron(env).dispatched_executions().await?;
@@ -238,7 +270,11 @@ impl Auditor {
                     continue;
                 }
             }
-            for execution in history.iter().flat_map(|history| &history.own) {
+            let own = || history.iter().flat_map(|history| &history.own);
+            if self.notice_dispatches(job, own().map(Execution::dispatched_at), now) {
+                return Ok(Round::Disproved);
+            }
+            for execution in own() {
                 let is_own = self.report.gaps.last().is_none_or(|gap| gap.end < execution.dispatched_at());
                 self.logs.expect_lines_of(execution, is_own);
             }
@@ -248,7 +284,7 @@ impl Auditor {
             }
         }
         self.rounds.dispatched = dispatched;
-        Ok(())
+        Ok(Round::Complete)
     }
 
     /// Reports the runs whose result was lost, unless this leader or an earlier one has done so.
@@ -257,6 +293,9 @@ impl Auditor {
         let outcome = Outcome::from(Doubt::ResultLost);
         let mut misses = Vec::new();
         for (job, times) in &observed.unfinished.lost {
+            if let Some(job) = jobs.get(job) {
+                self.notice_dispatches(job, times.iter().copied(), now);
+            }
             for &at in times.iter().filter(|at| now.duration_since(**at) < RETENTION) {
                 let lists_it = |miss: &Miss| miss.outcome == outcome && (miss.first_due..=miss.last_due).contains(&at);
                 if !self.report.misses_of(job).iter().any(lists_it) {

@@ -1,5 +1,7 @@
 //! Scheduling gaps, and the heartbeat from which a new leader learns where its gap began.
 
+use std::ops::Range;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -139,6 +141,12 @@ impl Gap {
     pub fn was_idle_at(&self, time: Timestamp) -> bool {
         let is_before_next = Some(time) <= self.idle_at || (self.was_stop_seen && time + DISPATCH_DELAY <= self.end);
         self.stopped_by.max(self.start) < time && is_before_next
+    }
+
+    /// The part of the gap in which neither the previous scheduler nor the next one can have dispatched a run.
+    pub fn unwatched(&self) -> Range<Timestamp> {
+        let elected_by = self.elected_by.unwrap_or(self.stopped_by);
+        self.stopped_by..self.idle_at.map_or(elected_by, |idle_at| idle_at.min(elected_by))
     }
 
     pub fn is_transfer(&self) -> bool {

@@ -23,6 +23,7 @@ mod stored;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -116,6 +117,20 @@ impl Report {
         for miss in self.misses.iter_mut().filter(|miss| miss.outcome.deadline().is_some()) {
             miss.set_outcome(Doubt::Restored.into(), time);
         }
+    }
+
+    /// Takes note that a scheduler has dispatched a run at `time`. If that is in a gap, between the stop of one scheduler
+    /// and the election of the next, another has been at work without heartbeats. Nothing shows when that one started or
+    /// stopped, so no time before the election counts as idle any more. Returns whether that is news.
+    pub fn notice_dispatch(&mut self, time: Timestamp, now: Timestamp) -> bool {
+        let Some(gap) = self.gaps.iter_mut().find(|gap| gap.unwatched().contains(&time)) else { return false };
+        let Range { start, end } = gap.unwatched();
+        (gap.stopped_by, gap.was_stop_seen) = (end, false);
+        let is_waiting = |miss: &&mut Miss| matches!(miss.outcome, Outcome::Waiting { .. });
+        for miss in self.misses.iter_mut().filter(is_waiting).filter(|miss| (start..=end).contains(&miss.last_due)) {
+            miss.set_outcome(Doubt::LogMissing.into(), now);
+        }
+        true
     }
 
     /// Adds misses. Calls `on_added` for each with the entry

@@ -49,6 +49,8 @@ pub struct FakeDkron {
     /// A JSON key that has another name in every response, as it might in a new dkron.
     pub renamed_field: Option<&'static str>,
     pub is_job_list_failing: bool,
+    /// The polls of the sidecar get no usable answer, although the scheduler may be running.
+    pub are_polls_failing: bool,
 }
 
 impl FakeDkron {
@@ -70,6 +72,7 @@ impl FakeDkron {
             run_log: None,
             renamed_field: None,
             is_job_list_failing: false,
+            are_polls_failing: false,
         }
     }
 
@@ -85,8 +88,11 @@ impl FakeDkron {
         let tags = json!({"version": self.version, "rpc_addr": format!("127.0.0.1:{}", self.rpc_port)});
         let now = Timestamp::now().as_millisecond();
         let json = match path.split('/').skip(1).collect::<Vec<_>>()[..] {
-            ["debug", "vars"] => return self.debug_vars(),
             ["v1"] => json!({"tags": tags}),
+            ["v1", "isleader"] | ["debug", "vars"] if self.are_polls_failing => {
+                return StatusCode::GATEWAY_TIMEOUT.into_response();
+            }
+            ["debug", "vars"] => return self.debug_vars(),
             ["v1", "isleader"] if !self.is_follower => Value::Null,
             ["v1", "members"] => json!([{"Name": "dkron-0", "Addr": "127.0.0.1", "Status": 1, "Tags": tags}]),
             ["v1", "busy"] => json!([]),

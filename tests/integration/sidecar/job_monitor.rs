@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dkron_ha::common::protocol::run_log::{LineKind, LogLine, NO_JOB, job_key};
 use dkron_ha::dkron::types;
-use dkron_ha::job_runs::report::{Outcome, Report, Stored};
+use dkron_ha::job_runs::report::{Heartbeat, Outcome, Report, Stored};
 use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
 use dkron_ha::sidecar::Timing;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -113,10 +113,13 @@ impl Fixture {
         stored.decode().expect("a report")
     }
 
-    fn heartbeat_time(&self) -> Timestamp {
+    fn heartbeat(&self) -> Heartbeat {
         let text = self.kubernetes.state().applied[LEASE]["metadata"]["annotations"][HEARTBEAT].clone();
-        let heartbeat: Value = serde_json::from_str(text.as_str().expect("an annotation")).expect("JSON");
-        serde_json::from_value(heartbeat["runningAt"].clone()).expect("a time")
+        Heartbeat::parse(text.as_str().expect("an annotation")).expect("a heartbeat")
+    }
+
+    fn heartbeat_time(&self) -> Timestamp {
+        self.heartbeat().running_at
     }
 }
 
@@ -258,6 +261,44 @@ async fn starts_nothing_that_may_have_run_on_disks_that_were_restored() {
 }
 
 #[tokio::test]
+async fn starts_nothing_if_another_jobs_execution_shows_a_scheduler_without_heartbeats() {
+    let fixture = Fixture::after_an_outage().await;
+    fixture.ask_for_catch_up();
+    let heartbeat = json!({"runningAt": hours_ago(3), "stoppedBy": hours_ago(3), "hasStopped": true}).to_string();
+    fixture
+        .kubernetes
+        .state()
+        .applied
+        .insert(LEASE.into(), json!({"metadata": {"annotations": {HEARTBEAT: heartbeat}}}));
+    // The audit comes to this job after it has judged the other.
+    let schedule = fixture.dkron().job("bill").other_fields["schedule"].clone();
+    fixture.dkron().api.jobs.extend(parse_jobs([json!({"name": "witness", "schedule": schedule})]));
+    let at = hours_ago(1);
+    fixture.dkron().executions =
+        json!([{"job_name": "witness", "node_name": "dkron-0", "group": at.as_microsecond() * 1000, "started_at": at}]);
+    fixture.dkron().scheduler = Scheduler::Started;
+    wait_until("a verdict", || fixture.report().misses.iter().any(|miss| miss.job == "bill")).await;
+    let misses = fixture.report().misses;
+    assert!(misses.iter().all(|miss| miss.is_unknown() && miss.lost_at.is_some()), "{misses:?}");
+    assert!(fixture.dkron().started.is_empty());
+}
+
+#[tokio::test]
+async fn failed_polls_are_not_recorded_as_the_stop_of_the_scheduler() {
+    for is_stopped in [false, true] {
+        let fixture = Fixture::start(BTreeMap::new(), json!([])).await;
+        fixture.dkron().scheduler = Scheduler::Started;
+        wait_until("a heartbeat", || fixture.kubernetes.state().applied.contains_key(LEASE)).await;
+        fixture.dkron().are_polls_failing = !is_stopped;
+        fixture.dkron().scheduler = if is_stopped { Scheduler::Stopped } else { Scheduler::Started };
+        fixture.wait_for_status(|status| status.running_since.is_none()).await;
+        wait_until("the last heartbeat", || !is_stopped || fixture.heartbeat().has_stopped).await;
+        sleep(SEVERAL_POLLS).await;
+        assert_eq!(fixture.heartbeat().has_stopped, is_stopped);
+    }
+}
+
+#[tokio::test]
 async fn starts_nothing_without_a_stored_claim() {
     let fixture = Fixture::after_an_outage().await;
     fixture.ask_for_catch_up();
@@ -274,13 +315,16 @@ async fn starts_nothing_without_a_stored_claim() {
 #[tokio::test]
 async fn waits_for_a_live_process_and_reports_the_job_if_grpc_is_out_of_reach() {
     let fixture = Fixture::with_lost_result().await;
-    let orphan = json!({"startedAt": hours_ago(1).as_millisecond(), "identified": true, "orphaned": true});
-    fixture.dkron().processes = Some(json!([orphan]));
+    let process =
+        |orphaned| json!([{"startedAt": hours_ago(1).as_millisecond(), "identified": true, "orphaned": orphaned}]);
+    fixture.dkron().processes = Some(process(false));
     fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.running == ["bill"]).await;
     sleep(SEVERAL_POLLS).await;
     assert_eq!(fixture.status().await.blocked, []);
 
+    fixture.dkron().processes = Some(process(true));
+    fixture.wait_until_blocked(BlockCause::Ambiguous).await;
     fixture.dkron().processes = Some(json!([]));
     fixture.wait_until_blocked(BlockCause::CloseFailed).await;
     sleep(SEVERAL_POLLS).await;

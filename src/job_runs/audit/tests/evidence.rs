@@ -86,6 +86,15 @@ fn a_run_that_a_node_received_during_a_crash_is_unknown_until_its_result_arrives
 }
 
 #[test]
+fn further_changes_of_leader_do_not_extend_the_wait_for_a_result() {
+    let result = |now| {
+        let gaps = [crash(45), vec![gap(140, 150), gap(165, 175)]].concat();
+        Case { now, gaps, ..Case::new(attempted(), []) }.logged("as", &[(52, Received)]).result()
+    };
+    assert_eq!([result(184), result(185)], ["50?", "1 50-50 ResultLost"]);
+}
+
+#[test]
 fn a_node_gets_time_to_answer_however_late_it_is_first_asked() {
     let result = |failures: &[i64]| {
         let mut case = Case { gaps: crash(45), ..Case::new(attempted(), []) }.logged("s", &[]);

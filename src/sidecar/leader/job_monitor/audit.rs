@@ -76,11 +76,11 @@ impl<'a> AuditLoop<'a> {
         tokio::join!(steps.run(&mut self.opened, &progress_tx), heartbeats);
     }
 
-    /// Writes a last heartbeat after the scheduler has stopped, which makes the start of the next gap precise. Then
+    /// Writes a last heartbeat. If the scheduler is known to have stopped, that makes the start of the next gap precise. Then
     /// leaves the nodes' log lines for the next leader.
-    pub async fn record_stop(self) {
+    pub async fn record_stop(self, has_stopped: bool) {
         let Some(heartbeats) = &self.heartbeats else { return };
-        heartbeats.write(Heartbeat { stopped_by: Timestamp::now(), has_stopped: true, ..heartbeats.latest() }).await;
+        heartbeats.write(Heartbeat { stopped_by: Timestamp::now(), has_stopped, ..heartbeats.latest() }).await;
         if let Some(Opened { auditor, dispatch_limit }) = self.opened {
             // After this time, the next leader opens the report.
             let limit = self.context.config.timing.audit_interval;

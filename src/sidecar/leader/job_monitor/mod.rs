@@ -55,13 +55,24 @@ pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<
     while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
         let mut audit = AuditLoop::new(context);
         // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
-        tokio::select! {
-            () = run_term(context, &mut audit, pods, is_leader.clone()) => {}
-            () = findings::run(context, pods) => {}
-            () = wait_for_lost_leadership(context, &mut is_leader) => {}
-        }
+        let has_seen_stop = tokio::select! {
+            has_seen_stop = run_term(context, &mut audit, pods, is_leader.clone()) => has_seen_stop,
+            () = findings::run(context, pods) => false,
+            () = wait_for_lost_leadership(context, &mut is_leader) => false,
+        };
         context.reset();
-        audit.record_stop().await;
+        audit.record_stop(has_seen_stop || has_scheduler_stopped(context).await).await;
+    }
+}
+
+/// Whether dkron shows that its scheduler is not running. A term also ends if polls time out, or if the sidecar was frozen.
+/// Neither says anything about the scheduler.
+async fn has_scheduler_stopped(context: &Context) -> bool {
+    match timeout(context.config.timing.local_request_timeout, context.dkron().is_scheduler_running()).await {
+        Ok(Ok(Some(is_running))) => !is_running,
+        Ok(Ok(None)) => !context.is_leader().await,
+        Ok(Err(error)) => matches!(error, DkronError::Unreachable { .. }),
+        Err(_) => false,
     }
 }
 
@@ -73,17 +84,18 @@ async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Rece
     {}
 }
 
-/// Waits for dkron's scheduler to start, and backs up and monitors the jobs until it stops.
-async fn run_term(context: &Context, audit: &mut AuditLoop<'_>, pods: &Pods, is_leader: watch::Receiver<bool>) {
+/// Waits for dkron's scheduler to start, and backs up and monitors the jobs until it stops. Returns whether it
+/// was seen to stop.
+async fn run_term(context: &Context, audit: &mut AuditLoop<'_>, pods: &Pods, is_leader: watch::Receiver<bool>) -> bool {
     let term = Term::new(wait_for_scheduler(context).await);
     let unblocker = Unblocker::new(context, &pods.terminations, term.start.elected_by);
     let backup = Backup::new(context, &term.is_restore_over);
     // The loops run concurrently, because a restore can take minutes and must not delay the heartbeats.
     tokio::select! {
-        () = unblocker.run(&term.jobs, &term.unfinished) => {}
-        () = audit.run(&term) => {}
-        () = JobReader::new(context, &term.jobs).run(backup, is_leader.clone()) => {}
-        () = follow_scheduler(context, &term, is_leader) => {}
+        () = unblocker.run(&term.jobs, &term.unfinished) => false,
+        () = audit.run(&term) => false,
+        () = JobReader::new(context, &term.jobs).run(backup, is_leader.clone()) => false,
+        has_seen_stop = follow_scheduler(context, &term, is_leader) => has_seen_stop,
     }
 }
 
@@ -116,8 +128,9 @@ async fn wait_for_scheduler(context: &Context) -> SchedulerStart {
     SchedulerStart { elected_by, idle_at, started_by, is_history_lost: false }
 }
 
-/// Keeps the term's sighting up to date, and returns when the scheduler has stopped or may have been interrupted.
-async fn follow_scheduler(context: &Context, term: &Term, mut is_leader: watch::Receiver<bool>) {
+/// Keeps the term's sighting up to date, and returns true when the scheduler has stopped, or false if it may have been
+/// interrupted.
+async fn follow_scheduler(context: &Context, term: &Term, mut is_leader: watch::Receiver<bool>) -> bool {
     let timing = context.config.timing;
     // This uses the monotonic clock, as dkron's timers do. A step of the wall clock delays its runs, but loses none.
     let mut expected_by: Option<Instant> = None;
@@ -126,8 +139,8 @@ async fn follow_scheduler(context: &Context, term: &Term, mut is_leader: watch::
         let jobs = u32::try_from(term.jobs.count()).unwrap_or(0);
         let interval = timing.scheduler_poll_interval + SCHEDULER_POLL_DELAY_PER_JOB * jobs;
         match check_scheduler(context).await {
-            Some(SchedulerState::Stopped) => return,
-            Some(_) if expected_by.is_some_and(|time| asked_at > time) => return,
+            Some(SchedulerState::Stopped) => return true,
+            Some(_) if expected_by.is_some_and(|time| asked_at > time) => return false,
             Some(_) => {
                 expected_by = Some(asked_at + interval + MAX_SIGHTING_DELAY);
                 term.sighting.send_replace(Sighting { at, next_within: interval });

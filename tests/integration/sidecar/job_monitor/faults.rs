@@ -81,7 +81,7 @@ async fn a_renamed_field_is_an_error_and_repeats_no_run() {
 async fn a_run_that_no_node_has_accepted_needs_no_node_name() {
     let fixture = Fixture::after_an_outage().await;
     fixture.ask_for_catch_up();
-    let at = hours_ago(1);
+    let at = hours_ago(4);
     fixture.dkron().executions = json!([{"job_name": "bill", "group": at.as_microsecond() * 1000, "finished_at": at}]);
     fixture.dkron().scheduler = Scheduler::Started;
     wait_until("the catch-up", || fixture.dkron().started == ["bill"]).await;

@@ -13,12 +13,17 @@ fn block_start(page: &str, marker: &str) -> Result<usize> {
     Ok(number)
 }
 
+/// The text of the code block that follows the comment `<!-- test: MARKER -->` in `page`.
+pub fn code_block(page: &str, marker: &str) -> Result<String> {
+    let lines = page.lines().skip(block_start(page, marker)? + 1).take_while(|line| !line.starts_with("```"));
+    Ok(lines.collect::<Vec<_>>().join("\n"))
+}
+
 /// The commands in the code block that follows the comment `<!-- test: MARKER -->` in `page`. Each command starts at a
 /// `$ ` prompt and extends to the next prompt, so the block must not show output.
 pub fn commands(page: &str, marker: &str) -> Result<Vec<String>> {
-    let block = page.lines().skip(block_start(page, marker)? + 1).take_while(|line| !line.starts_with("```"));
     let mut commands: Vec<String> = Vec::new();
-    for line in block {
+    for line in code_block(page, marker)?.lines() {
         match line.strip_prefix("$ ") {
             Some(command) => commands.push(command.to_owned()),
             None => commands.last_mut().context("a block without a prompt")?.extend(["\n", line]),

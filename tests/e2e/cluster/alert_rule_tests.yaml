@@ -130,6 +130,23 @@ tests:
     - {labels: '{alertname="DkronJobsMisconfigured", dkron_cluster="never-runs"}', value: 1}
     - {labels: '{alertname="DkronUnhealthy", dkron_cluster="crash-loop"}', value: 1}
 
+- name: runs that take too long
+  interval: 1m
+  input_series:
+  - *webhook
+  # The run is found in minute 5, and ends in minute 15. In minute 10, a new leader has not found it yet.
+  - {series: 'dkron_ha_label_findings{code="DKHA-623", severity="warning", namespace="a", dkron_cluster="hangs", pod="hangs-0"}', values: _x5 1x4 stale}
+  - {series: 'dkron_ha_label_findings{code="DKHA-623", severity="warning", namespace="a", dkron_cluster="hangs", pod="hangs-1"}', values: _x11 1x3 stale}
+  # An invalid limit is a mistake in the job, and not a long run.
+  - {series: 'dkron_ha_label_findings{code="DKHA-624", severity="warning", namespace="a", dkron_cluster="invalid"}', values: _x5 1x20}
+  promql_expr_test:
+  - {eval_time: 4m, expr: *firing, exp_samples: []}
+  - {eval_time: 5m, expr: *firing, exp_samples: &hangs [{labels: '{alertname="DkronRunTooLong", dkron_cluster="hangs"}', value: 1}]}
+  - {eval_time: 10m, expr: *firing, exp_samples: *hangs}
+  - {eval_time: 15m, expr: *firing, exp_samples: *hangs}
+  - {eval_time: 17m, expr: *firing, exp_samples: []}
+  - {eval_time: 20m, expr: *firing, exp_samples: [{labels: '{alertname="DkronJobsMisconfigured", dkron_cluster="invalid"}', value: 1}]}
+
 - name: sidecars that are not scraped
   interval: 1m
   input_series:

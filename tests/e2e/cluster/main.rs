@@ -157,7 +157,13 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let policies = ["policies::", "production::survives"]
         .map(|name_prefix| policy_enforcer::skip_reason(assets).map(|reason| Skip { name_prefix, reason }));
     let certificates = cert_manager::skip_reason(assets).map(|reason| Skip { name_prefix: "certificates::", reason });
-    let alerts = ["on_call::alerts", "findings::faults::"].map(|name_prefix| {
+    let alerts = [
+        "on_call::alerts",
+        "findings::faults::",
+        "job_recovery::audit::stalls::long_run",
+        "job_recovery::audit::stalls::overdue_job",
+    ]
+    .map(|name_prefix| {
         prometheus::program()
             .is_none()
             .then_some(Skip { name_prefix, reason: "DKRON_HA_PROMETHEUS does not name a program" })
@@ -172,9 +178,12 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         "findings::jobs::stuck",
         "findings::pods::",
         "idle::cpu",
+        "job_recovery::audit::killed_",
         "job_recovery::audit::late_results",
         "job_recovery::audit::saved_during_an_election",
         "job_recovery::audit::skip_during_a_notification",
+        "job_recovery::audit::stalls::plain_agent_is_drained",
+        "job_recovery::audit::stalls::plugin_killed",
         "job_recovery::audit::undelivered_catch_up",
         "job_recovery::benchmark",
         "jobs::survives_a_slow_log_replay",

@@ -64,6 +64,11 @@ impl Prometheus {
     /// Scrapes the webhook and the servers in `namespace`. Other namespaces are left out, because servers of earlier
     /// scenarios may still be terminating there.
     pub fn start(cluster: &Cluster, namespace: &str) -> Result<Self> {
+        Self::start_with_rules(cluster, namespace, "")
+    }
+
+    /// Like [`Self::start`], with a user's own rules as a YAML list. Their durations are not shortened.
+    pub fn start_with_rules(cluster: &Cluster, namespace: &str, own_rules: &str) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let scrape_configs = scrape_configs(cluster, namespace)?;
         let mut rules = read_monitoring_file("rules.yaml")?["spec"].take();
@@ -71,9 +76,11 @@ impl Prometheus {
             rule["for"] = "2s".into();
         }
         fs::write(directory.path().join("rules"), rules.to_string())?;
+        let own_group = format!("groups:\n- name: own\n  rules:\n  {}", own_rules.replace('\n', "\n  "));
+        fs::write(directory.path().join("own-rules"), own_group)?;
         let config = json!({
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-            "rule_files": ["rules"],
+            "rule_files": ["rules", "own-rules"],
             "scrape_configs": scrape_configs,
         });
         fs::write(directory.path().join("config"), config.to_string())?;

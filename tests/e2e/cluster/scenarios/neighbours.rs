@@ -135,7 +135,7 @@ pub fn reused_address(cluster: &Cluster) -> Result<()> {
     ensure_jobs(&neighbour, &["reports", "reports-later"])?;
     let restarts = neighbour.describe_restarts(&incarnations)?;
     let logs = servers.run_kubectl(&["logs", "-l", "app=dkron", "-c=dkron", "--tail=-1"])?.stdout;
-    let has_noticed = logs.contains(&format!("{address} belongs to another cluster"));
+    let has_noticed = logs.contains("replaced the outdated addresses in the stored Raft configuration");
     Row::new(cluster, "after a full restart, a stored address belongs to another cluster", "both keep their own jobs")
         .check(restarts.is_empty(), &format!("{restarts:?}"))
         .check(has_noticed, "no wrapper has replaced the address")

@@ -25,12 +25,13 @@ const STATUS_SCRIPT: &str = concat!(
 );
 
 /// The alerts that [`alerts_fire`] does not trigger in the cluster. They fire in the unit tests of the rules, and some
-/// also in the scenarios of `findings::faults`.
-const UNIT_TESTED_ALERTS: [&str; 9] = [
+/// also in the scenarios of `findings::faults` and `job_recovery::audit::stalls`.
+const UNIT_TESTED_ALERTS: [&str; 10] = [
     "DkronAgentsNotJoined",
     "DkronJobBlocked",
     "DkronJobsFailing",
     "DkronJobsMisconfigured",
+    "DkronRunTooLong",
     "DkronRunsNotChecked",
     "DkronSchedulerStopped",
     "DkronSidecarNotScraped",

@@ -16,6 +16,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::DKRON_HTTP;
 use k8s_openapi::jiff::Timestamp;
+use nix::sys::signal::{self, Signal};
+use nix::unistd::Pid;
 use serde::Deserialize;
 use serde_json::Value;
 use test_support::http;
@@ -55,6 +57,11 @@ impl Crash {
         }
         Ok(unix_time())
     }
+}
+
+/// Signals a process of a pod at once, without the delay of starting a shell.
+fn send_signal(pid: &str, signal: Signal) -> Result<()> {
+    signal::kill(Pid::from_raw(pid.parse()?), signal).with_context(|| format!("sending {signal} to {pid}"))
 }
 
 /// dkron's record of a run.

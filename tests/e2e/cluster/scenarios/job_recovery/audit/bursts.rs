@@ -13,6 +13,7 @@ use test_support::workload::jobs::{Job, Schedule, Tag};
 use test_support::workload::ledger::Ledger;
 
 use crate::cluster::Cluster;
+use crate::diagnostics;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
@@ -99,24 +100,28 @@ fn interrupt_burst(server: &SingleServer<'_>, names: &[String]) -> Result<Missed
 }
 
 pub fn leader_killed_in_a_burst(cluster: &Cluster) -> Result<()> {
-    kill_leaders(cluster, 3)
+    overlap_tries(cluster, seconds(45), || kill_leader(cluster, 3))
 }
 
 pub fn only_server_killed_in_a_burst(cluster: &Cluster) -> Result<()> {
-    kill_leaders(cluster, 1)
+    overlap_tries(cluster, seconds(45), || kill_leader(cluster, 1))
 }
 
 /// Each crash gets a new cluster, because the kubelet would wait longer and longer to restart one container. Most of the
 /// time is spent waiting for the audit, so the crashes overlap.
-fn kill_leaders(cluster: &Cluster, replicas: usize) -> Result<()> {
+pub fn overlap_tries(cluster: &Cluster, interval: Duration, crash: impl Fn() -> Result<()> + Sync) -> Result<()> {
     let results = thread::scope(|scope| {
         let begin = |_| {
-            let thread = scope.spawn(move || {
-                let result = kill_leader(cluster, replicas);
+            let thread = scope.spawn(|| {
+                let result = crash();
+                if result.is_err() {
+                    // The suite only knows the namespaces of the scenario's own thread.
+                    let _ = diagnostics::save(cluster, "crashes");
+                }
                 cluster.delete_scenario_namespaces();
                 result
             });
-            pause(seconds(45)).map(|()| thread)
+            pause(interval).map(|()| thread)
         };
         let threads: Vec<_> = (0..repetitions(1, 10)).map(begin).collect();
         threads.into_iter().map(|thread| join(thread?)).collect::<Vec<_>>()

@@ -38,7 +38,7 @@ pub fn saved_during_an_election(cluster: &Cluster) -> Result<()> {
         job["schedule"] = json!(schedule);
         api.save(&job)?;
     }
-    wait_for_recovery(&servers)?;
+    wait_for_recovery(&servers, 2)?;
     sleep_until(seconds(due + 15))?;
     let row = await_checks(|| {
         let missed = Missed::read(&servers)?;

@@ -5,13 +5,21 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use serde_json::json;
+use test_support::pod_client;
+use test_support::wait::wait_until;
 use test_support::workload::unix_time;
 
 use crate::scenarios::comparison::find_leader;
-use crate::scenarios::job_recovery::{Crash, scale, stop_all_servers};
+use crate::scenarios::job_recovery::{Crash, executions, scale, stop_all_servers, wait_for_event};
+use crate::scenarios::jobs::wait_for_leader;
 use crate::scenarios::nodes::node_of;
-use crate::scenarios::{agent_deployments, job_runs, seconds, stops};
+use crate::scenarios::{STARTUP_TIMEOUT, agent_deployments, job_runs, seconds, stops};
 use crate::servers::{Server, Servers};
+
+use super::agents;
+use super::job_api::JobApi;
+use super::single_server::on_an_agent;
 
 /// How long the agents, a node or the API server are away.
 const OUTAGE: Duration = seconds(15);
@@ -31,6 +39,8 @@ pub enum Fault {
     AgentKilled,
     /// An agent's container is killed, and its pod is replaced.
     AgentLost,
+    /// An agent is evicted during a long run, and its machine vanishes while it waits for that run.
+    AgentVanishesInADrain,
     NoAgents,
     /// The leader's node is cut off. This needs three nodes.
     NodeCutOff,
@@ -48,7 +58,7 @@ pub struct Disruption {
 }
 
 impl Fault {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::RollingRestart,
         Self::AgentDeployment,
         Self::LeaderShutDown,
@@ -57,6 +67,7 @@ impl Fault {
         Self::FollowerKilled,
         Self::AgentKilled,
         Self::AgentLost,
+        Self::AgentVanishesInADrain,
         Self::NoAgents,
         Self::NodeCutOff,
         Self::AllServersDown,
@@ -85,6 +96,7 @@ impl Fault {
                 crashed_at = Some(kill(&agent)?);
                 servers.delete(&agent, &["--force", "--grace-period=0"])?;
             }
+            Self::AgentVanishesInADrain => crashed_at = Some(vanish_in_a_drain(servers)?),
             Self::NoAgents => {
                 servers.run_kubectl(&["scale", "deployment/dkron-agent", "--replicas=0"])?;
                 thread::sleep(OUTAGE);
@@ -117,10 +129,34 @@ impl Fault {
     }
 }
 
-/// Waits until the servers of an injected cluster are healthy, and its agents are members.
-pub fn wait_for_recovery(servers: &Servers<'_>) -> Result<()> {
+/// Returns the Unix time at which the machine vanished. The long run must be reported. Its job is then deleted, so that
+/// the scenario has only its own jobs again.
+fn vanish_in_a_drain(servers: &Servers<'_>) -> Result<Duration> {
+    const JOB: &str = "long-export";
+    let api = || Ok::<_, anyhow::Error>(JobApi { server: wait_for_leader(servers)?, timeout: seconds(3) });
+    let job = json!({
+        "name": JOB, "schedule": "@manually", "concurrency": "forbid", "tags": on_an_agent(),
+        "executor": "shell", "executor_config": {"command": "sleep 600"},
+    });
+    pod_client::jobs::send(api()?.server, &job)?;
+    let agent = wait_until("an agent to run the long job", STARTUP_TIMEOUT, || {
+        // The request times out, because dkron answers only when the run has ended.
+        let _ = api()?.run(JOB);
+        let run = executions(servers, JOB)?.into_iter().find(|execution| !execution.is_finished());
+        Ok(servers.list_agents()?.into_iter().find(|agent| run.as_ref().is_some_and(|run| run.node_name == agent.name)))
+    })?;
+    agents::drain(servers, &agent)?;
+    agents::vanish(servers, &agent)?;
+    let vanished_at = unix_time();
+    wait_for_event(servers, "JobBlocked", JOB)?;
+    wait_until("the long job to be deleted", STARTUP_TIMEOUT, || Ok(api()?.delete(JOB).ok()))?;
+    Ok(vanished_at)
+}
+
+/// Waits until the servers of an injected cluster are healthy, and this many agents are members.
+pub fn wait_for_recovery(servers: &Servers<'_>, agents: usize) -> Result<()> {
     // Until its probes have failed, a crashed pod still looks healthy.
     thread::sleep(seconds(5));
     servers.wait_until_healthy(3, RECOVERY_TIMEOUT)?;
-    servers.wait_for_members(5, RECOVERY_TIMEOUT)
+    servers.wait_for_members(3 + agents, RECOVERY_TIMEOUT)
 }

@@ -1,11 +1,13 @@
 //! Tests that every due run starts or is reported, and that jobs which ask for catch-up are started late.
 
+mod agents;
 mod bursts;
 mod children;
 mod deployments;
 mod edits;
 mod elections;
 mod faults;
+mod heartbeats;
 mod job_api;
 mod logs;
 mod operator;
@@ -15,6 +17,7 @@ mod random_edits;
 pub mod reports;
 mod restores;
 mod single_server;
+pub mod stalls;
 mod trial;
 mod unreachable;
 mod unstarted;
@@ -51,6 +54,7 @@ pub use children::{failed_notification, late_results, lost_result, skip_during_a
 pub use deployments::{edited_without_a_node, one_offs_saved_again};
 pub use edits::edited_jobs;
 pub use elections::saved_during_an_election;
+pub use heartbeats::{killed_before_its_first_heartbeat, killed_while_its_sidecar_is_down};
 pub use logs::{log_on_a_terminal, log_printed_by_a_job};
 pub use outages::{created_before_a_power_loss, one_offs_without_a_volume, outage_with_a_plain_agent};
 pub use periods::{every_without_volumes, leader_replaced_in_a_period, saved_again};
@@ -95,7 +99,7 @@ fn add_mixed_jobs(trial: &mut Trial<'_>, period: u64) -> Result<Duration> {
 fn cause(trial: &mut Trial<'_>, servers: &Servers<'_>, fault: Fault) -> Result<()> {
     let began_at = unix_time();
     trial.crashes.extend(fault.cause(servers).with_context(|| format!("causing {fault:?}"))?);
-    wait_for_recovery(servers).with_context(|| format!("recovering from {fault:?}"))?;
+    wait_for_recovery(servers, 2).with_context(|| format!("recovering from {fault:?}"))?;
     println!("    {fault:?} from {} to {}", began_at.as_secs(), unix_time().as_secs());
     trial.disruptions.push(began_at..unix_time());
     Ok(())

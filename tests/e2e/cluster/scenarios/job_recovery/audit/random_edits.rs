@@ -22,6 +22,7 @@ use crate::scenarios::job_recovery::{events, run_cli, runs_of};
 use crate::scenarios::{is_full_run, nodes, repetitions, seconds};
 use crate::servers::Servers;
 
+use super::agents::{far_tag, start_far_agent};
 use super::faults::{Disruption, Fault, wait_for_recovery};
 use super::operator::{Action, Log, Operator, Profile};
 use super::reports::{DECISION_DELAY, Miss, Missed, Time, is_alerting, last_alert};
@@ -38,10 +39,15 @@ const MAX_UNKNOWN_PERCENT: usize = 10;
 /// How many wrong reports are printed with the operator's actions.
 const MAX_EXPLAINED: usize = 10;
 
-/// Without a fault, dkron-ha must start nothing and report nothing as lost. A full run uses three seeds at once.
+/// Without a fault, dkron-ha must start nothing and report nothing as lost. Half of the jobs run on an agent in another
+/// namespace. A full run uses three seeds at once.
 pub fn random_operator(cluster: &Cluster) -> Result<()> {
     let seeds = (first_seed()?..).take(repetitions(1, 3));
-    let start = |seed| Ok((seed, SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?));
+    let start = |seed| {
+        let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
+        start_far_agent(&server.servers)?;
+        Ok((seed, server))
+    };
     let clusters: Vec<_> = seeds.map(start).collect::<Result<_>>()?;
     let results: Vec<_> = thread::scope(|scope| {
         let threads: Vec<_> =
@@ -59,7 +65,7 @@ fn operate_without_faults(server: &SingleServer<'_>, seed: u64) -> Result<()> {
         job_count,
         frequent_percent: 25,
         pause: Duration::from_millis(pause_millis),
-        targets: vec![Tag::server()],
+        targets: vec![Tag::server(), far_tag()],
     };
     let operator = Operator::start(servers, ledger.address, profile, seed)?;
     let started_at = unix_time();
@@ -82,6 +88,8 @@ fn operate_without_faults(server: &SingleServer<'_>, seed: u64) -> Result<()> {
     let scenario = format!("a random operator and no fault, with the seed {seed}");
     let actions: Vec<_> = all_actions().map(|action| (action, log.count_successes(action))).collect();
     let catch_up_events = events(servers, "RunCaughtUp")?.len();
+    let stalls = [events(servers, "JobBlocked")?, events(servers, "RunTooLong")?, events(servers, "JobsWithoutNode")?];
+    let stalls: Vec<_> = stalls.iter().flatten().map(|event| &event.message).collect();
     Row::new(servers.cluster, &scenario, "no run is started or reported as lost; no alert fires")
         .measure("due times that dkron ran", due_times)
         .measure("actions", format!("{actions:?}"))
@@ -90,6 +98,7 @@ fn operate_without_faults(server: &SingleServer<'_>, seed: u64) -> Result<()> {
         .check(unused_actions(&log).is_empty(), &format!("{:?} never succeeded", unused_actions(&log)))
         .check(wrong.is_empty(), &format!("runs by outcome: {:?}", count_runs(wrong, |miss| &miss.outcome.state)))
         .check(!is_alerting(servers)?, "the alert about runs fires")
+        .check(stalls.is_empty(), &format!("jobs are reported as stalled: {stalls:?}"))
         .check(catch_up_events == 0, &format!("{catch_up_events} Events report a catch-up"))
         .finish()
 }
@@ -122,11 +131,13 @@ fn count_runs<'m>(
     counts
 }
 
-/// While every kind of fault occurs, each due run must start or be listed, and catch-up must repeat none. Half of the jobs
-/// run on the servers, and half on agents. The agents are also replaced during every other fault.
+/// While every kind of fault occurs, each due run must start or be listed, and catch-up must repeat none. A third of the
+/// jobs each run on the servers, on agents beside them, and on an agent in another namespace. The agents are also
+/// replaced during every other fault.
 pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
     nodes::ensure_three_nodes(cluster)?;
     let servers = start_with_catch_up(cluster)?;
+    let far_agent = start_far_agent(&servers)?;
     let ledger = Ledger::start(CONTROL_PLANE_IP)?;
     let seed = first_seed()?;
     // Most jobs are rarely due and are left alone for a minute or two, so that there is something to catch up.
@@ -134,11 +145,11 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
         job_count: 160,
         frequent_percent: 4,
         pause: Duration::from_millis(600),
-        targets: vec![Tag::agent(), Tag::server()],
+        targets: vec![Tag::agent(), Tag::server(), far_tag()],
     };
     let operator = Operator::start(&servers, ledger.address, profile, seed)?;
     let ((disruptions, log), misses) = watch_report(&servers, || {
-        in_background(|is_over| operator.operate(|_| is_over()), || cause_faults(&servers, seed))
+        in_background(|is_over| operator.operate(|_| is_over()), || cause_faults(&servers, &far_agent, seed))
     })?;
 
     let catch_ups = latest_miss_of_each_catch_up(&misses);
@@ -185,7 +196,7 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-fn cause_faults(servers: &Servers<'_>, seed: u64) -> Result<Vec<Disruption>> {
+fn cause_faults(servers: &Servers<'_>, far_agent: &Servers<'_>, seed: u64) -> Result<Vec<Disruption>> {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut faults = Fault::ALL;
     random.shuffle(&mut faults);
@@ -199,13 +210,21 @@ fn cause_faults(servers: &Servers<'_>, seed: u64) -> Result<Vec<Disruption>> {
         pause(Duration::from_millis(random.u64(5_000..30_000)))?;
         let began_at = unix_time();
         // These faults act on one particular agent, or on the API server that a rollout needs.
-        let allows_rollout =
-            !matches!(fault, Fault::AgentKilled | Fault::AgentLost | Fault::AgentDeployment | Fault::ApiServerDown);
+        let allows_rollout = !matches!(
+            fault,
+            Fault::AgentKilled
+                | Fault::AgentLost
+                | Fault::AgentVanishesInADrain
+                | Fault::AgentDeployment
+                | Fault::ApiServerDown
+        );
         if allows_rollout && index.is_multiple_of(2) {
-            servers.run_kubectl(&["rollout", "restart", "deployment/dkron-agent"])?;
+            for home in [servers, far_agent] {
+                home.run_kubectl(&["rollout", "restart", "deployment/dkron-agent"])?;
+            }
         }
         let crashed_at = fault.cause(servers).with_context(|| format!("causing {fault:?}"))?;
-        wait_for_recovery(servers).with_context(|| format!("recovering from {fault:?}"))?;
+        wait_for_recovery(servers, 3).with_context(|| format!("recovering from {fault:?}"))?;
         println!("    {fault:?} from {} to {}", began_at.as_secs(), unix_time().as_secs());
         Ok(Disruption { fault, until_recovery: began_at..unix_time(), crashed_at })
     };

@@ -1,0 +1,171 @@
+//! Follows the manual from the alert `DkronRunsMissed` to its end, with `dkron-ha jobs run --missed`.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+use std::thread;
+use std::time::Instant;
+
+use anyhow::{Result, anyhow, ensure};
+use nix::sys::signal::Signal;
+use test_support::pod_client;
+use test_support::report::Row;
+use test_support::wait::wait_until;
+use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::ledger::Ledger;
+use test_support::workload::unix_time;
+
+use super::{run_cli, runs_of, scale, send_signal, sleep_until, stop_all_servers, wait_for_heartbeat};
+use crate::cluster::Cluster;
+use crate::json::{array_items, str_or_empty};
+use crate::ledger::MANIFEST_WITH_VOLUMES;
+use crate::network::CONTROL_PLANE_IP;
+use crate::prometheus::Prometheus;
+use crate::report::RowExt as _;
+use crate::scenarios::jobs::wait_for_leader;
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
+use crate::servers::Servers;
+
+const RUN_MISSED: [&str; 3] = ["jobs", "run", "--missed"];
+
+/// A cluster whose daily jobs were all due while its servers were down.
+struct Incident<'c> {
+    servers: Servers<'c>,
+    ledger: Ledger,
+    jobs: Vec<String>,
+}
+
+impl<'c> Incident<'c> {
+    fn cause(cluster: &'c Cluster, count: u64) -> Result<Self> {
+        let servers = Servers::apply(cluster, "repair", MANIFEST_WITH_VOLUMES)?;
+        servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+        wait_for_heartbeat(&servers)?;
+        let (ledger, leader) = (Ledger::start(CONTROL_PLANE_IP)?, wait_for_leader(&servers)?);
+        let due = unix_time().as_secs() + 45 + count / 20;
+        let jobs: Vec<_> = (0..count).map(|number| format!("daily-{number:04}")).collect();
+        for name in &jobs {
+            let job = Job::new(name, Schedule::At(due), 0, &Tag::server());
+            pod_client::jobs::send(leader, &job.definition(ledger.address))?;
+        }
+        sleep_until(seconds(due - 25))?;
+        stop_all_servers(&servers)?;
+        ensure!(unix_time() < seconds(due), "the servers stopped only after the jobs were due");
+        sleep_until(seconds(due + 1))?;
+        scale(&servers, 3)?;
+        servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+        let incident = Self { servers, ledger, jobs };
+        let are_listed = || Ok((incident.listed_as("lost")?.len() == incident.jobs.len()).then_some(()));
+        wait_until("all jobs to be listed as lost", seconds(600), are_listed)?;
+        Ok(incident)
+    }
+
+    fn listed_as(&self, state: &str) -> Result<BTreeSet<String>> {
+        let missed = run_cli(&self.servers, &["jobs", "missed", "-o=json"])?.ok()?.json()?;
+        let misses = array_items(&missed["misses"]).filter(|miss| miss["outcome"]["state"] == state);
+        Ok(misses.map(|miss| str_or_empty(&miss["job"]).to_owned()).collect())
+    }
+
+    fn jobs_with_runs(&self, is_counted: impl Fn(usize) -> bool) -> BTreeSet<String> {
+        self.jobs.iter().filter(|job| is_counted(runs_of(&self.ledger, job).len())).cloned().collect()
+    }
+
+    fn wait_for_runs(&self, count: usize) -> Result<()> {
+        wait_until(&format!("{count} runs"), seconds(120), || Ok((self.ledger.runs().len() >= count).then_some(())))
+    }
+
+    /// Runs the command and `meanwhile`, and returns what the command has printed.
+    fn run_missed_while(&self, meanwhile: impl FnOnce() -> Result<()>) -> Result<String> {
+        thread::scope(|scope| {
+            let command = scope.spawn(|| run_cli(&self.servers, &RUN_MISSED));
+            meanwhile()?;
+            Ok(command.join().map_err(|_| anyhow!("the command's thread has panicked"))??.stdout)
+        })
+    }
+
+    /// Presses Ctrl-C once the command has started a job.
+    fn interrupt_the_command(&self) -> Result<()> {
+        let mut cli = self.servers.kubectl.with_environment(&self.servers.cluster.assets.dkron_ha);
+        cli.args(RUN_MISSED).args(["-n", &self.servers.namespace]).stdout(Stdio::null()).stderr(Stdio::null());
+        let mut command = cli.spawn()?;
+        let has_started = self.wait_for_runs(self.ledger.runs().len() + 1);
+        send_signal(&command.id().to_string(), Signal::SIGINT)?;
+        ensure!(command.wait()?.code() == Some(1), "the interrupted command did not exit with 1");
+        has_started
+    }
+}
+
+/// One job is started alone. For the others, a command is interrupted, and then two people repeat it at once.
+pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
+    let incident = Incident::cause(cluster, 40)?;
+    let servers = &incident.servers;
+    let prometheus = Prometheus::start(cluster, &servers.namespace)?;
+    let is_firing = || prometheus.alerts("firing").map(|alerts| alerts.contains("DkronRunsMissed")).ok();
+    wait_until("the alert", STARTUP_TIMEOUT, || Ok((is_firing() == Some(true)).then_some(())))?;
+
+    let plan = run_cli(servers, &["jobs", "run", "--missed", "dkron", "--dry-run"])?.ok()?.stdout;
+    ensure!(plan.contains("Would start 40 jobs") && incident.ledger.runs().is_empty(), "unexpected plan: {plan}");
+    run_cli(servers, &["jobs", "run", &incident.jobs[0]])?.ok()?;
+    ensure!(incident.listed_as("caughtUp")? == [incident.jobs[0].clone()].into(), "the start was not recorded");
+    incident.wait_for_runs(1)?;
+    incident.interrupt_the_command()?;
+    incident.run_missed_while(|| run_cli(servers, &RUN_MISSED)?.ok().map(drop))?;
+    let repaired_at = Instant::now();
+    wait_until("the end of the alert", seconds(120), || Ok((is_firing() == Some(false)).then_some(())))?;
+    let alert_lasted = repaired_at.elapsed();
+
+    let repeat = run_cli(servers, &RUN_MISSED)?.ok()?.stdout;
+    incident.wait_for_runs(40)?;
+    let (wrong, status) = (incident.jobs_with_runs(|runs| runs != 1), run_cli(servers, &["status"])?.stdout);
+    let requests = servers.run_kubectl(&["get", "pods", "-o=jsonpath={..annotations}"])?.stdout;
+    Row::new(
+        cluster,
+        "40 lost jobs; `jobs run --missed` with Ctrl-C, and twice at once",
+        "each runs once; the alert ends",
+    )
+    .measure("seconds until the alert ends", alert_lasted.as_secs())
+    .check(wrong.is_empty(), &format!("did not run exactly once: {wrong:?}"))
+    .check(repeat.starts_with("Left out 40 jobs (already started"), &repeat)
+    .check(!status.contains("lost a run"), &status)
+    .check(!requests.contains("request.dkron-ha.io"), "a request was left behind")
+    .finish()
+}
+
+/// The leader's container is killed while the command is starting jobs.
+pub fn change_of_leader(cluster: &Cluster) -> Result<()> {
+    let incident = Incident::cause(cluster, 40)?;
+    let leader = incident.servers.leader()?;
+    let summary = incident.run_missed_while(|| {
+        incident.wait_for_runs(5)?;
+        incident.servers.kill(&[&leader.name])
+    })?;
+    let is_in_doubt = |job: &String| summary.split_once("In doubt").is_some_and(|(_, doubts)| doubts.contains(job));
+    let are_all_known = || Ok(incident.jobs_with_runs(|runs| runs == 0).iter().all(is_in_doubt).then_some(()));
+    let result = wait_until("each job to have run, or to be listed as in doubt", seconds(30), are_all_known);
+    run_cli(&incident.servers, &RUN_MISSED)?.ok()?;
+    let repeated = incident.jobs_with_runs(|runs| runs > 1);
+    Row::new(
+        cluster,
+        "40 lost jobs; the leader is killed during `jobs run --missed`",
+        "none runs twice; doubts are listed",
+    )
+    .measure("in doubt", incident.jobs.iter().filter(|job| is_in_doubt(job)).count())
+    .check(result.is_ok(), &summary)
+    .check(repeated.is_empty(), &format!("ran twice: {repeated:?}"))
+    .finish()
+}
+
+pub fn thousand_jobs(cluster: &Cluster) -> Result<()> {
+    let incident = Incident::cause(cluster, 1000)?;
+    let gaps_before = super::gaps(&incident.servers)?.len();
+    let (leader, began) = (incident.servers.leader()?.name, Instant::now());
+    run_cli(&incident.servers, &RUN_MISSED)?.ok()?;
+    let duration = began.elapsed();
+    incident.wait_for_runs(1000)?;
+    let wrong = incident.jobs_with_runs(|runs| runs != 1);
+    let is_same_term =
+        incident.servers.leader()?.name == leader && super::gaps(&incident.servers)?.len() == gaps_before;
+    Row::new(cluster, "1,000 lost jobs; `jobs run --missed`", "each runs once; no election")
+        .measure("seconds", duration.as_secs())
+        .check(wrong.is_empty(), &format!("did not run exactly once: {wrong:?}"))
+        .check(is_same_term, "there was an election")
+        .finish()
+}

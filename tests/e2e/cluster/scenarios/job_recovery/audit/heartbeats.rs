@@ -56,7 +56,8 @@ pub fn killed_while_its_sidecar_is_down(cluster: &Cluster) -> Result<()> {
     overlap_tries(cluster, TRY_INTERVAL, || {
         let groups = Groups::prepare(cluster, 1)?;
         let sidecar = groups.server.servers.find_process("dkron-0", SIDECAR)?;
-        sleep_until(seconds(groups.first_due - 20))?;
+        // The last heartbeat must have expired when the jobs are due.
+        sleep_until(seconds(groups.first_due - 35))?;
         send_signal(&sidecar, Signal::SIGSTOP)?;
         groups.kill_leader()?;
         send_signal(&sidecar, Signal::SIGKILL)?;
@@ -77,7 +78,7 @@ struct Groups<'c> {
 impl<'c> Groups<'c> {
     fn prepare(cluster: &'c Cluster, count: u64) -> Result<Self> {
         let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
-        let (api, first_due) = (server.api()?, in_seconds(NEW_JOB_DELAY + 10));
+        let (api, first_due) = (server.api()?, in_seconds(NEW_JOB_DELAY + 20));
         let mut names = Vec::new();
         for group in 0..count {
             let due = first_due + group * GROUP_INTERVAL;

@@ -81,6 +81,8 @@ pub mod annotation {
     /// The request of `dkron-ha jobs unblock` to the leader's sidecar, as JSON on the leader's pod. The key is not under
     /// [`DOMAIN`](super::DOMAIN), where the webhook rejects every annotation that is not an option.
     pub const UNBLOCK_REQUEST: &str = "request.dkron-ha.io/unblock";
+    /// The prefix of the requests of `dkron-ha jobs run`, which are on the leader's pod too. A number follows it.
+    pub const RUN_REQUEST_PREFIX: &str = "request.dkron-ha.io/run-";
     /// The prefix of the annotations on the scheduler Lease. It is followed by the name of a dkron cluster.
     pub const HEARTBEAT_PREFIX: &str = "scheduler.dkron-ha.io/";
     /// The version of the default options that a server pod template was first injected with. dkron-ha's first release

@@ -73,6 +73,8 @@ pub struct CatchUp<'a> {
     pub miss: &'a Miss,
     pub deadline: Timestamp,
     pub default_window: Window,
+    /// Whether a person has asked for the start, so that the job itself need not ask for catch-up.
+    pub is_requested: bool,
     /// The executions in dkron's `/v1/busy`.
     pub dispatched: &'a [Execution],
     pub unfinished: &'a Unfinished,
@@ -106,7 +108,8 @@ impl CatchUp<'_> {
         if let Some(stamp) = stamp {
             return (job.fingerprint() != stamp.fingerprint).then_some(Outcome::Cancelled);
         }
-        // Version 0.3 reported every run without an execution. Only a fixed due time can be verified afterwards.
+        // Version 0.3 reported every run without an execution, and up to 0.6 a lost run kept no stamp. Only a fixed
+        // due time can be verified afterwards.
         let schedule = Schedule::of(job, self.zones).ok().filter(Schedule::has_fixed_times);
         match schedule.filter(|_| trigger == Trigger::Schedule) {
             None => Some(Doubt::EarlierRelease.into()),
@@ -138,7 +141,8 @@ impl CatchUp<'_> {
         if let Some(outcome) = started_at.map(|at| Outcome::Superseded { at }).or_else(|| self.find_objection(job)) {
             return Some(Decision::Finish(outcome));
         }
-        if job.disabled || !job.is_active_at(self.now) || !is_requested(job, self.default_window) {
+        let is_wanted = self.is_requested || is_requested(job, self.default_window);
+        if job.disabled || !job.is_active_at(self.now) || !is_wanted {
             return Some(Decision::Finish(Outcome::Cancelled));
         }
         if self.now > self.deadline {
@@ -258,6 +262,7 @@ mod tests {
             miss,
             deadline: at(5400),
             default_window: HALF_AN_HOUR,
+            is_requested: false,
             dispatched: &[],
             unfinished: &Unfinished::default(),
             nodes: &nodes(&[(0, "a")]),

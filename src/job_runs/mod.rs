@@ -10,6 +10,7 @@
 //! | [`audit`] | the due times, and the rule that decides whether a run was missed | no |
 //! | [`history`] | a job's executions, and whether some were erased | no |
 //! | [`catch_up`] | whether to start a job for a missed run | no |
+//! | [`repair`] | the requests of `dkron-ha jobs run`, and their answers | no |
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
 //! | [`state`] | whether a job is going to run | no |
 //! | [`survey`] | the states of all jobs, and the live nodes | no |
@@ -25,6 +26,7 @@ pub mod history;
 mod jobs;
 pub mod logs;
 pub mod long_runs;
+pub mod repair;
 pub mod report;
 pub mod schedule;
 pub mod state;

@@ -7,6 +7,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::long_runs::LongRun;
+use super::repair::Reply;
 use super::report::{GapSummary, NeverRuns};
 use super::survey::Survey;
 use crate::common::diagnostics::JOBS_VANISHED;
@@ -94,6 +95,10 @@ pub struct AuditStatus {
     pub undelivered: Vec<String>,
     /// When it last became clear that a run stays lost or unknown.
     pub last_lost_at: Option<Timestamp>,
+    /// When a person last dealt with a miss, unless another has been found within the last hour and is still open.
+    pub repaired_at: Option<Timestamp>,
+    /// The replies to the requests of `dkron-ha jobs run`. `None` from a sidecar that takes no requests.
+    pub replies: Option<Vec<Reply>>,
     /// The nodes whose wrapper does not find dkron's log lines about runs.
     pub unrecognized_logs: Vec<String>,
     /// The enabled jobs whose schedule cannot be evaluated.

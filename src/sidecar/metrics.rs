@@ -35,6 +35,7 @@ pub struct Metrics {
     missed_runs: Gauge,
     missed_runs_time: Gauge,
     lost_runs_time: Gauge,
+    repaired_runs_time: Gauge,
     waiting_jobs: Gauge,
     catch_ups: LabeledCounter,
     findings: Family<[(&'static str, String); 2], Gauge>,
@@ -80,6 +81,11 @@ impl Default for Metrics {
                 &mut registry,
                 "lost_runs_timestamp_seconds",
                 "When a run was last found to stay lost or unknown, whatever the cause",
+            ),
+            repaired_runs_time: register(
+                &mut registry,
+                "repaired_runs_timestamp_seconds",
+                "When a person last dealt with a lost run, if none of the last hour is left",
             ),
             waiting_jobs: register(&mut registry, "jobs_awaiting_catch_up", "Jobs that are waiting for catch-up"),
             catch_ups: register(&mut registry, "catch_ups", "Finished catch-ups, by outcome"),
@@ -170,6 +176,7 @@ impl Metrics {
         self.missed_runs_time.set(gap.map_or(0, |gap| gap.end.as_second()));
         let audit = status.audit.as_ref();
         self.lost_runs_time.set(audit.and_then(|audit| audit.last_lost_at).map_or(0, Timestamp::as_second));
+        self.repaired_runs_time.set(audit.and_then(|audit| audit.repaired_at).map_or(0, Timestamp::as_second));
         self.waiting_jobs.set(value(audit.map_or(0, |audit| audit.waiting_jobs)));
         self.backup_problem.clear();
         for problem in status.backup_problems() {

@@ -37,6 +37,7 @@ use crate::common::protocol::desired_file;
 use crate::health::Replicas;
 use crate::job_backup::eligibility;
 use crate::job_runs::catch_up::{self, Window};
+use crate::job_runs::repair::Request;
 use crate::job_runs::status::UnblockRequest;
 
 /// The delay between a watch event and the read of the StatefulSet and its pods that it triggers. Changes tend to come
@@ -67,6 +68,8 @@ pub(super) struct Snapshot {
     pub default_catch_up: Window,
     /// The request that `dkron-ha jobs unblock` has put on this pod.
     pub unblock_request: Option<UnblockRequest>,
+    /// The requests of `dkron-ha jobs run` on this pod.
+    pub run_requests: Vec<Request>,
     /// The names of the cluster's other pods whose leader label is `"true"`.
     pub other_labeled_leaders: Vec<String>,
     /// The addresses of the cluster's server pods.
@@ -248,6 +251,7 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         unblocks_jobs: annotation(annotation::UNBLOCK_JOBS).is_none_or(|mode| mode == UnblockMode::Auto.text()),
         default_catch_up: annotation(annotation::CATCH_UP).and_then(|text| catch_up::parse_window(text).ok()?),
         unblock_request: annotation(annotation::UNBLOCK_REQUEST).and_then(|json| serde_json::from_str(json).ok()),
+        run_requests: own_pod.metadata.annotations.as_ref().map(Request::from_annotations).unwrap_or_default(),
         other_labeled_leaders: desired::other_labeled_leaders(objects.set.as_ref(), &objects.pods, own_pod),
         server_ips: desired::server_ips(objects.set.as_ref(), &objects.pods, own_pod),
         announcement: desired::announcement(own_pod),

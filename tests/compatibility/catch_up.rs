@@ -88,6 +88,7 @@ fn a_waiting_miss_is_started_only_if_it_meets_the_rule() {
                 miss,
                 deadline: miss.outcome.deadline()?,
                 default_window: None,
+                is_requested: false,
                 dispatched: &[],
                 unfinished: &Unfinished::default(),
                 nodes: &report.nodes,

@@ -35,6 +35,9 @@ fn each_report_keeps_every_value_but_the_probes_of_ports() {
         assert_eq!(json(written.gap_log.as_deref()), json(stored.gap_log.as_deref()));
         let differences = json_patch::diff(&json(stored.report.as_deref()), &json(written.report.as_deref())).0;
         let is_probe = |operation: &PatchOperation| operation.path().as_str().ends_with("/unreachable");
-        assert!(differences.iter().all(is_probe), "{differences:?}");
+        let is_new_key = |operation: &PatchOperation| {
+            matches!(operation, PatchOperation::Add(_)) && operation.path().as_str().ends_with("/doubt")
+        };
+        assert!(differences.iter().all(|change| is_probe(change) || is_new_key(change)), "{differences:?}");
     }
 }

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{bail, ensure};
 use hyper::StatusCode;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{Patch, PatchParams};
-use kube::{Api, Client};
-use serde_json::json;
+use k8s_openapi::jiff::Timestamp;
+use kube::Client;
 use tokio::time::{sleep, timeout};
 
+use super::missed;
+use super::request::{POLL_INTERVAL, Posted, annotate, wait_until_checked};
 use crate::cli::api_client::{self, PodProxy};
 use crate::cli::cluster_health::fetch_jobs_status;
 use crate::cli::text_wrap::printable;
@@ -21,9 +22,8 @@ use crate::common::names::{annotation, injected};
 use crate::common::text::count_of;
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
+use crate::job_runs::repair::{Action, Request};
 use crate::job_runs::status::{SchedulerState, UnblockRequest};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait for a run to start. dkron tries an unreachable node for 47 s.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -31,14 +31,48 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for the sidecar to close the executions.
 const UNBLOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long to wait for the sidecar to record a start in the list of missed runs.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
+
+struct Start {
+    message: String,
+    /// By the leader's clock. `None` if the job's executions are gone.
+    at: Option<Timestamp>,
+}
+
 /// Starts one run of a job, and returns a message once dkron has recorded its start. It does not wait for the end.
 pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<String> {
+    let Start { message, at } = start(client, set, name).await?;
+    Ok(match timeout(RECORD_TIMEOUT, record(client, set, name, at)).await.unwrap_or_else(|late| Err(late.into())) {
+        Ok(()) => message,
+        Err(error) => format!("{message}\nThe list of missed runs may not show this start: {error:#}"),
+    })
+}
+
+/// Has the leader's sidecar record the start, if the job has lost a run or may have.
+async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Timestamp>) -> anyhow::Result<()> {
+    if !missed::read(client, set, None).await?.has_open_run_of(name) {
+        return Ok(());
+    }
+    let checked_until = wait_until_checked(client, set).await?;
+    let action = Action::Record { job: name.into() };
+    let mut posted =
+        Posted::new(client, set, Request { id: fastrand::u32(..), until: at.unwrap_or(checked_until), action });
+    while posted.poll().await?.is_none() {
+        sleep(POLL_INTERVAL).await;
+    }
+    posted.withdraw().await;
+    Ok(())
+}
+
+async fn start(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<Start> {
     let leader = PodProxy::to_leader(client, set).await?;
     let dkron = Dkron(&leader);
-    let job = read_job(&dkron, name).await?;
+    let job = read_job(client, &dkron, name).await?;
     ensure!(!job.disabled, JobError::new(JOB_NOT_AVAILABLE, format!("{name} is disabled; enable it first")));
     let is_stopped = dkron.is_scheduler_running().await? == Some(false);
-    ensure!(!is_stopped, JobError::new(JOB_NOT_AVAILABLE, "the scheduler is not running; see `dkron-ha status`"));
+    let status = format!("`dkron-ha status -n {}`", client.default_namespace());
+    ensure!(!is_stopped, JobError::new(JOB_NOT_AVAILABLE, format!("the scheduler is not running; see {status}")));
     let before = dkron.executions(name).await?;
     // dkron's own route ignores `concurrency: forbid`.
     if job.forbids_overlap() {
@@ -47,7 +81,7 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
         let dispatched = dkron.dispatched_executions().await?;
         if let Some(other) = dispatched.iter().chain(stored).find(|execution| execution.job_name == name) {
             let detail = format!(
-                "{name} forbids overlapping runs, and {} is unfinished; wait for it, or see `dkron-ha status`",
+                "{name} forbids overlapping runs, and {} is unfinished; wait for it, or see {status}",
                 describe(other)
             );
             bail!(JobError::new(RUN_IN_PROGRESS, detail));
@@ -61,10 +95,11 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
         let status = response.as_ref().and_then(|response| response.as_ref().ok()).copied();
         let Some(executions) = if_found(dkron.executions(name).await)? else {
             // dkron deletes an ephemeral job after its run.
-            return Ok(format!("started {name}, which no longer exists"));
+            return Ok(Start { message: format!("started {name}, which no longer exists"), at: None });
         };
         if let Some(started) = executions.iter().find(|execution| !before.iter().any(|old| old.is_same(execution))) {
-            return Ok(format!("started {name} on {}", printable(&started.node_name)));
+            let message = format!("started {name} on {}", printable(&started.node_name));
+            return Ok(Start { message, at: Some(started.dispatched_at()) });
         }
         let detail = match status {
             Some(StatusCode::NOT_FOUND) => "no live node has the job's tags",
@@ -85,12 +120,12 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
     let pod = api_client::find_leader_pod(client, set).await?;
     let leader = PodProxy::to_dkron(client, &pod);
     let dkron = Dkron(&leader);
-    read_job(&dkron, name).await?;
+    read_job(client, &dkron, name).await?;
     let unfinished = read_unfinished(&dkron, name).await?;
     if let Some(execution) = dkron.dispatched_executions().await?.iter().find(|execution| execution.job_name == name) {
         let status = fetch_jobs_status(client, &pod).await.unwrap_or_default();
         let cause = status.blocked.iter().find(|blocked| blocked.job == name).map_or_else(
-            || "wait for it, or see `dkron-ha status` in two minutes".into(),
+            || format!("wait for it, or see `dkron-ha status -n {}` in two minutes", client.default_namespace()),
             |blocked| printable(&blocked.detail),
         );
         let detail = format!(
@@ -107,7 +142,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
     }
 
     let request = UnblockRequest { job: name.into(), executions: unfinished.iter().map(Execution::id).collect() };
-    annotate(client, &pod, Some(serde_json::to_string(&request)?)).await?;
+    annotate(client, pod.metadata.name(), annotation::UNBLOCK_REQUEST, Some(serde_json::to_string(&request)?)).await?;
     let is_closed = async {
         while read_unfinished(&dkron, name).await?.iter().any(|other| request.executions.contains(&other.id())) {
             sleep(POLL_INTERVAL).await;
@@ -116,7 +151,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
     };
     let result = timeout(UNBLOCK_TIMEOUT, is_closed).await;
     // A request that stays behind is harmless, so a failure to remove it does not fail the command.
-    let _ = annotate(client, &pod, None).await;
+    let _ = annotate(client, pod.metadata.name(), annotation::UNBLOCK_REQUEST, None).await;
     let logs = format!(
         "kubectl logs -n {} {} -c {}",
         client.default_namespace(),
@@ -142,8 +177,9 @@ async fn ensure_not_running(client: &Client, pod: &Pod, name: &str) -> anyhow::R
     bail!(JobError::new(RUN_IN_PROGRESS, format!("{name}: {problem}; pass --force if you know that the run has ended")))
 }
 
-async fn read_job(dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
-    let not_found = || JobError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `dkron-ha jobs list`"));
+async fn read_job(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
+    let list = format!("dkron-ha jobs list -n {}", client.default_namespace());
+    let not_found = || JobError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `{list}`"));
     // dkron allows no other characters in a name. Checking them also keeps `..` out of the URL.
     let is_valid = !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter));
     ensure!(is_valid, not_found());
@@ -152,13 +188,6 @@ async fn read_job(dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result
 
 async fn read_unfinished(dkron: &Dkron<'_, PodProxy<'_>>, job: &str) -> anyhow::Result<Vec<Execution>> {
     Ok(dkron.executions(job).await?.into_iter().filter(|execution| execution.ended_at().is_none()).collect())
-}
-
-/// Sets or removes the unblock request on the leader's pod.
-async fn annotate(client: &Client, pod: &Pod, request: Option<String>) -> kube::Result<()> {
-    let patch = Patch::Merge(json!({"metadata": {"annotations": {annotation::UNBLOCK_REQUEST: request}}}));
-    let pods = Api::<Pod>::default_namespaced(client.clone());
-    pods.patch_metadata(pod.metadata.name(), &PatchParams::default(), &patch).await.map(drop)
 }
 
 fn describe(execution: &Execution) -> String {

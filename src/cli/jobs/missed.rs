@@ -31,12 +31,18 @@ pub struct Missed {
     checked_until: Option<Timestamp>,
     /// When a scheduler was last seen, if none has been seen recently.
     no_scheduler_since: Option<Timestamp>,
+    /// Why the Lease could not be read. It is then unknown whether a scheduler is running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scheduler_error: Option<String>,
     #[serde(flatten)]
     gaps: GapLog,
+    /// The arguments that select the cluster in a hint.
+    #[serde(skip)]
+    place: String,
 }
 
 /// Reads the report of `set`, or of the only cluster in the namespace. This works while no server is running.
-pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<Missed> {
+pub async fn read(client: &Client, set: Option<&str>, since: Option<SignedDuration>) -> anyhow::Result<Missed> {
     let namespace = client.default_namespace();
     let name = object::MISSED_RUNS_CONFIG_MAP;
     let stored = match api_client::get(client, &format!("/api/v1/namespaces/{namespace}/configmaps/{name}")).await {
@@ -55,9 +61,19 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<Missed> 
 
     // The report is still of use to a user who may not read Leases.
     let lease_path = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{}", object::SCHEDULER_LEASE);
-    let lease: Lease = api_client::get(client, &lease_path).await.unwrap_or_default();
+    let (lease, scheduler_error) = match api_client::get::<Lease>(client, &lease_path).await {
+        Err(error) if error.status != 404 => (Lease::default(), Some(error.message)),
+        lease => (lease.unwrap_or_default(), None),
+    };
     let heartbeat = lease.metadata.annotation(&Heartbeat::key(&cluster)).and_then(Heartbeat::parse);
-    Ok(Missed::new(report, heartbeat.as_ref(), Timestamp::now()))
+    let now = Timestamp::now();
+    let mut missed =
+        Missed { scheduler_error, place: super::place(client, set), ..Missed::new(report, heartbeat.as_ref(), now) };
+    if let Some(since) = since.and_then(|since| now.checked_sub(since).ok()) {
+        missed.misses.retain(|miss| miss.last_due >= since);
+        missed.gaps.gaps.retain(|gap| gap.end >= since);
+    }
+    Ok(missed)
 }
 
 impl Missed {
@@ -71,8 +87,15 @@ impl Missed {
             omitted: report.gaps.iter().fold(report.omitted, |sum, gap| sum.saturating_add(gap.omitted)),
             checked_until: stored_mark.max(heartbeat.and_then(|heartbeat| heartbeat.progress.checked_until)),
             no_scheduler_since: heartbeat.filter(is_overdue).map(|heartbeat| heartbeat.running_at),
+            scheduler_error: None,
             gaps,
+            place: String::new(),
         }
+    }
+
+    /// Whether the job has a run that is lost or unknown, or is still a reason for the alert.
+    pub fn has_open_run_of(&self, job: &str) -> bool {
+        self.misses.iter().any(|miss| miss.job == job && miss.is_open())
     }
 
     pub fn format(&self) -> Result<String, fmt::Error> {
@@ -83,17 +106,32 @@ impl Missed {
         if self.omitted > 0 {
             writeln!(text, "{} did not fit into the stored list.", count_of(self.omitted, "more job"))?;
         }
-        if self.misses.iter().any(|miss| miss.outcome.is_lost()) {
-            writeln!(text, "To start a job: dkron-ha jobs run JOB")?;
+        let status = format!("`dkron-ha status {}`", self.place);
+        let checked = self
+            .checked_until
+            .map_or("No runs have been checked yet.".into(), |time| format!("Runs have been checked up to {time:.0}."));
+        let state = match (&self.scheduler_error, self.no_scheduler_since) {
+            (Some(error), _) => format!(
+                "It is unknown whether runs are being missed now: {error}. {checked} Later ones may have been checked too; see {status}."
+            ),
+            (None, Some(since)) => format!(
+                "No scheduler has been seen since {since:.0}. Runs that were due after that are not listed yet; see {status}. {checked}"
+            ),
+            (None, None) if text.is_empty() => format!("No missed runs have been recorded.\n{checked}"),
+            (None, None) => checked,
+        };
+        text.extend(state.lines().map(|line| wrap(line, "")));
+        if self.misses.iter().any(|miss| miss.outcome.is_lost() && !miss.outcome.is_in_doubt() && miss.repair.is_none())
+        {
+            writeln!(text, "To start the jobs that have lost a run: dkron-ha jobs run --missed {}", self.place)?;
         }
-        if let Some(since) = self.no_scheduler_since {
-            let outage = format!(
-                "No scheduler has been seen since {since:.0}. Runs that were due after that are not listed yet; see \
-                 `dkron-ha status`."
-            );
-            text += &wrap(&outage, "");
-        } else if text.is_empty() {
-            writeln!(text, "No missed runs have been recorded.")?;
+        if let Some(miss) = self.misses.iter().rfind(|miss| miss.outcome.is_in_doubt()) {
+            writeln!(
+                text,
+                "To start a job that has not run after all: dkron-ha jobs run {} {}",
+                printable(&miss.job),
+                self.place
+            )?;
         }
         Ok(text)
     }
@@ -107,7 +145,7 @@ impl Missed {
         let mut reasons = BTreeMap::<_, Vec<_>>::new();
         for miss in &self.misses {
             let mut runs = format!("{}{}", miss.runs, if miss.at_least { "+" } else { "" });
-            if let Outcome::Unknown { reason } = &miss.outcome {
+            if let Outcome::Unknown { reason, .. } = &miss.outcome {
                 reasons.entry(reason).or_default().push(&*miss.job);
                 runs = "?".into();
             }
@@ -117,7 +155,7 @@ impl Missed {
                 Trigger::Retry => " (retry)",
             };
             let [first, last] = [miss.first_due, miss.last_due].map(|time| format!("{time:.0}"));
-            row([&runs, &first, &last, miss.cause.text(), miss.outcome.text(), &(printable(&miss.job) + trigger)])?;
+            row([&runs, &first, &last, miss.cause.text(), miss.outcome_text(), &(printable(&miss.job) + trigger)])?;
         }
         writeln!(text)?;
         for (reason, jobs) in reasons {
@@ -141,7 +179,7 @@ mod tests {
         let miss = |job, time, cause| Miss::new(job, at(time), cause);
         let misses = vec![
             Miss { runs: 100, at_least: true, ..miss("bill\u{1b}[2J", "09:00:00", Cause::NoScheduler) },
-            Miss { outcome: Outcome::Unknown { reason: "why".into() }, ..miss("odd", "10:00:00", Cause::Unknown) },
+            Miss { outcome: Outcome::unknown("why".into()), ..miss("odd", "10:00:00", Cause::Unknown) },
             Miss {
                 trigger: Trigger::Retry,
                 outcome: Outcome::CaughtUp { at: at("08:01:00") },
@@ -155,19 +193,25 @@ MISSED  FIRST DUE             LAST DUE              CAUSE             OUTCOME   
 ?       2026-06-01T10:00:00Z  2026-06-01T10:00:00Z  not known         unknown      odd
 
 Unknown for odd: why.
-To start a job: dkron-ha jobs run JOB
+Runs have been checked up to 2026-06-01T11:59:00Z.
+To start the jobs that have lost a run: dkron-ha jobs run --missed -n billing
+To start a job that has not run after all: dkron-ha jobs run odd -n billing
 ";
-        assert_eq!(
-            Missed::new(Report { misses, ..Report::default() }, None, at("12:00:00")).format().unwrap(),
-            expected
-        );
+        let report = Report { misses, checked_until: at("11:59:00"), ..Report::default() };
+        let missed = Missed { place: "-n billing".into(), ..Missed::new(report, None, at("12:00:00")) };
+        assert_eq!(missed.format().unwrap(), expected);
     }
 
     #[test]
     fn does_not_say_that_nothing_was_missed_during_an_outage() {
         let heartbeat = Heartbeat { running_at: at("09:00:00"), stopped_by: at("09:00:20"), ..Heartbeat::default() };
         let format = |now| Missed::new(Report::default(), Some(&heartbeat), at(now)).format().unwrap();
-        assert_eq!(format("09:00:25"), "No missed runs have been recorded.\n");
+        assert_eq!(format("09:00:25"), "No missed runs have been recorded.\nNo runs have been checked yet.\n");
+        let refused = Missed {
+            scheduler_error: Some("forbidden".into()),
+            ..Missed::new(Report::default(), None, at("09:00:25"))
+        };
+        assert!(refused.format().unwrap().starts_with("It is unknown whether runs are being missed now: forbidden."));
         assert!(format("09:00:31").starts_with("No scheduler has been seen since 2026-06-01T09:00:00Z."));
     }
 }

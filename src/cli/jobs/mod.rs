@@ -4,11 +4,14 @@ mod backup;
 mod control;
 mod list;
 mod missed;
+mod request;
+mod run_missed;
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use k8s_openapi::jiff::SignedDuration;
 use kube::Client;
 
 use super::exit::Exit;
@@ -16,6 +19,9 @@ use super::kubernetes::ClusterFlags;
 use super::output::OutputFormat;
 use super::progress::with_progress;
 use crate::job_backup::store::Version;
+use run_missed::RunMissed;
+
+const DEFAULT_SINCE: SignedDuration = SignedDuration::from_hours(24);
 
 /// List, export, restore, start or unblock the jobs of a dkron cluster, or list missed runs
 ///
@@ -63,18 +69,38 @@ enum Command {
     Missed {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
+        /// Only list the runs that were due within this time, such as 90m or 48h [default: all that are stored]
+        #[arg(long, value_name = "DURATION", value_parser = parse_since)]
+        since: Option<SignedDuration>,
         /// Output format
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
         output: OutputFormat,
     },
-    /// Start one run of a job now, unless that would violate `concurrency: forbid`
+    /// Start one run of a job now, or of each job that has lost a run
     ///
-    /// Returns once the run has started. Child jobs run after it, as usual.
+    /// Respects `concurrency: forbid`, and returns once the runs have started. Child jobs run afterwards, as usual.
+    ///
+    /// --missed leaves out the jobs that have run since or were changed, and the runs that may have started. It is safe to
+    /// repeat. It exits with 1 if a start has failed.
+    #[command(
+        override_usage = "dkron-ha jobs run [OPTIONS] <JOB> [SET]\n       dkron-ha jobs run [OPTIONS] --missed [SET]"
+    )]
     Run {
         /// Name of the job
-        job: String,
+        #[arg(required_unless_present = "missed")]
+        job: Option<String>,
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        #[arg(conflicts_with = "missed")]
         set: Option<String>,
+        /// Start each job that has lost a run, once, in the order of their due times
+        #[arg(long)]
+        missed: bool,
+        /// Only the runs that were due within this time, such as 90m or 48h [default: 24h]
+        #[arg(long, value_name = "DURATION", value_parser = parse_since, requires = "missed")]
+        since: Option<SignedDuration>,
+        /// Show what --missed would do, and change nothing
+        #[arg(long, requires = "missed")]
+        dry_run: bool,
     },
     /// Record a blocked job's unfinished executions as failed, so that the job runs again
     ///
@@ -105,14 +131,22 @@ impl Jobs {
             Command::Restore { set, filename, missing } => {
                 backup::restore(&self.cluster, set.as_deref(), filename, *missing)?;
             }
-            Command::Missed { set, output } => {
-                let missed = self.cluster.with_client(async |client| missed::read(&client, set.as_deref()).await)?;
+            Command::Missed { set, since, output } => {
+                let missed =
+                    self.cluster.with_client(async |client| missed::read(&client, set.as_deref(), *since).await)?;
                 match output {
                     OutputFormat::Text => write!(io::stdout(), "{}", missed.format()?)?,
                     OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&missed)?)?,
                 }
             }
-            Command::Run { job, set } => {
+            // With --missed, the only argument names the cluster.
+            Command::Run { job: set, missed: true, since, dry_run, .. } => {
+                let command =
+                    RunMissed { set: set.as_deref(), since: since.unwrap_or(DEFAULT_SINCE), is_dry_run: *dry_run };
+                return self.cluster.with_client(async |client| command.run(&client).await);
+            }
+            Command::Run { job, set, .. } => {
+                let job = job.as_deref().unwrap_or_default();
                 self.print_outcome("Starting the job", async |client| control::run(client, set.as_deref(), job).await)?;
             }
             Command::Unblock { job, set, force } => {
@@ -132,4 +166,13 @@ impl Jobs {
         let message = self.cluster.with_client(async |client| with_progress(progress, action(&client)).await)?;
         Ok(writeln!(io::stdout(), "{message}")?)
     }
+}
+
+fn parse_since(text: &str) -> Result<SignedDuration, &'static str> {
+    text.parse().ok().filter(SignedDuration::is_positive).ok_or("use a duration such as 90m or 48h")
+}
+
+/// The arguments with which a command in a hint selects the same cluster.
+fn place(client: &Client, set: Option<&str>) -> String {
+    format!("{}-n {}", set.map(|set| format!("{set} ")).unwrap_or_default(), client.default_namespace())
 }

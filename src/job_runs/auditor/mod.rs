@@ -10,10 +10,12 @@
 //! | `read_logs` | reads what the nodes have logged about runs, and leaves it for the next leader |
 //! | `round` | checks every job of a new job list |
 //! | `starts` | claims, starts and confirms catch-ups |
+//! | `requests` | selects the jobs that `dkron-ha jobs run --missed` starts |
 //! | `news` | what still has to be announced in Events |
 
 mod news;
 mod read_logs;
+mod requests;
 mod round;
 mod starts;
 
@@ -29,6 +31,7 @@ use super::audit::Unfinished;
 use super::budget::Budget;
 use super::catch_up::{RunAnswer, Window};
 use super::logs::Logs;
+use super::repair::{Reply, Request};
 use super::report::{Heartbeat, Progress, Report, SchedulerStart, Stored};
 use super::status::AuditStatus;
 use crate::common::protocol::run_log::{RunLog, RunLogQuery};
@@ -44,6 +47,9 @@ const NODE_LOOKAHEAD: SignedDuration = SignedDuration::from_secs(10);
 
 /// The status counts the misses of this period.
 const STATUS_PERIOD: SignedDuration = SignedDuration::from_hours(24);
+
+/// How long the alert `DkronRunsMissed` lasts, unless a person deals with the misses.
+const ALERT_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 
 /// The leader's access to its dkron, to the ConfigMap and to the time.
 pub trait Environment: DkronTransport {
@@ -108,6 +114,8 @@ pub struct Observed<'a> {
     pub default_window: Window,
     /// Whether this server is about to stop, so that it could not see a catch-up through.
     pub is_terminating: bool,
+    /// The valid requests on this server's pod.
+    pub requests: Vec<Request>,
 }
 
 pub struct Auditor {
@@ -125,6 +133,9 @@ pub struct Auditor {
     logs: Logs,
     rounds: round::Rounds,
     starts: starts::Starts,
+    examined: requests::Examined,
+    /// The replies as of the last step whose findings were stored.
+    replies: Vec<Reply>,
     pub news: News,
 }
 
@@ -157,6 +168,8 @@ impl Auditor {
             attempted: None,
             retries_broken_streams: true,
             starts: starts::Starts::default(),
+            examined: requests::Examined::new(),
+            replies: Vec::new(),
             news: News::default(),
         })
     }
@@ -167,9 +180,13 @@ impl Auditor {
     /// Fails if a request fails. Findings that could not be stored are kept for the next step.
     pub async fn step(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), AuditError> {
         let audited = self.audit(env, observed).await;
+        self.accept_requests(&observed.requests, env.now());
         self.store(env).await?;
         audited?;
-        self.catch_up(env, observed).await
+        self.catch_up(env, observed).await?;
+        let requests = observed.requests.iter().filter(|_| self.rounds.has_begun);
+        self.replies = requests.map(|request| self.reply(request)).collect();
+        Ok(())
     }
 
     async fn audit(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), DkronError> {
@@ -179,7 +196,8 @@ impl Auditor {
         }
         let is_due_within = |delay| self.rounds.next_due.is_some_and(|due| due <= env.now() + delay);
         let (is_run_near, is_run_due) = (is_due_within(NODE_LOOKAHEAD), is_due_within(SignedDuration::ZERO));
-        let is_waiting = self.report.misses.iter().any(|miss| miss.outcome.deadline().is_some());
+        let is_waiting =
+            !observed.requests.is_empty() || self.report.misses.iter().any(|miss| miss.outcome.deadline().is_some());
         let lacks_nodes = new_list.is_some_and(|jobs| jobs.nodes.is_none() || !self.rounds.has_begun);
         if is_run_near || is_waiting || lacks_nodes {
             let nodes = Dkron(env).nodes().await?;
@@ -246,16 +264,20 @@ impl Auditor {
 
     /// Whether the next step should follow soon, because catch-ups are being started.
     pub fn is_catching_up(&self) -> bool {
-        self.starts.has_backlog
+        self.starts.has_backlog || self.replies.iter().flat_map(|reply| &reply.jobs).any(|job| !job.answer.is_final())
     }
 
     pub fn status(&self, now: Timestamp) -> AuditStatus {
+        let last_lost_at = self.report.misses.iter().filter_map(|miss| miss.lost_at).max();
+        let repaired_at = self.report.misses.iter().filter_map(|miss| Some(miss.repair?.at)).max();
         let mut status = AuditStatus {
             checked_since: self.report.checked_since,
             checked_until: self.report.checked_until,
             undecided_jobs: self.report.marks.values().filter(|mark| mark.checked_until.is_some()).count(),
             unrecognized_logs: self.logs.unrecognized().map(str::to_owned).collect(),
-            last_lost_at: self.report.misses.iter().filter_map(|miss| miss.lost_at).max(),
+            last_lost_at,
+            repaired_at: repaired_at.filter(|_| last_lost_at.is_none_or(|at| now.duration_since(at) >= ALERT_PERIOD)),
+            replies: Some(self.replies.clone()),
             unchecked_jobs: self.rounds.unchecked_jobs.clone(),
             invalid_catch_up: self.rounds.invalid_catch_up.clone(),
             undelivered: self.starts.undelivered().map(str::to_owned).collect(),

@@ -84,7 +84,7 @@ impl News {
     }
 
     /// The note of the next Event `RunsMissed`, if there is something to say.
-    pub fn missed_note(&self) -> Option<String> {
+    pub fn missed_note(&self, namespace: &str) -> Option<String> {
         let mut findings: Vec<_> = self.misses.iter().map(|(cause, misses)| misses.describe(*cause)).collect();
         if !self.unknown.is_empty() {
             let names = list_names(self.unknown.iter().map(String::as_str));
@@ -93,8 +93,9 @@ impl News {
         let has_catch_up = self.misses.values().any(|misses| misses.has_catch_up);
         let next =
             if has_catch_up { "jobs that ask for catch-up will be started" } else { "nothing is rerun automatically" };
-        (!findings.is_empty())
-            .then(|| format!("{RUNS_MISSED}: {}; {next}, see `dkron-ha jobs missed`", findings.join("; ")))
+        (!findings.is_empty()).then(|| {
+            format!("{RUNS_MISSED}: {}; {next}, see `dkron-ha jobs missed -n {namespace}`", findings.join("; "))
+        })
     }
 
     pub fn clear_missed(&mut self, now: Timestamp) {

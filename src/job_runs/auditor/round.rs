@@ -232,7 +232,7 @@ impl Auditor {
                     let miss = gap.map(|gap| Miss::new(&job.name, gap.end, Cause::NoScheduler));
                     findings.misses.extend(miss.map(|miss| Miss {
                         runs: 0,
-                        outcome: Outcome::Unknown { reason },
+                        outcome: Outcome::unknown(reason),
                         ..miss
                     }));
                 }
@@ -297,7 +297,10 @@ impl Auditor {
                 self.notice_dispatches(job, times.iter().copied(), now);
             }
             for &at in times.iter().filter(|at| now.duration_since(**at) < RETENTION) {
-                let lists_it = |miss: &Miss| miss.outcome == outcome && (miss.first_due..=miss.last_due).contains(&at);
+                let lists_it = |miss: &Miss| {
+                    let has_doubt = matches!(miss.outcome, Outcome::Unknown { doubt: Doubt::ResultLost, .. });
+                    (has_doubt || miss.repair.is_some()) && (miss.first_due..=miss.last_due).contains(&at)
+                };
                 if !self.report.misses_of(job).iter().any(lists_it) {
                     misses.push(Miss { outcome: outcome.clone(), ..Miss::new(job, at, Cause::Unknown) });
                 }

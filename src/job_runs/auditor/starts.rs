@@ -1,4 +1,4 @@
-//! Starts the jobs that are waiting for catch-up.
+//! Starts the jobs that are waiting for catch-up, or that a person has asked for.
 //!
 //! A job is started only after its claim has been stored, and only by the sidecar that stored it. The claim is given up
 //! only if dkron has answered, and its log or those of the nodes prove that the run did not arrive. In any other case, a
@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
 
+use super::requests::Wanted;
 use super::round::read_executions;
 use super::{AuditError, Auditor, Environment, Observed};
 use crate::dkron::types::{Execution, Job};
@@ -16,11 +17,12 @@ use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::Jobs;
 use crate::job_runs::catch_up::{CatchUp, Claim, Confirmation, Decision, RunAnswer};
 use crate::job_runs::history::History;
-use crate::job_runs::report::{Miss, Outcome};
+use crate::job_runs::repair::Answer;
+use crate::job_runs::report::{Miss, Outcome, Repair};
 use crate::job_runs::trace::would_receivers_have_logged;
 
 /// The number of jobs that one step examines closely, and so at most starts. Steps are at least a second apart.
-const BATCH_SIZE: usize = 10;
+pub(super) const BATCH_SIZE: usize = 10;
 
 /// No more jobs are started while this many claims have no execution.
 const MAX_OPEN_CLAIMS: usize = 50;
@@ -57,10 +59,10 @@ struct Request {
 }
 
 /// The latest miss of a job whose catch-up is not finished.
-struct Pending {
-    miss: Miss,
-    deadline: Timestamp,
-    claimed_at: Option<Timestamp>,
+pub(super) struct Pending {
+    pub miss: Miss,
+    pub deadline: Timestamp,
+    pub claimed_at: Option<Timestamp>,
 }
 
 impl Auditor {
@@ -69,21 +71,32 @@ impl Auditor {
         self.starts.postponed.retain(|_, until| *until > env.now());
         self.starts.failures.retain(|job, _| self.report.listed(job).any(|miss| miss.outcome.deadline().is_some()));
         let (claimed, waiting): (Vec<_>, Vec<_>) = self.pending().partition(|pending| pending.claimed_at.is_some());
-        if claimed.is_empty() && waiting.is_empty() {
+        if claimed.is_empty() && waiting.is_empty() && observed.requests.is_empty() {
             return Ok(());
         }
         let mut open_claims = 0;
         for claim in &claimed {
             open_claims += usize::from(!self.confirm(env, claim, observed.dispatch_limit).await?);
         }
-        let mut batch = Vec::new();
+        let (mut batch, mut wanted) = (Vec::new(), Vec::new());
         if let Some(jobs) = observed.jobs.filter(|_| open_claims < MAX_OPEN_CLAIMS && !observed.is_terminating) {
             batch = self.select(env, jobs, observed, waiting).await?;
+            if batch.is_empty() && self.rounds.has_begun {
+                wanted = self.select_requested(env, jobs, observed).await?;
+            }
         }
 
         let at = env.now();
         for job in &batch {
             self.change(&job.name, at, |outcome| Some(Outcome::Claimed { at, deadline: outcome.deadline()? }));
+        }
+        for Wanted { job, due, request, deadline } in wanted {
+            if let Some(miss) = self.report.misses_of(&job.name).iter_mut().rfind(|miss| miss.last_due == due) {
+                miss.set_outcome(Outcome::Claimed { at, deadline }, at);
+                miss.repair = Some(Repair { request, at });
+                self.is_changed = true;
+                batch.push(job);
+            }
         }
         if let Err(error) = self.store(env).await {
             // Nothing has been started. If the claims were stored after all, the next write withdraws them.
@@ -141,7 +154,7 @@ impl Auditor {
             .as_ref()
             .zip(answered_by)
             .is_some_and(|(job, end)| would_receivers_have_logged(logs, &self.report.nodes, job, *at..end));
-        let claim = Claim {
+        let observed = Claim {
             name,
             at: *at,
             answer,
@@ -152,13 +165,16 @@ impl Auditor {
             dispatch_limit,
             now,
         };
-        let outcome = match claim.confirm() {
+        let outcome = match observed.confirm() {
             Confirmation::Open => return Ok(false),
             Confirmation::Withdraw => return self.withdraw(env, job).await.map(|()| true),
             Confirmation::Finish(outcome) => outcome,
         };
         self.starts.requests.remove(job);
         self.change(job, now, |old| matches!(old, Outcome::Claimed { .. }).then(|| outcome.clone()));
+        if let (Outcome::CaughtUp { at }, Some(repair)) = (&outcome, claim.miss.repair) {
+            self.report.record_start(job, *at, Repair { at: now, ..repair });
+        }
         self.news.add_outcome(job, *last_due, &outcome);
         Ok(true)
     }
@@ -168,6 +184,11 @@ impl Auditor {
         // Only the leader is sure to have every execution.
         env.confirm_leadership().await?;
         self.starts.requests.remove(job);
+        for repair in
+            self.report.listed(job).filter(|miss| miss.outcome.deadline().is_some()).filter_map(|miss| miss.repair)
+        {
+            self.examined.entry(repair.request).or_default().insert(job.to_owned(), Answer::Failed);
+        }
         self.starts.postponed.insert(job.to_owned(), env.now() + RETRY_DELAY);
         self.release(job, env.now());
         let failures = self.starts.failures.entry(job.to_owned()).or_default();
@@ -231,13 +252,14 @@ impl Auditor {
         Ok(batch)
     }
 
-    fn describe<'a>(&'a self, pending: &'a Pending, job: Option<&'a Job>, facts: &Facts<'a>) -> CatchUp<'a> {
+    pub(super) fn describe<'a>(&'a self, pending: &'a Pending, job: Option<&'a Job>, facts: &Facts<'a>) -> CatchUp<'a> {
         let logged_start = self.logs.node(&self.logs.leader).and_then(|log| log.scheduler_started_at);
         CatchUp {
             job,
             miss: &pending.miss,
             deadline: pending.deadline,
             default_window: facts.observed.default_window,
+            is_requested: false,
             dispatched: facts.dispatched,
             unfinished: &facts.observed.unfinished,
             nodes: &self.report.nodes,
@@ -249,7 +271,14 @@ impl Auditor {
         }
     }
 
+    /// Gives up a claim. One that was made for a request does not wait, because only a request can make it again.
     fn release(&mut self, job: &str, now: Timestamp) {
+        for miss in self.report.misses_of(job).iter_mut().filter(|miss| miss.outcome.deadline().is_some()) {
+            if miss.repair.take().is_some() {
+                miss.set_outcome(Outcome::Lost, now);
+                self.is_changed = true;
+            }
+        }
         self.change(job, now, |outcome| Some(Outcome::Waiting { deadline: outcome.deadline()? }));
     }
 
@@ -265,9 +294,9 @@ impl Auditor {
 }
 
 /// What one step knows about the cluster.
-struct Facts<'a> {
-    observed: &'a Observed<'a>,
-    jobs: &'a Jobs,
-    dispatched: &'a [Execution],
-    now: Timestamp,
+pub(super) struct Facts<'a> {
+    pub observed: &'a Observed<'a>,
+    pub jobs: &'a Jobs,
+    pub dispatched: &'a [Execution],
+    pub now: Timestamp,
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Doubt {
     NoCause,
@@ -24,14 +24,28 @@ pub enum Doubt {
     MayBeStale,
     LeftUndecided,
     EarlierRelease,
-    /// A doubt that this release does not know.
+    /// A doubt that this release does not know, or one of which only the text is known.
+    #[default]
     #[serde(other)]
     Other,
 }
 
 impl Doubt {
-    /// The doubts that only arise if the job's owner has changed it at about the due time. They fire no alert.
-    pub const FROM_EDITS: [Self; 3] = [Self::JobWasNew, Self::NotAttempted, Self::TagsChanged];
+    /// Whether the doubt only arises if the job's owner has changed it at about the due time. Those fire no alert.
+    pub fn follows_an_edit(self) -> bool {
+        matches!(self, Self::JobWasNew | Self::NotAttempted | Self::TagsChanged)
+    }
+
+    /// Up to 0.6, a report has only the text of a doubt. This recognises those on which a decision depends.
+    pub(super) fn from_text(text: &str) -> Self {
+        match text {
+            "the job was created, enabled or rescheduled at about that time" => Self::JobWasNew,
+            "dkron made no attempt, as happens if the job is disabled or replaced at that moment" => Self::NotAttempted,
+            "the job's tags were changed at about that time" => Self::TagsChanged,
+            "a node received the run or its parent's run, but dkron has no result for it" => Self::ResultLost,
+            _ => Self::Other,
+        }
+    }
 
     pub fn text(self) -> &'static str {
         match self {

@@ -69,7 +69,7 @@ impl Report {
         let mut logged = LoggedGap { start: gap.start, end: gap.end, omitted: gap.omitted, ..LoggedGap::default() };
         for Miss { job, runs, first_due, last_due, at_least, outcome, .. } in self.misses_in(gap).cloned() {
             match outcome {
-                Outcome::Unknown { reason } => logged.unknown.push(UnknownRuns { job, reason }),
+                Outcome::Unknown { reason, .. } => logged.unknown.push(UnknownRuns { job, reason }),
                 _ => logged.missed.push(MissedRuns { job, runs, first_due, last_due, at_least }),
             }
         }
@@ -104,7 +104,7 @@ impl Report {
             self.misses.extend(unknown.into_iter().map(|UnknownRuns { job, reason }| Miss {
                 job,
                 runs: 0,
-                outcome: Outcome::Unknown { reason },
+                outcome: Outcome::unknown(reason),
                 ..template.clone()
             }));
             self.gaps.push(Gap { start, end, stopped_by: end, omitted, ..Gap::default() });

@@ -24,9 +24,19 @@ pub struct Miss {
     /// When it last became clear that one of these runs stays lost or unknown, so that someone has to be alerted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_at: Option<Timestamp>,
-    /// The job as it was when the miss was found, for as long as a catch-up is possible. Earlier releases store none.
+    /// The job as it was when the miss was found, for as long as the run can be made up. Earlier releases store none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stamp: Option<JobStamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repair: Option<Repair>,
+}
+
+/// The `dkron-ha jobs run` that has started a miss's job, is starting it, or has found that it needs no start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Repair {
+    /// See [`crate::job_runs::repair::Request::id`].
+    pub request: u32,
+    pub at: Timestamp,
 }
 
 /// What made a run due.
@@ -65,7 +75,10 @@ pub enum Cause {
 pub enum Outcome {
     /// The run may have started, so it is never caught up.
     Unknown {
+        /// For readers only. Decisions depend on `doubt`.
         reason: String,
+        #[serde(default)]
+        doubt: Doubt,
     },
     /// The job asks for catch-up, which may start it until `deadline`.
     Waiting {
@@ -112,11 +125,16 @@ impl Cause {
 
 impl From<Doubt> for Outcome {
     fn from(doubt: Doubt) -> Self {
-        Self::Unknown { reason: doubt.text().into() }
+        Self::Unknown { reason: doubt.text().into(), doubt }
     }
 }
 
 impl Outcome {
+    /// An unknown run with a reason from an earlier release, or one that has no [`Doubt`].
+    pub fn unknown(reason: String) -> Self {
+        Self::Unknown { doubt: Doubt::from_text(&reason), reason }
+    }
+
     pub fn text(&self) -> &'static str {
         match self {
             Self::Unknown { .. } => "unknown",
@@ -138,7 +156,12 @@ impl Outcome {
 
     /// Whether the run is unknown because its owner changed the job at about that time.
     pub fn follows_an_edit(&self) -> bool {
-        matches!(self, Self::Unknown { reason } if Doubt::FROM_EDITS.iter().any(|doubt| doubt.text() == reason))
+        matches!(self, Self::Unknown { doubt, .. } if doubt.follows_an_edit())
+    }
+
+    /// Whether the run, or a start that was to make up for it, may have taken place.
+    pub fn is_in_doubt(&self) -> bool {
+        matches!(self, Self::Unknown { .. } | Self::Unconfirmed { .. })
     }
 
     /// The deadline of a catch-up that is still to be completed.
@@ -164,11 +187,36 @@ impl Miss {
             outcome: Outcome::Lost,
             lost_at: None,
             stamp: None,
+            repair: None,
         }
     }
 
     pub fn is_unknown(&self) -> bool {
         matches!(self.outcome, Outcome::Unknown { .. })
+    }
+
+    /// Whether the run is left to a person.
+    pub fn is_open(&self) -> bool {
+        self.outcome.is_lost() || self.is_unknown() || (self.lost_at.is_some() && self.outcome.deadline().is_none())
+    }
+
+    /// Whether the job has started since, without anyone having been alerted or having had to act.
+    pub fn was_made_up_unaided(&self) -> bool {
+        let has_started = matches!(self.outcome, Outcome::CaughtUp { .. } | Outcome::Superseded { .. });
+        has_started && self.lost_at.is_none() && self.repair.is_none()
+    }
+
+    pub fn outcome_text(&self) -> &'static str {
+        match self.outcome {
+            Outcome::CaughtUp { .. } if self.repair.is_some() => "run by hand",
+            _ => self.outcome.text(),
+        }
+    }
+
+    /// Records that a person has dealt with the miss, which ends its alert.
+    pub(super) fn close(&mut self, outcome: Outcome, repair: Repair) {
+        self.set_outcome(outcome, repair.at);
+        (self.lost_at, self.repair) = (None, Some(repair));
     }
 
     /// Until when catch-up may have been trying to start the job for this entry.
@@ -187,7 +235,8 @@ impl Miss {
         // One start makes up for one run, even if that has fired the alert while it was waiting.
         let is_made_up = self.runs == 1 && matches!(outcome, Outcome::CaughtUp { .. });
         self.lost_at = is_alarming.then_some(now).or(self.lost_at.filter(|_| !is_made_up));
-        self.stamp = outcome.deadline().and(self.stamp);
+        self.stamp =
+            self.stamp.filter(|_| outcome.deadline().is_some() || (outcome.is_lost() && !outcome.is_in_doubt()));
         self.outcome = outcome;
     }
 
@@ -196,6 +245,7 @@ impl Miss {
         let is_waiting = |miss: &Self| matches!(miss.outcome, Outcome::Waiting { .. });
         self.trigger == later.trigger
             && self.cause == later.cause
+            && self.repair.is_none()
             && (self.outcome == later.outcome || (is_waiting(self) && is_waiting(later)))
             && later.first_due.duration_since(self.last_due).abs() <= MERGE_DISTANCE
     }

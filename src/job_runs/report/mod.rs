@@ -34,7 +34,7 @@ pub use gap::{DISPATCH_DELAY, Gap, Heartbeat, Progress, SchedulerStart};
 pub use gap_log::{GapLog, GapSummary};
 pub use known::{Change, KnownJobs};
 pub use mark::{HeldBack, JobMark, JobStamp, LateResult, NeverRuns, ResultBeforeGap};
-pub use miss::{Cause, Miss, Outcome, Trigger};
+pub use miss::{Cause, Miss, Outcome, Repair, Trigger};
 pub use nodes::{NodeHistory, Stay};
 pub use stored::{GAP_LOG_SUFFIX, Stored};
 
@@ -156,6 +156,34 @@ impl Report {
             }
         }
         self.sort_misses();
+    }
+
+    /// Records that `dkron-ha jobs run` has started a job at `at`. Returns whether that has changed the report.
+    pub fn record_start(&mut self, job: &str, at: Timestamp, repair: Repair) -> bool {
+        let made_up = self.misses_of(job).iter_mut().filter(|miss| miss.is_open() && miss.last_due <= at);
+        made_up.map(|miss| miss.close(Outcome::CaughtUp { at }, repair)).count() > 0
+    }
+
+    /// Ends the alert about a job's lost runs, because `outcome` makes a start needless. Runs in doubt stay as they are.
+    /// Returns whether that has changed the report.
+    pub fn set_aside(&mut self, job: &str, outcome: &Outcome, repair: Repair) -> bool {
+        let mut is_changed = false;
+        for miss in self.misses_of(job).iter_mut().filter(|miss| !miss.outcome.is_in_doubt()) {
+            if miss.outcome.is_lost() && (miss.outcome != *outcome || miss.lost_at.is_some()) {
+                miss.close(outcome.clone(), repair);
+                is_changed = true;
+            } else if miss.outcome.deadline().is_none() && miss.lost_at.is_some() {
+                // Catch-up has made up for only one of several runs.
+                miss.close(Outcome::Superseded { at: repair.at }, repair);
+                is_changed = true;
+            }
+        }
+        is_changed
+    }
+
+    /// Whether executions from after `due` may have been lost, so that dkron cannot show that a job has not run since.
+    pub fn may_lack_runs_after(&self, due: Timestamp) -> bool {
+        self.restored_at > Some(due) || self.gaps.iter().any(|gap| gap.is_history_lost && gap.start > due)
     }
 
     fn sort_misses(&mut self) {

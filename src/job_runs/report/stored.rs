@@ -12,7 +12,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{KnownJobs, NodeHistory, Outcome, Report, is_caused_by};
+use super::{Doubt, KnownJobs, NodeHistory, Outcome, Report, is_caused_by};
 
 /// The suffix of a cluster's key for the report. A format that older releases would misread needs a new suffix.
 const REPORT_SUFFIX: &str = ".v2.json.gz";
@@ -59,6 +59,11 @@ impl Stored {
     /// Fails if the data is damaged or too large.
     pub fn decode(&self) -> io::Result<Report> {
         let mut report: Report = self.report.as_deref().map(decompress).transpose()?.unwrap_or_default();
+        for miss in &mut report.misses {
+            if let Outcome::Unknown { reason, doubt: doubt @ Doubt::Other } = &mut miss.outcome {
+                *doubt = Doubt::from_text(reason);
+            }
+        }
         report.import(self.gap_log.as_deref().map(decompress).transpose()?.unwrap_or_default());
         Ok(report)
     }

@@ -18,6 +18,7 @@ use crate::common::protocol::runs::RunActivity;
 use crate::dkron::direct::DkronApi;
 use crate::dkron::{Dkron, DkronError, escape_name};
 use crate::job_runs::catch_up::Window;
+use crate::job_runs::repair::Request;
 use crate::job_runs::report::Heartbeat;
 use crate::job_runs::status::JobsStatus;
 use crate::sidecar::config::SidecarConfig;
@@ -93,6 +94,15 @@ impl Context {
     /// The catch-up window of the jobs that have none of their own.
     pub(super) fn default_catch_up(&self) -> Window {
         self.snapshots.borrow().as_ref()?.default_catch_up
+    }
+
+    /// The requests of `dkron-ha jobs run` on this pod, including those that have expired.
+    pub(super) fn run_requests(&self) -> Vec<Request> {
+        self.snapshots.borrow().as_ref().map(|pod| pod.run_requests.clone()).unwrap_or_default()
+    }
+
+    pub(super) async fn wait_for_other_requests(&self, known: &[Request]) {
+        let _ = self.snapshots.clone().wait_for(|pod| pod.as_ref().is_some_and(|pod| pod.run_requests != known)).await;
     }
 
     pub(super) fn is_terminating(&self) -> bool {

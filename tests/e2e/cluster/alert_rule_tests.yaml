@@ -78,6 +78,21 @@ tests:
   - {eval_time: 69m, expr: *firing, exp_samples: *missed}
   - {eval_time: 70m, expr: *firing, exp_samples: []}
 
+- name: repaired runs
+  interval: 1m
+  input_series:
+  - *webhook
+  # A person has run the missed jobs after ten minutes. Ten minutes later, another run is lost.
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="repaired", pod="repaired-0"}', values: 0x9 600x9 0x9 1800x9}
+  - {series: 'dkron_ha_label_repaired_runs_timestamp_seconds{namespace="a", dkron_cluster="repaired", pod="repaired-0"}', values: 0x19 1200x9 0x9}
+  promql_expr_test:
+  - eval_time: 19m
+    expr: *firing
+    exp_samples: &open
+    - {labels: '{alertname="DkronRunsMissed", dkron_cluster="repaired"}', value: 1}
+  - {eval_time: 20m, expr: *firing, exp_samples: []}
+  - {eval_time: 30m, expr: *firing, exp_samples: *open}
+
 - name: stopped scheduler
   interval: 1m
   input_series:

@@ -160,6 +160,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let alerts = [
         "on_call::alerts",
         "findings::faults::",
+        "job_recovery::repair::alert_to_end",
         "job_recovery::audit::stalls::long_run",
         "job_recovery::audit::stalls::overdue_job",
     ]

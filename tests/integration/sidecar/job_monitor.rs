@@ -2,6 +2,7 @@
 //! needs dkron's gRPC API.
 
 mod faults;
+mod requests;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

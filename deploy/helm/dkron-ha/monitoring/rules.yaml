@@ -140,7 +140,7 @@ spec:
     # alert firing if the leader that reported the loss is replaced. `or` takes the second metric only from the sidecars of
     # earlier releases, which lack the first.
     - alert: DkronRunsMissed
-      expr: time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) or max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600
+      expr: time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) or max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600 unless max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_repaired_runs_timestamp_seconds[1h])) >= max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) > 0)
       for: 0m
       labels: {severity: warning}
       annotations:

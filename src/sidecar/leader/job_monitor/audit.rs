@@ -16,8 +16,10 @@ use crate::common::job_error::JobError;
 use crate::common::names::path;
 use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::text::list_names;
+use crate::job_runs::Jobs;
 use crate::job_runs::audit::dispatch_limit;
 use crate::job_runs::auditor::{AuditError, Auditor, Observed};
+use crate::job_runs::repair::Request;
 use crate::job_runs::report::{DISPATCH_DELAY, Heartbeat, Progress, SchedulerStart};
 use crate::job_runs::status::AuditStatus;
 use crate::sidecar::leader::context::{Context, MONITORING};
@@ -162,8 +164,8 @@ impl Steps<'_> {
         loop {
             let jobs = self.term.jobs.newer_than(start.started_by);
             let read_at = jobs.as_ref().map_or(start.started_by, |jobs| jobs.read_at);
-            let result =
-                auditor.step(&records, &Observed { jobs: jobs.as_deref(), ..self.observe(dispatch_limit) }).await;
+            let requests = self.context.run_requests();
+            let result = auditor.step(&records, &self.observe(jobs.as_deref(), &requests, dispatch_limit)).await;
             // A step without a job list does little, so its success does not show that a failure has ended.
             let is_conclusive = jobs.is_some() || result.is_err();
             drop(jobs);
@@ -183,14 +185,23 @@ impl Steps<'_> {
             sleep(timing.retry_delay).await;
             if !auditor.is_catching_up() {
                 let remaining = timing.audit_interval.saturating_sub(timing.retry_delay);
-                let _ = timeout(remaining, self.term.jobs.wait_for_newer(read_at)).await;
+                tokio::select! {
+                    _ = timeout(remaining, self.term.jobs.wait_for_newer(read_at)) => {}
+                    () = self.context.wait_for_other_requests(&requests) => {}
+                }
             }
         }
     }
 
-    fn observe(&self, dispatch_limit: SignedDuration) -> Observed<'_> {
+    fn observe<'a>(
+        &self,
+        jobs: Option<&'a Jobs>,
+        requests: &[Request],
+        dispatch_limit: SignedDuration,
+    ) -> Observed<'a> {
         Observed {
-            jobs: None,
+            jobs,
+            requests: requests.iter().filter(|request| request.is_valid_at(Timestamp::now())).cloned().collect(),
             unfinished: self.term.unfinished.borrow().clone(),
             dispatch_limit,
             default_window: self.context.default_catch_up(),
@@ -232,7 +243,7 @@ impl Steps<'_> {
     async fn announce(&self, auditor: &mut Auditor, status: &AuditStatus) {
         let context = self.context;
         let news = &mut auditor.news;
-        if let Some(note) = news.missed_note()
+        if let Some(note) = news.missed_note(&context.config.namespace)
             && context.warn(MONITORING, "RunsMissed", &note).await
         {
             news.clear_missed(Timestamp::now());

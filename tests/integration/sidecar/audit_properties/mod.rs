@@ -23,7 +23,11 @@ const DEFAULT_CASES: u64 = 20;
 
 /// Runs one case to its end.
 fn run(seed: u64, defect: Option<Defect>) -> World {
-    let world = Mutex::new(World::new(seed, defect));
+    run_to_end(World::new(seed, defect))
+}
+
+fn run_to_end(world: World) -> World {
+    let world = Mutex::new(world);
     let mut sidecars: Vec<Pin<Box<dyn Future<Output = ()>>>> = Vec::new();
     while lock(&world).second() < END {
         let new_scheduler = lock(&world).advance();
@@ -47,11 +51,12 @@ fn find_violation(world: &mut World) -> Option<String> {
         let outcomes: Vec<_> =
             report.misses.iter().filter(|miss| miss.job == job.name).map(|miss| &miss.outcome).collect();
         let is_cleared = job.executions.iter().any(|execution| execution.remains <= Remains::Status);
+        let may_start = job.has_catch_up || world.has_people;
         let situation = match (job.scheduled_starts, job.requested_starts, &outcomes[..]) {
             (1, 0, []) => continue,
             (0, 0, [Outcome::Lost]) if !job.has_catch_up => Situation::Lost,
-            (0, 1, [Outcome::CaughtUp { .. }]) if job.has_catch_up => Situation::CaughtUp,
-            (0, 0, [Outcome::Unconfirmed { .. }]) if job.has_catch_up => Situation::Unconfirmed,
+            (0, 1, [Outcome::CaughtUp { .. }]) if may_start => Situation::CaughtUp,
+            (0, 0, [Outcome::Unconfirmed { .. }]) if may_start => Situation::Unconfirmed,
             (0, 1, [Outcome::Unconfirmed { .. }]) if is_cleared => Situation::Unconfirmed,
             (0, 0, [Outcome::Unknown { .. }]) => Situation::Unknown,
             (1, 0, [Outcome::Unknown { .. }]) if is_cleared => Situation::Unknown,
@@ -91,6 +96,22 @@ async fn no_due_time_is_started_twice_or_dropped_silently() {
         assert_eq!(situations, Situation::ALL.into(), "the cases do not reach every situation");
         assert!(unknown * 10 < missed, "{unknown} of {missed} missed runs were only reported as unknown");
     }
+}
+
+#[tokio::test]
+async fn two_people_who_run_the_missed_jobs_start_none_twice() {
+    let first = number_from_env("DKRON_HA_FIRST", 0);
+    let (mut started, mut left) = (0, 0);
+    for seed in first..first + number_from_env("DKRON_HA_AUDITS", DEFAULT_CASES) {
+        let mut world = World::new(seed, None);
+        world.has_people = true;
+        let mut world = tokio::task::unconstrained(async { run_to_end(world) }).await;
+        assert_eq!(find_violation(&mut world), None, "replay it with DKRON_HA_FIRST={seed} DKRON_HA_AUDITS=1");
+        let misses = world.config_map.decode().expect("a valid report").misses;
+        started += world.jobs.iter().filter(|job| !job.has_catch_up && job.requested_starts > 0).count();
+        left += misses.iter().filter(|miss| miss.outcome == Outcome::Lost).count();
+    }
+    assert!(left < started, "{started} lost jobs were started, and {left} were not");
 }
 
 #[tokio::test]

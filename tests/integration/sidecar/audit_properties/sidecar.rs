@@ -13,6 +13,7 @@ use dkron_ha::job_runs::Jobs;
 use dkron_ha::job_runs::audit::Unfinished;
 use dkron_ha::job_runs::auditor::{AuditError, Auditor, Environment, LogAnswer, Observed, Versioned};
 use dkron_ha::job_runs::catch_up::RunAnswer;
+use dkron_ha::job_runs::repair::{Action, Request};
 use dkron_ha::job_runs::report::{Heartbeat, SchedulerStart};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -82,9 +83,21 @@ impl<'a> Sidecar<'a> {
                     dispatch_limit: DISPATCH_LIMIT,
                     default_window: None,
                     is_terminating: false,
+                    requests: self.requests(),
                 },
             )
             .await
+    }
+
+    /// Each person replaces their command from time to time. Former leaders see the requests too.
+    fn requests(&self) -> Vec<Request> {
+        let world = lock(self.world);
+        let request = |period: i64| Request {
+            id: u32::try_from(period * 1000 + world.second() / period).expect("a small number"),
+            until: world.now,
+            action: Action::RunMissed { since: Timestamp::UNIX_EPOCH },
+        };
+        [40, 70].into_iter().filter(|_| world.has_people).map(request).collect()
     }
 
     async fn write_heartbeat(&self, auditor: Option<&Auditor>, running_at: Timestamp) {

@@ -106,6 +106,8 @@ struct Dispatch {
 pub struct World {
     pub random: fastrand::Rng,
     pub defect: Option<Defect>,
+    /// Whether two people keep running `dkron-ha jobs run --missed`.
+    pub has_people: bool,
     pub situations: BTreeSet<Situation>,
     pub now: Timestamp,
     pub jobs: Vec<Job>,
@@ -141,6 +143,7 @@ impl World {
             jobs: (0..24).map(job).collect(),
             random,
             defect,
+            has_people: false,
             situations: BTreeSet::new(),
             now: BEGINNING,
             dispatches: Vec::new(),

@@ -8,6 +8,7 @@ pub mod benchmark;
 pub mod crashes;
 pub mod live_runs;
 pub mod missed;
+pub mod repair;
 pub mod unblocks;
 
 use std::thread;

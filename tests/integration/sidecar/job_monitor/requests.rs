@@ -1,0 +1,111 @@
+//! The leader's sidecar carries out the requests of `dkron-ha jobs run`.
+
+use dkron_ha::job_runs::repair::{Action, Answer, Request};
+use dkron_ha::job_runs::status::{AuditStatus, JobsStatus};
+use k8s_openapi::jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::{Fixture, SEVERAL_POLLS, hours_ago};
+use crate::fake_dkron::{Scheduler, parse_jobs};
+
+impl Fixture {
+    /// Starts after an outage that has cost these jobs a run, and waits until they are reported.
+    async fn with_lost_runs(jobs: Vec<Value>) -> Self {
+        let (fixture, count) = (Self::after_an_outage().await, jobs.len());
+        fixture.dkron().api.jobs = parse_jobs(jobs);
+        fixture.dkron().scheduler = Scheduler::Started;
+        fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.lost_jobs == count)).await;
+        fixture
+    }
+
+    fn post(&self, request: &Request) {
+        let json = serde_json::to_string(request).expect("a request");
+        self.kubernetes.update(|state| state.pods[0]["metadata"]["annotations"][request.annotation()] = json.into());
+    }
+
+    /// Returns the final answers, by due time.
+    async fn ask(&self, id: u32, action: Action) -> Vec<(String, Answer)> {
+        self.post(&Request { id, until: Timestamp::now(), action });
+        let find = |status: &JobsStatus| {
+            let replies = status.audit.as_ref()?.replies.clone()?;
+            replies.into_iter().find(|reply| reply.id == id && reply.jobs.iter().all(|job| job.answer.is_final()))
+        };
+        self.wait_for_status(|status| find(status).is_some()).await;
+        find(&self.status().await).expect("a reply").jobs.into_iter().map(|job| (job.job, job.answer)).collect()
+    }
+
+    async fn audit(&self) -> AuditStatus {
+        self.status().await.audit.expect("the status of the audit")
+    }
+}
+
+fn due_job(name: &str, hours: i64) -> Value {
+    json!({"name": name, "schedule": format!("@at {:.0}", hours_ago(hours))})
+}
+
+fn run_missed() -> Action {
+    Action::RunMissed { since: hours_ago(24) }
+}
+
+fn answers<const N: usize>(answers: [(&str, Answer); N]) -> Vec<(String, Answer)> {
+    answers.map(|(job, answer)| (job.to_owned(), answer)).into()
+}
+
+#[tokio::test]
+async fn starts_each_lost_job_once_in_the_order_of_the_due_times_and_ends_the_alert() {
+    let fixture = Fixture::with_lost_runs(vec![due_job("bill", 1), due_job("export", 2), due_job("off", 1)]).await;
+    fixture.dkron().job("off").other_fields.insert("schedule".into(), "@manually".into());
+    let expected = |answer| answers([("export", answer), ("bill", answer), ("off", Answer::Rescheduled)]);
+
+    assert_eq!(fixture.ask(1, Action::Plan { since: hours_ago(24) }).await, expected(Answer::WouldStart));
+    assert_eq!((fixture.audit().await.lost_jobs, fixture.audit().await.repaired_at), (3, None));
+    assert!(fixture.dkron().started.is_empty());
+
+    assert_eq!(fixture.ask(2, run_missed()).await, expected(Answer::Started));
+    assert_eq!(fixture.ask(3, run_missed()).await, expected(Answer::AlreadyStarted));
+    assert_eq!(fixture.dkron().started, ["export", "bill"]);
+    let audit = fixture.audit().await;
+    assert_eq!((audit.lost_jobs, audit.last_lost_at, audit.repaired_at.is_some()), (0, None, true));
+}
+
+#[tokio::test]
+async fn leaves_a_child_to_its_parent_and_an_older_run_to_a_longer_period() {
+    let mut parent = due_job("parent", 1);
+    parent["dependent_jobs"] = json!(["child"]);
+    let mut child = due_job("child", 1);
+    child["parent_job"] = "parent".into();
+    let fixture = Fixture::with_lost_runs(vec![parent, child, due_job("old", 2)]).await;
+    let since = hours_ago(1) - k8s_openapi::jiff::SignedDuration::from_mins(30);
+    let expected = answers([("old", Answer::TooOld), ("child", Answer::LeftToParent), ("parent", Answer::Started)]);
+    let mut found = fixture.ask(1, Action::RunMissed { since }).await;
+    found[1..].sort();
+    assert_eq!(found, expected);
+    assert_eq!(fixture.dkron().started, ["parent"]);
+    assert_eq!((fixture.audit().await.lost_jobs, fixture.audit().await.repaired_at), (1, None));
+}
+
+#[tokio::test]
+async fn never_starts_an_unknown_run_but_records_that_a_person_has() {
+    let fixture = Fixture::after_an_outage().await;
+    fixture.dkron().run_log = None;
+    let restore = |lease: &mut Value| lease["metadata"]["creationTimestamp"] = json!(format!("{:.0}", hours_ago(0)));
+    fixture.kubernetes.state().applied.get_mut(super::LEASE).map(restore);
+    fixture.dkron().scheduler = Scheduler::Started;
+    fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.unknown_jobs == 1)).await;
+    assert_eq!(fixture.ask(1, run_missed()).await, answers([("bill", Answer::InDoubt)]));
+    assert_eq!(fixture.audit().await.repaired_at, None);
+
+    fixture.ask(2, Action::Record { job: "bill".into() }).await;
+    assert_eq!(fixture.report().misses[0].outcome_text(), "run by hand");
+    assert_eq!((fixture.audit().await.unknown_jobs, fixture.audit().await.last_lost_at), (0, None));
+    assert!(fixture.dkron().started.is_empty());
+}
+
+#[tokio::test]
+async fn ignores_a_request_that_was_left_behind() {
+    let fixture = Fixture::with_lost_runs(vec![due_job("bill", 2)]).await;
+    fixture.post(&Request { id: 1, until: hours_ago(1), action: run_missed() });
+    fixture.ask(2, Action::Plan { since: hours_ago(24) }).await;
+    tokio::time::sleep(SEVERAL_POLLS).await;
+    assert!(fixture.dkron().started.is_empty());
+}

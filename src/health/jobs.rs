@@ -105,7 +105,7 @@ fn check_long_runs(cluster: &Cluster, runs: &[LongRun]) -> Vec<Finding> {
         let effect = if *has_caused_skip { ", so dkron skips the job" } else { "" };
         let problem = format!("the run of {subject} on {node} has not finished after {age:#}{effect}");
         let fix = format!(
-            "to end it, kill its process on {node} or delete that pod; if it is healthy, raise \
+            "to end it, kill its process on {node} and that process's children; if it is healthy, raise \
              dkron-ha.io/expected-duration in the job's metadata; if it no longer exists, see `{}`",
             explain(RUN_TOO_LONG)
         );

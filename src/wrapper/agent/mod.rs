@@ -270,7 +270,7 @@ impl Agent {
     fn start_dkron(&mut self, now: Moment) {
         self.stage = Stage::Running;
         self.started_at = now;
-        self.plugins = Plugins::default();
+        self.plugins.forget_count();
         self.start_attempts += 1;
         self.actions.push(Action::Start);
     }

@@ -9,9 +9,10 @@ pub struct PluginCount {
     pub can_restart: bool,
 }
 
-/// What is known about the plugins of one dkron process.
+/// What is known about dkron's plugins.
 #[derive(Debug, Default)]
 pub(super) struct Plugins {
+    /// Outlasts a restart of dkron, because a plugin can exit again before the new ones have been counted.
     most: usize,
     latest: Option<PluginCount>,
 }
@@ -20,6 +21,10 @@ impl Plugins {
     pub fn record(&mut self, count: PluginCount) {
         self.most = self.most.max(count.running);
         self.latest = Some(count);
+    }
+
+    pub fn forget_count(&mut self) {
+        self.latest = None;
     }
 
     pub fn has_lost_one(&self) -> bool {

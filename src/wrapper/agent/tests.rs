@@ -402,10 +402,12 @@ fn restarts_dkron_for_a_lost_plugin_once_no_job_is_running() {
         harness.send(Input::Tick);
         assert_eq!(harness.take_actions().contains(&Action::Terminate), can_restart);
         if can_restart {
-            for input in [Input::DkronExited(0), count(1, true), Input::Tick] {
+            for input in [Input::DkronExited(0), Input::Tick] {
                 harness.send(input);
             }
-            assert_eq!(harness.take_actions(), [Action::Start], "a new dkron has its own plugins");
+            assert_eq!(harness.take_actions(), [Action::Start]);
+            harness.send(count(1, true));
+            assert!(harness.take_actions().contains(&warning), "the plugin has exited again before it was counted");
         }
     }
 }

@@ -214,6 +214,7 @@ impl fmt::Display for Reason {
                 write!(f, "the other servers still see {server} at this pod's IP: waiting for Serf to notice that it is gone")
             }
             Self::ForeignRaftState(mismatch) => write_with_code(f, diagnostics::DISK_FROM_OTHER_CLUSTER, mismatch),
+            Self::NoLeader(peers) if peers.is_empty() => write_with_code(f, diagnostics::NO_LEADER, "no other server answers"),
             Self::NoLeader(peers) => write_with_code(f, diagnostics::NO_LEADER, &peers.join(", ")),
             Self::Starting(mode) => mode.fmt(f),
             Self::ScaledBelowQuorum(scale_up) => {

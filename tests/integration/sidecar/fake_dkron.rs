@@ -40,6 +40,8 @@ pub struct FakeDkron {
     pub enabled_count: usize,
     /// The executions of every job that is not in `started`.
     pub executions: Value,
+    /// The executions that a server is waiting for.
+    pub busy: Vec<Value>,
     /// The jobs that were started through the API. Each has an execution of its own from then on.
     pub started: Vec<String>,
     /// The job processes that the wrapper reports, or `None` if it does not answer.
@@ -67,6 +69,7 @@ impl FakeDkron {
             created_count: 0,
             enabled_count: 0,
             executions: json!([]),
+            busy: Vec::new(),
             started: Vec::new(),
             processes: Some(json!([])),
             run_log: None,
@@ -95,7 +98,7 @@ impl FakeDkron {
             ["debug", "vars"] => return self.debug_vars(),
             ["v1", "isleader"] if !self.is_follower => Value::Null,
             ["v1", "members"] => json!([{"Name": "dkron-0", "Addr": "127.0.0.1", "Status": 1, "Tags": tags}]),
-            ["v1", "busy"] => json!([]),
+            ["v1", "busy"] => self.busy.iter().map(complete_execution).collect(),
             ["v1", "jobs"] if method == Method::POST => return self.save_job(path, body),
             ["v1", "jobs"] if self.is_job_list_failing => return StatusCode::BAD_GATEWAY.into_response(),
             ["v1", "jobs"] => self.api.jobs.values().map(|job| complete_job(&json!(job))).collect(),

@@ -359,6 +359,22 @@ async fn a_run_that_takes_too_long_is_reported_by_every_leader_until_it_ends() {
 }
 
 #[tokio::test]
+async fn a_new_leader_finds_a_hung_run_of_a_job_whose_later_runs_have_finished() {
+    let metadata = json!({"dkron-ha.io/expected-duration": "30m"});
+    let last_success = Timestamp::now() + SignedDuration::from_mins(1);
+    let job = json!({"name": "bill", "schedule": "@daily", "executor": "shell", "metadata": metadata, "last_success": last_success});
+    let execution = json!({"job_name": "bill", "node_name": "dkron-0", "started_at": hours_ago(1)});
+    let fixture = Fixture::start(parse_jobs([job]), json!([execution])).await;
+    let process = json!({"startedAt": hours_ago(1).as_millisecond(), "identified": true, "orphaned": false});
+    fixture.dkron().processes = Some(json!([process]));
+    fixture.dkron().busy = vec![json!({"job_name": "bill", "node_name": "dkron-0", "started_at": Timestamp::now()})];
+    fixture.dkron().scheduler = Scheduler::Started;
+    fixture.wait_for_status(|status| status.long_runs.len() == 1).await;
+    sleep(SEVERAL_POLLS).await;
+    assert_eq!(fixture.status().await.long_runs.len(), 1);
+}
+
+#[tokio::test]
 async fn a_job_without_proof_is_blocked_until_its_result_arrives() {
     let fixture = Fixture::with_lost_result().await;
     fixture.dkron().processes = None;

@@ -26,7 +26,9 @@ pub async fn run(context: &Context, pods: &Pods) {
             let note = JobError::new(finding.code, format!("{}; {}", finding.problem, finding.fix)).to_string();
             // The text about a long run has its age, which is different each time.
             let key = if finding.code == diagnostics::RUN_TOO_LONG {
-                format!("{reason} {}", finding.subjects)
+                let runs = context.shown().long_runs;
+                let run = runs.iter().find(|run| finding.subjects.first.contains(&run.job));
+                format!("{reason} {} {:?}", finding.subjects, run.map(|run| run.started_at))
             } else {
                 finding.problem.clone()
             };

@@ -400,7 +400,7 @@ mod tests {
         };
         assert_eq!(far(|_| {}), ENDED);
         let running = far(|case| {
-            case.activity().processes.push(JobProcess { started_at: START, identified: true, orphaned: false })
+            case.activity().processes.push(JobProcess { started_at: START, identified: true, orphaned: false });
         });
         assert_eq!(running, Verdict::Running);
         assert_eq!(far(|case| case.activity().node = None), Verdict::Unproven(BlockCause::NodeUnreachable));

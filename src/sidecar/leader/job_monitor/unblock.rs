@@ -2,7 +2,7 @@
 //! also closes those whose run has provably ended, and reports the jobs that stay blocked. Of all the
 //! unfinished executions that it sees, it reports those that [take too long](long_runs).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Instant;
 
 use futures_util::FutureExt as _;
@@ -69,6 +69,8 @@ pub struct Unblocker<'a> {
     lost: BTreeMap<String, BTreeSet<Timestamp>>,
     /// When each job's executions were last read.
     last_read: HashMap<Box<str>, Timestamp>,
+    /// The jobs with a limit whose executions this leader has read.
+    searched: HashSet<Box<str>>,
     /// The unfinished executions, by job name.
     unfinished: BTreeMap<String, Vec<Unfinished>>,
     /// The last request from `dkron-ha jobs unblock` that was carried out.
@@ -84,6 +86,7 @@ impl<'a> Unblocker<'a> {
             elected_by,
             lost: BTreeMap::new(),
             last_read: HashMap::new(),
+            searched: HashSet::new(),
             unfinished: BTreeMap::new(),
             handled_request: None,
         }
@@ -128,6 +131,7 @@ impl<'a> Unblocker<'a> {
         let now = Timestamp::now();
         let is_enabled = |name: &str| all_jobs.get(name).is_some_and(|job| !job.disabled);
         self.last_read.retain(|name, _| is_enabled(name));
+        self.searched.retain(|name| is_enabled(name));
         self.unfinished.retain(|name, _| is_enabled(name));
         let members = all_jobs.nodes.iter().flat_map(|nodes| &nodes.local);
         let gone: BTreeSet<_> = members.filter(|member| !member.is_alive()).map(|member| &member.name).collect();
@@ -151,7 +155,15 @@ impl<'a> Unblocker<'a> {
             let is_blocking = job.can_be_blocked() && blocks_on_lost_results;
             let mut executions = dispatched.remove(&*job.name).unwrap_or_default();
             executions.retain(|execution| is_followed(job) || gone.contains(&execution.node_name));
-            let priority = if !executions.is_empty() {
+            // A job that may overlap can be busy, and have newer results, while a run of an earlier leader hangs.
+            let may_hide_a_run = long_runs::has_limit(job) && !job.can_be_blocked();
+            let inherited = self.followed(job).filter(|run| may_hide_a_run && run.dispatched_at() < self.elected_by);
+            let inherited: Vec<_> =
+                inherited.filter(|run| !executions.iter().any(|busy| busy.is_same(run))).cloned().collect();
+            let priority = if may_hide_a_run && (!inherited.is_empty() || !self.searched.contains(&job.name)) {
+                self.track(job, all_jobs, [executions, inherited].concat(), false);
+                Some(Priority::ResultMissing)
+            } else if !executions.is_empty() {
                 self.track(job, all_jobs, executions, job.can_be_blocked());
                 // Once the run has left `/v1/busy`, the job is a suspect until it has a newer result.
                 self.last_read.remove(&job.name);
@@ -175,7 +187,11 @@ impl<'a> Unblocker<'a> {
             }
             let mut executions = self.read_unfinished(&job.name).await?;
             self.budget.charge(Timestamp::now().duration_since(read_at));
-            executions.retain(|run| is_blocking || (run.dispatched_at() < self.elected_by && !self.is_lost(run)));
+            self.searched.extend(long_runs::has_limit(job).then(|| job.name.clone()));
+            let is_inherited = |run: &Execution| run.dispatched_at() < self.elected_by && !self.is_lost(run);
+            let is_timed =
+                |run: &Execution| long_runs::has_limit(job) && self.followed(job).any(|other| other.is_same(run));
+            executions.retain(|run| is_blocking || is_inherited(run) || is_timed(run));
             if executions.is_empty() || (is_blocking && self.unfinished.contains_key(&*job.name)) {
                 self.last_read.insert(job.name.clone(), read_at);
             }
@@ -184,6 +200,10 @@ impl<'a> Unblocker<'a> {
         let found = long_runs::find(all_jobs, self.unfinished.values().flatten().map(|entry| &entry.execution));
         self.context.show(|status| status.long_runs = found);
         Ok(())
+    }
+
+    fn followed(&self, job: &Job) -> impl Iterator<Item = &Execution> {
+        self.unfinished.get(&*job.name).into_iter().flatten().map(|entry| &entry.execution)
     }
 
     fn is_lost(&self, execution: &Execution) -> bool {

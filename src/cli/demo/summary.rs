@@ -21,18 +21,23 @@ const fn rule(patterns: &'static [&'static str], template: &'static str) -> Summ
 
 /// The rules that turn an object's changes into summary lines. Each change belongs to the first rule that matches it,
 /// and the lines are printed in the order of the rules. Each line must fit an 80-column terminal.
-pub(super) const SUMMARY_RULES: [SummaryRule; 20] = [
+pub(super) const SUMMARY_RULES: [SummaryRule; 21] = [
     rule(&["/podManagementPolicy"], "podManagementPolicy {new}: all servers must be running to bootstrap"),
     rule(&["/serviceName"], "serviceName {new}: gives each server a stable DNS name"),
     rule(&["/updateStrategy"], "updateStrategy OnDelete: dkron-ha replaces the pods itself, the leader last"),
     rule(&["/command="], "wrapper dkron-ha-init as PID 1: starts, monitors and safely stops dkron"),
     rule(&["/dkron-ha-install"], "init container dkron-ha-install: copies the wrapper into the pod"),
-    rule(&["/dkron-ha-label-updater"], "sidecar dkron-ha-label-updater: keeps the dkron-ha.io/leader label current"),
+    rule(&["/dkron-ha-label-updater"], "sidecar: backs up the jobs, reports missed runs and labels the leader's pod"),
     rule(
         &["/env/DKRON_RETRY_JOIN", "/env/DKRON_HA_JOIN"],
         "retry-join by pod label: finds the servers even after their IPs change",
     ),
     rule(&["/env/"], "environment variables: set the pod's role, peers and initial cluster size"),
+    // A probe that is added changes as a whole, whereas one that is redirected changes in its fields.
+    rule(
+        &["/startupProbe=", "/readinessProbe="],
+        "probe added: a new agent is not ready until it has joined the cluster",
+    ),
     rule(&["/livenessProbe"], "livenessProbe{old}: sent to the wrapper, which starts first"),
     rule(&["/readinessProbe"], "readinessProbe{old}: sent to the wrapper, which starts first"),
     rule(&["/startupProbe"], "startupProbe{old}: sent to the wrapper, which starts first"),

@@ -60,6 +60,13 @@ fn the_summary_fits_on_one_screen() {
 }
 
 #[test]
+fn the_summary_says_what_the_sidecar_is_for_and_that_the_agents_probe_is_new() {
+    let output = example_output(false);
+    assert!(output.contains("sidecar: backs up the jobs, reports missed runs"), "{output}");
+    assert!(output.contains("probe added: ") && !output.contains("startupProbe"), "{output}");
+}
+
+#[test]
 fn the_full_output_shows_added_and_removed_lines() {
     let output = example_output(true);
     for expected in

@@ -55,7 +55,7 @@ pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
         (1, _) => None,
         (0, _) if has_silent_leader || (states().next().is_none() && servers.iter().any(is_unmanaged)) => None,
         (0, Some(error)) if states().next().is_none() => {
-            let problem = format!("the leader is unknown, because a server cannot be reached: {error}");
+            let problem = format!("the leader is unknown, because a server cannot be queried: {error}");
             Some(Finding::new(
                 Unknown,
                 RUNS_NOT_CHECKED,

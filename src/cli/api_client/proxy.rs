@@ -30,6 +30,9 @@ const DKRON_TIMEOUT: Duration = Duration::from_secs(120);
 
 const MAX_ERROR_BYTES: usize = 1024;
 
+/// The size up to which the body of an error response is read.
+const MAX_STATUS_BYTES: usize = 64 * 1024;
+
 /// A client for one port of one pod.
 pub struct PodProxy<'a> {
     client: &'a Client,
@@ -90,7 +93,7 @@ impl<'a> PodProxy<'a> {
                 self.pod
             ));
         }
-        let body = to_bytes(body, MAX_ERROR_BYTES).await.unwrap_or_default();
+        let body = to_bytes(body, MAX_STATUS_BYTES).await.unwrap_or_default();
         let status: Status = serde_json::from_slice(&body).unwrap_or_default();
         let cause = status.message.map_or_else(|| String::from_utf8_lossy(&body), Into::into);
         DkronError::Failed(format!("dkron on {} is unavailable: {}", self.pod, excerpt(&cause, MAX_ERROR_BYTES)))
@@ -129,9 +132,62 @@ impl DkronTransport for PodProxy<'_> {
         let limit = if path.ends_with("/run") { Duration::MAX } else { DKRON_TIMEOUT };
         let response = within(limit, self.client.send(request.map(Into::into))).await;
         let response = response.map_err(|error| DkronError::Failed(error.to_string()))?.map(Body::new);
-        if response.status() == StatusCode::SERVICE_UNAVAILABLE {
-            return Err(self.explain_unavailable(response.into_body()).await);
+        match response.status() {
+            StatusCode::SERVICE_UNAVAILABLE => Err(self.explain_unavailable(response.into_body()).await),
+            StatusCode::FORBIDDEN => reject_api_server_refusal(response).await,
+            _ => Ok(response),
         }
-        Ok(response)
+    }
+}
+
+/// Fails if a response with HTTP 403 comes from the API server, whose message names the permission that the user lacks.
+/// Passes on one that comes from dkron.
+async fn reject_api_server_refusal(response: Response<Body>) -> Result<Response<Body>, DkronError> {
+    let (head, body) = response.into_parts();
+    let body = to_bytes(body, MAX_STATUS_BYTES).await.unwrap_or_default();
+    match serde_json::from_slice(&body) {
+        Ok(Status { reason: Some(reason), message: Some(message), .. }) if reason == "Forbidden" => {
+            Err(DkronError::Failed(format!("Kubernetes refused the request: {}", excerpt(&message, MAX_ERROR_BYTES))))
+        }
+        _ => Ok(Response::from_parts(head, body.into())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::dkron::Dkron;
+
+    /// A client whose every request is answered with HTTP 403 and `body`.
+    fn refusing_client(body: &Value) -> Client {
+        let body = body.to_string();
+        let respond = move |_| {
+            let response = Response::builder().status(StatusCode::FORBIDDEN).body(Body::from(body.clone()));
+            std::future::ready(Ok::<_, Infallible>(response.unwrap()))
+        };
+        Client::new(tower::service_fn(respond), "billing")
+    }
+
+    #[tokio::test]
+    async fn a_refusal_by_kubernetes_names_the_permission_and_does_not_blame_dkron() {
+        let message = r#"User "ann" cannot get resource "pods/proxy" in API group "" in the namespace "billing""#;
+        let client = refusing_client(
+            &json!({"apiVersion": "v1", "kind": "Status", "reason": "Forbidden", "code": 403, "message": message}),
+        );
+        let proxy = PodProxy::to_port(&client, "billing", "cron-0", port::DKRON_HTTP);
+        let expected = DkronError::Failed(format!("Kubernetes refused the request: {message}"));
+        assert_eq!(Dkron(&proxy).jobs().await.unwrap_err(), expected);
+        assert_eq!(Dkron(&proxy).is_scheduler_running().await, Err(expected));
+    }
+
+    #[tokio::test]
+    async fn a_refusal_by_dkron_stays_one_by_dkron() {
+        let client = refusing_client(&json!({"message": "the token is not valid"}));
+        let error = Dkron(&PodProxy::to_port(&client, "billing", "cron-0", port::DKRON_HTTP)).jobs().await.unwrap_err();
+        assert_eq!(error.to_string(), "dkron answered GET /v1/jobs with 403 Forbidden");
     }
 }

@@ -33,7 +33,8 @@ struct Cluster<'a> {
 struct Server<'a> {
     name: &'a str,
     role: &'static str,
-    voter: bool,
+    /// `None` if it could not be read.
+    voter: Option<bool>,
     dkron_version: Option<&'a str>,
     wrapper_version: Option<&'a str>,
     note: Option<String>,
@@ -50,7 +51,7 @@ impl<'a> Cluster<'a> {
         let servers = status.servers.iter().map(|server| Server {
             name: &server.name,
             role: server.role(),
-            voter: status.voters().contains(&server.node()),
+            voter: status.is_voter(server),
             dkron_version: status.dkron_version(server),
             wrapper_version: server.state.as_ref().ok().map(|state| &*state.version),
             note: server.note(),

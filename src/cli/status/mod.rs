@@ -29,9 +29,11 @@ use crate::job_runs::status::JobsStatus;
 use jobs::{format_age, format_jobs};
 use restarts::NamespaceRestarts;
 
-/// The maximum width of the server name in the status table. The other columns and their separators take up 56
-/// characters of the line.
-const MAX_NAME_WIDTH: usize = COLUMNS - 56;
+/// The width of the status table without the columns `SERVER`, `VOTER` and `SINCE`, whose widths vary.
+const FIXED_WIDTH: usize = 46;
+
+/// What the table shows for a value that could not be read. A value that does not exist is shown as `-`.
+const UNKNOWN: &str = "unknown";
 
 /// Everything that `dkron-ha status` shows.
 #[derive(Debug, Default)]
@@ -108,6 +110,12 @@ impl ClusterStatus {
         configuration.iter().filter(|server| server.voter).map(|server| &*server.id).collect()
     }
 
+    /// Returns `None` if neither this server nor any other has shown whether it is a voter.
+    fn is_voter(&self, server: &ServerStatus) -> Option<bool> {
+        let voters = self.voters();
+        (server.state.is_ok() || !voters.is_empty()).then(|| voters.contains(&server.node()))
+    }
+
     fn headline(&self) -> String {
         let claimed_leaders = self.claimed_leaders();
         let voters = self.voters();
@@ -144,7 +152,9 @@ impl ClusterStatus {
                 format!("MORE THAN ONE LEADER ({}); if this persists, jobs will run twice", names.join(", "))
             }
             None if self.servers.is_empty() => "scaled to 0, so no jobs are scheduled".into(),
-            None if self.states().next().is_none() => "the leader is unknown because no wrapper is reachable".into(),
+            None if self.states().next().is_none() => {
+                "the leader is unknown because no wrapper could be queried".into()
+            }
             None if voters.is_empty() => "NO LEADER, so no jobs are scheduled; not bootstrapped yet".into(),
             None => format!("NO LEADER, so no jobs are scheduled; {quorum}"),
         }
@@ -154,6 +164,9 @@ impl ClusterStatus {
         match &self.observed.jobs {
             JobsReport::Received(status) => Ok(status),
             JobsReport::NoLeader if self.leader().is_some() => Err("the leader has no wrapper that answers"),
+            JobsReport::NoLeader if self.servers.iter().any(|server| server.role() == UNKNOWN) => {
+                Err("no leader is known")
+            }
             JobsReport::NoLeader => Err("there is no single leader to ask"),
             JobsReport::Unsupported => Err("the leader's sidecar is too old to monitor jobs"),
             JobsReport::Failed(error) => Err(error),
@@ -191,14 +204,17 @@ impl ClusterStatus {
     fn row(&self, server: &ServerStatus) -> TableRow {
         let state = server.state.as_ref().ok();
         let cell = |value: Option<&str>| printable(value.unwrap_or("-"));
+        let unread_state = (server.role() == UNKNOWN).then_some(UNKNOWN);
+        let is_running = server.pod.as_ref().is_some_and(Pod::is_running);
+        let unread_version = (is_running && self.members.is_none()).then_some(UNKNOWN);
         TableRow {
             name: cell(Some(&server.name)),
             role: server.role(),
-            voter: if self.voters().contains(&server.node()) { "yes" } else { "no" },
-            since: cell(state.and_then(|state| state.voter_for).map(format_age).as_deref()),
+            voter: self.is_voter(server).map_or(UNKNOWN, |is_voter| if is_voter { "yes" } else { "no" }),
+            since: cell(state.and_then(|state| state.voter_for).map(format_age).as_deref().or(unread_state)),
             storage: cell(server.pod.as_ref().and_then(|pod| pod.variable(env::STORAGE))),
-            dkron: cell(self.dkron_version(server)),
-            wrapper: cell(state.map(|state| &*state.version)),
+            dkron: cell(self.dkron_version(server).or(unread_version)),
+            wrapper: cell(state.map(|state| &*state.version).or(unread_state)),
         }
     }
 
@@ -242,7 +258,7 @@ impl ServerStatus {
             Err(_) if self.pod.is_none() => "missing",
             Err(_) if self.is_uninjected() => "plain",
             Err(_) if self.pod.as_ref().and_then(Pod::phase) == Some("Pending") => "pending",
-            Err(_) => "unknown",
+            Err(_) => UNKNOWN,
         }
     }
 
@@ -281,6 +297,26 @@ struct TableRow {
     wrapper: String,
 }
 
+/// The widths of the columns that depend on their contents.
+#[derive(Clone, Copy)]
+struct Widths {
+    name: usize,
+    voter: usize,
+    since: usize,
+}
+
+impl Widths {
+    fn of(header: &TableRow, rows: &[TableRow]) -> Self {
+        let widest = |length: fn(&TableRow) -> usize| rows.iter().map(length).fold(length(header), usize::max);
+        let (voter, since) = (widest(|row| row.voter.len()), widest(|row| row.since.len()));
+        Self {
+            name: widest(|row| row.name.len()).min(COLUMNS.saturating_sub(FIXED_WIDTH + voter + since)),
+            voter,
+            since,
+        }
+    }
+}
+
 impl TableRow {
     fn header() -> Self {
         Self {
@@ -294,11 +330,15 @@ impl TableRow {
         }
     }
 
-    fn write(&self, f: &mut fmt::Formatter<'_>, name_width: usize) -> fmt::Result {
+    fn write(&self, f: &mut fmt::Formatter<'_>, widths: Widths) -> fmt::Result {
+        let Widths { name: name_width, voter: voter_width, since: since_width } = widths;
         let Self { name, role, voter, since, storage, dkron, wrapper } = self;
         // If the name is too long, keep its end, which has the ordinal.
         let name = name.get(name.len().saturating_sub(name_width)..).unwrap_or(name);
-        writeln!(f, "{name:name_width$}  {role:8}  {voter:5}  {since:5}  {storage:10.10}  {dkron:8.8}  {wrapper:.8}")
+        writeln!(
+            f,
+            "{name:name_width$}  {role:8}  {voter:voter_width$}  {since:since_width$}  {storage:10.10}  {dkron:8.8}  {wrapper:.8}"
+        )
     }
 }
 
@@ -312,11 +352,11 @@ impl fmt::Display for ClusterStatus {
         writeln!(f, "{}", wrap(&format!("{namespace}/{name}: {}{problems}", self.headline()), ""))?;
 
         let header = TableRow::header();
-        let longest_name = self.servers.iter().map(|server| server.name.len()).max().unwrap_or(0);
-        let name_width = longest_name.clamp(header.name.len(), MAX_NAME_WIDTH);
-        header.write(f, name_width)?;
-        for server in &self.servers {
-            self.row(server).write(f, name_width)?;
+        let rows: Vec<_> = self.servers.iter().map(|server| self.row(server)).collect();
+        let widths = Widths::of(&header, &rows);
+        header.write(f, widths)?;
+        for (server, row) in self.servers.iter().zip(&rows) {
+            row.write(f, widths)?;
             // A finding knows more than the wrapper, which may blame the network for another cause.
             let note =
                 server.note().filter(|_| !self.findings.iter().any(|finding| finding.is_error_about(&server.name)));

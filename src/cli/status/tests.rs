@@ -104,3 +104,21 @@ fn notes_only_a_dkron_that_is_newer_than_the_tested_ones() {
     };
     assert_eq!(["3.2.7", "4.1.2", "devel", "v4.10.0"].map(has_note), [false, false, false, true]);
 }
+
+#[test]
+fn shows_what_it_may_not_read_as_unknown() {
+    let refused = |name: &str| {
+        let mut server = ServerStatus { state: Err("cannot get pods/proxy".into()), ..server(name, &json!({})) };
+        server.pod.as_mut().unwrap().status = from_value(json!({"phase": "Running"})).unwrap();
+        server
+    };
+    let status = cluster([refused(&format!("{}-0", "d".repeat(50)))]);
+    let text = status.to_string();
+    assert!(text.contains("d-0  unknown   unknown  unknown  -           unknown   unknown\n"), "{text}");
+    assert!(text.contains("cannot get pods/proxy") && text.lines().all(|line| line.len() <= COLUMNS), "{text}");
+    let report = Report { clusters: vec![status], restarts: Vec::new() };
+    assert_eq!(json!(json::Output::new(&report))["clusters"][0]["servers"][0].get("voter"), Some(&Value::Null));
+
+    let status = cluster([refused("d-0"), server("d-1", &json!({}))]);
+    assert_eq!(status.is_voter(&status.servers[0]), Some(true), "another server knows the voters");
+}

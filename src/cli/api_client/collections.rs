@@ -23,7 +23,7 @@ const MAX_NAMESPACES_READ_SEPARATELY: usize = 50;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Collection {
     api_version: &'static str,
-    kind: &'static str,
+    pub kind: &'static str,
     plural: &'static str,
     selector: &'static str,
 }

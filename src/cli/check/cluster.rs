@@ -1,8 +1,10 @@
 //! Turns the [findings](crate::health) of a cluster into the result of a check. Does no I/O.
 
-use super::{CheckResult, Fault};
+use super::{CheckResult, Fault, Topic};
 use crate::cli::api_client::ApiError;
 use crate::health::{Finding, Severity};
+
+pub const TOPIC: Topic = Topic { unit: "cluster", statement: "the servers, agents and jobs are healthy" };
 
 pub fn check_cluster(namespace: &str, cluster: &str, findings: &[Finding]) -> CheckResult {
     let of = |severity| findings.iter().filter(move |finding| finding.severity == severity);

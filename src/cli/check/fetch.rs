@@ -23,7 +23,7 @@ use crate::cli::check::installation::{
     AccessReview, FIX_INSTALL_AS_ADMIN, FIX_REINSTALL, InstalledObject, Lookup, Replica,
 };
 use crate::cli::check::monitoring::{self, Monitors};
-use crate::cli::check::namespace::NamespaceSnapshot;
+use crate::cli::check::namespace::{NamespaceSnapshot, UnlistedKind};
 use crate::cli::check::{CheckResult, Outcome, Topic, admission, cluster, installation};
 use crate::cli::cluster_health::{self, SETTLE_TIME};
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -37,7 +37,6 @@ use crate::install;
 /// The number of namespaces that are checked at once. Each has at most one request in flight.
 const MAX_CONCURRENT_NAMESPACES: usize = 8;
 
-const CLUSTER_TOPIC: Topic = Topic { unit: "cluster", statement: "the servers, agents and jobs are healthy" };
 const SECRET_TOPIC: Topic = Topic { unit: "namespace", statement: "the job backup's Secret can be created" };
 const ADMISSION_TOPIC: Topic = Topic { unit: "test pod", statement: "admitted by the webhook, quotas and policies" };
 
@@ -191,10 +190,9 @@ async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> 
     let response = list::<Namespace>(client, "/api/v1/namespaces", &selection).await;
     let namespaces: Vec<_> =
         response.iter().flatten().filter(|namespace| !namespace.metadata.is_terminating()).collect();
-    let description = format!("opted-in namespaces: {}", namespaces.len());
     let mut results = vec![match &response {
-        Ok(_) => CheckResult::passed(description),
-        Err(error) => CheckResult::unknown(description, error.clone()),
+        Ok(_) => CheckResult::passed(format!("opted-in namespaces: {}", namespaces.len())),
+        Err(error) => CheckResult::unknown("opted-in namespaces; pass -n to check your own".into(), error.clone()),
     }];
     if namespaces.is_empty() {
         // No namespace is opted in, so no per-namespace check will exercise the webhook. Test it here instead, by
@@ -225,15 +223,19 @@ async fn check_namespace(
     // A test pod must have every field of its template, including those of a newer Kubernetes.
     let untyped_sets = read_json(Collection::STATEFUL_SETS).await;
     let injected_pods = collections.read(client, Collection::INJECTED_PODS, name).await;
-    let mut other_workloads = Vec::new();
+    let (mut other_workloads, mut unlisted_kinds) = (Vec::new(), Vec::new());
     for collection in Collection::OTHER_WORKLOADS {
-        other_workloads.extend(read_json(collection).await.unwrap_or_default());
+        match read_json(collection).await {
+            Ok(workloads) => other_workloads.extend(workloads),
+            Err(error) => unlisted_kinds.push(UnlistedKind { kind: collection.kind, error }),
+        }
     }
     let snapshot = NamespaceSnapshot {
         name,
         install_namespace,
         stateful_sets: untyped_sets.as_deref().map(parse_items).map_err(ApiError::clone),
         other_workloads,
+        unlisted_kinds,
         other_pods: list_other_pods(client, name, injected_pods.as_deref().unwrap_or_default()).await,
         injected_pods,
         service_accounts: collections.read(client, Collection::SERVICE_ACCOUNTS, name).await,
@@ -274,7 +276,7 @@ async fn check_clusters(client: &Client, snapshot: &NamespaceSnapshot<'_>) -> Ve
     let mut results = Vec::new();
     for observed in clusters {
         let result = cluster::check_cluster(name, &observed.name, &health::findings(&observed));
-        results.push(result.in_namespace(name, CLUSTER_TOPIC));
+        results.push(result.in_namespace(name, cluster::TOPIC));
     }
     results
 }

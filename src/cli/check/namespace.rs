@@ -32,9 +32,11 @@ pub struct NamespaceSnapshot<'a> {
     /// The namespace that dkron-ha is installed in.
     pub install_namespace: &'a str,
     pub stateful_sets: ApiResult<Vec<StatefulSet>>,
-    /// The Deployments, and the other objects that create pods. A user who may not list these kinds keeps the
-    /// result that the other objects give.
+    /// The Deployments, and the other objects that create pods.
     pub other_workloads: Vec<Value>,
+    /// The kinds that `other_workloads` lacks. They are a warning, so that they do not change the exit code for a user
+    /// whose role only covers what dkron uses.
+    pub unlisted_kinds: Vec<UnlistedKind>,
     pub injected_pods: ApiResult<Vec<Pod>>,
     /// The pods that are not injected, and that use one of the [exposed accounts](backup_access::exposed_accounts).
     pub other_pods: ApiResult<Vec<Pod>>,
@@ -43,6 +45,13 @@ pub struct NamespaceSnapshot<'a> {
     pub services: ApiResult<Vec<Service>>,
     pub network_policies: ApiResult<Vec<NetworkPolicy>>,
     pub namespace_object: ApiResult<Namespace>,
+}
+
+/// A kind of workload that could not be listed.
+#[derive(Debug)]
+pub struct UnlistedKind {
+    pub kind: &'static str,
+    pub error: ApiError,
 }
 
 impl NamespaceSnapshot<'_> {
@@ -83,7 +92,8 @@ impl NamespaceSnapshot<'_> {
                     "all dkron StatefulSets and servers are injected",
                     "a dkron StatefulSet or server is not injected",
                     self.check_sets_are_injected(),
-                ),
+                )
+                .with_warnings(Vec::from_iter(describe_unlisted(self.name, &self.unlisted_kinds))),
                 result(
                     "ServiceAccounts are safe to use for job backup",
                     "job backup is off because jobs could read the backup Secret",
@@ -272,6 +282,17 @@ impl NamespaceSnapshot<'_> {
     }
 }
 
+fn describe_unlisted(namespace: &str, unlisted: &[UnlistedKind]) -> Option<Fault> {
+    let error = &unlisted.first()?.error;
+    let kinds = unlisted.iter().map(|it| format!("{}s", it.kind)).collect::<Vec<_>>().join(", ");
+    let problem = format!("{kinds} could not be listed, so any dkron in them was not checked: {error}");
+    let fix = match error.status {
+        403 => format!("ask for the permission to list them in the namespace {namespace}"),
+        _ => format!("dkron-ha check -n {namespace}  # try again"),
+    };
+    Some(Fault::new(diagnostics::MISSING_PERMISSIONS, problem, fix))
+}
+
 /// A ServiceAccount and a role that must be bound to it.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Grant<'a> {
@@ -304,4 +325,32 @@ pub fn image_pull_faults(pod: &Pod) -> impl Iterator<Item = Fault> {
         )),
         _ => None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::check::Outcome;
+
+    #[test]
+    fn names_the_kinds_that_could_not_be_listed_and_keeps_the_outcome() {
+        let error = ApiError { status: 403, message: "forbidden".into() };
+        let snapshot = NamespaceSnapshot {
+            name: "billing",
+            install_namespace: "dkron-ha",
+            stateful_sets: Ok(Vec::new()),
+            other_workloads: Vec::new(),
+            unlisted_kinds: ["CronJob", "Job"].map(|kind| UnlistedKind { kind, error: error.clone() }).into(),
+            injected_pods: Ok(Vec::new()),
+            other_pods: Ok(Vec::new()),
+            service_accounts: Ok(Vec::new()),
+            role_bindings: Ok(Vec::new()),
+            services: Ok(Vec::new()),
+            network_policies: Ok(Vec::new()),
+            namespace_object: Err(error),
+        };
+        let result = snapshot.run_checks().into_iter().find(|result| !result.warnings.is_empty()).unwrap();
+        assert!(result.to_string().contains("DKHA-503: CronJobs, Jobs could not be listed"), "{result}");
+        assert_eq!(result.outcome, Outcome::Ok);
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CheckResult, INDENT, Outcome, Topic};
+use super::{CheckResult, INDENT, Outcome, Topic, cluster};
 use crate::cli::text_wrap::wrap;
 use crate::common::text::count_of;
 
@@ -31,7 +31,7 @@ pub fn format_results(results: &[CheckResult]) -> String {
     let entries: Vec<_> = results.iter().filter_map(Entry::new).collect();
     let namespace_count = namespaces(&entries).len();
     if namespace_count <= MAX_NAMESPACES_IN_FULL {
-        return results.iter().map(ToString::to_string).collect();
+        return results.iter().map(ToString::to_string).chain(format_verdict(results, &entries)).collect();
     }
     let mut text: String = results.iter().filter(|result| result.scope.is_none()).map(ToString::to_string).collect();
     text.extend(group_by(&entries, |entry| entry.topic).iter().filter_map(|entries| format_passes(entries)));
@@ -50,6 +50,30 @@ pub fn format_results(results: &[CheckResult]) -> String {
          To see one namespace in full, run `dkron-ha check -n NAME`; for all, `-o json`."
     );
     format!("{text}\n{hint}\n")
+}
+
+/// Says whether the dkron of a single namespace is healthy, if some checks could not be run. A user whose role ends at
+/// that namespace always gets such checks, and the exit code 3, so neither answers that question.
+fn format_verdict(results: &[CheckResult], entries: &[Entry<'_>]) -> Option<String> {
+    let unknown = results.iter().filter(|result| result.outcome == Outcome::Unknown).count();
+    if unknown == 0 || namespaces(entries).len() != 1 {
+        return None;
+    }
+    let clusters = entries.iter().filter(|entry| entry.topic == cluster::TOPIC);
+    let Entry { namespace, result: worst, .. } =
+        clusters.max_by_key(|entry| (entry.result.outcome, !entry.is_clean()))?;
+    let subject = format!("servers, agents and jobs in {namespace}");
+    let verdict = match worst.outcome {
+        Outcome::Failed => format!("The {subject} are NOT healthy; see FAILED above."),
+        Outcome::Unknown => format!("It is unknown whether the {subject} are healthy."),
+        Outcome::Ok if results.iter().any(|result| result.outcome == Outcome::Failed) => {
+            format!("The {subject} have no error, but another check has FAILED.")
+        }
+        Outcome::Ok if worst.warnings.is_empty() => format!("The {subject} are healthy."),
+        Outcome::Ok => format!("The {subject} have no error, but see the warnings above."),
+    };
+    let rest = format!("{} could not be run; see `unknown` above for why.", count_of(unknown, "check"));
+    Some(format!("\n{}{}", wrap(&verdict, ""), wrap(&rest, "")))
 }
 
 /// What makes two problems similar, even if their messages name different objects.

@@ -102,3 +102,21 @@ fn the_same_namespaces_are_not_listed_twice_in_a_row() {
 fn the_scope_is_not_part_of_the_json_output() {
     assert_eq!(json!(passed(1)), json!({"asked": "team-0001: Services exist", "outcome": "ok", "faults": []}));
 }
+
+#[test]
+fn a_user_who_may_not_check_the_installation_is_told_whether_their_cluster_is_healthy() {
+    let forbidden = || ApiError { status: 403, message: "forbidden".into() };
+    let fault = || vec![Fault::new(SERVICE_MISCONFIGURED, "a problem", "a fix")];
+    let own = |findings| CheckResult::new("cron", "cron", findings).in_namespace("team-0001", cluster::TOPIC);
+    for (results, expected) in [
+        (vec![own(Ok(Vec::new()))], "in team-0001 are healthy.\n1 check could not be run"),
+        (vec![own(Ok(Vec::new())), own(Ok(fault()))], "are NOT healthy"),
+        (vec![own(Ok(Vec::new())).with_warnings(fault()), own(Ok(Vec::new()))], "but see the warnings"),
+        (vec![own(Ok(Vec::new())), failed(1, "no Service")], "but another check has"),
+        (vec![own(Err(forbidden()))], "It is unknown whether"),
+    ] {
+        let installation = CheckResult::unknown("installed".into(), forbidden());
+        let text = format_results(&[installation].into_iter().chain(results).collect::<Vec<_>>());
+        assert!(text.split_once("\n\n").is_some_and(|(_, verdict)| verdict.contains(expected)), "{text}");
+    }
+}

@@ -44,7 +44,11 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
     findings.extend(check_long_runs(cluster, &status.long_runs));
     if let Some(since) = status.waiting_since.filter(|since| cluster.has_lasted(*since, SCHEDULER_TIMEOUT)) {
         let problem = format!("the leader has been without a scheduler since {since:.0}, so no job starts");
-        findings.push(Finding::new(Error, NO_SCHEDULER, problem, "read the leader's log"));
+        let fix = cluster.leaders().next().map_or_else(
+            || explain(NO_SCHEDULER),
+            |leader| format!("read the leader's log: kubectl -n {namespace} logs {}", leader.pod.name),
+        );
+        findings.push(Finding::new(Error, NO_SCHEDULER, problem, fix));
     }
     if let Some(survey) = &status.survey {
         // A single survey may have been taken just while an agent was being replaced.
@@ -73,12 +77,15 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
     findings
 }
 
+/// Makes a job's name safe to paste as a part of a command.
+fn as_argument(job: &str) -> String {
+    list_names([job]).replace(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter), "?")
+}
+
 fn check_blocked(cluster: &Cluster, blocked: &[BlockedJob]) -> Vec<Finding> {
     let Cluster { namespace, name, .. } = cluster;
     let describe = |job: &BlockedJob| {
-        // The name becomes part of a command, which must be safe to paste.
-        let job_name =
-            list_names([&*job.job]).replace(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter), "?");
+        let job_name = as_argument(&job.job);
         let fix = match job.cause {
             BlockCause::StillDispatched | BlockCause::NotificationStuck | BlockCause::CloseFailed => {
                 explain(JOB_BLOCKED)
@@ -157,12 +164,12 @@ fn check_failing(cluster: &Cluster, survey: &Survey) -> Vec<Finding> {
     findings
 }
 
-fn describe_never_run(reason: NeverRuns, jobs: &[String]) -> Finding {
+fn describe_never_run(Cluster { namespace, name, .. }: &Cluster, reason: NeverRuns, jobs: &[String]) -> Finding {
+    let first = as_argument(jobs.first().map_or("", String::as_str));
+    let run_or_delete = format!("delete the job, or start it as in `dkron-ha jobs run -n {namespace} {first} {name}`");
     let jobs: Names = jobs.iter().map(String::as_str).collect();
     let (cause, fix) = match reason {
-        NeverRuns::CreatedTooLate => {
-            ("the time in @at had passed when the job was saved", "use `dkron-ha jobs run`, or delete the job")
-        }
+        NeverRuns::CreatedTooLate => ("the time in @at had passed when the job was saved", &*run_or_delete),
         NeverRuns::SavedTooOften => (
             "the job is saved again within each @every period, which restarts that period",
             "save the job only when it has changed, or use a cron expression",
@@ -180,13 +187,15 @@ fn check_audit(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     let audit = status.audit.clone().unwrap_or_default();
     let unexplained = audit.unknown_jobs.saturating_sub(audit.edited_jobs);
-    for (count, what) in [(audit.lost_jobs, "lost"), (unexplained, "may have lost")] {
+    let Cluster { namespace, name, .. } = cluster;
+    let list = format!("list the runs with `dkron-ha jobs missed -n {namespace} {name}`");
+    let start = format!("{list}, then start their jobs with `dkron-ha jobs run --missed {name} -n {namespace}`");
+    for (count, what, fix) in [(audit.lost_jobs, "lost", start), (unexplained, "may have lost", list)] {
         let problem = format!("{} {what} a run in the last 24h", count_of(count, "job"));
-        let fix = format!("for the causes: dkron-ha jobs missed -n {} {}", cluster.namespace, cluster.name);
         let finding = Finding::new(Warning, RUNS_MISSED, problem, fix).about(Names { count, first: Vec::new() });
         findings.extend((count > 0).then_some(finding));
     }
-    findings.extend(audit.never_run.iter().map(|(reason, jobs)| describe_never_run(*reason, jobs)));
+    findings.extend(audit.never_run.iter().map(|(reason, jobs)| describe_never_run(cluster, *reason, jobs)));
     let mut warn_about = |jobs: &[String], code, describe: fn(&Names) -> String, fix: &str| {
         let jobs: Names = jobs.iter().map(String::as_str).collect();
         findings.extend((jobs.count > 0).then(|| Finding::new(Warning, code, describe(&jobs), fix).about(jobs)));

@@ -332,3 +332,16 @@ fn users_text_stays_short_and_harmless() {
     }
     assert!(findings[1].fix.starts_with("dkron-ha jobs unblock -n n a?b?2J"), "{}", findings[1].fix);
 }
+
+#[test]
+fn a_fix_has_commands_that_can_be_pasted() {
+    for (status, command) in [
+        (json!({"audit": {"lostJobs": 1}}), "`dkron-ha jobs run --missed cron -n n`"),
+        (json!({"audit": {"unknownJobs": 1}}), "`dkron-ha jobs missed -n n cron`"),
+        (json!({"audit": {"neverRun": {"createdTooLate": ["once"]}}}), "`dkron-ha jobs run -n n once cron`"),
+        (json!({"waitingSince": ago(900)}), ": kubectl -n n logs cron-0"),
+    ] {
+        let findings = Case::healthy().with(json!({"jobs": status})).findings();
+        assert!(findings[0].fix.ends_with(command), "{findings:?}");
+    }
+}

@@ -89,8 +89,8 @@ impl<'a> PodProxy<'a> {
         if wrapper.get::<Diagnosis>(path::DIAGNOSIS).await.is_ok_and(|diagnosis| diagnosis.settings.api_on_loopback) {
             return DkronError::Failed(format!(
                 "--http-addr is a loopback address on {} ({API_ON_LOOPBACK}), so the API server cannot reach dkron; use \
-                 kubectl port-forward with dkron's own API, or `dkron-ha jobs export --copy`",
-                self.pod
+                 kubectl port-forward with dkron's own API, or `dkron-ha jobs export -n {} --copy`",
+                self.pod, self.namespace
             ));
         }
         let body = to_bytes(body, MAX_STATUS_BYTES).await.unwrap_or_default();
@@ -107,11 +107,15 @@ impl<'a> PodProxy<'a> {
 pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::Result<Pod> {
     let pods = list_servers(client).await?;
     let clusters = pods.iter().filter_map(|pod| pod.metadata.server_of()).collect();
-    let description = format!("running dkron cluster in namespace {}", client.default_namespace());
+    let namespace = client.default_namespace();
+    let description = format!("running dkron cluster in namespace {namespace}");
     let cluster = super::select_cluster(cluster, &clusters, &description)?;
     let leader = pods.into_iter().find(|pod| pod.metadata.server_of() == Some(&cluster) && pod.metadata.is_leader());
     leader.with_context(|| {
-        format!("cluster {cluster} has no leader, or its pod lacks the leader label; run `dkron-ha status` to see why")
+        format!(
+            "cluster {cluster} has no leader, or its pod lacks the leader label; \
+             run `dkron-ha status -n {namespace} {cluster}` to see why"
+        )
     })
 }
 

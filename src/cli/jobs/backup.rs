@@ -94,7 +94,8 @@ async fn read_from_leader<'a>(client: &'a Client, set: Option<&str>) -> anyhow::
                     return Ok(LeaderJobs { leader, jobs });
                 }
             }
-            let detail = format!("{obstacle}, so the job list may be incomplete; see `dkron-ha status`");
+            let namespace = client.default_namespace();
+            let detail = format!("{obstacle}, so the job list may be incomplete; see `dkron-ha status -n {namespace}`");
             ensure!(started.elapsed() < SCHEDULER_TIMEOUT, JobError::transient(detail));
             sleep(SCHEDULER_POLL_INTERVAL).await;
         }

@@ -8,8 +8,14 @@ use crate::dkron::types::Execution;
 use crate::job_runs::report::GapSummary;
 use crate::job_runs::status::{AuditStatus, BackupStatus, JobsStatus, MAX_AUDIT_DELAY, SchedulerState};
 
-/// Formats the status of the jobs, or the reason why it is unknown.
-pub fn format_jobs(status: Result<&JobsStatus, &str>, dispatched: &[Execution], now: Timestamp) -> String {
+/// Formats the status of the jobs, or the reason why it is unknown. `arguments` select the cluster in the
+/// commands that the text suggests.
+pub fn format_jobs(
+    status: Result<&JobsStatus, &str>,
+    dispatched: &[Execution],
+    arguments: &str,
+    now: Timestamp,
+) -> String {
     let status = match status {
         Ok(status) => status,
         Err(reason) => return wrap(&format!("Scheduler: unknown ({reason})"), ""),
@@ -23,11 +29,14 @@ pub fn format_jobs(status: Result<&JobsStatus, &str>, dispatched: &[Execution], 
     let mut text = wrap(&format!("Scheduler: {scheduler}"), "");
     if status.scheduler != SchedulerState::Stopped {
         text += &format_running(status, dispatched, now);
-        text += &format_inactive(status);
+        text += &format_inactive(status, arguments);
         text.extend(
-            status.audit.as_ref().map(|audit| wrap(&format!("Missed: {}", describe_audit(audit, status, now)), "")),
+            status
+                .audit
+                .as_ref()
+                .map(|audit| wrap(&format!("Missed: {}", describe_audit(audit, status, arguments, now)), "")),
         );
-        text += &format_gaps(status, now);
+        text += &format_gaps(status, arguments, now);
     }
     text + &wrap(&format!("Backup: {}", describe_backup(&status.backup, now)), "")
 }
@@ -49,14 +58,14 @@ fn format_running(status: &JobsStatus, dispatched: &[Execution], now: Timestamp)
     if parts.is_empty() { String::new() } else { wrap(&format!("Running: {}", parts.join("; also ")), "") }
 }
 
-fn format_inactive(status: &JobsStatus) -> String {
+fn format_inactive(status: &JobsStatus, arguments: &str) -> String {
     let inactive = status.survey.iter().flat_map(|survey| &survey.inactive);
     let groups: Vec<_> = inactive.map(|(state, jobs)| format!("{jobs} ({})", state.text())).collect();
-    let line = format!("Inactive: {}; see `dkron-ha jobs list`", groups.join("; "));
+    let line = format!("Inactive: {}; see `dkron-ha jobs list {arguments}`", groups.join("; "));
     if groups.is_empty() { String::new() } else { wrap(&line, "") }
 }
 
-fn describe_audit(audit: &AuditStatus, status: &JobsStatus, now: Timestamp) -> String {
+fn describe_audit(audit: &AuditStatus, status: &JobsStatus, arguments: &str, now: Timestamp) -> String {
     let findings = [
         (audit.lost_jobs, "LOST a run in the last 24h"),
         (audit.unknown_jobs, "may have lost a run in the last 24h"),
@@ -65,7 +74,7 @@ fn describe_audit(audit: &AuditStatus, status: &JobsStatus, now: Timestamp) -> S
     let findings = findings.iter().filter(|(jobs, _)| *jobs > 0);
     let findings: Vec<_> = findings.map(|(jobs, finding)| format!("{} {finding}", count_of(*jobs, "job"))).collect();
     if !findings.is_empty() {
-        return format!("{}; see `dkron-ha jobs missed`", findings.join(", "));
+        return format!("{}; see `dkron-ha jobs missed {arguments}`", findings.join(", "));
     }
     let is_behind = now.duration_since(audit.checked_until) > MAX_AUDIT_DELAY;
     if is_behind || status.gap_error.is_some() || status.blocked_error.is_some() || !audit.unchecked_jobs.is_empty() {
@@ -78,16 +87,16 @@ fn describe_audit(audit: &AuditStatus, status: &JobsStatus, now: Timestamp) -> S
     }
 }
 
-fn format_gaps(status: &JobsStatus, now: Timestamp) -> String {
-    let last = status.last_gap.map_or_else(|| "none recorded".into(), |gap| describe_gap(gap, now));
+fn format_gaps(status: &JobsStatus, arguments: &str, now: Timestamp) -> String {
+    let last = status.last_gap.map_or_else(|| "none recorded".into(), |gap| describe_gap(gap, arguments, now));
     let mut text = wrap(&format!("Last gap: {last}"), "");
     if let Some(gap) = status.last_gap_with_missed_runs.filter(|gap| Some(*gap) != status.last_gap) {
-        text += &wrap(&format!("earlier: {}", describe_gap(gap, now)), "  ");
+        text += &wrap(&format!("earlier: {}", describe_gap(gap, arguments, now)), "  ");
     }
     text
 }
 
-fn describe_gap(gap: GapSummary, now: Timestamp) -> String {
+fn describe_gap(gap: GapSummary, arguments: &str, now: Timestamp) -> String {
     let GapSummary { start, end, missed_runs, missed_jobs, unknown_jobs } = gap;
     let mut findings = match missed_runs {
         0 => "no run is known to be missed".to_owned(),
@@ -96,7 +105,11 @@ fn describe_gap(gap: GapSummary, now: Timestamp) -> String {
     if unknown_jobs > 0 {
         findings = format!("{findings}, {} unknown", count_of(unknown_jobs, "job"));
     }
-    let hint = if missed_jobs + unknown_jobs > 0 { "; see `dkron-ha jobs missed`" } else { "" };
+    let hint = if missed_jobs + unknown_jobs > 0 {
+        format!("; see `dkron-ha jobs missed {arguments}`")
+    } else {
+        String::new()
+    };
     format!("at most {}, ended {} ago; {findings}{hint}", age(start, end), age(end, now))
 }
 
@@ -137,7 +150,12 @@ mod tests {
         let started_at = "2026-06-01T09:00:00Z".parse().unwrap();
         let dispatched =
             [Execution { job_name: "sync\u{1b}".into(), node_name: "a".into(), started_at, ..Execution::default() }];
-        format_jobs(Ok(&serde_json::from_value(status).unwrap()), &dispatched, "2026-06-01T12:00:00Z".parse().unwrap())
+        format_jobs(
+            Ok(&serde_json::from_value(status).unwrap()),
+            &dispatched,
+            "-n billing cron",
+            "2026-06-01T12:00:00Z".parse().unwrap(),
+        )
     }
 
     #[test]
@@ -155,12 +173,12 @@ mod tests {
         let expected = "\
 Scheduler: running, 12 jobs
 Running: 1 run; the oldest is of sync, on a, for 3h
-Inactive: bill (disabled); see `dkron-ha jobs list`
+Inactive: bill (disabled); see `dkron-ha jobs list -n billing cron`
 Missed: 1 job LOST a run in the last 24h, 2 jobs waiting for catch-up; see
-`dkron-ha jobs missed`
+`dkron-ha jobs missed -n billing cron`
 Last gap: at most 3s, ended 57s ago; no run is known to be missed
-  earlier: at most 60m, ended 3h ago; 3 runs of 1 job MISSED; see `dkron-ha jobs
-  missed`
+  earlier: at most 60m, ended 3h ago; 3 runs of 1 job MISSED; see
+  `dkron-ha jobs missed -n billing cron`
 Backup: 12 jobs, saved 3d ago; unchanged since
 ";
         assert_eq!(text, expected);

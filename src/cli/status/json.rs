@@ -54,7 +54,7 @@ impl<'a> Cluster<'a> {
             voter: status.is_voter(server),
             dkron_version: status.dkron_version(server),
             wrapper_version: server.state.as_ref().ok().map(|state| &*state.version),
-            note: server.note(),
+            note: server.note(&status.observed.namespace),
         });
         Self {
             namespace: &status.observed.namespace,

@@ -196,7 +196,8 @@ impl ClusterStatus {
         let format = |Finding { code, severity, problem, fix, .. }: &Finding| {
             let label = if *severity == Severity::Error { "ERROR" } else { severity.text() };
             let first_line = wrap(&format!("{label} {code}: {problem}"), "  ");
-            format!("\n{}{}", first_line.trim_start(), wrap(&format!("fix: {fix}"), "  "))
+            // The fix is not word-wrapped, because it is often a command to copy.
+            format!("\n{}  fix: {}\n", first_line.trim_start(), printable(fix))
         };
         self.findings.iter().map(format).collect()
     }
@@ -263,7 +264,7 @@ impl ServerStatus {
     }
 
     /// Explains what the server is waiting for, or why its state is unknown. `None` for a healthy voter.
-    fn note(&self) -> Option<String> {
+    fn note(&self, namespace: &str) -> Option<String> {
         match &self.state {
             Ok(state)
                 if state.voter_for.is_some() && state.phase == Phase::Serving && state.log_applied != Some(false) =>
@@ -272,7 +273,7 @@ impl ServerStatus {
             }
             Ok(state) => state.reason.as_deref().map(str::to_owned),
             Err(_) if self.pod.is_none() => {
-                Some("the pod does not exist; if this persists, run `dkron-ha check` for this namespace".into())
+                Some(format!("the pod does not exist; if this persists, run `dkron-ha check -n {namespace}`"))
             }
             Err(_) if self.is_uninjected() => Some("not injected, so it has no wrapper to query".into()),
             Err(error) => Some(match self.pod.as_ref()?.obstacles().next() {
@@ -358,8 +359,9 @@ impl fmt::Display for ClusterStatus {
         for (server, row) in self.servers.iter().zip(&rows) {
             row.write(f, widths)?;
             // A finding knows more than the wrapper, which may blame the network for another cause.
-            let note =
-                server.note().filter(|_| !self.findings.iter().any(|finding| finding.is_error_about(&server.name)));
+            let note = server
+                .note(namespace)
+                .filter(|_| !self.findings.iter().any(|finding| finding.is_error_about(&server.name)));
             f.write_str(&wrap(&note.unwrap_or_default(), "  "))?;
         }
 
@@ -367,7 +369,8 @@ impl fmt::Display for ClusterStatus {
             Some(count) => writeln!(f, "\nAgents: {count} joined")?,
             None => writeln!(f, "\nAgents: unknown (could not get the member list from dkron)")?,
         }
-        f.write_str(&format_jobs(self.jobs(), self.dispatched.as_deref().unwrap_or_default(), *now))?;
+        let arguments = format!("-n {namespace} {name}");
+        f.write_str(&format_jobs(self.jobs(), self.dispatched.as_deref().unwrap_or_default(), &arguments, *now))?;
         f.write_str(&wrap(&self.rollout_summary().unwrap_or_default(), ""))?;
         f.write_str(&wrap(&self.version_note().unwrap_or_default(), ""))?;
         f.write_str(&self.format_findings())

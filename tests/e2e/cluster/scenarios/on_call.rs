@@ -82,7 +82,11 @@ fn wait_for_status(servers: &Servers<'_>, expected: &[&str]) -> Result<()> {
     let mut status = String::new();
     wait_until(&format!("a status that contains {expected:?}"), STARTUP_TIMEOUT, || {
         status = servers.run_shell(STATUS_SCRIPT)?.stdout;
-        ensure!(status.lines().all(|line| line.len() <= 80), "a line is wider than 80 columns");
+        // A fix is not wrapped, so that its command can be pasted.
+        ensure!(
+            status.lines().all(|line| line.len() <= 80 || line.starts_with("  fix: ")),
+            "a line is wider than 80 columns"
+        );
         let unwrapped = collapse_whitespace(&status);
         Ok(expected.iter().all(|part| status.contains(part) || unwrapped.contains(part)).then_some(()))
     })

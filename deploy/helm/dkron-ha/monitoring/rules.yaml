@@ -17,21 +17,21 @@ spec:
       labels: {severity: critical}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has no leader, so no jobs are running.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see what each server is waiting for.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see what each server is waiting for. For the next steps, run "dkron-ha explain DkronNoLeader".
     - alert: DkronTwoLeaders
       expr: sum by (namespace, dkron_cluster) (dkron_ha_wrapper_leads) > 1
       for: 2m
       labels: {severity: critical}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has more than one leader, so jobs may run twice.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which servers are leaders.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which servers are leaders. For the next steps, run "dkron-ha explain DkronTwoLeaders".
     - alert: DkronVoterMissing
       expr: max by (namespace, dkron_cluster) (dkron_ha_wrapper_raft_servers{voter="true"}) > sum by (namespace, dkron_cluster) (dkron_ha_wrapper_ready)
       for: 10m
       labels: {severity: warning}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} is missing a Raft voter. Another failure may break quorum.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which server is missing.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which server is missing. For the next steps, run "dkron-ha explain DkronVoterMissing".
     # A drained server leaves Raft, and is not scraped while its new pod is Pending, so no other alert notices it.
     - alert: DkronTooFewVoters
       expr: max by (namespace, dkron_cluster) (dkron_ha_wrapper_raft_servers{voter="true"}) < max by (namespace, dkron_cluster) (dkron_ha_label_desired_replicas)
@@ -39,21 +39,21 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has fewer Raft voters than its StatefulSet has replicas. Another failure may break quorum.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which server is missing, and "kubectl describe pod" if its pod is Pending.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which server is missing, and "kubectl describe pods -n {{ $labels.namespace }} -l dkron-ha.io/server-of={{ $labels.dkron_cluster }}" if its pod is Pending. For the next steps, run "dkron-ha explain DkronTooFewVoters".
     - alert: DkronServerNotReady
       expr: dkron_ha_wrapper_ready == 0 or up{job="dkron-ha-wrapper"} == 0
       for: 10m
       labels: {severity: warning}
       annotations:
         summary: dkron server {{ $labels.namespace }}/{{ $labels.pod }} is not ready, or cannot be scraped.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the state of the server.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the state of the server. For the next steps, run "dkron-ha explain DkronServerNotReady".
     - alert: DkronDied
       expr: increase(dkron_ha_wrapper_dkron_deaths_total[10m]) > 0
       for: 0m
       labels: {severity: warning}
       annotations:
         summary: dkron exited unexpectedly in pod {{ $labels.namespace }}/{{ $labels.pod }} and was restarted.
-        description: Run "kubectl logs -n {{ $labels.namespace }} {{ $labels.pod }}" to find the cause.
+        description: Run "kubectl logs -n {{ $labels.namespace }} {{ $labels.pod }}" to find the cause. For the next steps, run "dkron-ha explain DkronDied".
     # Only the leader's gauge counts. Followers report 0, and the leader's sidecar may be too old to have the metric.
     - alert: DkronSchedulerStopped
       expr: max by (namespace, dkron_cluster) (dkron_ha_label_scheduler_running and on (namespace, pod) dkron_ha_wrapper_leads == 1) == 0
@@ -61,14 +61,14 @@ spec:
       labels: {severity: critical}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has a leader, but its scheduler is not running, so no jobs are starting.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to find the leader, and read its log with "kubectl logs".
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to find the leader, and "kubectl logs -n {{ $labels.namespace }} -l dkron-ha.io/server-of={{ $labels.dkron_cluster }} --prefix --tail=50" to read its log. For the next steps, run "dkron-ha explain DkronSchedulerStopped".
     - alert: DkronJobBlocked
       expr: max by (namespace, dkron_cluster) (dkron_ha_label_jobs_blocked) > 0
       for: 1m
       labels: {severity: warning}
       annotations:
         summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot run, because an unfinished execution blocks it.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which jobs are blocked, and "dkron-ha explain DKHA-601" for the fix.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which jobs are blocked. For the next steps, run "dkron-ha explain DkronJobBlocked".
     # dkron_ha_label_findings has the findings that "dkron-ha status" shows. Only the leader's sidecar reports them.
     - alert: DkronJobsWithoutNode
       expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-616"}) > 0
@@ -76,14 +76,14 @@ spec:
       labels: {severity: critical}
       annotations:
         summary: Jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot run, because no live node has their tags.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs, their tags, and the tags of the live nodes.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs, their tags, and the tags of the live nodes. For the next steps, run "dkron-ha explain DkronJobsWithoutNode".
     - alert: DkronJobsFailing
       expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-617"}) > 0
       for: 15m
       labels: {severity: warning}
       annotations:
         summary: The last run of a job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has failed.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and their last output.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and their last output. For the next steps, run "dkron-ha explain DkronJobsFailing".
     # max_over_time keeps the alert firing until a new leader has found the run again.
     - alert: DkronRunTooLong
       expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_findings{code="DKHA-623"}[2m])) > 0
@@ -91,14 +91,14 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: A run of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} takes too long. If its job forbids overlapping runs, dkron skips that job.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the job and its node, and "dkron-ha explain DKHA-623" for how to end the run.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the job and its node. For the next steps, run "dkron-ha explain DkronRunTooLong".
     - alert: DkronAgentsNotJoined
       expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-312"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:
         summary: Agents of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} are not members, so they receive no runs.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the agents and the cause.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the agents and the cause. For the next steps, run "dkron-ha explain DkronAgentsNotJoined".
     # The label `finding` keeps the finding's severity, so that a lasting warning does not hide a later error.
     - alert: DkronRunsNotChecked
       expr: sum by (namespace, dkron_cluster, code, finding) (label_replace(dkron_ha_label_findings{code=~"DKHA-(605|621)"}, "finding", "$1", "severity", "(.*)")) > 0
@@ -106,21 +106,21 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: Missed runs or blocked jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot be detected.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause. For the next steps, run "dkron-ha explain DkronRunsNotChecked".
     - alert: DkronVolumeFillingUp
       expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{code=~"DKHA-(307|315)"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:
         summary: A data volume of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} is almost full, full or read-only.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the servers and the fix.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the servers and the fix. For the next steps, run "dkron-ha explain DkronVolumeFillingUp".
     - alert: DkronJobsMisconfigured
       expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{code=~"DKHA-(609|619|620|624)"}) > 0
       for: 15m
       labels: {severity: warning}
       annotations:
         summary: A job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} never runs, runs twice, or has a setting that dkron-ha ignores, because of how it was saved.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and the fix.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and the fix. For the next steps, run "dkron-ha explain DkronJobsMisconfigured".
     # This covers every error that has no alert of its own.
     - alert: DkronUnhealthy
       expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(307|601|605|610|611|614|616|621)"}) > 0
@@ -128,14 +128,14 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has the problem {{ $labels.code }}.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause and the fix.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause and the fix. For the next steps, run "dkron-ha explain DkronUnhealthy".
     - alert: DkronSidecarNotScraped
       expr: up{job="dkron-ha-wrapper"} == 1 unless on (namespace, pod) up{job="dkron-ha-label-updater"} == 1
       for: 10m
       labels: {severity: warning}
       annotations:
         summary: The sidecar of dkron server {{ $labels.namespace }}/{{ $labels.pod }} is not being scraped, so no alert about jobs can fire while it is the leader.
-        description: Check that the sidecar is running, and that NetworkPolicies let Prometheus reach its port 8948.
+        description: Run "kubectl describe pod -n {{ $labels.namespace }} {{ $labels.pod }}" to see whether the sidecar is running. For the next steps, run "dkron-ha explain DkronSidecarNotScraped".
     # A timestamp also works for a new pod, whose series has no earlier sample to compare with. max_over_time keeps the
     # alert firing if the leader that reported the loss is replaced. `or` takes the second metric only from the sidecars of
     # earlier releases, which lack the first.
@@ -145,25 +145,25 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has lost runs within the last hour, or may have.
-        description: Run "dkron-ha jobs missed -n {{ $labels.namespace }} {{ $labels.dkron_cluster }}" to list them. Only those listed as waiting can still be caught up; "dkron-ha jobs run" starts a job.
+        description: Run "dkron-ha jobs missed -n {{ $labels.namespace }} {{ $labels.dkron_cluster }}" to list them, and then "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }}" to start each job that has lost a run. For the next steps, run "dkron-ha explain DkronRunsMissed".
     - alert: DkronJobsNotCopied
       expr: dkron_ha_label_jobs_copy_problem == 1
       for: 10m
       labels: {severity: warning}
       annotations:
         summary: The jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot be backed up or restored, or some are missing.
-        description: Run "dkron-ha explain {{ $labels.code }}" for the cause and the fix.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause, and "dkron-ha explain {{ $labels.code }}" for the fix. For the next steps, run "dkron-ha explain DkronJobsNotCopied".
     - alert: DkronHaWebhookDown
       expr: absent(up{job="dkron-ha-webhook"} == 1 unless on (pod) dkron_ha_not_ready == 1)
       for: 5m
       labels: {severity: critical}
       annotations:
         summary: No replica of the dkron-ha webhook is ready, so dkron pods cannot be created.
-        description: Run "dkron-ha check" to diagnose the installation.
+        description: Run "dkron-ha check" to diagnose the installation. For the next steps, run "dkron-ha explain DkronHaWebhookDown".
     - alert: DkronHaCertificateExpires
       expr: dkron_ha_certificate_expiry_seconds - time() < 2 * 86400
       for: 10m
       labels: {severity: warning}
       annotations:
         summary: The serving certificate of webhook pod {{ $labels.namespace }}/{{ $labels.pod }} expires within two days.
-        description: Run "dkron-ha explain DKHA-504" for the causes and the fix.
+        description: Run "kubectl logs -n {{ $labels.namespace }} {{ $labels.pod }}" to see why it was not renewed. For the next steps, run "dkron-ha explain DkronHaCertificateExpires".

@@ -1,6 +1,8 @@
 //! The leader's sidecar carries out the requests of `dkron-ha jobs run`.
 
+use dkron_ha::dkron::types;
 use dkron_ha::job_runs::repair::{Action, Answer, Request};
+use dkron_ha::job_runs::report::{Cause, JobStamp, Miss, Report, Trigger};
 use dkron_ha::job_runs::status::{AuditStatus, JobsStatus};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -72,14 +74,25 @@ async fn starts_each_lost_job_once_in_the_order_of_the_due_times_and_ends_the_al
 async fn leaves_a_child_to_its_parent_and_an_older_run_to_a_longer_period() {
     let mut parent = due_job("parent", 1);
     parent["dependent_jobs"] = json!(["child"]);
-    let mut child = due_job("child", 1);
-    child["parent_job"] = "parent".into();
-    let fixture = Fixture::with_lost_runs(vec![parent, child, due_job("old", 2)]).await;
-    let since = hours_ago(1) - k8s_openapi::jiff::SignedDuration::from_mins(30);
+    let child = json!({"name": "child", "parent_job": "parent"});
+    let stamp = JobStamp::of(&types::Job::from_definition(&child.to_string()).expect("a job"));
+    let earlier = Miss::new("child", hours_ago(4), Cause::NodeGone);
+    let misses = vec![
+        Miss { trigger: Trigger::Parent, stamp: Some(stamp), lost_at: Some(hours_ago(3)), ..earlier },
+        Miss { lost_at: Some(hours_ago(0)), ..Miss::new("old", hours_ago(30), Cause::NoNode) },
+    ];
+    let fixture = Fixture::after_an_outage().await;
+    let mut report = Report { checked_until: hours_ago(3), misses, ..Report::default() };
+    let keys = report.encode(Timestamp::now()).expect("a small report").into_keys("dkron");
+    let config_map = json!({"metadata": {"resourceVersion": "1"}, "binaryData": keys});
+    fixture.kubernetes.state().applied.insert(super::CONFIG_MAP.into(), config_map);
+    fixture.dkron().api.jobs = parse_jobs([parent, child, due_job("old", 30)]);
+    fixture.dkron().scheduler = Scheduler::Started;
+    fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.lost_jobs == 3)).await;
+
     let expected = answers([("old", Answer::TooOld), ("child", Answer::LeftToParent), ("parent", Answer::Started)]);
-    let mut found = fixture.ask(1, Action::RunMissed { since }).await;
-    found[1..].sort();
-    assert_eq!(found, expected);
+    assert_eq!(fixture.ask(1, run_missed()).await, expected);
+    assert_eq!(fixture.ask(2, run_missed()).await[1], expected[1]);
     assert_eq!(fixture.dkron().started, ["parent"]);
     assert_eq!((fixture.audit().await.lost_jobs, fixture.audit().await.repaired_at), (1, None));
 }

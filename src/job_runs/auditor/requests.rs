@@ -125,7 +125,7 @@ impl Auditor {
         let name = pending.miss.job;
         match decision {
             Decision::Finish(outcome) if answer != Answer::InDoubt => {
-                self.set_aside(request, &name, &outcome, facts.now)
+                self.set_aside(request, &name, &outcome, facts.now);
             }
             _ if answer == Answer::LeftToParent => self.set_aside(request, &name, &Outcome::Cancelled, facts.now),
             _ => {}

@@ -128,7 +128,6 @@ impl<'a> Unblocker<'a> {
 
     /// Reads the executions of the jobs that are most likely to have an unfinished one, as far as the budget allows.
     async fn search(&mut self, all_jobs: &Jobs) -> Result<(), DkronError> {
-        let now = Timestamp::now();
         let is_enabled = |name: &str| all_jobs.get(name).is_some_and(|job| !job.disabled);
         self.last_read.retain(|name, _| is_enabled(name));
         self.searched.retain(|name| is_enabled(name));
@@ -155,26 +154,7 @@ impl<'a> Unblocker<'a> {
             let is_blocking = job.can_be_blocked() && blocks_on_lost_results;
             let mut executions = dispatched.remove(&*job.name).unwrap_or_default();
             executions.retain(|execution| is_followed(job) || gone.contains(&execution.node_name));
-            // A job that may overlap can be busy, and have newer results, while a run of an earlier leader hangs.
-            let may_hide_a_run = long_runs::has_limit(job) && !job.can_be_blocked();
-            let inherited = self.followed(job).filter(|run| may_hide_a_run && run.dispatched_at() < self.elected_by);
-            let inherited: Vec<_> =
-                inherited.filter(|run| !executions.iter().any(|busy| busy.is_same(run))).cloned().collect();
-            let priority = if may_hide_a_run && (!inherited.is_empty() || !self.searched.contains(&job.name)) {
-                self.track(job, all_jobs, [executions, inherited].concat(), false);
-                Some(Priority::ResultMissing)
-            } else if !executions.is_empty() {
-                self.track(job, all_jobs, executions, job.can_be_blocked());
-                // Once the run has left `/v1/busy`, the job is a suspect until it has a newer result.
-                self.last_read.remove(&job.name);
-                None
-            } else if self.unfinished.contains_key(&*job.name) {
-                Some(Priority::ResultMissing)
-            } else if is_blocking || last_read.is_none() {
-                scan::priority(job, last_read, now, &all_jobs.zones)
-            } else {
-                None
-            };
+            let priority = self.prioritize(job, all_jobs, executions, is_blocking);
             queue.extend(priority.map(|priority| Candidate { is_blocking, priority, last_read, job }));
         }
         queue.sort_by_key(|candidate| {
@@ -200,6 +180,37 @@ impl<'a> Unblocker<'a> {
         let found = long_runs::find(all_jobs, self.unfinished.values().flatten().map(|entry| &entry.execution));
         self.context.show(|status| status.long_runs = found);
         Ok(())
+    }
+
+    /// Follows the job's `dispatched` executions, and returns why its stored ones should be read, if they should.
+    fn prioritize(
+        &mut self,
+        job: &Job,
+        jobs: &Jobs,
+        dispatched: Vec<Execution>,
+        is_blocking: bool,
+    ) -> Option<Priority> {
+        let last_read = self.last_read.get(&job.name).copied();
+        // A job that may overlap can be busy, and have newer results, while a run of an earlier leader hangs.
+        let may_hide_a_run = long_runs::has_limit(job) && !job.can_be_blocked();
+        let inherited = self.followed(job).filter(|run| may_hide_a_run && run.dispatched_at() < self.elected_by);
+        let inherited: Vec<_> =
+            inherited.filter(|run| !dispatched.iter().any(|busy| busy.is_same(run))).cloned().collect();
+        if may_hide_a_run && (!inherited.is_empty() || !self.searched.contains(&job.name)) {
+            self.track(job, jobs, [dispatched, inherited].concat(), false);
+            Some(Priority::ResultMissing)
+        } else if !dispatched.is_empty() {
+            self.track(job, jobs, dispatched, job.can_be_blocked());
+            // Once the run has left `/v1/busy`, the job is a suspect until it has a newer result.
+            self.last_read.remove(&job.name);
+            None
+        } else if self.unfinished.contains_key(&*job.name) {
+            Some(Priority::ResultMissing)
+        } else if is_blocking || last_read.is_none() {
+            scan::priority(job, last_read, Timestamp::now(), &jobs.zones)
+        } else {
+            None
+        }
     }
 
     fn followed(&self, job: &Job) -> impl Iterator<Item = &Execution> {

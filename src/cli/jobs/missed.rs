@@ -125,7 +125,11 @@ impl Missed {
         {
             writeln!(text, "To start the jobs that have lost a run: dkron-ha jobs run --missed {}", self.place)?;
         }
-        if let Some(miss) = self.misses.iter().rfind(|miss| miss.outcome.is_in_doubt()) {
+        if let Some(miss) = self
+            .misses
+            .iter()
+            .rfind(|miss| miss.outcome.is_in_doubt() && (miss.lost_at.is_some() || miss.repair.is_none()))
+        {
             writeln!(
                 text,
                 "To start a job that has not run after all: dkron-ha jobs run {} {}",

@@ -107,8 +107,13 @@ impl Summary<'_> {
             writeln!(text, "No job has lost a run since {:.0}.", self.since)?;
         }
         for (answer, jobs) in &groups {
-            writeln!(text, "{}:", heading(*answer, &count_of(jobs.len(), "job")))?;
-            text += &wrap(&jobs.join(", "), "  ");
+            let heading = heading(*answer, &count_of(jobs.len(), "job"));
+            // On a repeat, those names would bury the jobs that are still open.
+            if *answer == Answer::AlreadyStarted {
+                writeln!(text, "{heading}.")?;
+            } else {
+                write!(text, "{heading}:\n{}", wrap(&jobs.join(", "), "  "))?;
+            }
         }
         let mut undecided =
             [Answer::InDoubt, Answer::Unconfirmed].iter().filter_map(|answer| groups.get(answer)).flatten();
@@ -130,12 +135,12 @@ fn heading(answer: Answer, jobs: &str) -> String {
         Answer::Failed => return format!("Failed to start {jobs} (dkron did not deliver the run to a node)"),
         Answer::Unconfirmed => return format!("In doubt about {jobs} (dkron has recorded no execution for the start)"),
         Answer::InDoubt => return format!("In doubt about {jobs} (the run may have started, so it is left to you)"),
-        Answer::AlreadyStarted => "already started by another command",
+        Answer::AlreadyStarted => "already started by hand",
         Answer::RanSince => "ran since",
         Answer::Deleted => "deleted",
         Answer::Disabled => "disabled",
         Answer::Rescheduled => "rescheduled or expired",
-        Answer::LeftToParent => "left to the parent job",
+        Answer::LeftToParent => "left to the parent job; if that fails, repeat this",
         Answer::LeftToCatchUp => "left to automatic catch-up",
         Answer::Busy => "about to run, or still running with concurrency: forbid; repeat this later",
         Answer::TooOld => "due before the period of --since",

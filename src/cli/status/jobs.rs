@@ -81,6 +81,8 @@ fn describe_audit(audit: &AuditStatus, status: &JobsStatus, arguments: &str, now
         "none found, but not all runs have been checked".into()
     } else if audit.undecided_jobs > 0 {
         format!("none so far; {} with a run that has not started yet", count_of(audit.undecided_jobs, "job"))
+    } else if let Some(at) = audit.repaired_at.filter(|at| now.duration_since(*at) < SignedDuration::from_hours(24)) {
+        format!("none is left; the last lost run was dealt with {} ago", age(at, now))
     } else {
         let since = audit.checked_since.max(now - SignedDuration::from_hours(24));
         format!("no run was lost in the last {}", age(since, now))
@@ -191,6 +193,9 @@ Backup: 12 jobs, saved 3d ago; unchanged since
             format(json!({"scheduler": "running", "audit": audit}))
         };
         assert!(missed("11:59:50", 0).contains("Missed: no run was lost in the last 3h\n"));
+        let repaired = json!({"checkedUntil": "2026-06-01T11:59:50Z", "repairedAt": "2026-06-01T09:00:00Z"});
+        let text = format(json!({"scheduler": "running", "audit": repaired}));
+        assert!(text.contains("Missed: none is left; the last lost run was dealt with 3h ago\n"), "{text}");
         assert!([missed("11:00:00", 0), missed("11:59:50", 1)].iter().all(|text| !text.contains("no run was lost")));
     }
 

@@ -180,7 +180,7 @@ impl Auditor {
     /// Fails if a request fails. Findings that could not be stored are kept for the next step.
     pub async fn step(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), AuditError> {
         let audited = self.audit(env, observed).await;
-        self.accept_requests(&observed.requests, env.now());
+        self.accept_requests(observed, env.now());
         self.store(env).await?;
         audited?;
         self.catch_up(env, observed).await?;
@@ -289,7 +289,7 @@ impl Auditor {
         let is_recent = |time: Timestamp| now.duration_since(time) < STATUS_PERIOD;
         for misses in self.report.misses.chunk_by(|a, b| a.job == b.job) {
             let recent = || misses.iter().filter(|miss| is_recent(miss.lost_at.unwrap_or(miss.last_due)));
-            let unknown = || recent().filter(|miss| miss.is_unknown());
+            let unknown = || recent().filter(|miss| miss.is_unknown() && miss.repair.is_none());
             status.lost_jobs += usize::from(recent().any(|miss| miss.lost_at.is_some() && !miss.is_unknown()));
             status.unknown_jobs += usize::from(unknown().count() > 0);
             status.edited_jobs +=

@@ -31,8 +31,9 @@ pub(super) struct Wanted {
 }
 
 impl Auditor {
-    /// Records the starts that commands have made themselves, and forgets the requests that have ended.
-    pub(super) fn accept_requests(&mut self, requests: &[Request], now: Timestamp) {
+    /// Records the starts that commands have made themselves or have left to dkron, and forgets the requests that have ended.
+    pub(super) fn accept_requests(&mut self, Observed { requests, jobs, .. }: &Observed<'_>, now: Timestamp) {
+        self.is_changed |= jobs.is_some_and(|jobs| self.report.close_awaited(|job| jobs.get(job)?.last_result(), now));
         self.examined.retain(|id, _| requests.iter().any(|request| request.id == *id));
         for request in requests {
             if let Action::Record { job } = &request.action {
@@ -62,6 +63,9 @@ impl Auditor {
                 if *answer == Answer::RanSince {
                     self.set_aside(request, name, &Outcome::Superseded { at: facts.now }, facts.now);
                 }
+                if *answer == Answer::InDoubt {
+                    self.settle_doubt(request, name, &facts);
+                }
                 let has_room = examined < MAX_EXAMINED && wanted.len() < BATCH_SIZE;
                 if *answer != Answer::Pending || !has_room || wanted.iter().any(|other| *other.job.name == **name) {
                     continue;
@@ -75,18 +79,37 @@ impl Auditor {
         Ok(wanted)
     }
 
-    /// Whether an ancestor's run is going to start the job, or has done so. `None` until that can be told.
+    /// A job in doubt is never started. But nothing is left to decide if it is gone, or has run since the alert.
+    fn settle_doubt(&mut self, request: &Request, name: &str, facts: &Facts<'_>) {
+        let reported = self.report.listed(name).map(|miss| miss.lost_at.unwrap_or(miss.last_due)).max();
+        let (answer, outcome) = match facts.jobs.get(name) {
+            None => (Answer::Deleted, Outcome::Cancelled),
+            Some(job) if job.disabled => (Answer::Disabled, Outcome::Cancelled),
+            Some(job) if job.last_result() > reported => (Answer::RanSince, Outcome::Superseded { at: facts.now }),
+            Some(_) => return,
+        };
+        self.set_aside(request, name, &outcome, facts.now);
+        if matches!(request.action, Action::RunMissed { .. }) {
+            self.is_changed |= self.report.close_doubts(name, Repair { request: request.id, at: facts.now });
+        }
+        self.examined.entry(request.id).or_default().insert(name.to_owned(), answer);
+    }
+
+    /// Whether an ancestor's run is going to start the job, if it succeeds. `None` until that can be told.
     fn will_parent_start(&self, miss: &Miss, reply: &Reply, facts: &Facts<'_>) -> Option<bool> {
         let starters = facts.jobs.starters_of(&miss.job);
         let is_ancestor = |other: &str| starters.contains(&other);
         let ancestors = || reply.jobs.iter().filter(|other| is_ancestor(&other.job));
-        let is_later_start = |other: &Miss| match other.outcome {
-            Outcome::CaughtUp { at } | Outcome::Unconfirmed { at } => at > miss.last_due && is_ancestor(&other.job),
+        // After a change of leader, a run that is still going is not among the dispatched ones.
+        let may_be_running = |other: &Miss| match other.outcome {
+            Outcome::CaughtUp { at } | Outcome::Unconfirmed { at } if at > miss.last_due && is_ancestor(&other.job) => {
+                facts.jobs.get(&other.job).is_some_and(|ancestor| ancestor.last_result() < Some(at))
+            }
             _ => false,
         };
         ancestors().all(|other| other.answer.is_final()).then(|| {
             ancestors().any(|other| matches!(other.answer, Answer::WouldStart | Answer::LeftToCatchUp))
-                || self.report.misses.iter().any(is_later_start)
+                || self.report.misses.iter().any(may_be_running)
                 || facts.dispatched.iter().any(|run| is_ancestor(&run.job_name))
         })
     }
@@ -106,6 +129,7 @@ impl Auditor {
         let is_verifiable = miss.stamp.is_some() || miss.outcome == Outcome::Cancelled;
         let pending = Pending { miss, deadline, claimed_at: None };
         let decision = CatchUp { is_requested: true, ..self.describe(&pending, job.as_ref(), facts) }.decide(&history);
+        let may_overlap = job.as_ref().is_some_and(|job| !job.forbids_overlap());
         let answer = match (&decision, job) {
             (_, None) => Answer::Deleted,
             (Decision::Finish(Outcome::Superseded { .. }), _) => Answer::RanSince,
@@ -122,12 +146,17 @@ impl Auditor {
             (_, Some(job)) if !self.report.nodes.has_node_for(&job) => Answer::NoNode,
             _ => Answer::Busy,
         };
+        // The next result of a busy `forbid` job may be that of a run from before the miss.
+        let is_about_to_run = answer == Answer::LeftToParent || (answer == Answer::Busy && may_overlap);
         let name = pending.miss.job;
         match decision {
             Decision::Finish(outcome) if answer != Answer::InDoubt => {
                 self.set_aside(request, &name, &outcome, facts.now);
             }
-            _ if answer == Answer::LeftToParent => self.set_aside(request, &name, &Outcome::Cancelled, facts.now),
+            _ if is_about_to_run && matches!(request.action, Action::RunMissed { .. }) => {
+                self.report.await_run(&name, Repair { request: request.id, at: facts.now });
+                self.is_changed = true;
+            }
             _ => {}
         }
         self.examined.entry(request.id).or_default().insert(name, answer);
@@ -150,7 +179,8 @@ impl Auditor {
             let examined = self.examined.get(&request.id).and_then(|examined| examined.get(job)).copied();
             let answer = match losses.answer(&self.report, request.id).or(examined) {
                 None => Answer::Pending,
-                Some(Answer::RanSince) if losses.has_open_doubt() => Answer::InDoubt,
+                Some(Answer::RanSince) if examined.is_none() && losses.has_open_doubt() => Answer::InDoubt,
+                Some(Answer::InDoubt) => examined.unwrap_or(Answer::InDoubt),
                 Some(answer) => answer,
             };
             JobAnswer { job: job.clone(), due: *last_due, answer }

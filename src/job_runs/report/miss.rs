@@ -31,7 +31,8 @@ pub struct Miss {
     pub repair: Option<Repair>,
 }
 
-/// The `dkron-ha jobs run` that has started a miss's job, is starting it, or has found that it needs no start.
+/// The `dkron-ha jobs run` that has started a miss's job, is starting it, has left it to dkron, or has found that it needs
+/// no start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repair {
     /// See [`crate::job_runs::repair::Request::id`].

@@ -181,6 +181,31 @@ impl Report {
         is_changed
     }
 
+    /// Ends the alert about a job's runs in doubt. Returns whether that has changed the report.
+    pub fn close_doubts(&mut self, job: &str, repair: Repair) -> bool {
+        let doubts = self.misses_of(job).iter_mut().filter(|miss| miss.outcome.is_in_doubt() && miss.lost_at.is_some());
+        doubts.map(|miss| miss.close(miss.outcome.clone(), repair)).count() > 0
+    }
+
+    /// Records that a person has left a job to dkron, which is about to run it. The alert lasts until it has.
+    pub fn await_run(&mut self, job: &str, repair: Repair) {
+        let lost = self.misses_of(job).iter_mut().filter(|miss| miss.outcome.is_lost() && !miss.outcome.is_in_doubt());
+        lost.for_each(|miss| miss.repair = Some(repair));
+    }
+
+    /// Ends the alert about each [awaited](Self::await_run) job that has run. Returns whether there was one.
+    pub fn close_awaited(&mut self, last_result: impl Fn(&str) -> Option<Timestamp>, now: Timestamp) -> bool {
+        let mut is_changed = false;
+        for miss in self.misses.iter_mut().filter(|miss| miss.lost_at.is_some() && miss.outcome.is_lost()) {
+            let Some(repair) = miss.repair.filter(|_| !miss.outcome.is_in_doubt()) else { continue };
+            if let Some(at) = last_result(&miss.job).filter(|at| *at > repair.at) {
+                miss.close(Outcome::Superseded { at }, Repair { at: now, ..repair });
+                is_changed = true;
+            }
+        }
+        is_changed
+    }
+
     /// Whether executions from after `due` may have been lost, so that dkron cannot show that a job has not run since.
     pub fn may_lack_runs_after(&self, due: Timestamp) -> bool {
         self.restored_at > Some(due) || self.gaps.iter().any(|gap| gap.is_history_lost && gap.start > due)

@@ -94,17 +94,34 @@ async fn leaves_a_child_to_its_parent_and_an_older_run_to_a_longer_period() {
     assert_eq!(fixture.ask(1, run_missed()).await, expected);
     assert_eq!(fixture.ask(2, run_missed()).await[1], expected[1]);
     assert_eq!(fixture.dkron().started, ["parent"]);
-    assert_eq!((fixture.audit().await.lost_jobs, fixture.audit().await.repaired_at), (1, None));
+    assert_eq!((fixture.audit().await.lost_jobs, fixture.audit().await.repaired_at), (2, None));
+
+    fixture.dkron().job("child").other_fields.insert("last_success".into(), json!(Timestamp::now()));
+    fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.lost_jobs == 1)).await;
 }
 
 #[tokio::test]
-async fn never_starts_an_unknown_run_but_records_that_a_person_has() {
+async fn a_deleted_job_leaves_no_doubt() {
+    let fixture = with_unknown_run().await;
+    fixture.dkron().api.jobs.remove("bill");
+    fixture.wait_for_status(|status| status.count == Some(1)).await;
+    assert_eq!(fixture.ask(1, run_missed()).await, answers([("bill", Answer::Deleted)]));
+    assert_eq!((fixture.audit().await.unknown_jobs, fixture.audit().await.last_lost_at), (0, None));
+}
+
+async fn with_unknown_run() -> Fixture {
     let fixture = Fixture::after_an_outage().await;
     fixture.dkron().run_log = None;
     let restore = |lease: &mut Value| lease["metadata"]["creationTimestamp"] = json!(format!("{:.0}", hours_ago(0)));
     fixture.kubernetes.state().applied.get_mut(super::LEASE).map(restore);
     fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.unknown_jobs == 1)).await;
+    fixture
+}
+
+#[tokio::test]
+async fn never_starts_an_unknown_run_but_records_that_a_person_has() {
+    let fixture = with_unknown_run().await;
     assert_eq!(fixture.ask(1, run_missed()).await, answers([("bill", Answer::InDoubt)]));
     assert_eq!(fixture.audit().await.repaired_at, None);
 

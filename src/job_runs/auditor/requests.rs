@@ -5,9 +5,8 @@ use std::collections::HashMap;
 use k8s_openapi::jiff::Timestamp;
 
 use super::round::read_executions;
-use super::starts::{BATCH_SIZE, Facts, Pending};
+use super::starts::{BATCH_SIZE, Facts, Pending, Wanted};
 use super::{Auditor, Environment, Observed};
-use crate::dkron::types::Job;
 use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::Jobs;
 use crate::job_runs::catch_up::{CatchUp, Decision};
@@ -20,15 +19,6 @@ const MAX_EXAMINED: usize = 50;
 
 /// The answers for the jobs that each request has examined. A request examines a job only once.
 pub(super) type Examined = HashMap<u32, HashMap<String, Answer>>;
-
-/// A job to start for a request.
-pub(super) struct Wanted {
-    pub job: Job,
-    /// The due time of the miss to claim.
-    pub due: Timestamp,
-    pub request: u32,
-    pub deadline: Timestamp,
-}
 
 impl Auditor {
     /// Records the starts that commands have made themselves or have left to dkron, and forgets the requests that have ended.

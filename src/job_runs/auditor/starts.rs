@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, HashMap};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
 
-use super::requests::Wanted;
 use super::round::read_executions;
 use super::{AuditError, Auditor, Environment, Observed};
 use crate::dkron::types::{Execution, Job};
@@ -63,6 +62,15 @@ pub(super) struct Pending {
     pub miss: Miss,
     pub deadline: Timestamp,
     pub claimed_at: Option<Timestamp>,
+}
+
+/// A job to start for a request.
+pub(super) struct Wanted {
+    pub job: Job,
+    /// The due time of the miss to claim.
+    pub due: Timestamp,
+    pub request: u32,
+    pub deadline: Timestamp,
 }
 
 impl Auditor {

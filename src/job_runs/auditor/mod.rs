@@ -184,8 +184,10 @@ impl Auditor {
         self.store(env).await?;
         audited?;
         self.catch_up(env, observed).await?;
-        let requests = observed.requests.iter().filter(|_| self.rounds.has_begun);
-        self.replies = requests.map(|request| self.reply(request)).collect();
+        // Without a job list, the requests have not been examined.
+        if observed.jobs.is_some() && self.rounds.has_begun {
+            self.replies = observed.requests.iter().map(|request| self.reply(request)).collect();
+        }
         Ok(())
     }
 

@@ -91,6 +91,10 @@ fn reports_the_node_name_and_the_disk_that_the_script_chooses() {
     let pod = TestPod::standalone(&[]).with_script(script);
     pod.create_raft_state();
     pod.create_marker_file();
+    // The marker file lists the members by their node names.
+    let marker = pod.path("data/dkron-ha.json");
+    let renamed = fs::read_to_string(&marker).expect("read the marker file").replace("a-0", "z-0");
+    fs::write(marker, renamed).expect("write the marker file");
     let _wrapper = start_single_server(&pod);
     let state = get_json(pod.wrapper_port, "/v1/state");
     assert_eq!(state["pod"], "a-0", "{state}");

@@ -20,6 +20,7 @@ mod round;
 mod starts;
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
@@ -65,9 +66,10 @@ pub trait Environment: DkronTransport {
     /// Asks the wrapper at this address.
     fn read_run_log(&self, ip: IpAddr, query: RunLogQuery) -> impl Future<Output = LogAnswer> + Send;
 
-    /// Asks dkron in the background to run a job. The receiver gets a message once it is certain that dkron will not
+    /// Asks dkron in the background to run a job, after `delay`.
+    /// The receiver gets a message once it is certain that dkron will not
     /// start the run later: it has answered, or has never received the request.
-    fn request_run(&self, job: &str) -> oneshot::Receiver<RunAnswer>;
+    fn request_run(&self, job: &str, delay: Duration) -> oneshot::Receiver<RunAnswer>;
 
     fn namespace(&self) -> &str;
 

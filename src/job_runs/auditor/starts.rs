@@ -5,6 +5,7 @@
 //! second start could repeat the run.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
@@ -28,6 +29,10 @@ const MAX_OPEN_CLAIMS: usize = 50;
 
 /// How long to wait before a job is examined again that could not be started.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+
+/// The jobs of a request are started this far apart, so that they start in order. Catch-up does not wait, because a claim
+/// that has not reached dkron when the leader stops is left to a person.
+const REQUESTED_SPACING: Duration = Duration::from_millis(50);
 
 /// The alert fires once dkron has failed this often to deliver a catch-up.
 const ALARMING_FAILURES: u32 = 2;
@@ -95,6 +100,7 @@ impl Auditor {
         }
 
         let at = env.now();
+        let spacing = if wanted.is_empty() { Duration::ZERO } else { REQUESTED_SPACING };
         for job in &batch {
             self.change(&job.name, at, |outcome| Some(Outcome::Claimed { at, deadline: outcome.deadline()? }));
         }
@@ -114,9 +120,9 @@ impl Auditor {
             return Err(error);
         }
         self.starts.has_backlog |= !batch.is_empty();
-        for job in batch {
+        for (position, job) in (0..).zip(batch) {
             let request = Request {
-                receiver: env.request_run(&job.name),
+                receiver: env.request_run(&job.name, spacing * position),
                 answer: None,
                 answered_by: None,
                 tags: job.tags_checksum(),

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -20,7 +19,7 @@ use kube::{Api, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
 use crate::common::k8s::error::root_cause;
 use crate::common::k8s::request::within;
@@ -40,17 +39,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A request to run a job is kept open for at least this long, so that it reaches dkron even if the audit ends.
 const MIN_RUN_REQUEST_TIME: Duration = Duration::from_secs(2);
 
-/// The requests to run jobs are at least this far apart, so that dkron starts the jobs in the same order.
-const RUN_REQUEST_SPACING: Duration = Duration::from_millis(50);
-
 pub struct Records<'a> {
     context: &'a Context,
     /// A round can read the executions of hundreds of jobs, so the requests share their connections.
     dkron: DkronSession<'a>,
     cluster: String,
     pub cluster_id: Option<String>,
-    /// When the latest request to run a job is sent.
-    last_run_request: Mutex<Instant>,
 }
 
 impl<'a> Records<'a> {
@@ -59,13 +53,7 @@ impl<'a> Records<'a> {
         let state = events::fetch_wrapper_state(&context.config).await;
         let state = state.ok_or_else(|| AuditError::Unavailable("the wrapper does not answer".into()))?;
         let cluster_id = state.owner.and_then(|owner| owner.cluster_id).map(|id| id.to_string());
-        Ok(Self {
-            context,
-            dkron: context.config.dkron.session(),
-            cluster: state.cluster,
-            cluster_id,
-            last_run_request: Mutex::new(Instant::now()),
-        })
+        Ok(Self { context, dkron: context.config.dkron.session(), cluster: state.cluster, cluster_id })
     }
 
     pub async fn read_heartbeat(&self) -> Result<Option<Heartbeat>, AuditError> {
@@ -136,14 +124,13 @@ impl Environment for Records<'_> {
         }
     }
 
-    fn request_run(&self, job: &str) -> oneshot::Receiver<RunAnswer> {
+    fn request_run(&self, job: &str, delay: Duration) -> oneshot::Receiver<RunAnswer> {
         let (mut answer, receiver) = oneshot::channel();
         let (api, job) = (self.context.config.dkron.clone(), job.to_owned());
-        let mut last = self.last_run_request.lock().unwrap_or_else(PoisonError::into_inner);
-        let turn = Instant::now().max(*last + RUN_REQUEST_SPACING);
-        *last = turn;
         tokio::spawn(async move {
-            sleep_until(turn).await;
+            if !delay.is_zero() {
+                sleep(delay).await;
+            }
             let dkron = Dkron(&api);
             let result = tokio::select! {
                 result = dkron.run_job(&job) => result,

@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::task::Poll;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Response};
@@ -240,7 +241,7 @@ impl Environment for Sidecar<'_> {
     }
 
     /// A former leader forwards the request to its successor.
-    fn request_run(&self, name: &str) -> oneshot::Receiver<RunAnswer> {
+    fn request_run(&self, name: &str, _: Duration) -> oneshot::Receiver<RunAnswer> {
         let mut world = lock(self.world);
         let (answer, receiver) = oneshot::channel();
         let job = world.jobs.iter().position(|job| job.name == name).expect("a known job");

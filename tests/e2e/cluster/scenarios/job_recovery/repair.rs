@@ -1,7 +1,7 @@
 //! Follows the manual from the alert `DkronRunsMissed` to its end, with `dkron-ha jobs run --missed`.
 
 use std::collections::BTreeSet;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Instant;
 
@@ -72,20 +72,25 @@ impl<'c> Incident<'c> {
         wait_until(&format!("{count} runs"), seconds(120), || Ok((self.ledger.runs().len() >= count).then_some(())))
     }
 
-    /// Runs the command and `meanwhile`, and returns what the command has printed.
+    fn command(&self) -> Command {
+        let mut cli = self.servers.kubectl.with_environment(&self.servers.cluster.assets.dkron_ha);
+        cli.args(RUN_MISSED).args(["-n", &self.servers.namespace]);
+        cli
+    }
+
+    /// The command can take minutes, and has time limits of its own. Runs it and `meanwhile`, and returns what the command has printed.
     fn run_missed_while(&self, meanwhile: impl FnOnce() -> Result<()>) -> Result<String> {
         thread::scope(|scope| {
-            let command = scope.spawn(|| run_cli(&self.servers, &RUN_MISSED));
+            let command = scope.spawn(|| self.command().output());
             meanwhile()?;
-            Ok(command.join().map_err(|_| anyhow!("the command's thread has panicked"))??.stdout)
+            let output = command.join().map_err(|_| anyhow!("the command's thread has panicked"))??;
+            Ok(String::from_utf8(output.stdout)?)
         })
     }
 
     /// Presses Ctrl-C once the command has started a job.
     fn interrupt_the_command(&self) -> Result<()> {
-        let mut cli = self.servers.kubectl.with_environment(&self.servers.cluster.assets.dkron_ha);
-        cli.args(RUN_MISSED).args(["-n", &self.servers.namespace]).stdout(Stdio::null()).stderr(Stdio::null());
-        let mut command = cli.spawn()?;
+        let mut command = self.command().stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let has_started = self.wait_for_runs(self.ledger.runs().len() + 1);
         send_signal(&command.id().to_string(), Signal::SIGINT)?;
         ensure!(command.wait()?.code() == Some(1), "the interrupted command did not exit with 1");
@@ -157,7 +162,8 @@ pub fn thousand_jobs(cluster: &Cluster) -> Result<()> {
     let incident = Incident::cause(cluster, 1000)?;
     let gaps_before = super::gaps(&incident.servers)?.len();
     let (leader, began) = (incident.servers.leader()?.name, Instant::now());
-    run_cli(&incident.servers, &RUN_MISSED)?.ok()?;
+    let summary = incident.run_missed_while(|| Ok(()))?;
+    ensure!(summary.starts_with("Started 1000 jobs"), "unexpected summary: {summary}");
     let duration = began.elapsed();
     incident.wait_for_runs(1000)?;
     let wrong = incident.jobs_with_runs(|runs| runs != 1);

@@ -33,6 +33,9 @@ struct Page {
 pub struct Explain {
     #[arg(help = "What to explain, such as DKHA-301, 301, JobBlocked or DkronNoLeader [default: list all codes]")]
     code: Option<String>,
+    /// Ignored, so that the `-n` of the other commands in an alert can be left in place.
+    #[arg(short, long, hide = true)]
+    namespace: Option<String>,
 }
 
 impl Explain {

@@ -18,6 +18,11 @@ pub fn list_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     names.into_iter().collect::<Names>().to_string()
 }
 
+/// Makes a job's name safe to paste as a part of a command.
+pub fn as_argument(job: &str) -> String {
+    list_names([job]).replace(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter), "?")
+}
+
 /// The first few of any number of names, and that number.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -46,6 +46,11 @@ impl Request {
         requests.filter_map(|(_, json)| serde_json::from_str(json).ok()).collect()
     }
 
+    /// Whether the request may start jobs and close misses, unlike a plan.
+    pub fn is_repair(&self) -> bool {
+        matches!(self.action, Action::RunMissed { .. })
+    }
+
     pub fn is_valid_at(&self, now: Timestamp) -> bool {
         now.duration_since(self.until).abs() < LIFETIME
     }

@@ -109,6 +109,7 @@ pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::
     let clusters = pods.iter().filter_map(|pod| pod.metadata.server_of()).collect();
     let namespace = client.default_namespace();
     let description = format!("running dkron cluster in namespace {namespace}");
+    anyhow::ensure!(!pods.is_empty(), "found no {description}; run `dkron-ha status -n {namespace}` to see why");
     let cluster = super::select_cluster(cluster, &clusters, &description)?;
     let leader = pods.into_iter().find(|pod| pod.metadata.server_of() == Some(&cluster) && pod.metadata.is_leader());
     leader.with_context(|| {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CheckResult, INDENT, Outcome, Topic, cluster};
 use crate::cli::text_wrap::wrap;
+use crate::common::diagnostics::SCALED_TO_ZERO;
 use crate::common::text::count_of;
 
 /// With more namespaces than this, their results are summarised.
@@ -63,9 +64,15 @@ fn format_verdict(results: &[CheckResult], entries: &[Entry<'_>]) -> Option<Stri
     let Entry { namespace, result: worst, .. } =
         clusters.max_by_key(|entry| (entry.result.outcome, !entry.is_clean()))?;
     let subject = format!("servers, agents and jobs in {namespace}");
+    let is_scaled_to_zero = |entry: &Entry<'_>| {
+        entry.result.warnings.iter().any(|warning| warning.code == SCALED_TO_ZERO.to_string())
+    };
     let verdict = match worst.outcome {
         Outcome::Failed => format!("The {subject} are NOT healthy; see FAILED above."),
         Outcome::Unknown => format!("It is unknown whether the {subject} are healthy."),
+        Outcome::Ok if entries.iter().any(is_scaled_to_zero) => {
+            format!("A cluster in {namespace} is scaled to 0, and runs NO jobs; see the warnings above.")
+        }
         Outcome::Ok if results.iter().any(|result| result.outcome == Outcome::Failed) => {
             format!("The {subject} have no error, but another check has FAILED.")
         }

@@ -43,7 +43,7 @@ struct Start {
 /// Starts one run of a job, and returns a message once dkron has recorded its start. It does not wait for the end.
 pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<String> {
     let Start { message, at } = start(client, set, name).await?;
-    Ok(match timeout(RECORD_TIMEOUT, record(client, set, name, at)).await.unwrap_or_else(|late| Err(late.into())) {
+    Ok(match record(client, set, name, at).await {
         Ok(()) => message,
         Err(error) => format!("{message}\nThe list of missed runs may not show this start: {error:#}"),
     })
@@ -54,15 +54,19 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
     if !missed::read(client, set, None).await?.has_open_run_of(name) {
         return Ok(());
     }
-    let checked_until = wait_until_checked(client, set).await?;
+    let checked_until = timeout(RECORD_TIMEOUT, wait_until_checked(client, set)).await??;
     let action = Action::Record { job: name.into() };
     let mut posted =
         Posted::new(client, set, Request { id: fastrand::u32(..), until: at.unwrap_or(checked_until), action });
-    while posted.poll().await?.is_none() {
-        sleep(POLL_INTERVAL).await;
-    }
+    let reply = async {
+        while posted.poll().await?.is_none() {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    };
+    let result = timeout(RECORD_TIMEOUT, reply).await;
     posted.withdraw().await;
-    Ok(())
+    result?
 }
 
 async fn start(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<Start> {
@@ -92,7 +96,6 @@ async fn start(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let response = timeout(POLL_INTERVAL, &mut request).await.ok();
-        let status = response.as_ref().and_then(|response| response.as_ref().ok()).copied();
         let Some(executions) = if_found(dkron.executions(name).await)? else {
             // dkron deletes an ephemeral job after its run.
             return Ok(Start { message: format!("started {name}, which no longer exists"), at: None });
@@ -101,13 +104,12 @@ async fn start(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result
             let message = format!("started {name} on {}", printable(&started.node_name));
             return Ok(Start { message, at: Some(started.dispatched_at()) });
         }
-        let detail = match status {
-            Some(StatusCode::NOT_FOUND) => "no live node has the job's tags",
-            _ if response.is_some() || Instant::now() >= deadline => {
-                "dkron has recorded no new execution; check the job's executions before you try again, because the \
-                 run may still start"
-            }
-            _ => continue,
+        let advice = "check the job's executions before you try again, because the run may still start";
+        let detail = match response {
+            Some(Ok(StatusCode::NOT_FOUND)) => "no live node has the job's tags".into(),
+            Some(Err(error)) => format!("{error}; {advice}"),
+            None if Instant::now() < deadline => continue,
+            _ => format!("dkron has recorded no new execution; {advice}"),
         };
         bail!(JobError::new(JOB_NOT_AVAILABLE, format!("{name}: {detail}")));
     }

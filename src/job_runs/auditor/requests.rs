@@ -4,13 +4,11 @@ use std::collections::HashMap;
 
 use k8s_openapi::jiff::Timestamp;
 
-use super::round::read_executions;
-use super::starts::{BATCH_SIZE, Facts, Pending, Wanted};
+use super::starts::{BATCH_SIZE, Current, Facts, Pending, Wanted};
 use super::{Auditor, Environment, Observed};
-use crate::dkron::{Dkron, DkronError, if_found};
+use crate::dkron::{Dkron, DkronError};
 use crate::job_runs::Jobs;
 use crate::job_runs::catch_up::{CatchUp, Decision};
-use crate::job_runs::history::History;
 use crate::job_runs::repair::{Action, Answer, JobAnswer, LIFETIME, Losses, Reply, Request};
 use crate::job_runs::report::{Miss, Outcome, Repair};
 
@@ -79,7 +77,7 @@ impl Auditor {
             Some(_) => return,
         };
         self.set_aside(request, name, &outcome, facts.now);
-        if matches!(request.action, Action::RunMissed { .. }) {
+        if request.is_repair() {
             self.is_changed |= self.report.close_doubts(name, Repair { request: request.id, at: facts.now });
         }
         self.examined.entry(request.id).or_default().insert(name.to_owned(), answer);
@@ -88,6 +86,9 @@ impl Auditor {
     /// Whether an ancestor's run is going to start the job, if it succeeds. `None` until that can be told.
     fn will_parent_start(&self, miss: &Miss, reply: &Reply, facts: &Facts<'_>) -> Option<bool> {
         let starters = facts.jobs.starters_of(&miss.job);
+        if starters.is_empty() {
+            return Some(false);
+        }
         let is_ancestor = |other: &str| starters.contains(&other);
         let ancestors = || reply.jobs.iter().filter(|other| is_ancestor(&other.job));
         // After a change of leader, a run that is still going is not among the dispatched ones.
@@ -113,8 +114,7 @@ impl Auditor {
         is_left_to_parent: bool,
         facts: &Facts<'_>,
     ) -> Result<Option<Wanted>, DkronError> {
-        let job = if_found(Dkron(env).job(&miss.job).await)?;
-        let history = History { own: read_executions(env, &miss.job).await?.unwrap_or_default(), ..History::default() };
+        let Current { job, history } = Current::read(env, &miss.job).await?;
         let deadline = request.until + LIFETIME;
         let is_verifiable = miss.stamp.is_some() || miss.outcome == Outcome::Cancelled;
         let pending = Pending { miss, deadline, claimed_at: None };
@@ -129,7 +129,7 @@ impl Auditor {
             (Decision::Finish(Outcome::Expired), _) => return Ok(None),
             (Decision::Finish(_), _) => Answer::InDoubt,
             _ if is_left_to_parent => Answer::LeftToParent,
-            (Decision::Start, _) if matches!(request.action, Action::Plan { .. }) => Answer::WouldStart,
+            (Decision::Start, _) if !request.is_repair() => Answer::WouldStart,
             (Decision::Start, Some(job)) => {
                 return Ok(Some(Wanted { job, due: pending.miss.last_due, request: request.id, deadline }));
             }
@@ -143,7 +143,7 @@ impl Auditor {
             Decision::Finish(outcome) if answer != Answer::InDoubt => {
                 self.set_aside(request, &name, &outcome, facts.now);
             }
-            _ if is_about_to_run && matches!(request.action, Action::RunMissed { .. }) => {
+            _ if is_about_to_run && request.is_repair() => {
                 self.report.await_run(&name, Repair { request: request.id, at: facts.now });
                 self.is_changed = true;
             }
@@ -155,7 +155,7 @@ impl Auditor {
 
     /// Records that a person has been told why the job's lost runs need no start.
     fn set_aside(&mut self, request: &Request, job: &str, outcome: &Outcome, now: Timestamp) {
-        if matches!(request.action, Action::RunMissed { .. }) {
+        if request.is_repair() {
             self.is_changed |= self.report.set_aside(job, outcome, Repair { request: request.id, at: now });
         }
     }

@@ -69,6 +69,21 @@ pub(super) struct Pending {
     pub claimed_at: Option<Timestamp>,
 }
 
+/// A job and its executions, read just before a start. The job list can be a minute old, and the job may have been
+/// disabled since.
+pub(super) struct Current {
+    pub job: Option<Job>,
+    pub history: History,
+}
+
+impl Current {
+    pub async fn read(env: &impl Environment, name: &str) -> Result<Self, DkronError> {
+        let job = if_found(Dkron(env).job(name).await)?;
+        let own = read_executions(env, name).await?.unwrap_or_default();
+        Ok(Self { job, history: History { own, ..History::default() } })
+    }
+}
+
 /// A job to start for a request.
 pub(super) struct Wanted {
     pub job: Job,
@@ -239,11 +254,9 @@ impl Auditor {
             let mut job = None;
             if decision.is_none() && examined < BATCH_SIZE {
                 examined += 1;
-                // The list can be a minute old, and the job may have been disabled since.
-                job = if_found(Dkron(env).job(&pending.miss.job).await)?;
-                let own = read_executions(env, &pending.miss.job).await?.unwrap_or_default();
-                decision =
-                    Some(self.describe(&pending, job.as_ref(), &facts).decide(&History { own, ..History::default() }));
+                let current = Current::read(env, &pending.miss.job).await?;
+                decision = Some(self.describe(&pending, current.job.as_ref(), &facts).decide(&current.history));
+                job = current.job;
                 if decision == Some(Decision::Wait) {
                     self.starts.postponed.insert(pending.miss.job.clone(), facts.now + RETRY_DELAY);
                 }

@@ -155,6 +155,11 @@ impl Outcome {
         matches!(self, Self::Lost | Self::Expired | Self::Cancelled | Self::Unconfirmed { .. })
     }
 
+    /// Whether the run is lost, and nothing suggests that it has started.
+    pub fn is_certainly_lost(&self) -> bool {
+        self.is_lost() && !self.is_in_doubt()
+    }
+
     /// Whether the run is unknown because its owner changed the job at about that time.
     pub fn follows_an_edit(&self) -> bool {
         matches!(self, Self::Unknown { doubt, .. } if doubt.follows_an_edit())
@@ -237,7 +242,7 @@ impl Miss {
         let is_made_up = self.runs == 1 && matches!(outcome, Outcome::CaughtUp { .. });
         self.lost_at = is_alarming.then_some(now).or(self.lost_at.filter(|_| !is_made_up));
         self.stamp =
-            self.stamp.filter(|_| outcome.deadline().is_some() || (outcome.is_lost() && !outcome.is_in_doubt()));
+            self.stamp.filter(|_| outcome.deadline().is_some() || outcome.is_certainly_lost());
         self.outcome = outcome;
     }
 

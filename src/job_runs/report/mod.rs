@@ -189,15 +189,15 @@ impl Report {
 
     /// Records that a person has left a job to dkron, which is about to run it. The alert lasts until it has.
     pub fn await_run(&mut self, job: &str, repair: Repair) {
-        let lost = self.misses_of(job).iter_mut().filter(|miss| miss.outcome.is_lost() && !miss.outcome.is_in_doubt());
+        let lost = self.misses_of(job).iter_mut().filter(|miss| miss.outcome.is_certainly_lost());
         lost.for_each(|miss| miss.repair = Some(repair));
     }
 
     /// Ends the alert about each [awaited](Self::await_run) job that has run. Returns whether there was one.
     pub fn close_awaited(&mut self, last_result: impl Fn(&str) -> Option<Timestamp>, now: Timestamp) -> bool {
         let mut is_changed = false;
-        for miss in self.misses.iter_mut().filter(|miss| miss.lost_at.is_some() && miss.outcome.is_lost()) {
-            let Some(repair) = miss.repair.filter(|_| !miss.outcome.is_in_doubt()) else { continue };
+        for miss in self.misses.iter_mut().filter(|miss| miss.lost_at.is_some() && miss.outcome.is_certainly_lost()) {
+            let Some(repair) = miss.repair else { continue };
             if let Some(at) = last_result(&miss.job).filter(|at| *at > repair.at) {
                 miss.close(Outcome::Superseded { at }, Repair { at: now, ..repair });
                 is_changed = true;

@@ -198,7 +198,7 @@ impl<'a> Backup<'a> {
                 self.context.metrics.record_backup();
                 let jobs = self.synchronizer.job_count;
                 tracing::info!(jobs, "backed up the jobs to Secret {}", object::JOB_BACKUP_SECRET);
-                self.losses.extend(retained.map(describe_retained));
+                self.losses.extend(retained.map(|retained| describe_retained(retained, &self.context.config.namespace)));
                 if !one_off.is_empty() {
                     let names = list_names(one_off.iter().map(String::as_str));
                     let note =
@@ -273,13 +273,14 @@ fn describe_held(names: &[String]) -> Option<Loss> {
     (!names.is_empty()).then(|| Loss::new(JobError::new(diagnostics::ONE_OFF_JOBS_DISABLED, detail), Vec::new()))
 }
 
-fn describe_retained(retained: Retained) -> Loss {
+fn describe_retained(retained: Retained, namespace: &str) -> Loss {
     let (code, missing) = match retained {
         Retained::Vanished(names) => (diagnostics::JOBS_VANISHED, names),
         Retained::NotRestored(names) => (diagnostics::CLUSTER_HAS_JOBS, names),
     };
     let names = list_names(missing.iter().map(String::as_str));
-    Loss::new(JobError::new(code, format!("{names}; `dkron-ha jobs export --copy=kept` has them for 7 days")), missing)
+    let detail = format!("{names}; `dkron-ha jobs export --copy=kept -n {namespace}` has them for 7 days");
+    Loss::new(JobError::new(code, detail), missing)
 }
 
 /// This pod's dkron and API server.

@@ -6,7 +6,7 @@ use super::*;
 use crate::cli::api_client::ApiError;
 use crate::cli::check::{Fault, Findings};
 use crate::cli::text_wrap::COLUMNS;
-use crate::common::diagnostics::{LONG_EVERY_PERIOD, SERVICE_MISCONFIGURED};
+use crate::common::diagnostics::{LONG_EVERY_PERIOD, SCALED_TO_ZERO, SERVICE_MISCONFIGURED};
 
 fn result(number: usize, statement: &'static str, findings: Findings) -> CheckResult {
     let namespace = format!("team-{number:04}");
@@ -113,6 +113,7 @@ fn a_user_who_may_not_check_the_installation_is_told_whether_their_cluster_is_he
         (vec![own(Ok(Vec::new())), own(Ok(fault()))], "are NOT healthy"),
         (vec![own(Ok(Vec::new())).with_warnings(fault()), own(Ok(Vec::new()))], "but see the warnings"),
         (vec![own(Ok(Vec::new())), failed(1, "no Service")], "but another check has"),
+        (vec![own(Ok(Vec::new())).with_warnings(vec![Fault::new(SCALED_TO_ZERO, "a", "b")])], "runs NO jobs"),
         (vec![own(Err(forbidden()))], "It is unknown whether"),
     ] {
         let installation = CheckResult::unknown("installed".into(), forbidden());

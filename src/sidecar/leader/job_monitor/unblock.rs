@@ -16,7 +16,7 @@ use super::proof::{self, Evidence, FollowUp, Proof, Terminations, Verdict};
 use super::scan::{self, Priority};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
-use crate::common::text::list_names;
+use crate::common::text::{as_argument, list_names};
 use crate::dkron::types::{Execution, Job, Member};
 use crate::dkron::{DkronError, grpc, if_found};
 use crate::job_runs::budget::Budget;
@@ -440,8 +440,9 @@ impl<'a> Unblocker<'a> {
                 matches!(entry.verdict, Verdict::Unproven(BlockCause::StillDispatched | BlockCause::NotificationStuck));
             entry.is_blocking && entry.is_overdue && (entry.execution.finished_at.is_none() || is_dispatched)
         };
-        let blocked: Vec<_> =
-            self.unfinished.values().filter_map(|entries| entries.iter().find(is_overdue)?.to_blocked_job()).collect();
+        let namespace = &self.context.config.namespace;
+        let overdue = self.unfinished.values().filter_map(|entries| entries.iter().find(is_overdue));
+        let blocked: Vec<_> = overdue.filter_map(|entry| entry.to_blocked_job(namespace)).collect();
         let running = entries().filter(|entry| entry.verdict == Verdict::Running);
         let running: BTreeSet<_> = running.map(|entry| entry.execution.job_name.clone()).collect();
         self.context.show(|status| {
@@ -460,7 +461,7 @@ impl<'a> Unblocker<'a> {
         let detail = match due[..] {
             [] => return,
             [job] => format!("{}: {}", list_names([&*job.job]), job.detail),
-            _ => format!("{}; run `dkron-ha status` for the causes", list_names(due.iter().map(|job| &*job.job))),
+            _ => format!("{}; run `dkron-ha status -n {namespace}` for the causes", list_names(due.iter().map(|job| &*job.job))),
         };
         let keys: Vec<_> = due.into_iter().map(key).collect();
         let note = JobError::new(diagnostics::JOB_BLOCKED, detail).to_string();
@@ -499,10 +500,11 @@ enum Progress {
 }
 
 impl Unfinished {
-    fn to_blocked_job(&self) -> Option<BlockedJob> {
+    fn to_blocked_job(&self, namespace: &str) -> Option<BlockedJob> {
         let Execution { job_name, node_name: node, started_at, .. } = &self.execution;
         let Obstacle { cause, error } = self.obstacle.as_ref()?;
-        let verify = "make sure that the run has ended, then run `dkron-ha jobs unblock`";
+        let unblock = format!("run `dkron-ha jobs unblock {} -n {namespace}`", as_argument(job_name));
+        let verify = format!("make sure that the run has ended, then {unblock}");
         let detail = match cause {
             BlockCause::NodeUnreachable => format!("the wrapper of {node} cannot be asked about the run; {verify}"),
             BlockCause::PodReplaced => {
@@ -520,9 +522,7 @@ impl Unfinished {
             BlockCause::UnsupportedVersion | BlockCause::Other => {
                 format!("with the dkron version on {node}, only shell jobs can be observed; {verify}")
             }
-            BlockCause::Manual => {
-                "the run has ended, but automatic unblocking is off; run `dkron-ha jobs unblock`".into()
-            }
+            BlockCause::Manual => format!("the run has ended, but automatic unblocking is off; {unblock}"),
             BlockCause::CloseFailed => format!(
                 "the run has ended, but its execution cannot be closed ({error}); see `dkron-ha explain {}`",
                 diagnostics::JOB_BLOCKED

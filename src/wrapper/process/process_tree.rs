@@ -13,6 +13,7 @@ use rustix::process::{Pid, Signal, geteuid, getpid};
 
 use super::child;
 use crate::common::dkron_args::{AGENT_SUBCOMMAND, Environment};
+use crate::wrapper::agent::PluginCount;
 
 /// A program whose file name starts with this is taken for dkron even before it has started its plugins.
 const DKRON_PREFIX: &[u8] = b"dkron";
@@ -29,8 +30,10 @@ const BUILT_IN_PLUGINS: [&[u8]; 2] = [b"shell", b"http"];
 /// The variable in which dkron's shell plugin passes a job its name.
 const JOB_NAME_VARIABLE: &str = "ENV_JOB_NAME";
 
-/// The programs that are known to exit when their only child has.
-const WAITING_PARENTS: [&[u8]; 6] = [b"sh", b"ash", b"bash", b"dash", b"tini", b"dumb-init"];
+/// The programs that pass every signal to their child, and exit when it does.
+const INIT_PROGRAMS: [&[u8]; 4] = [b"tini", b"tini-static", b"dumb-init", b"catatonit"];
+
+const SHELLS: [&[u8]; 4] = [b"sh", b"ash", b"bash", b"dash"];
 
 /// The unit of the times in `/proc/PID/stat`. It is the same on all supported architectures.
 const MILLIS_PER_TICK: u64 = 10;
@@ -129,13 +132,20 @@ fn list_processes() -> Vec<Process> {
 /// Finds the `dkron agent` process: `child` itself, or its nearest descendant if `child` is a shell or a script.
 /// Returns `child` if there is no such process.
 pub fn find_dkron(child: Pid) -> Pid {
-    let processes = list_processes();
+    find_dkron_below(child, &list_processes()).unwrap_or(child)
+}
+
+/// Like [`find_dkron`], but also finds a dkron that the wrapper has adopted, and has no fallback.
+pub fn locate_dkron(child: Pid) -> Option<Pid> {
+    find_dkron_below(child, &list_processes()).or_else(|| Some(find_running_dkron()?.pid))
+}
+
+fn find_dkron_below(child: Pid, processes: &[Process]) -> Option<Pid> {
     // A breadth-first search. `level` holds the PIDs at the current depth.
     let mut level = vec![child.as_raw_pid()];
     while !level.is_empty() {
-        let found = processes.iter().find(|process| level.contains(&process.pid) && process.is_dkron_agent());
-        if let Some(pid) = found.and_then(|process| Pid::from_raw(process.pid)) {
-            return pid;
+        if let Some(found) = processes.iter().find(|process| level.contains(&process.pid) && process.is_dkron_agent()) {
+            return Pid::from_raw(found.pid);
         }
         level = processes
             .iter()
@@ -143,7 +153,30 @@ pub fn find_dkron(child: Pid) -> Pid {
             .map(|process| process.pid)
             .collect();
     }
-    child
+    None
+}
+
+pub fn is_running(pid: Pid) -> bool {
+    Process::read(pid.as_raw_pid()).is_some_and(|process| !process.is_zombie)
+}
+
+/// Returns the process that receives a signal which is sent to `child`.
+pub fn skip_init_programs(child: Pid) -> Pid {
+    let is_init = |pid: &i32| Process::read(*pid).is_some_and(|process| INIT_PROGRAMS.contains(&process.file_name()));
+    let oldest_child = |pid: &i32| {
+        let parent = Some(*pid).filter(is_init)?;
+        let children = list_processes().into_iter().filter(|process| process.parent_pid == parent);
+        children.min_by_key(|process| (process.started_after_boot, process.pid)).map(|process| process.pid)
+    };
+    successors(Some(child.as_raw_pid()), oldest_child).last().and_then(Pid::from_raw).unwrap_or(child)
+}
+
+/// Whether the user's command is not dkron itself, and has a handler for `signal`.
+pub fn command_handles(child: Pid, signal: Signal) -> bool {
+    let command = skip_init_programs(child);
+    let status = fs::read_to_string(format!("/proc/{}/status", command.as_raw_pid())).unwrap_or_default();
+    let caught = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
+    caught.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 1) && locate_dkron(child) != Some(command)
 }
 
 /// A `dkron agent` process, as `/proc` shows it.
@@ -190,22 +223,21 @@ pub fn count_job_processes(dkron: Pid) -> usize {
     processes.iter().filter(|process| !process.is_zombie && is_child_of_dkron(process.parent_pid)).count()
 }
 
-/// Counts the plugins of the dkron that `child` is or has started.
-pub fn count_plugins(child: Pid) -> usize {
-    let dkron = find_dkron(child).as_raw_pid();
-    list_processes().iter().filter(|process| process.parent_pid == dkron && !process.is_zombie).count()
-}
-
-/// Whether `child` exits when dkron does: it is dkron, or only shells and init programs that wait for dkron lie between.
-pub fn ends_with_dkron(child: Pid) -> bool {
-    let (processes, dkron) = (list_processes(), find_dkron(child).as_raw_pid());
+/// Counts the plugins of the dkron that `child` is or has started. That dkron can be restarted if `child` exits with it,
+/// because only shells and init programs lie between, and each has no other child.
+pub fn count_plugins(child: Pid) -> PluginCount {
+    let processes = list_processes();
+    let dkron = find_dkron_below(child, &processes).unwrap_or(child).as_raw_pid();
     let only_child_of = |pid: &i32| {
         let name = processes.iter().find(|process| process.pid == *pid)?.file_name();
         let mut children = processes.iter().filter(|process| process.parent_pid == *pid);
         let only_child = children.next().filter(|_| children.next().is_none())?;
-        WAITING_PARENTS.contains(&name).then_some(only_child.pid)
+        (SHELLS.contains(&name) || INIT_PROGRAMS.contains(&name)).then_some(only_child.pid)
     };
-    successors(Some(child.as_raw_pid()), only_child_of).any(|pid| pid == dkron)
+    PluginCount {
+        running: processes.iter().filter(|process| process.parent_pid == dkron && !process.is_zombie).count(),
+        can_restart: successors(Some(child.as_raw_pid()), only_child_of).any(|pid| pid == dkron),
+    }
 }
 
 /// A process that is not part of dkron itself, together with its descendants.
@@ -314,5 +346,13 @@ pub fn kill_orphaned_plugins() {
 pub fn signal_dkron(child: Option<Pid>, signal: Signal) {
     if let Some(child) = child {
         child::send_signal(find_dkron(child), signal);
+    }
+}
+
+/// Sends `signal` to the user's command if that has a handler for it, as it would get it as PID 1, and otherwise to dkron.
+pub fn forward_signal(child: Option<Pid>, signal: Signal) {
+    match child {
+        Some(command) if command_handles(command, signal) => child::send_signal(command, signal),
+        _ => signal_dkron(child, signal),
     }
 }

@@ -74,7 +74,7 @@ impl<'a> RunContext<'a> {
             joins,
             servers_confirmed: joins_these_hosts,
             cluster: expected_cluster,
-            grace_period: settings.grace.unwrap_or(DEFAULT_GRACE_PERIOD),
+            grace_period: self.grace_period(),
         };
         (config, hosts)
     }
@@ -156,6 +156,10 @@ impl<'a> RunContext<'a> {
     }
 
     /// Returns the port of dkron's HTTP API.
+    pub fn grace_period(&self) -> Duration {
+        self.settings.grace.unwrap_or(DEFAULT_GRACE_PERIOD)
+    }
+
     pub fn http_port(&self) -> u16 {
         self.dkron.http_port.unwrap_or(self.settings.dkron_http_port)
     }
@@ -195,7 +199,7 @@ impl<'a> RunContext<'a> {
             peers: self.container.peers(),
             storage: settings.storage.unwrap_or(Storage::Persistent),
             dkron_version: version.unwrap_or(DkronVersion::V4),
-            grace_period: settings.grace.unwrap_or(DEFAULT_GRACE_PERIOD),
+            grace_period: self.grace_period(),
             rpc_port: self.dkron.rpc_port,
             http_port: self.http_port(),
             wrapper_port: settings.wrapper_port,

@@ -122,6 +122,19 @@ impl<'a> Launcher<'a> {
         child::reap(&mut self.first_script, orphans_reaped)
     }
 
+    /// The script, while its dkron waits for the first start.
+    pub fn waiting_script(&self) -> Option<Pid> {
+        self.first_script
+    }
+
+    /// Makes a shim that is still waiting exit, and returns its script.
+    pub fn abandon_first_start(&mut self) -> Option<Pid> {
+        if let Route::Shim { waiting, .. } = &mut self.route {
+            *waiting = None;
+        }
+        self.first_script.take()
+    }
+
     /// Starts dkron, and returns the wrapper's child process, which may be a script.
     pub fn start(&mut self, mut changes: Changes) -> Result<Pid, FatalError> {
         let Container { program, start: given, status, .. } = self.container;

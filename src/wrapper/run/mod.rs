@@ -5,6 +5,7 @@
 //! | `container` | the wrapper's settings, the user's command and the HTTP server |
 //! | `observe` | runs a start script until it executes dkron |
 //! | `launcher` | starts and restarts dkron, directly or through the script |
+//! | `command_stop` | passes the stop signal to a command that is more than dkron |
 //! | `mode` | decides whether dkron is managed as a server, as an agent or not at all |
 //! | `context` | derives the configuration of the state machines from dkron's settings |
 //! | `events` | the queue on which a main loop waits |
@@ -17,6 +18,7 @@
 
 mod addresses;
 mod agent_requests;
+mod command_stop;
 mod container;
 mod context;
 mod events;

@@ -10,12 +10,13 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal};
 
 use super::agent_requests::AgentRequests;
+use super::command_stop::{CommandStop, is_stop_signal};
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
 use super::mode::Mode;
 use crate::common::clock;
-use crate::wrapper::agent::{Action, Agent, Input, LocalAgent, PluginCount};
+use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
@@ -23,7 +24,7 @@ use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::process::dkron_start::Changes;
 use crate::wrapper::process::signals::{self, CaughtSignal};
-use crate::wrapper::process::{child, jobs, process_tree};
+use crate::wrapper::process::{jobs, process_tree};
 use crate::wrapper::run::report;
 use crate::wrapper::state_machine::Health;
 use crate::wrapper::{config, join_probe};
@@ -41,6 +42,7 @@ struct Supervisor<'a> {
     requests: AgentRequests,
     counters: Counters,
     child: Option<Pid>,
+    stop: CommandStop,
     /// How the most recent child exited.
     last_child_exit: Option<Exit>,
     /// Set when the wrapper should exit.
@@ -67,6 +69,7 @@ pub fn run<'a>(
         requests: AgentRequests::new(context, ip, server_hosts, events.sender()),
         counters: Counters::default(),
         child: None,
+        stop: CommandStop::default(),
         last_child_exit: None,
         final_exit: None,
     };
@@ -85,9 +88,23 @@ pub fn run<'a>(
             Mode::Unmanaged(_) => PORT_CHECK_INTERVAL,
             Mode::Server | Mode::PassThrough => Duration::MAX,
         };
-        supervisor.handle_next_event(events, agent.next_tick(now).since(now).min(until_next_check))?;
+        let timeout = agent.next_tick(now).since(now).min(until_next_check).min(supervisor.stop.poll_interval());
+        supervisor.handle_next_event(events, timeout)?;
+        if supervisor.stop.signal().is_some() {
+            supervisor.stop.advance(supervisor.child, context.grace_period(), has_jobs(context, &supervisor.mode));
+            supervisor.reap()?;
+        }
     }
     Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
+}
+
+/// Returns a test for running jobs. The run that delays an agent's exit counts too, so an agent has jobs until it has left.
+fn has_jobs(context: &RunContext<'_>, mode: &Mode) -> impl Fn(Pid) -> bool + use<> {
+    // A server has other connections to its gRPC port.
+    let port = (*mode == Mode::Agent).then_some(context.dkron.rpc_port);
+    move |dkron| {
+        port.map_or_else(|| process_tree::count_job_processes(dkron), |port| jobs::count_running(dkron, port)) > 0
+    }
 }
 
 impl Supervisor<'_> {
@@ -142,20 +159,19 @@ impl Supervisor<'_> {
             Some(Event::AgentInput(Input::Polled(membership))) if membership.has_started => {
                 self.step(Input::Polled(membership))?;
                 let Some(child) = self.child else { return Ok(()) };
-                let (running, can_restart) = (process_tree::count_plugins(child), process_tree::ends_with_dkron(child));
-                self.step(Input::PluginsCounted(PluginCount { running, can_restart }))
+                self.step(Input::PluginsCounted(process_tree::count_plugins(child)))
             }
             Some(Event::AgentInput(input)) => self.step(input),
             Some(Event::Signal(CaughtSignal::Child)) => self.reap(),
-            Some(Event::Signal(CaughtSignal::ForDkron(Signal::TERM | Signal::INT))) if self.mode == Mode::Agent => {
-                self.step(Input::Stop)
+            Some(Event::Signal(CaughtSignal::ForDkron(signal))) if is_stop_signal(signal, self.child) => {
+                self.request_stop(signal)
             }
             Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
                 // An agent that has not joined yet still has the copy.
                 if signal == Signal::HUP {
                     config::link_to_original(&self.context.settings.run_dir);
                 }
-                process_tree::signal_dkron(self.child, signal);
+                process_tree::forward_signal(self.child, signal);
                 Ok(())
             }
             Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => {
@@ -164,6 +180,21 @@ impl Supervisor<'_> {
             }
             Some(Event::ServerInput(_)) => Ok(()),
         }
+    }
+
+    fn request_stop(&mut self, signal: Signal) -> Result<(), FatalError> {
+        match self.mode {
+            Mode::Agent => {
+                self.stop.request(signal);
+                return self.step(Input::Stop);
+            }
+            Mode::Unmanaged(_) if self.stop.signal().is_none() => {
+                self.stop.request(signal);
+                self.terminate_dkron();
+            }
+            _ => process_tree::forward_signal(self.child, signal),
+        }
+        Ok(())
     }
 
     /// Feeds `input` to the state machine, carries out its actions, and publishes the new status.
@@ -180,7 +211,7 @@ impl Supervisor<'_> {
                         join_probe::end_wait(&self.context.settings.run_dir);
                     }
                     Action::DelayExit => self.requests.delay_exit(),
-                    Action::Terminate => process_tree::signal_dkron(self.child, Signal::TERM),
+                    Action::Terminate => self.terminate_dkron(),
                     Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
                     Action::CountJobs => inputs.push_back(Input::JobsCounted(self.count_jobs())),
                     Action::Log(message) if message.is_warning() => warn(message),
@@ -197,6 +228,10 @@ impl Supervisor<'_> {
         }
         self.publish_snapshot();
         Ok(())
+    }
+
+    fn terminate_dkron(&mut self) {
+        self.stop.terminate_dkron(self.child, self.context.grace_period(), has_jobs(self.context, &self.mode));
     }
 
     fn count_jobs(&self) -> usize {
@@ -220,12 +255,13 @@ impl Supervisor<'_> {
             Changes::None
         };
         self.child = Some(self.launcher.start(changes)?);
+        self.stop.record_start();
         self.counters.dkron_starts += 1;
         Ok(())
     }
 
     fn reap(&mut self) -> Result<(), FatalError> {
-        let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
+        let Some(exit) = self.stop.reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
         self.last_child_exit = Some(exit);
         let crashes = &self.context.container.crashes;
         let details = crashes.examine(exit);

@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal};
 use time::OffsetDateTime;
 
 use super::addresses;
+use super::command_stop::{CommandStop, is_stop_signal};
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
@@ -31,8 +32,8 @@ use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapsho
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::polling::Poller;
 use crate::wrapper::process::dkron_start::Changes;
+use crate::wrapper::process::process_tree;
 use crate::wrapper::process::signals::{self, CaughtSignal};
-use crate::wrapper::process::{child, process_tree};
 use crate::wrapper::run::report;
 use crate::wrapper::state_machine::{
     Action, DiskPreparation, EVENT_RESERVE, Input, Launch, Reason, RestartCause, SIGTERM_EXIT_CODE, StateMachine,
@@ -51,11 +52,16 @@ pub fn run<'a>(context: &'a RunContext<'a>, launcher: Launcher<'a>, events: Even
     while supervisor.final_exit.is_none() {
         supervisor.run_iteration()?;
     }
+    let script = supervisor.launcher.abandon_first_start();
+    let script_exit = script.and_then(|script| supervisor.stop.stop_without_dkron(script, &supervisor.events));
     // A container that fails at once exits before the sidecar's first poll.
-    let has_failed =
-        supervisor.shutdown_signal.is_none() && supervisor.notices.all().iter().any(|notice| notice.warning);
+    let has_failed = supervisor.stop.signal().is_none() && supervisor.notices.all().iter().any(|notice| notice.warning);
     supervisor.status.wait_until_notices_are_read(has_failed, EVENT_RESERVE);
-    Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
+    Ok(script_exit.or(supervisor.final_exit).unwrap_or(Exit::SystemError))
+}
+
+fn has_jobs(dkron: Pid) -> bool {
+    process_tree::count_job_processes(dkron) > 0
 }
 
 /// A message about a crash, with its cause.
@@ -100,8 +106,7 @@ struct Supervisor<'a> {
     /// How the most recent child exited.
     last_child_exit: Option<Exit>,
     last_exit_details: ExitDetails,
-    /// The first signal that requested a shutdown.
-    shutdown_signal: Option<Signal>,
+    stop: CommandStop,
     /// Set when the wrapper should exit.
     final_exit: Option<Exit>,
 }
@@ -157,7 +162,7 @@ impl<'a> Supervisor<'a> {
             needs_version_check,
             last_child_exit: None,
             last_exit_details: ExitDetails::default(),
-            shutdown_signal: None,
+            stop: CommandStop::default(),
             final_exit: None,
         }
     }
@@ -168,12 +173,13 @@ impl<'a> Supervisor<'a> {
         let now = clock::now();
         let until_next_poll = self.poller.poll_due(self.state_machine.peers(), self.state_machine.poll_intervals());
         let until_next_tick = self.state_machine.next_tick(now).since(now.at);
-        match self.events.next(until_next_poll.min(until_next_tick)) {
+        match self.events.next(until_next_poll.min(until_next_tick).min(self.stop.poll_interval())) {
             None => self.step(Input::Tick)?,
             Some(Event::ServerInput(input)) => self.step(input)?,
             Some(Event::Signal(caught)) => self.handle_signal(caught)?,
             Some(Event::AgentInput(_)) => {}
         }
+        self.stop.advance(self.child, self.state_machine.grace_period(), has_jobs);
         self.reap()?;
         if let Some(pod) = self.status.take_caller() {
             self.step(Input::PolledBy(pod))?;
@@ -216,7 +222,7 @@ impl<'a> Supervisor<'a> {
     fn execute(&mut self, action: Action) -> Result<(), FatalError> {
         match action {
             Action::Start(launch) => return self.start_dkron(&launch),
-            Action::Terminate => process_tree::signal_dkron(self.child, Signal::TERM),
+            Action::Terminate => self.stop.terminate_dkron(self.child, self.state_machine.grace_period(), has_jobs),
             Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
             Action::KillPlugins => process_tree::kill_orphaned_plugins(),
             Action::ListRaft(server) => self.requests.list_peers(self.dkron_executable(), server),
@@ -319,6 +325,7 @@ impl<'a> Supervisor<'a> {
         let has_peers_json = self.data_dir.as_ref().is_some_and(DataDir::has_peers_json);
         let changes = Changes::Server { start, config_dir: Some(self.context.settings.run_dir.clone()) };
         self.child = Some(self.launcher.start(changes)?);
+        self.stop.record_start();
         self.counters.dkron_starts += 1;
         self.poller.poll_local_now();
         if std::mem::take(&mut self.needs_version_check) {
@@ -347,12 +354,12 @@ impl<'a> Supervisor<'a> {
             CaughtSignal::FromTerminal(signal) => (signal, true),
         };
         match signal {
-            Signal::TERM | Signal::INT => {
-                self.shutdown_signal.get_or_insert(signal);
+            _ if is_stop_signal(signal, self.child.or(self.launcher.waiting_script())) => {
+                self.stop.request(signal);
                 return self.step(Input::Stop);
             }
             Signal::QUIT if self.child.is_none() => self.final_exit = Some(Exit::Signal(signal.as_raw())),
-            _ if !reached_dkron => process_tree::signal_dkron(self.child, signal),
+            _ if !reached_dkron => process_tree::forward_signal(self.child, signal),
             _ => {}
         }
         if reached_dkron {
@@ -368,7 +375,7 @@ impl<'a> Supervisor<'a> {
             self.final_exit = self.final_exit.or(script_exit);
             return Ok(());
         }
-        let Some(exit) = child::reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
+        let Some(exit) = self.stop.reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
         self.last_child_exit = Some(exit);
         self.last_exit_details = self.context.container.crashes.examine(exit);
         let ExitDetails { is_fatal_error, storage_error, .. } = self.last_exit_details;
@@ -392,7 +399,7 @@ impl<'a> Supervisor<'a> {
 
     /// Turns the state machine's exit code into the wrapper's exit status, and logs its cause.
     fn resolve_exit(&self, code: u8) -> Exit {
-        match (self.last_child_exit, self.shutdown_signal) {
+        match (self.last_child_exit, self.stop.signal()) {
             (Some(exit), _) if exit.code() == code => {
                 report::log_dkron_exit(exit, self.counters.orphans_reaped);
                 exit

@@ -90,6 +90,11 @@ impl Shutdown {
 }
 
 impl StateMachine {
+    /// The grace period of the pod's deletion if that is known, and otherwise that of its spec.
+    pub fn grace_period(&self) -> Duration {
+        self.view.grace_period()
+    }
+
     /// Handles SIGTERM. Further signals are ignored.
     pub(super) fn begin_shutdown(&mut self) {
         let now = self.view.now.at;

@@ -74,7 +74,7 @@ pub fn agent_with_key(combination: &Combination) -> ManifestContainer {
     with_args(options.flags().into_iter().filter(|flag| !flag.starts_with("--retry-join=")).chain([join])).0
 }
 
-struct Builder(ManifestContainer);
+pub struct Builder(pub ManifestContainer);
 
 impl Builder {
     fn new(command: Option<Vec<String>>, args: Option<Vec<String>>) -> Self {
@@ -105,7 +105,7 @@ impl Builder {
         self
     }
 
-    fn file(mut self, name: &'static str, content: String) -> Self {
+    pub fn file(mut self, name: &'static str, content: String) -> Self {
         self.0.files.insert(name, content);
         self
     }
@@ -120,7 +120,7 @@ fn command(words: &[&str]) -> Builder {
     Builder::new(Some(words.iter().map(|word| (*word).to_owned()).collect()), None)
 }
 
-fn shell(text: &str) -> Builder {
+pub fn shell(text: &str) -> Builder {
     command(&["sh", "-c", text])
 }
 

@@ -14,8 +14,10 @@
 //! | `inject` | the same container after injection |
 //! | `observe` | how its pods really run |
 //! | `compare` | the checks |
+//! | `beside` | tests of stopping a container in which dkron is not alone |
 //! | `running` | a second test, of reloads, jobs' environment and exit codes |
 
+pub mod beside;
 mod combination;
 mod compare;
 mod containers;

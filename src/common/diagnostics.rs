@@ -109,6 +109,7 @@ codes! {
     DATA_NOT_ON_VOLUME = 127, "dkron's data directory is not on the pod's persistent volume";
     SERVICE_SHARED = 128, "another cluster already uses the StatefulSet's Service";
     STILL_INJECTED = 129, "the StatefulSet stays injected although its namespace is not opted in";
+    CLIENT_CERTIFICATE_REQUIRED = 130, "dkron requires client certificates, which dkron-ha does not support";
 
     PATCH_DOES_NOT_APPLY = 201, "the generated patch does not apply to the object";
 

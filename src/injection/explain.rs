@@ -9,10 +9,10 @@ use super::analysis::backup::SharedToken;
 use super::analysis::identity::Owner;
 use super::analysis::labels::inject_label;
 use super::analysis::workload::Workload;
-use super::container::entry_point;
 use super::container::find_dkron::Hints;
 use super::container::probes::ProbeTarget;
 use super::container::sourced::{Source, Sourced};
+use super::container::{dkron_pro, entry_point};
 use super::edit::service_account;
 use super::object::Object;
 use super::{Decision, Engine, Kind, Request, pod};
@@ -137,6 +137,10 @@ fn table_rows(
         add_row("cluster size", sizes.effective().map(|size| size.to_string()));
         add_row("storage", workload.storage.clone().map(|storage| storage.text().to_owned()));
         add_row("job backup", job_backup.clone());
+    }
+    let pro_sign = dkron_pro::find_sign(&workload.container, workload.options.acl_token_secret.as_deref());
+    if let Some(sign) = pro_sign.filter(|_| is_server && !workload.dkron_pro_env.is_empty()) {
+        add_row("Dkron Pro", sign.map(|reason| format!("yes, {reason}")));
     }
     add_row("HTTP port", workload.http_port.clone().map(|port| port.to_string()));
 

@@ -119,7 +119,8 @@ pub fn uninject_live(set: &mut Value) -> Vec<String> {
 /// Whether a flag, script or variable in the StatefulSet's containers mentions joining. Without one, its uninjected
 /// pods cannot find each other.
 pub fn has_join_configuration(set: &Value) -> bool {
-    set["spec"]["template"]["spec"]["containers"].to_string().to_lowercase().contains("join")
+    let text = set["spec"]["template"]["spec"]["containers"].to_string().to_lowercase();
+    text.match_indices("join").any(|(at, word)| !text[at + word.len()..].starts_with(char::is_alphabetic))
 }
 
 /// Whether the object has the label `dkron-ha.io/injected`, which the webhook adds when it injects an object.

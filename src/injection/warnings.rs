@@ -5,7 +5,7 @@
 use super::analysis::cluster_size::SizeSources;
 use super::analysis::workload::Workload;
 use super::container::probes::ProbeTarget;
-use super::container::{Container, image, storage};
+use super::container::{Container, dkron_pro, image, storage};
 use super::edit::service_account;
 use super::verdict::Warning;
 use crate::common::config::options::{Role, Storage};
@@ -63,6 +63,10 @@ impl Workload<'_> {
             let text =
                 "--http-addr is a loopback address, so the leader's Service and `dkron-ha jobs` cannot reach dkron";
             warnings.push(Warning::new(diagnostics::API_ON_LOOPBACK, text));
+        }
+        if dkron_pro::may_need_client_certificate(&self.container) {
+            let text = "--client-cert-auth is not supported: dkron-ha has no client certificate for dkron's API";
+            warnings.push(Warning::new(diagnostics::CLIENT_CERTIFICATE_REQUIRED, text));
         }
         if self.storage.value == Some(Storage::Ephemeral)
             && self.options.storage.is_none()

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use serde_json::value::RawValue;
 
-use super::Container;
+use super::sourced::{Source, Sourced};
+use super::{Container, image};
 use crate::common::dkron_args::{is_env_var_for, parse_go_bool};
 use crate::common::names::{env, path};
 use crate::injection::edit::values::{EnvEntry, EnvSource, ValueFrom};
@@ -16,16 +17,35 @@ use crate::injection::json::{Raw, to_raw};
 use crate::injection::object::EnvVar;
 
 /// Settings that only dkron Pro has.
-const PRO_SETTINGS: [&str; 4] = ["username", "cert-file", "auto-tls", "disable-http-tls"];
+const PRO_SETTINGS: [&str; 5] = ["username", "cert-file", "auto-tls", "disable-http-tls", CLIENT_CERT_AUTH];
+
+const CLIENT_CERT_AUTH: &str = "client-cert-auth";
+
+/// Says what shows that the container runs dkron Pro, if anything does.
+pub fn find_sign(container: &Container<'_>, token_secret: Option<&str>) -> Option<Sourced<String>> {
+    let from_setting = |name: &&str| {
+        let setting = Some(container.setting(name)).filter(Sourced::is_configured)?;
+        Some(Sourced::known(format!("has {name}"), setting.source))
+    };
+    let from_image =
+        || image::is_pro(&container.spec.image).then(|| Sourced::known("named dkron-pro".into(), Source::Image));
+    let from_token = || token_secret.map(|_| Sourced::known("has an ACL token".into(), Source::Annotation));
+    from_image().or_else(|| PRO_SETTINGS.iter().find_map(from_setting)).or_else(from_token)
+}
+
+/// Whether dkron may demand a client certificate, which the sidecar does not have.
+pub fn may_need_client_certificate(container: &Container<'_>) -> bool {
+    let setting = container.setting(CLIENT_CERT_AUTH);
+    setting.is_configured() && setting.value.is_none_or(|value| parse_go_bool(&value) != Some(false))
+}
 
 /// Returns the `env` entries for the sidecar, as JSON. Returns none if dkron serves plain HTTP without authentication.
 /// `token_secret` names the Secret with an ACL token.
 pub fn sidecar_env(container: &Container<'_>, token_secret: Option<&str>) -> Vec<Box<RawValue>> {
-    let is_configured = |name: &str| container.setting(name).is_configured();
-    let is_pro = container.spec.image.contains("/dkron-pro") || PRO_SETTINGS.iter().any(|name| is_configured(name));
+    let is_pro = find_sign(container, token_secret).is_some();
     let is_tls_disabled =
         container.setting("disable-http-tls").value.is_some_and(|value| parse_go_bool(&value) != Some(false));
-    let may_need_login = is_configured("username") || container.may_have_hidden_settings();
+    let may_need_login = container.setting("username").is_configured() || container.may_have_hidden_settings();
     if token_secret.is_none() && (!is_pro || (is_tls_disabled && !may_need_login)) {
         return Vec::new();
     }

@@ -15,6 +15,16 @@ pub fn is_dkron(image: &str) -> bool {
     ends_with_segments(repository, "dkron") || ends_with_segments(repository, "dkron-pro")
 }
 
+/// Whether a segment of the image's path is `dkron-pro`, alone or followed by a separator, as in `dkron-pro-custom`.
+pub fn is_pro(image: &str) -> bool {
+    let (repository, _) = split_reference(image);
+    // As for Docker, the first of several segments is a registry if it has a dot or a port.
+    let path =
+        repository.split_once('/').filter(|(host, _)| host.contains(['.', ':'])).map_or(repository, |(_, path)| path);
+    let mut suffixes = path.split('/').filter_map(|segment| segment.strip_prefix("dkron-pro"));
+    suffixes.any(|suffix| suffix.is_empty() || suffix.starts_with(['-', '_', '.']))
+}
+
 fn ends_with_segments(repository: &str, segments: &str) -> bool {
     repository.strip_suffix(segments).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('/'))
 }
@@ -28,7 +38,7 @@ pub fn name_contains_dkron(image: &str) -> bool {
 /// Whether the image is named like an official one, in any registry. It is then assumed to have no custom entry point.
 pub fn is_official_or_mirror(image: &str) -> bool {
     let (repository, _) = split_reference(image);
-    ends_with_segments(repository, "dkron/dkron") || repository.ends_with("/dkron-pro")
+    ends_with_segments(repository, "dkron/dkron") || ends_with_segments(repository, "dkron-pro")
 }
 
 /// Returns the path of the dkron binary in an official image with a version tag, as given in dkron's Dockerfiles.

@@ -116,9 +116,11 @@ pub fn is_leave_hook(hook: Raw<'_>) -> bool {
     let handler: Handler<'_> = hook.parse_or_default();
     let exec: ExecAction<'_> = handler.exec.parse_or_default();
     let args: Vec<_> = exec.command.iter().map(|arg| arg.0.clone()).collect();
-    handler.http_get.parse_or_default::<NetworkAction<'_>>().path.contains("/v1/leave")
+    let continues_path = |letter: char| letter.is_alphanumeric() || "-_".contains(letter);
+    let calls_leave = |text: &str| text.split("/v1/leave").skip(1).any(|rest| !rest.starts_with(continues_path));
+    calls_leave(&handler.http_get.parse_or_default::<NetworkAction<'_>>().path)
         || command::runs_subcommand(&args, "leave")
-        || args.iter().any(|arg| arg.contains("/v1/leave"))
+        || args.iter().any(|arg| calls_leave(arg))
 }
 
 #[cfg(test)]

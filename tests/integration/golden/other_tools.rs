@@ -85,3 +85,29 @@ fn only_the_sidecar_gets_the_acl_token_of_dkron_pro() {
     assert_eq!(variable(&spec["containers"][0], "DKRON_HA_DKRON_TOKEN"), None);
     assert!(variable(&spec["containers"][0], "DKRON_HA_DOOR").is_some());
 }
+
+#[test]
+fn an_image_is_dkron_pro_only_if_a_segment_of_its_path_says_so() {
+    let is_pro = |image: &str| {
+        let mut pod = dkron_pod("dkron-0", &["agent", "--server"]);
+        pod["spec"]["containers"][0]["image"] = image.into();
+        pod["spec"]["containers"][0]["command"] = json!(["dkron"]);
+        inject_object(&pod).object["spec"]["containers"][0]["env"].to_string().contains("DKRON_HA_DOOR")
+    };
+    for image in ["dkron-pro:4.1.2", "team/dkron-pro_custom@sha256:01", "registry.example:5000/dkron-pro/dkron"] {
+        assert!(is_pro(image), "{image}");
+    }
+    for image in ["registry.example/dkron-prod/dkron", "dkron-pro.example/dkron", "team/dkron:dkron-pro"] {
+        assert!(!is_pro(image), "{image}");
+    }
+}
+
+#[test]
+fn a_hook_that_calls_a_similar_route_is_kept() {
+    let is_kept = |path: &str| {
+        let mut pod = dkron_pod("dkron-0", &["agent", "--server"]);
+        pod["spec"]["containers"][0]["lifecycle"] = json!({"preStop": {"httpGet": {"path": path, "port": 80}}});
+        inject_object(&pod).object["spec"]["containers"][0]["lifecycle"]["preStop"].is_object()
+    };
+    assert!(is_kept("/v1/leave-requests/flush") && !is_kept("/v1/leave") && !is_kept("/v1/leave?now"));
+}

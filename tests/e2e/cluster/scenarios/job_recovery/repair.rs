@@ -27,6 +27,11 @@ use crate::servers::Servers;
 
 const RUN_MISSED: [&str; 3] = ["jobs", "run", "--missed"];
 
+/// `DkronRunsMissed` as 0.6.0 defines it. It is the only released rule whose metrics have changed since.
+const RELEASED_RULE: &str = "- alert: ReleasedRunsMissed
+  expr: time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) or \
+    max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600";
+
 /// A cluster whose daily jobs were all due while its servers were down.
 struct Incident<'c> {
     servers: Servers<'c>,
@@ -102,9 +107,13 @@ impl<'c> Incident<'c> {
 pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
     let incident = Incident::cause(cluster, 40)?;
     let servers = &incident.servers;
-    let prometheus = Prometheus::start(cluster, &servers.namespace)?;
+    let prometheus = Prometheus::start_with_rules(cluster, &servers.namespace, RELEASED_RULE)?;
     let is_firing = || prometheus.alerts("firing").map(|alerts| alerts.contains("DkronRunsMissed")).ok();
     wait_until("the alert", STARTUP_TIMEOUT, || Ok((is_firing() == Some(true)).then_some(())))?;
+
+    wait_until("the released rule to fire", STARTUP_TIMEOUT, || {
+        Ok(prometheus.alerts("firing")?.contains("ReleasedRunsMissed").then_some(()))
+    })?;
 
     let plan = run_cli(servers, &["jobs", "run", "--missed", "dkron", "--dry-run"])?.ok()?.stdout;
     ensure!(plan.contains("Would start 40 jobs") && incident.ledger.runs().is_empty(), "unexpected plan: {plan}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde_json::json;
 use test_support::pod_client;
 use test_support::report::Row;
@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
-use crate::scenarios::job_recovery::{audit, scale, sleep_until, stop_all_servers, wait_for_heartbeat};
+use crate::scenarios::job_recovery::{audit, run_cli, scale, sleep_until, stop_all_servers, wait_for_heartbeat};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::{Servers, job_names};
 
@@ -24,6 +24,7 @@ use super::wait_for_release;
 
 /// Each release must keep the runs that the other has reported. A job with catch-up is started once, by the release that
 /// found its miss. No later release starts it again, or starts a job without catch-up.
+/// `jobs run --missed` starts nothing under the previous release, and makes up for that release's lost run after the upgrade.
 pub fn from_the_previous_release_with_reports(cluster: &Cluster) -> Result<()> {
     with_previous_release(cluster, |cluster, previous| {
         let current = &Release::current(cluster);
@@ -40,6 +41,9 @@ pub fn from_the_previous_release_with_reports(cluster: &Cluster) -> Result<()> {
                 servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
                 wait_for_release(&servers, release.image)?;
             }
+            if job == "upgraded" {
+                run_cli(&servers, &["jobs", "run", "--missed"])?.ok()?;
+            }
             jobs.extend(miss_two_runs(&servers, job, &ledger)?);
             for reader in [previous, current] {
                 wait_until(&format!("{} to report {jobs:?}", reader.image), STARTUP_TIMEOUT, || {
@@ -47,12 +51,16 @@ pub fn from_the_previous_release_with_reports(cluster: &Cluster) -> Result<()> {
                 })?;
             }
             wait_until("the catch-up", STARTUP_TIMEOUT, || Ok(ledger.runs().into_iter().find(|run| run.job == job)))?;
+            if release.image == previous.image {
+                let refusal = run_cli(&servers, &["jobs", "run", "--missed"])?.stderr;
+                ensure!(refusal.contains("too old"), "unexpected answer of the previous release: {refusal}");
+            }
         }
         let started: Vec<_> = ledger.runs().into_iter().map(|run| run.job).collect();
         let kept: BTreeSet<_> = job_names(servers.leader_address()?)?.into_iter().collect();
         Row::new(cluster, "an outage under each of two releases, twice", "both report all misses; no old miss starts")
             .measure("started", format!("{started:?}"))
-            .check(started == ["first", "upgraded", "downgraded", "last"], "the wrong jobs were started")
+            .check(started == ["first", "first-lost", "upgraded", "downgraded", "last"], "the wrong jobs were started")
             .check(kept == jobs, "a job is gone")
             .finish()
     })

@@ -9,7 +9,7 @@ use crate::common::diagnostics::{
     CATCH_UP_INVALID, CHILD_DECLARED_TWICE, EXPECTED_DURATION_INVALID, JOB_BLOCKED, JOB_NEVER_RUNS, JOBS_FAILING,
     JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, RUN_TOO_LONG, RUNS_MISSED, RUNS_NOT_CHECKED,
 };
-use crate::common::text::{as_argument, Names, count_of, excerpt, list_names};
+use crate::common::text::{Names, as_argument, count_of, excerpt, list_names};
 use crate::job_runs::long_runs::LongRun;
 use crate::job_runs::report::NeverRuns;
 use crate::job_runs::status::{BlockCause, BlockedJob, JobsStatus};

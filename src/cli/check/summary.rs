@@ -64,9 +64,8 @@ fn format_verdict(results: &[CheckResult], entries: &[Entry<'_>]) -> Option<Stri
     let Entry { namespace, result: worst, .. } =
         clusters.max_by_key(|entry| (entry.result.outcome, !entry.is_clean()))?;
     let subject = format!("servers, agents and jobs in {namespace}");
-    let is_scaled_to_zero = |entry: &Entry<'_>| {
-        entry.result.warnings.iter().any(|warning| warning.code == SCALED_TO_ZERO.to_string())
-    };
+    let is_scaled_to_zero =
+        |entry: &Entry<'_>| entry.result.warnings.iter().any(|warning| warning.code == SCALED_TO_ZERO.to_string());
     let verdict = match worst.outcome {
         Outcome::Failed => format!("The {subject} are NOT healthy; see FAILED above."),
         Outcome::Unknown => format!("It is unknown whether the {subject} are healthy."),

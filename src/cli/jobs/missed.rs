@@ -121,8 +121,7 @@ impl Missed {
             (None, None) => checked,
         };
         text.extend(state.lines().map(|line| wrap(line, "")));
-        if self.misses.iter().any(|miss| miss.outcome.is_certainly_lost() && miss.repair.is_none())
-        {
+        if self.misses.iter().any(|miss| miss.outcome.is_certainly_lost() && miss.repair.is_none()) {
             writeln!(text, "To start the jobs that have lost a run: dkron-ha jobs run --missed {}", self.place)?;
         }
         if let Some(miss) = self

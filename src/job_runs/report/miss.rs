@@ -241,8 +241,7 @@ impl Miss {
         // One start makes up for one run, even if that has fired the alert while it was waiting.
         let is_made_up = self.runs == 1 && matches!(outcome, Outcome::CaughtUp { .. });
         self.lost_at = is_alarming.then_some(now).or(self.lost_at.filter(|_| !is_made_up));
-        self.stamp =
-            self.stamp.filter(|_| outcome.deadline().is_some() || outcome.is_certainly_lost());
+        self.stamp = self.stamp.filter(|_| outcome.deadline().is_some() || outcome.is_certainly_lost());
         self.outcome = outcome;
     }
 

@@ -198,7 +198,8 @@ impl<'a> Backup<'a> {
                 self.context.metrics.record_backup();
                 let jobs = self.synchronizer.job_count;
                 tracing::info!(jobs, "backed up the jobs to Secret {}", object::JOB_BACKUP_SECRET);
-                self.losses.extend(retained.map(|retained| describe_retained(retained, &self.context.config.namespace)));
+                self.losses
+                    .extend(retained.map(|retained| describe_retained(retained, &self.context.config.namespace)));
                 if !one_off.is_empty() {
                     let names = list_names(one_off.iter().map(String::as_str));
                     let note =

@@ -461,7 +461,10 @@ impl<'a> Unblocker<'a> {
         let detail = match due[..] {
             [] => return,
             [job] => format!("{}: {}", list_names([&*job.job]), job.detail),
-            _ => format!("{}; run `dkron-ha status -n {namespace}` for the causes", list_names(due.iter().map(|job| &*job.job))),
+            _ => format!(
+                "{}; run `dkron-ha status -n {namespace}` for the causes",
+                list_names(due.iter().map(|job| &*job.job))
+            ),
         };
         let keys: Vec<_> = due.into_iter().map(key).collect();
         let note = JobError::new(diagnostics::JOB_BLOCKED, detail).to_string();

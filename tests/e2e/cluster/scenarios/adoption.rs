@@ -117,6 +117,58 @@ fn test_opt_in(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
         .finish()
 }
 
+pub fn opts_in_one_by_one_without_volumes(cluster: &Cluster) -> Result<()> {
+    test_opt_in_one_by_one(cluster, RUNNING_MANIFEST, "without volumes")
+}
+
+pub fn opts_in_one_by_one_with_volumes(cluster: &Cluster) -> Result<()> {
+    test_opt_in_one_by_one(cluster, &format!("{RUNNING_MANIFEST}{DATA_VOLUME}"), "with volumes")
+}
+
+/// Follows the manual's procedure for a cluster whose runs matter.
+fn test_opt_in_one_by_one(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
+    let servers = start_uninjected(cluster, manifest)?;
+    create_idle_jobs(wait_for_leader(&servers, seconds(120))?)?;
+    let mut workload = servers.start_short_workload()?;
+    let started_at = Instant::now();
+    run_documented_commands(&servers, "opt-in-prepare")?;
+    let mut old: Vec<_> = servers.list()?.into_iter().map(|server| server.name).collect();
+    while !old.is_empty() {
+        let ask = markdown::commands(OPERATIONS_PAGE, "opt-in-leader")?.concat();
+        let leader = servers.run_shell(&ask.replace(EXAMPLE_NAMESPACE, &servers.namespace))?.json()?;
+        let pod = old.remove(old.iter().rposition(|pod| leader["Name"] != **pod).unwrap_or(0));
+        for command in markdown::commands(OPERATIONS_PAGE, "opt-in-replace")? {
+            let command = command.replace(EXAMPLE_NAMESPACE, &servers.namespace).replace("dkron-2", &pod);
+            // The suite ends a command after a minute, which is less than the manual's timeout.
+            let run = || servers.run_shell(&command);
+            if command.contains(" wait ") {
+                wait_until(&command, ROLLOUT_LIMIT, || Ok(run().ok()))?;
+            } else {
+                run()?;
+            }
+        }
+    }
+    let uids =
+        || Ok::<Vec<_>, anyhow::Error>(servers.list()?.iter().map(|pod| pod.pod["metadata"]["uid"].clone()).collect());
+    let replaced = uids()?;
+    servers.wait_until_healthy(3, ROLLOUT_LIMIT)?;
+    run_documented_commands(&servers, "opt-in-finish")?;
+    servers.wait_for_rollout(ROLLOUT_LIMIT)?;
+    let elapsed = started_at.elapsed();
+    let report = workload.report()?;
+    let jobs_kept = job_names(wait_for_leader(&servers, seconds(30))?)?.len().saturating_sub(workload.job_count());
+    let expected = "all jobs; none blocked; at most 5% of the runs missed";
+    Row::new(cluster, &format!("a running cluster is opted in one server at a time: {variant}"), expected)
+        .measure_time("three injected voters after", elapsed)
+        .check(servers.list()?.iter().all(Server::is_injected), "a server is not injected")
+        .check(uids()? == replaced, "restoring the strategy has restarted a pod")
+        .check(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
+        .check(report.blocked.is_empty(), &format!("blocked {:?}", report.blocked))
+        .check(report.missed.len() * 20 <= report.due, &format!("missed {:?}", report.missed))
+        .no_run_duplicated(&report)
+        .finish()
+}
+
 /// Runs the commands in the code block after `<!-- test: MARKER -->` in docs/operations.md, where `MARKER` is the value
 /// of `marker`. They run in the servers' namespace.
 fn run_documented_commands(servers: &Servers<'_>, marker: &str) -> Result<()> {

@@ -131,6 +131,8 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, adoption::opts_in_with_volumes).timed(),
     scenario!(Release, Shared, adoption::opts_in_parallel_without_volumes).timed(),
     scenario!(Release, Shared, adoption::opts_in_parallel_with_volumes).timed(),
+    scenario!(Release, Shared, adoption::opts_in_one_by_one_without_volumes).timed(),
+    scenario!(Release, Shared, adoption::opts_in_one_by_one_with_volumes).timed(),
     scenario!(Release, Shared, adoption::opts_in_a_custom_chart).timed(),
     scenario!(Release, Shared, adoption::opts_out).timed(),
     scenario!(Release, Shared, adoption::opts_out_with_kubernetes_discovery).timed(),

@@ -1,6 +1,24 @@
-//! The facts about one due time. They are plain values, and all that `rule`, `wait` and `explain` get to see.
+//! What is known about one due time. These are plain values, and all that `rule`, `wait` and `explain` get to see.
 //!
-//! The default of each field is what holds if nothing has been observed.
+//! The default of each field is what holds if nothing has been observed. A field whose comment says "inferred" is a
+//! conclusion, which is only as good as these assumptions. The proofs in `rule` rest on them too.
+//!
+//! About dkron:
+//!
+//! - Only the leader schedules, and a new leader knows nothing of the runs that its predecessor was sending.
+//! - It commits a job's `next` to Raft before it sends the run of a cron or `@every` job.
+//! - The sender logs a run before it connects to the node, and the node logs it before it starts the command.
+//! - A command can start before its execution is stored, so a missing execution proves nothing.
+//! - It gives up on a node within the time that `dispatch_limit` computes from its settings.
+//! - A scheduler that runs without heartbeats leaves an execution, a log line or a moved `next`. `docs/guarantees.md`
+//!   describes the case in which it does not.
+//!
+//! About the clocks:
+//!
+//! - A scheduler and its sidecar share a clock, so a heartbeat can be compared with the due times of that scheduler.
+//! - The times of log lines are converted to the sidecar's clock. The times of results are not, so the nodes' clocks must
+//!   agree to within a few seconds.
+//! - No clock is set back while a run is being judged.
 
 #![expect(clippy::struct_excessive_bools, reason = "these are independent observations")]
 
@@ -70,10 +88,14 @@ pub(super) struct JobFacts {
 pub(super) struct SchedulerFacts {
     /// The due time lies between the last sighting of one scheduler and the first sighting of the next.
     pub is_in_gap: bool,
-    /// The due time lies in the part of that gap in which no scheduler was running.
+    /// No scheduler was running at the due time. Inferred from an expired heartbeat or a seen stop, and from the lack of any
+    /// sign of a scheduler until the next one started.
     pub was_absent: bool,
+    /// The previous scheduler had stopped. Inferred by its sidecar from dkron's answer, or from a closed port while the pod
+    /// was terminating.
     pub was_stop_seen: bool,
-    /// Another scheduler has started since. A run waits in the leader's memory, so the new one knows nothing of it.
+    /// Another scheduler has started since, and knows nothing of the run. Inferred from a recorded gap that ends after the
+    /// due time.
     pub was_replaced: bool,
     /// A new leader had restarted the period of this `@every` job, so its timer ended later.
     pub has_later_timer: bool,

@@ -6,13 +6,15 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, ResourceExt};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::api_client::{ApiError, POD_TIMEOUT, PodProxy, labelled, list};
+use super::api_client::collections::{Collection, Collections};
+use super::api_client::{ApiError, POD_TIMEOUT, PodProxy};
 use super::offline::MAX_PODS;
 use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -47,8 +49,29 @@ pub fn cluster_names<'a>(sets: &'a [StatefulSet], pods: &'a [Pod]) -> BTreeSet<&
     templates.chain(pods.iter().map(|pod| &pod.metadata)).filter_map(cluster_of_server).collect()
 }
 
-/// Observes the cluster `name`, given the StatefulSets and pods of its namespace.
-pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[StatefulSet], pods: &[Pod]) -> Cluster {
+/// Observes the clusters `names`, given the StatefulSets and pods of their namespace.
+pub async fn observe(
+    client: &Client,
+    collections: &Collections,
+    namespace: &str,
+    names: BTreeSet<&str>,
+    sets: &[StatefulSet],
+    pods: &[Pod],
+) -> Vec<Cluster> {
+    // A user who may not list the budgets gets no finding about them.
+    let mut budgets = Vec::new();
+    if pods.iter().any(Pod::is_running) {
+        let listed = timeout(POD_TIMEOUT, collections.read(client, Collection::BUDGETS, namespace)).await;
+        budgets = listed.ok().and_then(Result::ok).unwrap_or_default();
+    }
+    let observe = async |name| Cluster {
+        overlapping_budgets: find_overlapping_budgets(&budgets, name, pods).unwrap_or_default(),
+        ..observe_cluster(client, namespace, name, sets, pods).await
+    };
+    join_all(names.into_iter().map(observe)).await
+}
+
+async fn observe_cluster(client: &Client, namespace: &str, name: &str, sets: &[StatefulSet], pods: &[Pod]) -> Cluster {
     let summaries: Vec<_> = pods.iter().filter_map(PodSummary::new).collect();
     let wrappers = ProxiedWrappers { client, namespace };
     let is_running = summaries.iter().any(|pod| pod.running_since.is_some());
@@ -59,7 +82,6 @@ pub async fn observe(client: &Client, namespace: &str, name: &str, sets: &[State
         leader_endpoints: if is_running { leader_service::read_endpoints(client, namespace, name).await } else { None },
         servers: health::observe_servers(&wrappers, name, &summaries).await,
         shared_service: find_shared_service(client, namespace, name, sets).await,
-        overlapping_budgets: find_overlapping_budgets(client, namespace, name, pods).await.unwrap_or_default(),
         ..Cluster::default()
     };
     let knows_leader =
@@ -110,13 +132,9 @@ async fn observe_plain_servers(client: &Client, set: &StatefulSet, cluster: &Clu
     join_all(names.filter(|name| cluster.servers.iter().all(|server| server.pod.name != *name)).map(ask)).await
 }
 
-/// A user who may not list the budgets gets no finding about them.
-async fn find_overlapping_budgets(client: &Client, namespace: &str, name: &str, pods: &[Pod]) -> Option<Vec<String>> {
+fn find_overlapping_budgets(budgets: &[PodDisruptionBudget], name: &str, pods: &[Pod]) -> Option<Vec<String>> {
     // Kubernetes evicts a pod that is not running without asking any budget.
-    let mut servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name) && pod.is_running()).peekable();
-    servers.peek()?;
-    let path = format!("/apis/policy/v1/namespaces/{namespace}/poddisruptionbudgets");
-    let budgets = timeout(POD_TIMEOUT, list(client, &path, &labelled(""))).await.ok()?.ok()?;
+    let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name) && pod.is_running());
     let selecting = |pod: &Pod| {
         budgets.iter().filter(|it| budget::selects(it, pod.labels())).map(ResourceExt::name_any).collect::<Vec<_>>()
     };

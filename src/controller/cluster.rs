@@ -14,6 +14,7 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{annotation, env, label, port};
+use crate::injection::set_of_ownerless_pod;
 
 pub type Labels = BTreeMap<String, String>;
 
@@ -114,7 +115,8 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
     }
     // A backup tool restores pods without their owners, and before the team's Services, which it skips if they exist.
     let is_bare = |pod: &&Pod| {
-        pod.owner_references().is_empty() && pod.metadata.label(label::POD_NAME) != Some(pod.metadata.name())
+        pod.owner_references().is_empty()
+            && set_of_ownerless_pod(pod.metadata.name(), pod.metadata.label(label::POD_NAME)).is_none()
     };
     for pod in observed.pods.iter().filter(is_bare) {
         let Some(name) = pod.metadata.server_of().map(str::to_owned) else { continue };

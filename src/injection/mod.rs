@@ -27,6 +27,7 @@ use std::borrow::Cow;
 use std::ops::ControlFlow::{Break, Continue};
 
 pub use agent::AgentJoin;
+pub use analysis::identity::set_of_ownerless_pod;
 pub use clusters::{ClusterLookup, KnownCluster, KnownClusters, NoClusters};
 pub use object::{MAX_CONTAINERS, Object};
 pub use verdict::{Decision, MAX_WARNING_LENGTH, Rejection, Verdict, Warning};

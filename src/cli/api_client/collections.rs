@@ -8,6 +8,7 @@ use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet}
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::Client;
 use serde::de::DeserializeOwned;
@@ -35,6 +36,7 @@ impl Collection {
     pub const ROLE_BINDINGS: Self = Self::of::<RoleBinding>();
     pub const SERVICES: Self = Self::of::<Service>();
     pub const NETWORK_POLICIES: Self = Self::of::<NetworkPolicy>();
+    pub const BUDGETS: Self = Self::of::<PodDisruptionBudget>();
 
     /// The other kinds that create pods. The selector leaves out the `ReplicaSet`s of Deployments.
     pub const OTHER_WORKLOADS: [Self; 5] = [
@@ -50,7 +52,8 @@ impl Collection {
     }
 
     fn all() -> impl Iterator<Item = Self> {
-        let others = [Self::SERVICE_ACCOUNTS, Self::ROLE_BINDINGS, Self::SERVICES, Self::NETWORK_POLICIES];
+        let others =
+            [Self::SERVICE_ACCOUNTS, Self::ROLE_BINDINGS, Self::SERVICES, Self::NETWORK_POLICIES, Self::BUDGETS];
         [Self::STATEFUL_SETS, Self::INJECTED_PODS].into_iter().chain(Self::OTHER_WORKLOADS).chain(others)
     }
 

@@ -245,7 +245,7 @@ async fn check_namespace(
         namespace_object,
     };
     let mut results = snapshot.run_checks();
-    results.extend(check_clusters(client, &snapshot).await);
+    results.extend(check_clusters(client, collections, &snapshot).await);
     results.extend(check_admission(client, &snapshot, &untyped_sets.unwrap_or_default()).await);
     if snapshot.needs_backup_secret() {
         results.extend(explain_missing_secret(client, name).await);
@@ -263,15 +263,20 @@ async fn list_other_pods(client: &Client, namespace: &str, injected_pods: &[Pod]
     Ok(pods)
 }
 
-async fn check_clusters(client: &Client, snapshot: &NamespaceSnapshot<'_>) -> Vec<CheckResult> {
+async fn check_clusters(
+    client: &Client,
+    collections: &Collections,
+    snapshot: &NamespaceSnapshot<'_>,
+) -> Vec<CheckResult> {
     let name = snapshot.name;
-    let mut clusters = observe_clusters(client, name, &snapshot.stateful_sets, &snapshot.injected_pods).await;
+    let mut clusters =
+        observe_clusters(client, collections, name, &snapshot.stateful_sets, &snapshot.injected_pods).await;
     if clusters.iter().any(Cluster::may_be_changing) {
         tokio::time::sleep(SETTLE_TIME).await;
         let fresh = Collections::default();
         let sets = fresh.read(client, Collection::STATEFUL_SETS, name).await;
         let pods = fresh.read(client, Collection::INJECTED_PODS, name).await;
-        clusters = observe_clusters(client, name, &sets, &pods).await;
+        clusters = observe_clusters(client, &fresh, name, &sets, &pods).await;
     }
     let mut results = Vec::new();
     for observed in clusters {
@@ -310,17 +315,14 @@ async fn explain_missing_secret(client: &Client, namespace: &str) -> Option<Chec
 /// Observes the dkron clusters of a namespace. If its pods cannot be listed, other checks report that.
 async fn observe_clusters(
     client: &Client,
+    collections: &Collections,
     namespace: &str,
     sets: &ApiResult<Vec<StatefulSet>>,
     pods: &ApiResult<Vec<Pod>>,
 ) -> Vec<Cluster> {
     let Ok(pods) = pods else { return Vec::new() };
     let sets = sets.as_deref().unwrap_or_default();
-    let mut clusters = Vec::new();
-    for name in cluster_health::cluster_names(sets, pods) {
-        clusters.push(cluster_health::observe(client, namespace, name, sets, pods).await);
-    }
-    clusters
+    cluster_health::observe(client, collections, namespace, cluster_health::cluster_names(sets, pods), sets, pods).await
 }
 
 /// Returns the objects that an installation with this webhook Deployment must have. Without a Deployment, the

@@ -6,13 +6,14 @@ mod webhook;
 use std::collections::BTreeSet;
 
 use anyhow::{anyhow, ensure};
-use futures_util::future::{join, try_join3};
+use futures_util::future::{join, join_all, try_join3};
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use tokio::time::timeout;
 
+use crate::cli::api_client::collections::Collections;
 use crate::cli::api_client::{
     POD_TIMEOUT, PodProxy, labelled, list, list_by_namespace, select_cluster, strip_kind_prefix,
 };
@@ -28,7 +29,7 @@ use crate::dkron::{Dkron, DkronError};
 use crate::health;
 use webhook::{fetch_restarts, fetch_webhook};
 
-/// The number of clusters, and of namespaces, that are queried at once.
+/// The number of namespaces that are queried at once.
 const MAX_CONCURRENT_QUERIES: usize = 8;
 
 /// Fetches the status of the dkron clusters in all namespaces.
@@ -94,10 +95,14 @@ fn cluster_names(workloads: Workloads<'_>) -> BTreeSet<&str> {
 }
 
 async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> Report {
-    let clusters = namespaces.iter().flat_map(|&workloads| {
-        cluster_names(workloads).into_iter().map(move |name| fetch_cluster(client, workloads, name))
+    let clusters = namespaces.iter().map(async |&workloads| {
+        let Workloads { namespace, sets, pods, .. } = workloads;
+        let observed =
+            cluster_health::observe(client, &Collections::default(), namespace, cluster_names(workloads), sets, pods)
+                .await;
+        join_all(observed.into_iter().map(|cluster| fetch_cluster(client, workloads, cluster))).await
     });
-    let clusters = stream::iter(clusters).buffered(MAX_CONCURRENT_QUERIES).collect();
+    let clusters = stream::iter(clusters).buffered(MAX_CONCURRENT_QUERIES).concat();
     let restarts = async {
         let webhook = fetch_webhook(client).await;
         let restarts = namespaces.iter().map(|&workloads| fetch_restarts(client, webhook.as_ref(), workloads));
@@ -107,9 +112,9 @@ async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> Report {
     Report { clusters, restarts }
 }
 
-async fn fetch_cluster(client: &Client, workloads: Workloads<'_>, name: &str) -> ClusterStatus {
-    let Workloads { namespace, sets, pods, .. } = workloads;
-    let observed = cluster_health::observe(client, namespace, name, sets, pods).await;
+async fn fetch_cluster(client: &Client, workloads: Workloads<'_>, observed: health::Cluster) -> ClusterStatus {
+    let Workloads { sets, pods, .. } = workloads;
+    let name = &*observed.name.clone();
     let set = find_by_name(sets, name);
     let ordinals = set.map(StatefulSet::ordinals).unwrap_or_default();
     let desired = ordinals.take(MAX_PODS.into()).map(|ordinal| format!("{name}-{ordinal}"));

@@ -19,15 +19,11 @@ pub enum Owner {
 }
 
 impl Owner {
-    /// Reads the owner reference that has `controller: true`. A StatefulSet's pod that is restored from a backup has
-    /// none until the StatefulSet adopts it, so it is recognised by its label.
+    /// Reads the owner reference that has `controller: true`.
     pub fn from_metadata(metadata: &Metadata<'_>) -> Self {
         let Some(owner) = metadata.owner_references.iter().find(|owner| owner.controller.parse_or_default()) else {
-            let is_from_set = metadata.labels.get(label::POD_NAME) == Some(&metadata.name);
-            return match split_ordinal(&metadata.name) {
-                (set, Some(_)) if is_from_set && is_dns_name(set) => Self::StatefulSet(set.to_owned()),
-                _ => Self::None,
-            };
+            let set = set_of_ownerless_pod(&metadata.name, metadata.labels.get(label::POD_NAME));
+            return set.map_or(Self::None, |set| Self::StatefulSet(set.to_owned()));
         };
         // Validate the StatefulSet's name, because any client can write an owner reference and the name becomes part of
         // the servers' DNS names.
@@ -75,6 +71,13 @@ impl ServerIdentity {
         }
         peers
     }
+}
+
+/// Returns the StatefulSet that has created a pod without an owner, if one has. A pod that is restored from a backup has no
+/// owner until its StatefulSet adopts it, but keeps the label with its name.
+pub fn set_of_ownerless_pod<'a>(name: &'a str, pod_name_label: Option<&str>) -> Option<&'a str> {
+    let (set, ordinal) = split_ordinal(name);
+    (pod_name_label == Some(name) && ordinal.is_some() && is_dns_name(set)).then_some(set)
 }
 
 /// Splits a pod name of the form `<cluster>-<ordinal>`. Any other name is returned whole, without an ordinal.

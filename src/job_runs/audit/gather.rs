@@ -1,5 +1,5 @@
 //! Collects the [`Evidence`] about one due time from the job list, the executions, the logs and the stored report. It
-//! draws no conclusion, but a wrong fact can start a job.
+//! gives no verdict, but wrong evidence can start a job.
 
 use std::ops::Range;
 
@@ -39,6 +39,9 @@ struct Sources<'a> {
     trace: Trace,
     /// See [`JobAudit::turn_of`].
     turn: Timestamp,
+    had_no_scheduler: bool,
+    /// Until when a node can have received the run.
+    last_arrival: Timestamp,
 }
 
 impl JobAudit<'_> {
@@ -60,8 +63,20 @@ impl JobAudit<'_> {
         let lines: Vec<_> = later.take_while(|line| line.at < span.end).filter(is_relevant).collect();
         let tracer = Tracer { logs, dispatch_limit, scheduler_start: self.scheduler_start(), now: jobs.read_at };
         let trace = tracer.trace(&lines, span, history);
-        let sources =
-            Sources { audit: self.audit, job: self, due, history, lines: &lines, trace, turn: self.turn_of(due) };
+        let (audit, turn) = (self.audit, self.turn_of(due));
+        let mut sources = Sources {
+            audit,
+            job: self,
+            due,
+            history,
+            lines: &lines,
+            trace,
+            turn,
+            had_no_scheduler: false,
+            last_arrival: turn,
+        };
+        sources.had_no_scheduler = sources.infer_no_scheduler();
+        sources.last_arrival = sources.find_last_arrival();
         let executions = sources.executions();
         Evidence {
             start: sources.start(executions),
@@ -90,7 +105,7 @@ impl Sources<'_> {
         let period = self.job.period().filter(|_| self.is_scheduled());
         // No job can be created or enabled without a leader.
         let has_existed =
-            trigger == Trigger::Retry || self.was_attempted() || (mark.predates_gap && self.had_no_scheduler());
+            trigger == Trigger::Retry || self.was_attempted() || (mark.predates_gap && self.had_no_scheduler);
         let first_seen = mark.known_since.filter(|since| at <= *since && !has_existed);
         let is_frequent = || schedule.next_after(at).is_some_and(|next| next < at + FREQUENT_PERIOD);
         let is_too_late = mark.never_runs == Some(NeverRuns::CreatedTooLate);
@@ -124,7 +139,7 @@ impl Sources<'_> {
         let has_failed = |parent: &Execution| logs.about(&parent.job_name).iter().any(is_failure);
         SchedulerFacts {
             is_in_gap: self.gap().is_some(),
-            was_absent: self.had_no_scheduler(),
+            was_absent: self.had_no_scheduler,
             was_stop_seen: self.gap().is_some_and(|gap| gap.was_stop_seen),
             was_replaced: self.next_gap().is_some(),
             has_later_timer: self.restarted_timer().is_some(),
@@ -144,7 +159,7 @@ impl Sources<'_> {
 
     fn coverage(&self) -> Coverage {
         let Audit { logs, nodes, jobs, dispatch_limit, .. } = *self.audit;
-        let (job, from, to) = (self.job.job, self.due.earliest_dispatch(), self.last_arrival());
+        let (job, from, to) = (self.job.job, self.due.earliest_dispatch(), self.last_arrival);
         let silent = || {
             let logs = nodes.stays_between(job, from, to).map(|stay| logs.node(&stay.node));
             logs.filter(|log| !log.is_some_and(|log| log.is_absent || log.reaches(to)))
@@ -214,7 +229,7 @@ impl Sources<'_> {
     }
 
     fn was_never_sent(&self) -> bool {
-        self.trace.sent_at.is_none() && (self.trace.was_dropped() || self.had_no_scheduler())
+        self.trace.sent_at.is_none() && (self.trace.was_dropped() || self.had_no_scheduler)
     }
 
     /// The gap that contains the due time, or else the first one after it.
@@ -226,7 +241,7 @@ impl Sources<'_> {
         self.next_gap().filter(|gap| gap.contains(self.due.at))
     }
 
-    fn had_no_scheduler(&self) -> bool {
+    fn infer_no_scheduler(&self) -> bool {
         let at = self.due.at;
         // The wrapper knows when dkron has started, even if neither its log nor a poll shows the start of the scheduler.
         let was_down =
@@ -267,7 +282,7 @@ impl Sources<'_> {
 
     fn would_receivers_have_logged(&self, from: Timestamp) -> bool {
         self.job.mark.retagged_at < Some(self.due.earliest_dispatch())
-            && would_receivers_have_logged(self.audit.logs, self.audit.nodes, self.job.job, from..self.last_arrival())
+            && would_receivers_have_logged(self.audit.logs, self.audit.nodes, self.job.job, from..self.last_arrival)
     }
 
     /// Whether no earlier leader can have sent the run.
@@ -287,10 +302,8 @@ impl Sources<'_> {
             .find(|gap| sent.at <= gap.end && !self.is_only_sender())
             .map_or(Timestamp::MAX, |gap| gap.start);
         // If the leader stopped before it gave up, its last attempt is open. But Serf has usually found the node dead by then.
-        let last_failure = logs
-            .after(sent, LineKind::Redialing)
-            .take_while(|line| line.at < led_until.min(self.last_arrival()))
-            .last();
+        let last_failure =
+            logs.after(sent, LineKind::Redialing).take_while(|line| line.at < led_until.min(self.last_arrival)).last();
         let is_unreceived_since = |line: &Line| {
             self.would_receivers_have_logged(line.at) && logs.after(sent, LineKind::Doubtful).next().is_none()
         };
@@ -308,7 +321,7 @@ impl Sources<'_> {
     /// Until when dkron's own timeouts allow it to start the run. `None` if it has no reason to.
     fn last_chance(&self) -> Option<Timestamp> {
         let limit = self.audit.dispatch_limit;
-        if self.trace.shows_attempt() || self.had_no_scheduler() {
+        if self.trace.shows_attempt() || self.had_no_scheduler {
             // A failure can be that of an earlier run of the job, so it does not end the dispatch.
             self.trace.sent_at.filter(|_| self.trace.has_failed()).map(|time| time + limit)
         } else if let Some(timer) = self.restarted_timer() {
@@ -325,8 +338,7 @@ impl Sources<'_> {
         }
     }
 
-    /// Until when a node can have received the run.
-    fn last_arrival(&self) -> Timestamp {
+    fn find_last_arrival(&self) -> Timestamp {
         // The logs may lack the dispatch, so its time can be as late as the end of that scheduler, or as the job's timer.
         let unlogged = || self.next_gap().map(|gap| gap.stopped_by).max(self.restarted_timer());
         let sent = self.trace.sent_at.or_else(unlogged).into_iter().fold(self.turn, Timestamp::max);
@@ -341,7 +353,7 @@ impl Sources<'_> {
                 &logs.leader,
                 LineKind::SchedulerStarting,
                 &self.job.job.name,
-                self.due.at..self.last_arrival(),
+                self.due.at..self.last_arrival,
             )
     }
 }

@@ -217,14 +217,16 @@ impl Report {
 
     /// The entries of one job.
     pub fn misses_of(&mut self, job: &str) -> &mut [Miss] {
-        let start = self.misses.partition_point(|miss| *miss.job < *job);
-        let end = self.misses.partition_point(|miss| *miss.job <= *job);
-        &mut self.misses[start..end]
+        let range = self.range_of(job);
+        &mut self.misses[range]
     }
 
-    pub fn listed<'a>(&'a self, job: &'a str) -> impl Iterator<Item = &'a Miss> {
-        let later = &self.misses[self.misses.partition_point(|miss| *miss.job < *job)..];
-        later.iter().take_while(move |miss| miss.job == job)
+    pub fn listed(&self, job: &str) -> std::slice::Iter<'_, Miss> {
+        self.misses[self.range_of(job)].iter()
+    }
+
+    fn range_of(&self, job: &str) -> std::ops::Range<usize> {
+        self.misses.partition_point(|miss| *miss.job < *job)..self.misses.partition_point(|miss| *miss.job <= *job)
     }
 
     /// The gap that caused a miss, if it is still known.

@@ -52,6 +52,19 @@ pub struct RunLine {
     pub job: u64,
 }
 
+/// A line, and what it says about a run by itself.
+#[derive(Clone, Copy)]
+pub struct ParsedLine<'a> {
+    pub(super) text: &'a str,
+    pub(super) run: Option<RunLine>,
+}
+
+impl<'a> ParsedLine<'a> {
+    pub fn new(text: &'a str) -> Self {
+        Self { text, run: find_run_line(text) }
+    }
+}
+
 /// Recognizes the lines about job runs of dkron 3.2 to 4.1.
 #[derive(Debug, Default)]
 pub struct RunLineReader {
@@ -60,8 +73,8 @@ pub struct RunLineReader {
 }
 
 impl RunLineReader {
-    pub fn read(&mut self, line: &str) -> impl Iterator<Item = RunLine> + use<> {
-        self.find_failed_dial(line).into_iter().chain(find_run_line(line))
+    pub fn read(&mut self, line: ParsedLine<'_>) -> impl Iterator<Item = RunLine> + use<> {
+        self.find_failed_dial(line.text).into_iter().chain(line.run)
     }
 
     fn find_failed_dial(&mut self, line: &str) -> Option<RunLine> {
@@ -135,7 +148,7 @@ mod tests {
             let mut reader = RunLineReader::default();
             [&dial, failure, failure]
                 .into_iter()
-                .flat_map(|line| reader.read(line))
+                .flat_map(|line| reader.read(ParsedLine::new(line)))
                 .map(|line| line.kind)
                 .collect::<Vec<_>>()
         };

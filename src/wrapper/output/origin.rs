@@ -7,7 +7,7 @@ use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::log_line::{LINE_START, RunLine, field, find_run_line};
+use super::log_line::{LINE_START, ParsedLine, RunLine, field, find_run_line};
 use crate::common::protocol::run_log::LineKind;
 
 /// dkron's times are in whole seconds, and a busy dkron writes its lines a little out of order.
@@ -45,13 +45,13 @@ impl<'a> Origin<'a> {
     }
 
     /// Whether dkron has just written this line itself.
-    pub fn accept(&mut self, line: &str, now: OffsetDateTime) -> bool {
+    pub fn accept(&mut self, ParsedLine { text: line, run }: ParsedLine<'_>, now: OffsetDateTime) -> bool {
         let Some(time) = field(line, "time").and_then(|time| OffsetDateTime::parse(time, &Rfc3339).ok()) else {
             return false;
         };
         // The clock may have been set back.
         self.position = self.position.min(now);
-        let kind = find_run_line(line).map(|found| found.kind);
+        let kind = run.map(|found| found.kind);
         if !(self.position - TOLERANCE..now + TOLERANCE).contains(&time) || !self.matches_logger(line, kind) {
             return false;
         }
@@ -96,12 +96,12 @@ mod tests {
     fn a_line_is_only_old_if_the_stream_had_been_read_past_its_time() {
         let logger = OnceLock::new();
         let mut origin = Origin::new(StreamName::Stderr, &logger, at(0));
-        assert!(origin.accept(&received(20), at(50)), "the line has waited for a stalled reader");
-        assert!(!origin.accept(&received(10), at(50)));
+        assert!(origin.accept(ParsedLine::new(&received(20)), at(50)), "the line has waited for a stalled reader");
+        assert!(!origin.accept(ParsedLine::new(&received(10)), at(50)));
         origin.add_idle_time(Duration::from_secs(30));
-        assert!(!origin.accept(&received(20), at(50)));
-        assert!(!origin.accept(&received(59), at(50)));
-        assert!(origin.accept(&received(10), at(10)), "the clock was set back");
+        assert!(!origin.accept(ParsedLine::new(&received(20)), at(50)));
+        assert!(!origin.accept(ParsedLine::new(&received(59)), at(50)));
+        assert!(origin.accept(ParsedLine::new(&received(10)), at(10)), "the clock was set back");
     }
 
     #[test]
@@ -109,7 +109,7 @@ mod tests {
         let logger = OnceLock::new();
         let mut origin = Origin::new(StreamName::Stderr, &logger, at(0));
         let line = format!("exporting...{}", received(0));
-        assert!(!origin.accept(&line, at(0)));
+        assert!(!origin.accept(ParsedLine::new(&line), at(0)));
         assert_eq!(origin.find_doubtful_run(&line).map(|found| found.kind), Some(LineKind::Doubtful));
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use time::OffsetDateTime;
 
 use super::error_line::find_error;
-use super::log_line::{LINE_START, RunLineReader, field};
+use super::log_line::{LINE_START, ParsedLine, RunLineReader, field};
 use super::origin::{Origin, StreamName};
 use super::recorder::RunRecorder;
 use crate::wrapper::dkron::storage_error::StorageErrorFinder;
@@ -154,9 +154,10 @@ impl<'a> Stream<'a> {
     /// Returns whether the line must be hidden.
     fn examine(&mut self) -> bool {
         let text = String::from_utf8_lossy(&self.line);
-        let is_own = self.origin.accept(&text, OffsetDateTime::now_utc());
+        let parsed = ParsedLine::new(&text);
+        let is_own = self.origin.accept(parsed, OffsetDateTime::now_utc());
         if is_own {
-            self.reader.read(&text).for_each(|line| self.output.runs.record(line));
+            self.reader.read(parsed).for_each(|line| self.output.runs.record(line));
         } else if let Some(line) = self.origin.find_doubtful_run(&text) {
             self.output.runs.record(line);
         }

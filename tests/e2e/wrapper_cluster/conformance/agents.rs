@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 
 use super::Check;
 use super::node::{Node, TestEnv, poll, seconds};
-use super::scheduling::wait_for_scheduler;
+use super::scheduling::start_leader;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -30,12 +30,6 @@ pub const CHECKS: &[Check] = &[
     Check::new("as an agent, stops joining once it has reached another agent", 3..=4, is_content_with_another_agent),
     Check::new("as an agent, becomes a member when it is introduced to a server", 3..=4, accepts_an_introduction),
 ];
-
-fn start_leader(env: &TestEnv, host: u8, args: &[&str]) -> Result<Node, Failed> {
-    let node = env.start_server(1, host, &[host], &[&["--bootstrap-expect=1"], args].concat());
-    wait_for_scheduler(&node)?;
-    Ok(node)
-}
 
 fn start_agent(env: &TestEnv, server: &Node, args: &[&str]) -> Result<Node, Failed> {
     let join = format!("--retry-join={}", server.address);

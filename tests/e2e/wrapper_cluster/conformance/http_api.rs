@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::Check;
 use super::node::{Node, TestEnv, poll, seconds};
-use super::scheduling::wait_for_scheduler;
+use super::scheduling::start_leader;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -20,8 +20,7 @@ const JSON: &str = "application/json; charset=utf-8";
 /// Starts a cluster of one server, and waits until it is the leader and its scheduler runs. dkron may never schedule a
 /// job that is created between these two moments.
 pub fn start_single_server(env: &TestEnv) -> Result<Node, Failed> {
-    let node = env.start_server(1, 1, &[1], &["--bootstrap-expect=1"]);
-    wait_for_scheduler(&node)?;
+    let node = start_leader(env, 1, &[])?;
     match poll(seconds(10), || (node.is_leader() && node.leader().is_some()).then_some(())) {
         Some(()) => Ok(node),
         None => Err(format!("the server did not become the leader:\n{}", node.log()).into()),

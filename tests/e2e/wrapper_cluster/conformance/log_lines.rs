@@ -1,7 +1,7 @@
 //! Checks the log lines from which the wrapper learns what became of a run. They are read with the wrapper's own parser.
 
 use dkron_ha::common::protocol::run_log::{LineKind, NO_JOB, job_key};
-use dkron_ha::wrapper::output::log_line::{RECORDED_LEVEL_FLAG, RunLine, RunLineReader, field};
+use dkron_ha::wrapper::output::log_line::{ParsedLine, RECORDED_LEVEL_FLAG, RunLine, RunLineReader, field};
 use libtest_mimic::Failed;
 use serde_json::{Value, json};
 use test_support::pod_client::jobs::in_two_seconds;
@@ -9,7 +9,7 @@ use test_support::pod_client::jobs::in_two_seconds;
 use super::Check;
 use super::jobs::{create_job, executions, tagged_servers_with_leader_last};
 use super::node::{Node, TestEnv, poll, seconds};
-use super::scheduling::wait_for_scheduler;
+use super::scheduling::start_leader;
 use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
@@ -24,7 +24,7 @@ fn lines(node: &Node, job: u64) -> Vec<LineKind> {
     let log = node.log();
     let mut reader = RunLineReader::default();
     log.lines()
-        .flat_map(|line| reader.read(line))
+        .flat_map(|line| reader.read(ParsedLine::new(line)))
         .filter(|line| line.job == job)
         .map(|RunLine { kind, .. }| kind)
         .collect()
@@ -38,9 +38,8 @@ fn wait_for_lines(node: &Node, job: u64, expected: &[LineKind]) -> Result<(), Fa
 
 /// Starts a single server, and waits until it accepts jobs.
 fn start(env: &TestEnv, flags: &[&str]) -> Result<Node, Failed> {
-    let node = env.start_server(1, 1, &[1], &[&["--bootstrap-expect=1"], flags].concat());
+    let node = start_leader(env, 1, flags)?;
     wait_for_lines(&node, NO_JOB, &[LineKind::Started, LineKind::SchedulerStarting])?;
-    wait_for_scheduler(&node)?;
     poll(seconds(10), || create(&node, "idle", &json!({"schedule": "@manually"})).ok()).ok_or("no job is accepted")?;
     Ok(node)
 }
@@ -114,8 +113,7 @@ fn logs_an_unchecked_overlap(subject: &Subject) -> Result<(), Failed> {
 fn applies_the_last_level(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     drop(start(&env, &["--log-level=warn", RECORDED_LEVEL_FLAG])?);
-    let quiet = env.start_server(2, 2, &[2], &["--bootstrap-expect=1", "--log-level=WARN"]);
-    wait_for_scheduler(&quiet)?;
+    let quiet = start_leader(&env, 2, &["--log-level=WARN"])?;
     poll(seconds(10), || create(&quiet, "nowhere", &json!({"tags": {"gpu": "yes"}})).ok())
         .ok_or("no job is accepted")?;
     wait_for_lines(&quiet, job_key("nowhere"), &[LineKind::NoNode])?;

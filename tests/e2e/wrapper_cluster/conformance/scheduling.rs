@@ -35,6 +35,13 @@ fn scheduler_started(node: &Node) -> Option<u8> {
     body.lines().find_map(|line| line.strip_prefix("\"scheduler_started\": "))?.trim_end_matches(',').parse().ok()
 }
 
+/// Starts a single server, and waits for its scheduler.
+pub fn start_leader(env: &TestEnv, host: u8, args: &[&str]) -> Result<Node, Failed> {
+    let node = env.start_server(1, host, &[host], &[&["--bootstrap-expect=1"], args].concat());
+    wait_for_scheduler(&node)?;
+    Ok(node)
+}
+
 pub fn wait_for_scheduler(node: &Node) -> Result<(), Failed> {
     let started = poll(seconds(30), || (scheduler_started(node) == Some(1)).then_some(()));
     Ok(started.ok_or_else(|| format!("the scheduler did not start:\n{}", node.log()))?)

@@ -10,16 +10,13 @@ use test_support::pod_client;
 use test_support::report::Row;
 use test_support::wait::{TimedOut, pause, wait_until, wait_until_with};
 use test_support::workload::jobs::{Job, Schedule, Tag};
-use test_support::workload::ledger::Ledger;
 
 use crate::cluster::Cluster;
 use crate::diagnostics;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
-use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
-use crate::scenarios::job_recovery::{annotate_template, runs_of, sleep_until, wait_for_heartbeat};
+use crate::scenarios::job_recovery::{runs_of, sleep_until};
 use crate::scenarios::{STARTUP_TIMEOUT, repetitions, seconds};
-use crate::servers::Servers;
 
 use super::reports::{Missed, is_alerting};
 use super::single_server::{AUDIT_TIMEOUT, SingleServer, in_seconds, poll_until};
@@ -131,13 +128,8 @@ pub fn overlap_tries(cluster: &Cluster, interval: Duration, crash: impl Fn() -> 
 
 /// The jobs run on the servers, so the leader's container takes the only record of some starts with it.
 fn kill_leader(cluster: &Cluster, replicas: usize) -> Result<()> {
-    let manifest = annotate_template(MANIFEST_WITH_VOLUMES, "dkron-ha.io/catch-up: 30m")?;
-    let manifest =
-        manifest.replace("replicas: 3", &format!("replicas: {replicas}")).replace("--bootstrap-expect=3, ", "");
-    let servers = Servers::apply(cluster, "burst", &manifest)?;
-    servers.wait_until_healthy(replicas, STARTUP_TIMEOUT)?;
-    wait_for_heartbeat(&servers)?;
-    let (ledger, leader) = (Ledger::start(CONTROL_PLANE_IP)?, servers.leader_address()?);
+    let SingleServer { servers, ledger } = SingleServer::start_with_replicas(cluster, MANIFEST_WITH_VOLUMES, replicas)?;
+    let leader = servers.leader_address()?;
     let wrapper = servers.find_process(&servers.leader()?.name, "dkron-ha-init\0run")?.parse()?;
     // The sidecar copies the log every 5 s from its first heartbeat. The burst must fall between two copies.
     let due = in_seconds(NEW_JOB_DELAY + 2);

@@ -37,9 +37,15 @@ pub struct SingleServer<'c> {
 impl<'c> SingleServer<'c> {
     /// Applies a manifest of three servers, reduced to one.
     pub fn start(cluster: &'c Cluster, manifest: &str) -> Result<Self> {
-        let manifest = manifest.replace("replicas: 3", "replicas: 1").replace("expect=3", "expect=1");
+        Self::start_with_replicas(cluster, manifest, 1)
+    }
+
+    pub fn start_with_replicas(cluster: &'c Cluster, manifest: &str, replicas: usize) -> Result<Self> {
+        let manifest = manifest
+            .replace("replicas: 3", &format!("replicas: {replicas}"))
+            .replace("expect=3", &format!("expect={replicas}"));
         let servers = Servers::apply(cluster, "audit", &annotate_template(&manifest, "dkron-ha.io/catch-up: 30m")?)?;
-        servers.wait_until_healthy(1, STARTUP_TIMEOUT)?;
+        servers.wait_until_healthy(replicas, STARTUP_TIMEOUT)?;
         wait_for_heartbeat(&servers)?;
         Ok(Self { servers, ledger: Ledger::start(CONTROL_PLANE_IP)? })
     }

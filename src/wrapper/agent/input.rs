@@ -80,6 +80,8 @@ pub enum Input {
     JobsCounted(usize),
     /// dkron exited with this code (128 + n after signal n).
     DkronExited(u8),
+    /// dkron has exited for a restart, and the user's command has started it again.
+    DkronReplaced,
     /// The wrapper received SIGTERM or SIGINT.
     Stop,
 }

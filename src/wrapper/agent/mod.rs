@@ -210,8 +210,10 @@ impl Agent {
             // change its exit code.
             (Input::Stop, Stage::Restarting { .. }) => self.stage = Stage::Stopping,
             (Input::Tick, Stage::NotStarted) | (Input::DkronExited(_), Stage::Restarting { .. }) => {
-                self.start_dkron(now);
+                self.record_start(now);
+                self.actions.push(Action::Start);
             }
+            (Input::DkronReplaced, Stage::Restarting { .. }) => self.record_start(now),
             (Input::DkronExited(code), _) => self.actions.push(Action::Exit(code)),
             _ => {}
         }
@@ -267,12 +269,11 @@ impl Agent {
         self.local.grace_period.max(MIN_EXIT_TIMEOUT)
     }
 
-    fn start_dkron(&mut self, now: Moment) {
+    fn record_start(&mut self, now: Moment) {
         self.stage = Stage::Running;
         self.started_at = now;
         self.plugins.forget_count();
         self.start_attempts += 1;
-        self.actions.push(Action::Start);
     }
 
     fn on_polled(&mut self, now: Moment, membership: Membership) {

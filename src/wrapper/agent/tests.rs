@@ -411,3 +411,16 @@ fn restarts_dkron_for_a_lost_plugin_once_no_job_is_running() {
         }
     }
 }
+
+#[test]
+fn a_dkron_that_the_command_has_restarted_is_stopped_like_the_first() {
+    let mut harness = Harness::joined();
+    for running in [2, 1] {
+        harness.send(Input::PluginsCounted(PluginCount { running, can_restart: true }));
+    }
+    harness.send(Input::Tick);
+    assert!(harness.take_actions().contains(&Action::Terminate));
+    harness.send(Input::DkronReplaced);
+    harness.send(Input::Stop);
+    assert!(harness.take_actions().contains(&Action::DelayExit));
+}

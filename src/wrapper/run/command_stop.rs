@@ -12,7 +12,7 @@ use crate::common::clock;
 use crate::common::moment::{ConditionTimer, Moment};
 use crate::wrapper::exit::Exit;
 use crate::wrapper::log::info;
-use crate::wrapper::process::{child, process_tree, signals};
+use crate::wrapper::process::{child, jobs, process_tree, signals};
 
 /// Short enough to kill a new dkron before it has loaded its plugins, which it does before it joins.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -21,13 +21,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// period if that is less. A server has stopped waiting by then, so a command that forwards the signal hurries nothing.
 const COMMAND_RESERVE: Duration = Duration::from_secs(20);
 
-/// The time for a script to run its remaining lines after dkron has exited.
-const SCRIPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for a pipeline to end by itself after dkron has exited.
+const PIPELINE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a stop signal does to the command. As PID 1, one without a handler would have ignored it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Effect {
+    #[default]
+    Handled,
+    /// It kills a script that was only waiting for dkron, and may have further lines to run.
+    KillsScript,
+    /// It kills a program that would keep the container running, such as `sleep infinity`.
+    KillsProgram,
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Observed {
-    /// As PID 1, a command without a handler would have ignored the signal. Now it would be killed by it.
-    has_handler: bool,
+    effect: Effect,
     /// dkron takes no more runs, and has none left.
     is_dkron_idle: bool,
     dkron_gone_for: Option<Duration>,
@@ -38,10 +48,10 @@ struct Observed {
 
 impl Observed {
     fn is_signal_due(self) -> bool {
-        if self.has_handler {
-            self.is_dkron_idle || self.dkron_gone_for.is_some() || self.is_out_of_time
-        } else {
-            self.is_restarting || self.dkron_gone_for >= Some(SCRIPT_TIMEOUT)
+        match self.effect {
+            Effect::Handled => self.is_dkron_idle || self.dkron_gone_for.is_some() || self.is_out_of_time,
+            Effect::KillsScript => self.is_restarting,
+            Effect::KillsProgram => self.is_restarting || self.dkron_gone_for >= Some(PIPELINE_TIMEOUT),
         }
     }
 }
@@ -54,9 +64,13 @@ struct Request {
 
 #[derive(Default)]
 pub struct CommandStop {
+    /// The gRPC port of an agent, whose connections show its runs.
+    agent_port: Option<u16>,
     request: Option<Request>,
     /// The dkron to wait for. It is looked up when it or the command is signalled.
     dkron: Option<Pid>,
+    /// Whether the command was doing nothing but wait for dkron when that got SIGTERM.
+    is_awaited: bool,
     is_terminated: bool,
     dkron_gone: ConditionTimer,
     /// Whether the command has the signal, or needs none because it is dkron.
@@ -64,13 +78,11 @@ pub struct CommandStop {
     command_exit: Option<Exit>,
 }
 
-/// Whether `signal` asks the container to stop. Images such as nginx's choose SIGQUIT, which would crash dkron.
-pub fn is_stop_signal(signal: Signal, child: Option<Pid>) -> bool {
-    matches!(signal, Signal::TERM | Signal::INT)
-        || (signal == Signal::QUIT && child.is_some_and(|child| process_tree::command_handles(child, signal)))
-}
-
 impl CommandStop {
+    pub fn new(agent_port: Option<u16>) -> Self {
+        Self { agent_port, ..Self::default() }
+    }
+
     /// Records the container's first stop signal.
     pub fn request(&mut self, signal: Signal) {
         self.request.get_or_insert(Request { signal, at: clock::now().at });
@@ -82,7 +94,18 @@ impl CommandStop {
 
     /// Forgets the previous processes, because the wrapper runs the command again.
     pub fn record_start(&mut self) {
-        *self = Self { request: self.request, ..Self::default() };
+        *self = Self { request: self.request, ..Self::new(self.agent_port) };
+    }
+
+    /// Returns whether the command has itself replaced a dkron that the wrapper has stopped for a restart. The new one
+    /// then counts as the wrapper's.
+    pub fn accept_replacement(&mut self, child: Option<Pid>) -> bool {
+        let is_gone = self.request.is_none() && self.is_terminated && !self.is_dkron_running();
+        let is_replaced = is_gone && self.dkron.and(child).and_then(process_tree::locate_dkron).is_some();
+        if is_replaced {
+            self.record_start();
+        }
+        is_replaced
     }
 
     /// The longest time until the next call of [`Self::advance`].
@@ -91,22 +114,23 @@ impl CommandStop {
     }
 
     /// Sends SIGTERM to dkron, for a restart or for the container's stop.
-    pub fn terminate_dkron(&mut self, child: Option<Pid>, grace_period: Duration, has_jobs: impl Fn(Pid) -> bool) {
+    pub fn terminate_dkron(&mut self, child: Option<Pid>, grace_period: Duration) {
         let Some(child) = child else { return };
         self.is_terminated = true;
-        self.dkron = self.dkron.or_else(|| process_tree::locate_dkron(child));
+        self.is_awaited = process_tree::count_plugins(child).can_restart;
+        self.dkron = self.dkron.filter(|_| self.is_dkron_running()).or_else(|| process_tree::locate_dkron(child));
         if let Some(dkron) = self.dkron {
             // A script that waits for dkron would exit with it, before its trap has run.
-            self.advance(Some(child), grace_period, has_jobs);
+            self.advance(Some(child), grace_period);
             child::send_signal(dkron, Signal::TERM);
         } else if !std::mem::replace(&mut self.is_signalled, true) {
             // dkron has crashed, or the command is a dkron that was not recognised.
-            child::send_signal(child, self.signal().filter(|signal| *signal == Signal::QUIT).unwrap_or(Signal::TERM));
+            child::send_signal(child, Signal::TERM);
         }
     }
 
     /// Signals the command if that is due, and kills a dkron that it has started again.
-    pub fn advance(&mut self, child: Option<Pid>, grace_period: Duration, has_jobs: impl Fn(Pid) -> bool) {
+    pub fn advance(&mut self, child: Option<Pid>, grace_period: Duration) {
         let Some((Request { signal, at }, child)) = self.request.zip(child) else { return };
         let now = clock::now().at;
         let is_out_of_time = now.since(at) + COMMAND_RESERVE.min(grace_period / 3) >= grace_period;
@@ -123,15 +147,16 @@ impl CommandStop {
         }
         self.dkron = self.dkron.or_else(|| process_tree::locate_dkron(child).filter(|_| !self.is_terminated));
         self.is_signalled = self.dkron == Some(process_tree::skip_init_programs(child));
-        let has_handler = !self.is_signalled && process_tree::command_handles(child, signal);
-        let observed = Observed {
-            has_handler,
-            is_dkron_idle: has_handler && self.is_terminated && self.dkron.is_some_and(|dkron| !has_jobs(dkron)),
-            dkron_gone_for,
-            is_restarting: new_dkron.is_some(),
-            is_out_of_time,
+        if self.is_signalled {
+            return;
+        }
+        let effect = match process_tree::command_handles(child, signal) {
+            true => Effect::Handled,
+            false if self.is_awaited => Effect::KillsScript,
+            false => Effect::KillsProgram,
         };
-        if !self.is_signalled && observed.is_signal_due() {
+        let (is_dkron_idle, is_restarting) = (self.is_dkron_idle(), new_dkron.is_some());
+        if (Observed { effect, is_dkron_idle, dkron_gone_for, is_restarting, is_out_of_time }).is_signal_due() {
             info(format_args!("passing {} to the container's command", signals::name(signal)));
             child::send_signal(child, signal);
             self.is_signalled = true;
@@ -153,12 +178,21 @@ impl CommandStop {
         self.signal().filter(|signal| process_tree::command_handles(command, *signal))?;
         self.is_terminated = true;
         loop {
-            self.advance(Some(command), Duration::ZERO, |_| false);
+            self.advance(Some(command), Duration::ZERO);
             events.next(POLL_INTERVAL);
             if let Some(exit) = child::reap(&mut Some(command), &mut 0) {
                 return Some(exit);
             }
         }
+    }
+
+    fn is_dkron_idle(&self) -> bool {
+        self.dkron.filter(|_| self.is_terminated).is_some_and(|dkron| match self.agent_port {
+            // The run that delays an agent's exit counts too, so the agent has also left.
+            Some(port) => jobs::count_running(dkron, port) == 0,
+            // A server's HTTP jobs cannot be seen, so an application has to wait for its exit.
+            None => self.is_awaited && process_tree::count_job_processes(dkron) == 0,
+        })
     }
 
     fn is_dkron_running(&self) -> bool {
@@ -172,7 +206,7 @@ mod tests {
 
     #[test]
     fn an_application_is_signalled_when_the_jobs_have_ended_or_the_time_is_up() {
-        let busy = Observed { has_handler: true, ..Observed::default() };
+        let busy = Observed::default();
         assert!(!busy.is_signal_due());
         assert!(Observed { is_dkron_idle: true, ..busy }.is_signal_due());
         assert!(Observed { dkron_gone_for: Some(Duration::ZERO), ..busy }.is_signal_due());
@@ -180,11 +214,13 @@ mod tests {
     }
 
     #[test]
-    fn a_script_without_a_trap_gets_time_to_end_by_itself() {
-        let waiting = Observed { is_dkron_idle: true, is_out_of_time: true, ..Observed::default() };
-        assert!(!waiting.is_signal_due());
-        assert!(!Observed { dkron_gone_for: Some(SCRIPT_TIMEOUT / 2), ..waiting }.is_signal_due());
-        assert!(Observed { dkron_gone_for: Some(SCRIPT_TIMEOUT), ..waiting }.is_signal_due());
-        assert!(Observed { is_restarting: true, ..waiting }.is_signal_due());
+    fn a_command_without_a_handler_is_only_killed_if_it_would_not_end() {
+        let gone_for =
+            |effect, time| Observed { effect, dkron_gone_for: Some(time), is_dkron_idle: true, ..Observed::default() };
+        assert!(!gone_for(Effect::KillsProgram, PIPELINE_TIMEOUT / 2).is_signal_due());
+        assert!(gone_for(Effect::KillsProgram, PIPELINE_TIMEOUT).is_signal_due());
+        let script = gone_for(Effect::KillsScript, PIPELINE_TIMEOUT * 10);
+        assert!(!script.is_signal_due());
+        assert!(Observed { is_restarting: true, ..script }.is_signal_due());
     }
 }

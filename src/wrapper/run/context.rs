@@ -155,11 +155,11 @@ impl<'a> RunContext<'a> {
         Ports { wrapper: self.settings.wrapper_port, dkron: self.http_port() }
     }
 
-    /// Returns the port of dkron's HTTP API.
     pub fn grace_period(&self) -> Duration {
         self.settings.grace.unwrap_or(DEFAULT_GRACE_PERIOD)
     }
 
+    /// Returns the port of dkron's HTTP API.
     pub fn http_port(&self) -> u16 {
         self.dkron.http_port.unwrap_or(self.settings.dkron_http_port)
     }

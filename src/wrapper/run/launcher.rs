@@ -122,11 +122,6 @@ impl<'a> Launcher<'a> {
         child::reap(&mut self.first_script, orphans_reaped)
     }
 
-    /// The script, while its dkron waits for the first start.
-    pub fn waiting_script(&self) -> Option<Pid> {
-        self.first_script
-    }
-
     /// Makes a shim that is still waiting exit, and returns its script.
     pub fn abandon_first_start(&mut self) -> Option<Pid> {
         if let Route::Shim { waiting, .. } = &mut self.route {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal};
 
 use super::agent_requests::AgentRequests;
-use super::command_stop::{CommandStop, is_stop_signal};
+use super::command_stop::CommandStop;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
@@ -69,7 +69,7 @@ pub fn run<'a>(
         requests: AgentRequests::new(context, ip, server_hosts, events.sender()),
         counters: Counters::default(),
         child: None,
-        stop: CommandStop::default(),
+        stop: CommandStop::new(is_agent.then_some(context.dkron.rpc_port)),
         last_child_exit: None,
         final_exit: None,
     };
@@ -91,20 +91,11 @@ pub fn run<'a>(
         let timeout = agent.next_tick(now).since(now).min(until_next_check).min(supervisor.stop.poll_interval());
         supervisor.handle_next_event(events, timeout)?;
         if supervisor.stop.signal().is_some() {
-            supervisor.stop.advance(supervisor.child, context.grace_period(), has_jobs(context, &supervisor.mode));
+            supervisor.stop.advance(supervisor.child, context.grace_period());
             supervisor.reap()?;
         }
     }
     Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
-}
-
-/// Returns a test for running jobs. The run that delays an agent's exit counts too, so an agent has jobs until it has left.
-fn has_jobs(context: &RunContext<'_>, mode: &Mode) -> impl Fn(Pid) -> bool + use<> {
-    // A server has other connections to its gRPC port.
-    let port = (*mode == Mode::Agent).then_some(context.dkron.rpc_port);
-    move |dkron| {
-        port.map_or_else(|| process_tree::count_job_processes(dkron), |port| jobs::count_running(dkron, port)) > 0
-    }
 }
 
 impl Supervisor<'_> {
@@ -154,7 +145,11 @@ impl Supervisor<'_> {
 
     /// Handles the next event, or a tick if none arrives within `timeout`.
     fn handle_next_event(&mut self, events: &EventQueue, timeout: Duration) -> Result<(), FatalError> {
-        match events.next(timeout) {
+        let event = events.next(timeout);
+        if self.stop.accept_replacement(self.child) {
+            self.step(Input::DkronReplaced)?;
+        }
+        match event {
             None => self.step(Input::Tick),
             Some(Event::AgentInput(Input::Polled(membership))) if membership.has_started => {
                 self.step(Input::Polled(membership))?;
@@ -163,7 +158,7 @@ impl Supervisor<'_> {
             }
             Some(Event::AgentInput(input)) => self.step(input),
             Some(Event::Signal(CaughtSignal::Child)) => self.reap(),
-            Some(Event::Signal(CaughtSignal::ForDkron(signal))) if is_stop_signal(signal, self.child) => {
+            Some(Event::Signal(CaughtSignal::ForDkron(signal @ (Signal::TERM | Signal::INT)))) => {
                 self.request_stop(signal)
             }
             Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
@@ -231,7 +226,7 @@ impl Supervisor<'_> {
     }
 
     fn terminate_dkron(&mut self) {
-        self.stop.terminate_dkron(self.child, self.context.grace_period(), has_jobs(self.context, &self.mode));
+        self.stop.terminate_dkron(self.child, self.context.grace_period());
     }
 
     fn count_jobs(&self) -> usize {

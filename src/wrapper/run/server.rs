@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal};
 use time::OffsetDateTime;
 
 use super::addresses;
-use super::command_stop::{CommandStop, is_stop_signal};
+use super::command_stop::CommandStop;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
@@ -58,10 +58,6 @@ pub fn run<'a>(context: &'a RunContext<'a>, launcher: Launcher<'a>, events: Even
     let has_failed = supervisor.stop.signal().is_none() && supervisor.notices.all().iter().any(|notice| notice.warning);
     supervisor.status.wait_until_notices_are_read(has_failed, EVENT_RESERVE);
     Ok(script_exit.or(supervisor.final_exit).unwrap_or(Exit::SystemError))
-}
-
-fn has_jobs(dkron: Pid) -> bool {
-    process_tree::count_job_processes(dkron) > 0
 }
 
 /// A message about a crash, with its cause.
@@ -162,7 +158,7 @@ impl<'a> Supervisor<'a> {
             needs_version_check,
             last_child_exit: None,
             last_exit_details: ExitDetails::default(),
-            stop: CommandStop::default(),
+            stop: CommandStop::new(None),
             final_exit: None,
         }
     }
@@ -179,7 +175,7 @@ impl<'a> Supervisor<'a> {
             Some(Event::Signal(caught)) => self.handle_signal(caught)?,
             Some(Event::AgentInput(_)) => {}
         }
-        self.stop.advance(self.child, self.state_machine.grace_period(), has_jobs);
+        self.stop.advance(self.child, self.state_machine.grace_period());
         self.reap()?;
         if let Some(pod) = self.status.take_caller() {
             self.step(Input::PolledBy(pod))?;
@@ -222,7 +218,7 @@ impl<'a> Supervisor<'a> {
     fn execute(&mut self, action: Action) -> Result<(), FatalError> {
         match action {
             Action::Start(launch) => return self.start_dkron(&launch),
-            Action::Terminate => self.stop.terminate_dkron(self.child, self.state_machine.grace_period(), has_jobs),
+            Action::Terminate => self.stop.terminate_dkron(self.child, self.state_machine.grace_period()),
             Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
             Action::KillPlugins => process_tree::kill_orphaned_plugins(),
             Action::ListRaft(server) => self.requests.list_peers(self.dkron_executable(), server),
@@ -354,9 +350,12 @@ impl<'a> Supervisor<'a> {
             CaughtSignal::FromTerminal(signal) => (signal, true),
         };
         match signal {
-            _ if is_stop_signal(signal, self.child.or(self.launcher.waiting_script())) => {
+            Signal::TERM | Signal::INT => {
+                // The state machine is still waiting for the exit of a replaced dkron, and will not signal another.
+                let is_replaced = self.stop.accept_replacement(self.child);
                 self.stop.request(signal);
-                return self.step(Input::Stop);
+                self.step(Input::Stop)?;
+                return if is_replaced { self.execute(Action::Terminate) } else { Ok(()) };
             }
             Signal::QUIT if self.child.is_none() => self.final_exit = Some(Exit::Signal(signal.as_raw())),
             _ if !reached_dkron => process_tree::forward_signal(self.child, signal),
@@ -376,6 +375,12 @@ impl<'a> Supervisor<'a> {
             return Ok(());
         }
         let Some(exit) = self.stop.reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
+        if process_tree::find_running_dkron().is_some() {
+            // Running the command again would start a second dkron.
+            warn("the container's command has exited while dkron is running, so the container exits too");
+            self.final_exit = Some(exit);
+            return Ok(());
+        }
         self.last_child_exit = Some(exit);
         self.last_exit_details = self.context.container.crashes.examine(exit);
         let ExitDetails { is_fatal_error, storage_error, .. } = self.last_exit_details;

@@ -39,6 +39,8 @@ enum Layout {
     RestartLoop,
     /// A script waits for dkron, and cleans up in a trap.
     Trap,
+    /// Like `Trap`, in a loop. Before the stop, dkron loses a plugin, so that the wrapper has the loop restart it.
+    TrapAfterRestart,
     Supervisord,
 }
 
@@ -65,7 +67,11 @@ pub fn application_gets_its_signal() -> Result<()> {
 }
 
 pub fn script_runs_its_trap() -> Result<()> {
-    compare_cases(&[Role::Agent, Role::Server].map(|role| Case { layout: Layout::Trap, role, has_job: false }))
+    compare_cases(&[
+        Case { layout: Layout::Trap, role: Role::Agent, has_job: false },
+        Case { layout: Layout::Trap, role: Role::Server, has_job: false },
+        Case { layout: Layout::TrapAfterRestart, role: Role::Agent, has_job: true },
+    ])
 }
 
 pub fn supervisord_stops_its_programs() -> Result<()> {
@@ -117,6 +123,9 @@ fn container(case: Case) -> ManifestContainer {
         Layout::Trap => {
             format!("trap 'kill $!; wait; echo stopped >> events; exit 7' TERM; touch events; dkron {arguments} & wait")
         }
+        Layout::TrapAfterRestart => format!(
+            "trap 'echo stopped >> events; exit 7' TERM; touch events; while :; do dkron {arguments} & wait; done"
+        ),
         Layout::Supervisord => format!("exec supervisord --nodaemon -c {FILES_VOLUME}/supervisord.conf"),
     };
     let programs = format!(
@@ -143,9 +152,11 @@ fn stop(dkron: &Dkron, case: Case, container: ManifestContainer, is_plain: bool)
             wait_for("events")?;
         }
         if case.has_job {
+            let kill_plugin = "[ -e /mnt/data/killed ] || { touch /mnt/data/killed; kill -9 $PPID; exit 1; };";
+            let command = format!("{} {JOB}", if case.layout == Layout::TrapAfterRestart { kill_plugin } else { "" });
             let job = serde_json::json!({
                 "name": "last", "schedule": "*/2 * * * * *", "tags": {JOB_TAG.key: JOB_TAG.value},
-                "executor": "shell", "executor_config": {"shell": "true", "command": JOB},
+                "executor": "shell", "executor_config": {"shell": "true", "command": command},
             });
             observe::retry("the job to be saved", STEP_TIMEOUT, || {
                 cluster.call_api(0, "POST", "/v1/jobs", Some(&job))

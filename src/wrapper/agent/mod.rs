@@ -234,6 +234,8 @@ impl Agent {
         let leader_found_at = self.needs_introduction.started_at();
         let is_joining = now.since(leader_found_at.unwrap_or(self.started_at).max(self.started_at)) < UNSEEN_TIMEOUT;
         match self.standing {
+            // The servers can see dkron before it has started. Its plugins must be counted before one can exit.
+            Standing::Seen if is_joining && !self.has_been_member => JOINING_POLL_INTERVAL,
             Standing::Seen if leader_found_at.is_none() => SLOW_POLL_INTERVAL,
             Standing::Seen => FAST_POLL_INTERVAL,
             _ if is_joining || now.since(self.standing_since) < UNSEEN_TIMEOUT => JOINING_POLL_INTERVAL,

@@ -424,3 +424,10 @@ fn a_dkron_that_the_command_has_restarted_is_stopped_like_the_first() {
     harness.send(Input::Stop);
     assert!(harness.take_actions().contains(&Action::DelayExit));
 }
+
+#[test]
+fn an_agent_that_is_seen_before_it_has_started_is_checked_again_soon() {
+    let mut harness = Harness::new(local_agent());
+    harness.send(Input::Polled(Membership { has_started: false, ..seen() }));
+    assert_eq!(harness.agent.poll_interval(harness.now()), JOINING_POLL_INTERVAL);
+}

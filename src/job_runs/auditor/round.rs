@@ -80,7 +80,7 @@ struct DueJob<'a> {
 /// The results of a round. They enter the report together, so that a failed round changes nothing.
 #[derive(Default)]
 struct Findings {
-    marks: BTreeMap<String, JobMark>,
+    marks: BTreeMap<String, Box<JobMark>>,
     misses: Vec<Miss>,
     next_due: Option<Timestamp>,
     unchecked_jobs: Vec<String>,
@@ -89,7 +89,7 @@ struct Findings {
 impl Findings {
     fn add(&mut self, job: &Job, Finding { mark, misses }: Finding) {
         self.expect_run(mark.checked_until);
-        self.marks.extend((mark != JobMark::default()).then(|| (job.name.to_string(), mark)));
+        self.marks.extend((mark != JobMark::default()).then(|| (job.name.to_string(), Box::new(mark))));
         self.misses.extend(misses);
     }
 
@@ -183,7 +183,7 @@ impl Auditor {
     fn previous(&self, job: &Job, jobs: &Jobs) -> Previous {
         let change = self.report.known_jobs.find_change(job);
         Previous {
-            mark: self.report.marks.get(&*job.name).copied().unwrap_or_default(),
+            mark: self.report.marks.get(&*job.name).map(|mark| **mark).unwrap_or_default(),
             change,
             was_disabled: change.is_some() && self.rounds.disabled.binary_search(&job.fingerprint()).is_ok(),
             new_result: self.find_new_result(job, jobs),
@@ -266,7 +266,7 @@ impl Auditor {
                 if history.is_none() {
                     // The job has just been deleted. The next round settles its mark.
                     let mark = self.report.marks.get(&*job.name);
-                    findings.marks.extend(mark.map(|mark| (job.name.to_string(), *mark)));
+                    findings.marks.extend(mark.map(|mark| (job.name.to_string(), mark.clone())));
                     continue;
                 }
             }
@@ -359,9 +359,10 @@ impl Auditor {
             }
         }
         misses.extend(self.left_undecided(jobs, now));
+        // The old marks are freed first, because adding the misses of an outage is when the sidecar needs most memory.
+        self.report.marks = marks;
         self.add_misses(misses, jobs, now);
         self.report.checked_until = examined_until(&self.report, jobs);
-        self.report.marks = marks;
         self.report.known_jobs = known_jobs;
 
         let has_invalid_window = |job: &&Job| catch_up::window_of(job, None).is_err();

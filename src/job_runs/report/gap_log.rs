@@ -67,6 +67,7 @@ impl Report {
 
     fn log_gap(&self, gap: &Gap) -> LoggedGap {
         let mut logged = LoggedGap { start: gap.start, end: gap.end, omitted: gap.omitted, ..LoggedGap::default() };
+        logged.missed.reserve_exact(self.misses_in(gap).count());
         for Miss { job, runs, first_due, last_due, at_least, outcome, .. } in self.misses_in(gap).cloned() {
             match outcome {
                 Outcome::Unknown { reason, .. } => logged.unknown.push(UnknownRuns { job, reason }),
@@ -74,7 +75,7 @@ impl Report {
             }
         }
         // List the jobs with the fewest missed runs first. One missed daily run matters more than many missed ticks.
-        logged.missed.sort_by(|a, b| a.runs.cmp(&b.runs).then_with(|| a.job.cmp(&b.job)));
+        logged.missed.sort_unstable_by(|a, b| (a.runs, &a.job, a.first_due).cmp(&(b.runs, &b.job, b.first_due)));
         logged
     }
 

@@ -60,8 +60,8 @@ pub struct Report {
     pub misses: Vec<Miss>,
     /// The number of misses outside of gaps that were dropped because the report was full.
     pub omitted: usize,
-    /// The jobs for which `checked_until` does not say everything.
-    pub marks: BTreeMap<String, JobMark>,
+    /// The jobs for which `checked_until` does not say everything. A mark is large, and half of a map's slots are empty.
+    pub marks: BTreeMap<String, Box<JobMark>>,
     #[serde(flatten)]
     pub known_jobs: KnownJobs,
     pub nodes: NodeHistory,
@@ -138,6 +138,8 @@ impl Report {
     pub fn add(&mut self, mut misses: Vec<Miss>, now: Timestamp, mut on_added: impl FnMut(&Miss, bool)) {
         misses.sort_by(|a, b| a.job.cmp(&b.job));
         let known = self.misses.len();
+        // Growing step by step would keep a third copy of the entries in memory.
+        self.misses.reserve(misses.len());
         for miss in misses {
             // The job's entries are among the sorted ones, or at the end of those that this call has added.
             let is_same_job = |index: &usize| self.misses[*index].job == miss.job;

@@ -78,7 +78,7 @@ fn a_new_leader_continues_at_the_later_of_the_two_marks() {
 
 #[test]
 fn the_time_under_a_leader_that_did_not_audit_is_not_examined() {
-    let marks = [("job".into(), JobMark { checked_until: Some(at(90)), ..JobMark::default() })].into();
+    let marks = [("job".into(), Box::new(JobMark { checked_until: Some(at(90)), ..JobMark::default() }))].into();
     let mut report = Report { checked_until: at(100), marks, known_jobs: one_job(), ..Report::default() };
     report.resume(start(9005, 9015), Some(&heartbeat(9000, None)));
     assert_eq!((report.checked_since, report.checked_until), (at(8998), at(8998)));

@@ -125,7 +125,8 @@ pub fn opts_in_one_by_one_with_volumes(cluster: &Cluster) -> Result<()> {
     test_opt_in_one_by_one(cluster, &format!("{RUNNING_MANIFEST}{DATA_VOLUME}"), "with volumes")
 }
 
-/// Follows the manual's procedure for a cluster whose runs matter.
+/// Follows the manual's procedure for a cluster whose runs matter. The old leader schedules nothing while it waits for its
+/// runs, which take up to 8 s here. No run may be missed outside that one gap.
 fn test_opt_in_one_by_one(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
     let servers = start_uninjected(cluster, manifest)?;
     create_idle_jobs(wait_for_leader(&servers, seconds(120))?)?;
@@ -157,14 +158,17 @@ fn test_opt_in_one_by_one(cluster: &Cluster, manifest: &str, variant: &str) -> R
     let elapsed = started_at.elapsed();
     let report = workload.report()?;
     let jobs_kept = job_names(wait_for_leader(&servers, seconds(30))?)?.len().saturating_sub(workload.job_count());
-    let expected = "all jobs; none blocked; at most 5% of the runs missed";
+    // The workload is even, apart from the runs at the edges of the gap.
+    let missed_time = elapsed * u32::try_from(report.missed.len())? / u32::try_from(report.due.max(1))?;
+    let expected = "all jobs; none blocked; runs are only missed while the old leader waits for its own";
     Row::new(cluster, &format!("a running cluster is opted in one server at a time: {variant}"), expected)
         .measure_time("three injected voters after", elapsed)
         .check(servers.list()?.iter().all(Server::is_injected), "a server is not injected")
         .check(uids()? == replaced, "restoring the strategy has restarted a pod")
         .check(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
         .check(report.blocked.is_empty(), &format!("blocked {:?}", report.blocked))
-        .check(report.missed.len() * 20 <= report.due, &format!("missed {:?}", report.missed))
+        .at_most(report.longest_gap, seconds(13), "the longest scheduling gap")
+        .check(missed_time <= report.longest_gap + seconds(1), &format!("missed {:?}", report.missed))
         .no_run_duplicated(&report)
         .finish()
 }

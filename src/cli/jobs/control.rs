@@ -1,14 +1,14 @@
 //! `dkron-ha jobs run` and `dkron-ha jobs unblock`: the operator's decisions about one job.
 
 use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use hyper::StatusCode;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::missed;
 use super::request::{POLL_INTERVAL, Posted, annotate, wait_until_checked};
@@ -32,7 +32,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const UNBLOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long to wait for the sidecar to record a start in the list of missed runs.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(40);
 
 struct Start {
     message: String,
@@ -51,10 +51,11 @@ pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Resu
 
 /// Has the leader's sidecar record the start, if the job has lost a run or may have.
 async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Timestamp>) -> anyhow::Result<()> {
-    if !missed::read(client, set, None).await?.has_open_run_of(name) {
+    let deadline = Instant::now() + RECORD_TIMEOUT;
+    if !timeout_at(deadline, missed::read(client, set, None)).await??.has_open_run_of(name) {
         return Ok(());
     }
-    let checked_until = timeout(RECORD_TIMEOUT, wait_until_checked(client, set)).await??;
+    let checked_until = timeout_at(deadline, wait_until_checked(client, set)).await??;
     let action = Action::Record { job: name.into() };
     let mut posted =
         Posted::new(client, set, Request { id: fastrand::u32(..), until: at.unwrap_or(checked_until), action });
@@ -64,7 +65,7 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
         }
         Ok(())
     };
-    let result = timeout(RECORD_TIMEOUT, reply).await;
+    let result = timeout_at(deadline, reply).await;
     posted.withdraw().await;
     result?
 }

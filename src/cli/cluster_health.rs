@@ -49,29 +49,29 @@ pub fn cluster_names<'a>(sets: &'a [StatefulSet], pods: &'a [Pod]) -> BTreeSet<&
     templates.chain(pods.iter().map(|pod| &pod.metadata)).filter_map(cluster_of_server).collect()
 }
 
-/// Observes the clusters `names`, given the StatefulSets and pods of their namespace.
-pub async fn observe(
+/// A user who may not list the budgets gets no finding about them.
+pub async fn read_budgets(
     client: &Client,
     collections: &Collections,
     namespace: &str,
-    names: BTreeSet<&str>,
-    sets: &[StatefulSet],
     pods: &[Pod],
-) -> Vec<Cluster> {
-    // A user who may not list the budgets gets no finding about them.
-    let mut budgets = Vec::new();
-    if pods.iter().any(Pod::is_running) {
-        let listed = timeout(POD_TIMEOUT, collections.read(client, Collection::BUDGETS, namespace)).await;
-        budgets = listed.ok().and_then(Result::ok).unwrap_or_default();
+) -> Vec<PodDisruptionBudget> {
+    if !pods.iter().any(Pod::is_running) {
+        return Vec::new();
     }
-    let observe = async |name| Cluster {
-        overlapping_budgets: find_overlapping_budgets(&budgets, name, pods).unwrap_or_default(),
-        ..observe_cluster(client, namespace, name, sets, pods).await
-    };
-    join_all(names.into_iter().map(observe)).await
+    let listed = timeout(POD_TIMEOUT, collections.read(client, Collection::BUDGETS, namespace)).await;
+    listed.ok().and_then(Result::ok).unwrap_or_default()
 }
 
-async fn observe_cluster(client: &Client, namespace: &str, name: &str, sets: &[StatefulSet], pods: &[Pod]) -> Cluster {
+/// Observes the cluster `name`, given the objects of its namespace.
+pub async fn observe(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    sets: &[StatefulSet],
+    pods: &[Pod],
+    budgets: &[PodDisruptionBudget],
+) -> Cluster {
     let summaries: Vec<_> = pods.iter().filter_map(PodSummary::new).collect();
     let wrappers = ProxiedWrappers { client, namespace };
     let is_running = summaries.iter().any(|pod| pod.running_since.is_some());
@@ -82,6 +82,7 @@ async fn observe_cluster(client: &Client, namespace: &str, name: &str, sets: &[S
         leader_endpoints: if is_running { leader_service::read_endpoints(client, namespace, name).await } else { None },
         servers: health::observe_servers(&wrappers, name, &summaries).await,
         shared_service: find_shared_service(client, namespace, name, sets).await,
+        overlapping_budgets: find_overlapping_budgets(budgets, name, pods).unwrap_or_default(),
         ..Cluster::default()
     };
     let knows_leader =

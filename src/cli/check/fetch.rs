@@ -322,7 +322,12 @@ async fn observe_clusters(
 ) -> Vec<Cluster> {
     let Ok(pods) = pods else { return Vec::new() };
     let sets = sets.as_deref().unwrap_or_default();
-    cluster_health::observe(client, collections, namespace, cluster_health::cluster_names(sets, pods), sets, pods).await
+    let budgets = cluster_health::read_budgets(client, collections, namespace, pods).await;
+    let mut clusters = Vec::new();
+    for name in cluster_health::cluster_names(sets, pods) {
+        clusters.push(cluster_health::observe(client, namespace, name, sets, pods, &budgets).await);
+    }
+    clusters
 }
 
 /// Returns the objects that an installation with this webhook Deployment must have. Without a Deployment, the

@@ -6,10 +6,11 @@ mod webhook;
 use std::collections::BTreeSet;
 
 use anyhow::{anyhow, ensure};
-use futures_util::future::{join, join_all, try_join3};
+use futures_util::future::{join, try_join3};
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Client;
 use tokio::time::timeout;
 
@@ -29,7 +30,7 @@ use crate::dkron::{Dkron, DkronError};
 use crate::health;
 use webhook::{fetch_restarts, fetch_webhook};
 
-/// The number of namespaces that are queried at once.
+/// The number of clusters, and of namespaces, that are queried at once.
 const MAX_CONCURRENT_QUERIES: usize = 8;
 
 /// Fetches the status of the dkron clusters in all namespaces.
@@ -95,14 +96,16 @@ fn cluster_names(workloads: Workloads<'_>) -> BTreeSet<&str> {
 }
 
 async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> Report {
-    let clusters = namespaces.iter().map(async |&workloads| {
-        let Workloads { namespace, sets, pods, .. } = workloads;
-        let observed =
-            cluster_health::observe(client, &Collections::default(), namespace, cluster_names(workloads), sets, pods)
-                .await;
-        join_all(observed.into_iter().map(|cluster| fetch_cluster(client, workloads, cluster))).await
-    });
-    let clusters = stream::iter(clusters).buffered(MAX_CONCURRENT_QUERIES).concat();
+    let clusters = async {
+        let collections = &Collections::default();
+        let budgets =
+            namespaces.iter().map(|it| cluster_health::read_budgets(client, collections, it.namespace, it.pods));
+        let budgets: Vec<_> = stream::iter(budgets).buffered(MAX_CONCURRENT_QUERIES).collect().await;
+        let clusters = namespaces.iter().zip(&budgets).flat_map(|(&workloads, budgets)| {
+            cluster_names(workloads).into_iter().map(move |name| fetch_cluster(client, workloads, budgets, name))
+        });
+        stream::iter(clusters).buffered(MAX_CONCURRENT_QUERIES).collect().await
+    };
     let restarts = async {
         let webhook = fetch_webhook(client).await;
         let restarts = namespaces.iter().map(|&workloads| fetch_restarts(client, webhook.as_ref(), workloads));
@@ -112,9 +115,14 @@ async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> Report {
     Report { clusters, restarts }
 }
 
-async fn fetch_cluster(client: &Client, workloads: Workloads<'_>, observed: health::Cluster) -> ClusterStatus {
-    let Workloads { sets, pods, .. } = workloads;
-    let name = &*observed.name.clone();
+async fn fetch_cluster(
+    client: &Client,
+    workloads: Workloads<'_>,
+    budgets: &[PodDisruptionBudget],
+    name: &str,
+) -> ClusterStatus {
+    let Workloads { namespace, sets, pods, .. } = workloads;
+    let observed = cluster_health::observe(client, namespace, name, sets, pods, budgets).await;
     let set = find_by_name(sets, name);
     let ordinals = set.map(StatefulSet::ordinals).unwrap_or_default();
     let desired = ordinals.take(MAX_PODS.into()).map(|ordinal| format!("{name}-{ordinal}"));

@@ -1,6 +1,6 @@
 //! Deploys a dkron cluster in a namespace, and lets scenarios inspect, disrupt and wait for its servers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::{Mutex, PoisonError};
@@ -322,6 +322,10 @@ impl<'c> Servers<'c> {
         list_proc_entries()?
             .find(|pid| is_dkron(pid) && read_proc_file(pid, "mountinfo").contains(&server.uid))
             .with_context(|| format!("no dkron process in {}/{}", self.namespace, server.name))
+    }
+
+    pub fn pod_uids(&self) -> Result<BTreeSet<String>> {
+        Ok(self.list()?.into_iter().map(|server| server.uid).collect())
     }
 
     /// Returns the incarnation of each server, by pod name. Compare two results to detect a restart. Readiness cannot

@@ -149,9 +149,7 @@ fn test_opt_in_one_by_one(cluster: &Cluster, manifest: &str, variant: &str) -> R
             }
         }
     }
-    let uids =
-        || Ok::<Vec<_>, anyhow::Error>(servers.list()?.iter().map(|pod| pod.pod["metadata"]["uid"].clone()).collect());
-    let replaced = uids()?;
+    let replaced = servers.pod_uids()?;
     servers.wait_until_healthy(3, ROLLOUT_LIMIT)?;
     run_documented_commands(&servers, "opt-in-finish")?;
     servers.wait_for_rollout(ROLLOUT_LIMIT)?;
@@ -164,7 +162,7 @@ fn test_opt_in_one_by_one(cluster: &Cluster, manifest: &str, variant: &str) -> R
     Row::new(cluster, &format!("a running cluster is opted in one server at a time: {variant}"), expected)
         .measure_time("three injected voters after", elapsed)
         .check(servers.list()?.iter().all(Server::is_injected), "a server is not injected")
-        .check(uids()? == replaced, "restoring the strategy has restarted a pod")
+        .check(servers.pod_uids()? == replaced, "restoring the strategy has restarted a pod")
         .check(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
         .check(report.blocked.is_empty(), &format!("blocked {:?}", report.blocked))
         .at_most(report.longest_gap, seconds(13), "the longest scheduling gap")

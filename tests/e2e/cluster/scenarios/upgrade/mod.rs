@@ -32,10 +32,10 @@ pub use reports::{from_the_previous_release_with_faults, from_the_previous_relea
 pub fn two_releases_in_one_set(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "upgrade", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    let original_uids = pod_uids(&servers)?;
+    let original_uids = servers.pod_uids()?;
     let watcher = LeaderWatcher::via_service(&servers)?;
     let recovery_time = with_next_release(cluster, || {
-        ensure!(pod_uids(&servers)? == original_uids, "the upgrade replaced pods");
+        ensure!(servers.pod_uids()? == original_uids, "the upgrade replaced pods");
         let recovery_time = servers.replace(&servers.follower()?, &[], seconds(90))?;
         let images: BTreeSet<String> = servers.list()?.iter().map(|server| wrapper_image(server).to_string()).collect();
         ensure!(images.len() == 2, "expected wrappers from two images, but found {images:?}");
@@ -177,7 +177,7 @@ fn with_next_release<T>(cluster: &Cluster, body: impl FnOnce() -> Result<T>) -> 
 pub fn uninstall_leaves_nothing(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "uninstall", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    let original_uids = pod_uids(&servers)?;
+    let original_uids = servers.pod_uids()?;
     let watcher = LeaderWatcher::via_service(&servers)?;
     let started_at = Instant::now();
     uninstall(cluster)?;
@@ -192,7 +192,7 @@ pub fn uninstall_leaves_nothing(cluster: &Cluster) -> Result<()> {
         .measure("objects left behind", leftovers.len())
         .check_leader_gap(&stats)
         .check(leftovers.is_empty(), &format!("these objects were left behind: {leftovers:?}"))
-        .check(pod_uids(&servers)? == original_uids, "pods were replaced")
+        .check(servers.pod_uids()? == original_uids, "pods were replaced")
         .finish()
 }
 
@@ -205,8 +205,4 @@ fn uninstall(cluster: &Cluster) -> Result<()> {
     wait_until("dkron-ha's namespace to be gone", seconds(180), || {
         Ok(kubectl.find("namespace", "", INSTALLATION)?.is_none().then_some(()))
     })
-}
-
-fn pod_uids(servers: &Servers<'_>) -> Result<BTreeSet<String>> {
-    Ok(servers.list()?.into_iter().map(|server| server.uid).collect())
 }

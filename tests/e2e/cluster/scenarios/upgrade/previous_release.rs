@@ -20,7 +20,7 @@ use crate::scenarios::seconds;
 use crate::servers::Servers;
 use crate::{images, ledger, shell};
 
-use super::{pod_uids, uninstall, wait_for_release};
+use super::{uninstall, wait_for_release};
 
 /// What `dkron-ha status` says about pods whose wrapper is not that of the installed release.
 const RESTART_NOTICES: [&str; 2] = ["need a restart", "needs a restart"];
@@ -127,7 +127,7 @@ impl<'c> Sets<'c> {
     /// Installs a release, which must replace no pod, change no job and leave one budget. Returns a new row.
     fn install(&self, release: &Release, scenario: &str) -> Result<Row> {
         let cluster = self.rolled.servers.cluster;
-        let uids = || anyhow::Ok([pod_uids(&self.rolled.servers)?, pod_uids(&self.restored.servers)?]);
+        let uids = || anyhow::Ok([self.rolled.servers.pod_uids()?, self.restored.servers.pod_uids()?]);
         let original_uids = uids()?;
         let started_at = Instant::now();
         release.install(cluster)?;

@@ -130,9 +130,20 @@ fn labels_variables_routes_and_object_names() {
     assert_nothing_removed("names.txt", string_literals());
 }
 
+/// Events about actions that the current build never takes. Older pods still write them after an upgrade.
+const RETIRED_EVENTS: [&str; 1] = ["VotersDropped"];
+
 #[test]
 fn event_reasons() {
-    assert_nothing_removed("event-reasons.txt", string_literals());
+    assert_nothing_removed("event-reasons.txt", string_literals().chain(RETIRED_EVENTS.map(String::from)));
+}
+
+#[test]
+fn explanations_of_events_and_alerts() {
+    for name in released("event-reasons.txt").into_iter().chain(released("alerts.txt")) {
+        let explanation = Build::current().stdout(&format!("dkron-ha explain {name}"));
+        assert!(explanation.starts_with(&format!("{name}: ")), "{name}: {explanation}");
+    }
 }
 
 /// The binaries cannot list their labels, environment variables, routes, object names and Event reasons. So the tests

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -11,13 +12,13 @@ use dkron_ha::common::moment::Moment;
 use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::diagnosis::Diagnosis;
 use dkron_ha::common::protocol::notices::Notices;
-use dkron_ha::common::protocol::state::WrapperState;
+use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
 use dkron_ha::job_backup::list::{self, JobListBuilder};
 use dkron_ha::job_backup::store::{self, BackupAction, ClusterBackup, LiveCluster, Version};
 use dkron_ha::pki::ca::ca_set::{self, CaSet};
 use dkron_ha::pki::issue::{CertificateAuthority, LONG_CA_LIFETIME};
 use dkron_ha::wrapper::agent::MemberReport;
-use dkron_ha::wrapper::disk::marker;
+use dkron_ha::wrapper::disk::{DataDir, marker};
 use k8s_openapi::api::core::v1::Secret;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -39,6 +40,28 @@ fn the_file_beside_the_raft_state() {
         let directory = tempfile::tempdir().expect("a directory");
         fs::copy(&file, directory.path().join("dkron-ha.json")).expect("a copy");
         assert_keeps(&read_json(file), &marker::read(directory.path()).expect("readable").expect("found"));
+    }
+}
+
+#[test]
+fn a_raft_configuration_that_the_release_has_edited() {
+    for archive in recorded("edited-data-directory.tar.gz") {
+        let directory = tempfile::tempdir().expect("a directory");
+        let unpacked = Command::new("tar").arg("-xzf").arg(archive).current_dir(&directory).status();
+        assert!(unpacked.expect("tar").success());
+        let data_dir = DataDir::new(directory.path());
+        let stored = data_dir.raft_configuration().expect("readable");
+        let mut voters: Vec<_> = stored.iter().filter(|server| server.voter).map(|server| &*server.id).collect();
+        voters.sort_unstable();
+        assert_eq!(voters, ["dkron-0", "dkron-1", "dkron-2"]);
+        assert!(stored.iter().any(|server| server.address.ends_with(":0")), "no address was replaced: {stored:?}");
+
+        let with_long_addresses = |members: &[RaftServer]| -> Vec<_> {
+            let address = |number| format!("192.168.100.{number}:16868").into();
+            (100..).zip(members).map(|(number, it)| RaftServer { address: address(number), ..it.clone() }).collect()
+        };
+        assert!(data_dir.edit_raft_configuration(&with_long_addresses).expect("room for the addresses"));
+        assert_eq!(data_dir.raft_configuration().expect("readable"), with_long_addresses(&stored));
     }
 }
 

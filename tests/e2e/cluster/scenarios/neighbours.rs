@@ -66,7 +66,11 @@ pub fn copy_of_production(cluster: &Cluster) -> Result<()> {
     let first_terms = raft_terms(&production)?;
 
     for (replicas, snapshots) in replicas.iter().zip(&snapshots) {
-        let staging = start_copy(cluster, snapshots, *replicas)?;
+        let staging = start_copy(
+            cluster,
+            snapshots,
+            &MANIFEST_WITH_VOLUMES.replace("replicas: 3", &format!("replicas: {replicas}")),
+        )?;
         create_job(&staging, "staging-only")?;
         std::thread::sleep(EXPOSURE);
         let jobs = job_names(wait_for_leader(&staging)?)?;
@@ -84,7 +88,7 @@ pub fn copy_of_production(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-fn start_copy<'c>(cluster: &'c Cluster, snapshots: &[Snapshot], replicas: usize) -> Result<Servers<'c>> {
+pub(super) fn start_copy<'c>(cluster: &'c Cluster, snapshots: &[Snapshot], manifest: &str) -> Result<Servers<'c>> {
     let namespace = cluster.new_namespace_name("staging");
     let staging = Servers::in_namespace(cluster, &namespace)?;
     let unbound = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, "volumeName": "missing"});
@@ -97,10 +101,7 @@ fn start_copy<'c>(cluster: &'c Cluster, snapshots: &[Snapshot], replicas: usize)
         items.extend(snapshot.as_new_volume(&namespace));
     }
     staging.kubectl.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string(), &[])?.ok()?;
-    staging
-        .kubectl
-        .apply(&MANIFEST_WITH_VOLUMES.replace("replicas: 3", &format!("replicas: {replicas}")), &[])?
-        .ok()?;
+    staging.kubectl.apply(manifest, &[])?.ok()?;
     Ok(staging)
 }
 

@@ -1,6 +1,6 @@
-//! Records the objects in which a release stores its data, for the compatibility tests.
+//! Records the objects and files in which a release stores its data, for the compatibility tests.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use anyhow::Result;
@@ -11,8 +11,10 @@ use crate::cluster::Cluster;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
 use crate::scenarios::job_recovery::wait_for_heartbeat;
+use crate::scenarios::neighbours::start_copy;
 use crate::scenarios::{RECORD_VARIABLE, STARTUP_TIMEOUT};
 use crate::servers::Servers;
+use crate::snapshot::Snapshot;
 
 use super::previous_release::with_previous_release;
 use super::reports::{miss_two_runs, reported_jobs};
@@ -39,6 +41,20 @@ pub fn record_stored_data(cluster: &Cluster) -> Result<()> {
             let object = wait_until(name, STARTUP_TIMEOUT, || servers.kubectl.find(kind, &servers.namespace, name))?;
             fs::write(directory.join(format!("{name}.json")), format!("{object:#}\n"))?;
         }
-        Ok(())
+        record_edited_data_directory(&servers, &directory)
     })
+}
+
+/// In a copy of a running cluster, the wrapper replaces the stored Raft addresses. The copy's dkron exits at an unknown
+/// flag, so the files stay as the wrapper has left them.
+fn record_edited_data_directory(original: &Servers<'_>, directory: &Path) -> Result<()> {
+    let snapshots = [Snapshot::take(original, 0, "edited")?, Snapshot::take(original, 1, "edited")?];
+    let manifest = MANIFEST_WITH_VOLUMES.replace("--server,", "--server, --mistyped,");
+    let copy = start_copy(original.cluster, &snapshots, &manifest)?;
+    wait_until("the copy's dkron to exit", STARTUP_TIMEOUT, || {
+        let logs = copy.run_shell("kubectl logs dkron-0 -c dkron || true")?;
+        Ok(logs.stdout.contains("unknown flag: --mistyped").then_some(()))
+    })?;
+    let archive = directory.join("edited-data-directory.tar.gz");
+    copy.run_shell(&format!("tar --numeric-owner -czf '{}' -C '{}' .", archive.display(), snapshots[0].copy)).map(drop)
 }

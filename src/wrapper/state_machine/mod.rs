@@ -260,7 +260,8 @@ impl StateMachine {
             Stage::Running if is_steady && self.phase() == Phase::Serving && self.view.is_settled() => {
                 PollIntervals { peers: times::SETTLED_POLL_INTERVAL, local: times::SLOW_POLL_INTERVAL }
             }
-            Stage::Running if is_steady => {
+            // Before a restart, poll quickly, to notice a peer that announces one too.
+            Stage::Running if is_steady && self.phase() != Phase::AboutToRestart => {
                 PollIntervals { peers: times::SLOW_POLL_INTERVAL, local: times::SLOW_POLL_INTERVAL }
             }
             Stage::Waiting(_) => PollIntervals { peers: times::FAST_POLL_INTERVAL, local: times::SLOW_POLL_INTERVAL },

@@ -91,6 +91,17 @@ fn restarts_one_server_at_a_time() {
     assert_eq!(harness.take_actions(), []);
 }
 
+/// A peer with a higher ordinal may announce its own restart a moment later, and does not wait for this server.
+#[test]
+fn polls_its_peers_several_times_between_announcing_a_restart_and_restarting() {
+    let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
+    harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
+    harness.advance(30_500);
+    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.machine.state(harness.now).phase, Phase::AboutToRestart);
+    assert!(harness.machine.poll_intervals().peers * 4 <= times::PROPAGATION_DELAY);
+}
+
 #[test]
 fn restarts_an_unhealthy_dkron_unless_the_quorum_needs_it() {
     let unhealthy_for_32_s = |members: &[u32]| {

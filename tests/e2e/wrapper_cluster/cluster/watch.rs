@@ -1,7 +1,7 @@
 //! Queries the cluster's state, and waits for it to reach a given state.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -133,6 +133,12 @@ impl Cluster {
         address.is_some_and(|at| {
             http::get((at, HTTP_PORT), "/health", REQUEST_TIMEOUT).is_ok_and(|response| response.status == 200)
         })
+    }
+
+    /// Whether dkron's HTTP port is open. Unlike a request, this does not time out on a busy machine.
+    pub fn is_listening(&self, ordinal: Ordinal) -> bool {
+        let address = self.pod(ordinal).ok().and_then(Pod::instance).map(|(_, address)| address);
+        address.is_some_and(|at| TcpStream::connect((at, HTTP_PORT)).is_ok())
     }
 
     /// The names and addresses of the Serf members that the leader considers alive.

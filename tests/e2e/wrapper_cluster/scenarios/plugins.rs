@@ -1,5 +1,5 @@
 //! dkron's plugins die on all servers. Since dkron 4.1, `/health` reports this, and only a restart of dkron brings the
-//! plugins back. The wrappers must restart every dkron, and every job run that starts must still finish and be
+//! plugins back. The wrappers must restart every dkron, one at a time, and every job run that starts must still finish and be
 //! recorded.
 
 use std::time::Duration;
@@ -26,6 +26,7 @@ pub fn exit_everywhere() -> Result<()> {
     }
     let mut recovery_times = Times::default();
     let mut leaderless = Times::default();
+    let mut most_down = 0;
     let report = Cluster::with(ClusterSpec::new(&dkron, 3), "plugins", |cluster| {
         let servers = form_with_agent(cluster, 3)?;
         // Run the jobs on the agent. A server without plugins cannot run jobs itself, but it still dispatches them.
@@ -36,6 +37,7 @@ pub fn exit_everywhere() -> Result<()> {
             Ok(servers.iter().all(|server| !cluster.is_healthy(*server)).then_some(()))
         })?;
         wait_until_with("all servers to be healthy", seconds(300), POLL_INTERVAL, || {
+            most_down = most_down.max(servers.iter().filter(|server| !cluster.is_listening(**server)).count());
             Ok(servers.iter().all(|server| cluster.is_healthy(*server)).then_some(()))
         })?;
         recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(60))?);
@@ -46,6 +48,7 @@ pub fn exit_everywhere() -> Result<()> {
         .measure("leaderless", &leaderless)
         .at_most(recovery_times.longest(), seconds(150), "the recovery")
         .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
+        .check(most_down <= 1, &format!("{most_down} servers restarted at once"))
         .no_run_damaged(&report)
         .finish()
 }

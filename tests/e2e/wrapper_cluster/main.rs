@@ -18,10 +18,14 @@ mod self_tests;
 
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use anyhow::Result;
 use fake_dkron::pro;
 use libtest_mimic::{Arguments, Conclusion, Trial};
+use signal_hook::consts::SIGINT;
+use signal_hook::flag;
 use test_support::scenario::{Need, Run};
 use test_support::{interrupt, namespaces};
 
@@ -45,6 +49,8 @@ fn run_suite() -> Result<ExitCode> {
         interrupt::install()?;
         return run_scenarios(run, None);
     }
+    // A shell starts a background command with SIGINT ignored, and dkron would inherit that. It inherits no handler.
+    flag::register_conditional_default(SIGINT, Arc::new(AtomicBool::new(true)))?;
     // The conformance checks run in parallel on the loopback interface. They run before the scenarios, so that the
     // scenarios have the machine to themselves.
     let mut trials = self_tests::trials();

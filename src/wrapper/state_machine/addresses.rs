@@ -6,13 +6,16 @@
 //!
 //! A stored address is therefore trusted only if that very member is known to have it now. The wrapper replaces the
 //! others before dkron starts. It never changes who votes: only a Raft leader does that.
+//!
+//! A member can also lose its address to a peer while this server runs. If there is no leader to correct that, the peer
+//! waits, and this server restarts dkron for another edit.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use super::StateMachine;
-use super::cluster_view::ClusterView;
+use super::cluster_view::{ClusterView, Peer};
 use super::input::{AddressPoll, Reply};
-use crate::common::protocol::state::RaftServer;
+use crate::common::protocol::state::{Name, RaftServer};
 
 impl StateMachine {
     /// Whether the stored addresses must be checked before dkron starts. A leader corrects this server's own entry, which
@@ -87,11 +90,32 @@ impl ClusterView {
         self.is_dkron_v3() && !local_entry.is_some_and(|server| self.is_at_stored_address(server))
     }
 
-    /// Whether this is dkron 3, and it dials a member at another address than the one that the member now has. Only a
-    /// leader or a restart corrects that.
+    /// Whether dkron dials a member at an address that only a leader or a restart corrects. dkron 3 does so for every
+    /// member that has moved. With dkron 4 it only matters if a peer now has the address.
     pub fn dials_outdated_address(&self) -> bool {
+        let Some(raft) = &self.raft else { return false };
         let has_moved =
             |member: &RaftServer| self.current_address(&member.id).is_some() && !self.is_at_stored_address(member);
-        self.is_dkron_v3() && self.raft.iter().flat_map(|raft| &raft.servers).any(has_moved)
+        let counts_twice = |peer: &Peer| {
+            let identity = peer.state().zip(peer.ip());
+            identity.is_some_and(|(state, ip)| find_double(&raft.servers, &state.node, ip).is_some())
+        };
+        (self.is_dkron_v3() && raft.servers.iter().any(has_moved)) || self.peers().any(counts_twice)
     }
+
+    /// The member in whose place a running peer would dial this server at `ip`, while there is no leader.
+    pub(super) fn mistaken_for(&self, ip: IpAddr) -> Option<&Name> {
+        // Only a peer with a wrapper can correct its configuration.
+        let configurations = self.serving_peers().filter_map(|peer| peer.state()?.raft_configuration());
+        configurations
+            .filter(|_| self.leader().is_none())
+            .find_map(|servers| find_double(servers, &self.local.node, ip))
+    }
+}
+
+/// The other member that `servers` lists at the IP of `node`, if counting that node's vote twice could fake a majority. Of
+/// up to three members, a candidate and one other are a real majority.
+fn find_double<'a>(servers: &'a [RaftServer], node: &Name, ip: IpAddr) -> Option<&'a Name> {
+    let other = servers.iter().find(|member| member.id != *node && member.dialable_ip() == Some(ip))?;
+    (servers.len() > 3).then_some(&other.id)
 }

@@ -32,7 +32,7 @@ pub enum Reason {
     /// Serf still reserves this server's node name for this IP, which is not the pod's current one, so dkron is not
     /// started yet.
     NameConflict(IpAddr),
-    /// Serf still lists this other server at this pod's IP, so dkron is not started yet.
+    /// Serf or Raft still lists this other server at this pod's IP, so dkron is not started yet.
     AddressConflict(Name),
     /// DKHA-301: the local Raft state belongs to another cluster. The text describes the mismatch.
     ForeignRaftState(Name),
@@ -142,7 +142,7 @@ pub enum StartMode {
 pub enum RestartCause {
     /// There is no leader, and the local Raft configuration is empty.
     EmptyRaft,
-    /// There is no leader, and dkron 3 dials a member at an address that it no longer has.
+    /// There is no leader, and dkron dials a member at an address that it no longer has.
     OutdatedAddress,
     /// The peers do not see this server as alive in Serf.
     UnseenByPeers,
@@ -211,7 +211,7 @@ impl fmt::Display for Reason {
                  if this takes much longer than a minute, check whether the pod is running twice"
             ),
             Self::AddressConflict(server) => {
-                write!(f, "the other servers still see {server} at this pod's IP: waiting for Serf to notice that it is gone")
+                write!(f, "the other servers still see {server} at this pod's IP: waiting for them to notice that it is gone")
             }
             Self::ForeignRaftState(mismatch) => write_with_code(f, diagnostics::DISK_FROM_OTHER_CLUSTER, mismatch),
             Self::NoLeader(peers) if peers.is_empty() => write_with_code(f, diagnostics::NO_LEADER, "no other server answers"),
@@ -375,7 +375,7 @@ impl fmt::Display for RestartCause {
                  stopping dkron until it can join or bootstrap a cluster"
             }
             Self::OutdatedAddress => {
-                "there is no leader and a member has a new address, which dkron 3 cannot look up: \
+                "there is no leader, and a member no longer has the address at which dkron dials it: \
                  restarting dkron to replace the stored address"
             }
             Self::UnseenByPeers => {

@@ -90,11 +90,13 @@ impl ClusterView {
 
     /// Returns the server that had this pod's IP before, if a peer's Serf has not yet noticed that it is gone. dkron would
     /// learn that entry when it joins, dial itself in place of that server, and count its own vote twice.
+    /// A peer's Raft configuration can also [still have that server](Self::mistaken_for).
     pub fn address_conflict(&self) -> Option<&Name> {
         let local_ip = self.contestable_ip()?;
         let mut members = self.peers().filter_map(Peer::dkron).flat_map(|dkron| &dkron.members);
         let is_listed = |member: &SerfMember| matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving);
-        members.find(|it| it.ip == local_ip && it.name != self.local.node && is_listed(it)).map(|it| &it.name)
+        let listed = members.find(|it| it.ip == local_ip && it.name != self.local.node && is_listed(it));
+        listed.map(|it| &it.name).or_else(|| self.mistaken_for(local_ip))
     }
 
     /// This server's IP, for as long as the wrapper still waits for the peers' Serf to resolve a conflict.

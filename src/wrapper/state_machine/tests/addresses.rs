@@ -69,6 +69,44 @@ fn waits_while_serf_lists_another_server_at_this_ip() {
     assert!(harness.take_launch().is_some(), "a peer whose Serf has failed never notices");
 }
 
+/// The configuration of `count` servers, in which the last one still has the address that `heir` has now.
+fn with_reused_address(count: u32, heir: u32) -> Vec<RaftServer> {
+    let last = RaftServer { address: server(heir).address, ..server(count - 1) };
+    (0..count - 1).map(server).chain([last]).collect()
+}
+
+#[test]
+fn without_a_leader_waits_while_a_peer_could_count_its_vote_twice() {
+    let starting_beside = |count: u32, peer: WrapperState| {
+        let mut harness = Harness::new(0, count, Some(marker(&Vec::from_iter(0..count))));
+        harness.peers.insert(1, WrapperState { raft: Some(with_reused_address(count, 0)), ..peer });
+        harness.advance(20_000);
+        harness
+    };
+    let leaderless = || WrapperState { leader: None, leads: false, ..healthy_peer(1, 1, &[1]) };
+    assert!(starting_beside(3, leaderless()).take_launch().is_some(), "two of three are a real majority");
+    assert!(starting_beside(5, healthy_peer(1, 1, &[1])).take_launch().is_some(), "a leader corrects the address");
+
+    let mut harness = starting_beside(5, leaderless());
+    assert_eq!((harness.take_launch(), harness.reason()), (None, &Reason::AddressConflict(name(4))));
+    harness.peers.insert(1, WrapperState { raft: Some(servers(&[0, 1, 2, 3, 4])), ..leaderless() });
+    harness.advance(1_000);
+    assert!(harness.take_launch().is_some());
+}
+
+#[test]
+fn without_a_leader_restarts_if_it_could_count_a_peers_vote_twice() {
+    let restarts = |count: u32| {
+        let mut harness = Harness::in_cluster(0, 1, &Vec::from_iter(0..count));
+        harness.raft = with_reused_address(count, 1);
+        harness.peers = [(1, peer_with_state(1, &[0, 1]))].into();
+        harness.serve(None, &[0]);
+        harness.advance(13_000);
+        harness.logged.contains(&Reason::Restarting(RestartCause::OutdatedAddress))
+    };
+    assert_eq!([3, 4, 5].map(restarts), [false, true, true]);
+}
+
 #[test]
 fn without_a_readable_log_the_marker_file_has_the_addresses() {
     let machine = starting().machine;

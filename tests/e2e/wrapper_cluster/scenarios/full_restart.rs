@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use serde_json::Value;
 use test_support::report::{Row, Times};
 use test_support::wait::{pause, wait_until};
 
@@ -51,6 +52,30 @@ fn stale_servers_return_first(size: u32) -> Result<()> {
     }
     let scenario = format!("a stale minority of {size} returns first, at the others' addresses");
     Row::new(&scenario, &dkron, runs, "same jobs").finish()
+}
+
+/// One of five servers keeps running, and another returns at the address of a third. The two are no majority.
+pub fn address_reused_beside_a_survivor() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    Cluster::with(ClusterSpec::new(&dkron, 5), "survivor", |cluster| {
+        let servers = form_cluster(cluster, 5)?;
+        let addresses = addresses_of(cluster, &servers)?;
+        save_job(cluster, "invoices")?;
+        expect_jobs(cluster, &servers, &["invoices"])?;
+        in_parallel(&servers[1..], &[], |server| cluster.kill(server))?;
+
+        cluster.start_at(1, addresses[4])?;
+        wait_until("the survivor's Serf to accept the new address", TIMEOUT, || {
+            let members = cluster.call_api(0, "GET", "/v1/members", None).unwrap_or_default();
+            let has_moved =
+                |member: &Value| member["Name"] == pod_name(1) && member["Addr"] == addresses[4].to_string();
+            Ok(members.as_array().is_some_and(|members| members.iter().any(has_moved)).then_some(()))
+        })?;
+        expect_no_leader(cluster)?;
+        in_parallel(&servers[2..], &[], |server| cluster.start(server))?;
+        expect_jobs(cluster, &servers, &["invoices"])
+    })?;
+    Row::new("a server returns at another's address, beside one survivor of five", &dkron, 1, "no leader").finish()
 }
 
 pub fn swapped_addresses() -> Result<()> {

@@ -78,6 +78,7 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Default, Shared, "full_restart_stale_of_3", full_restart::stale_server_of_three),
     Scenario::new(Release, Shared, "full_restart_stale_of_5", full_restart::stale_servers_of_five),
     Scenario::new(Default, Shared, "full_restart_swapped", full_restart::swapped_addresses),
+    Scenario::new(Release, Shared, "reused_beside_a_survivor", full_restart::address_reused_beside_a_survivor),
     Scenario::new(Release, Shared, "full_restart_late_server", full_restart::late_server).timed(),
     Scenario::new(Default, Shared, "full_restart_below_quorum", full_restart::scaled_below_quorum).timed(),
     Scenario::new(Release, Shared, "full_restart_no_volumes", full_restart::scaled_below_quorum_without_volumes)

@@ -35,6 +35,10 @@ compile() {
   wait_for_background target/ci/programs.out
 }
 
+test_random_cases() {
+  run_steps simulation properties rotations
+}
+
 test_components() {
   if is_run measurements; then
     run_steps apiserver test slow_tests pid_one rollouts many_namespaces
@@ -43,17 +47,25 @@ test_components() {
     in_background target/ci/apiserver.out step_apiserver
     if is_run default release; then run_steps test slow_tests; fi
   fi
-  if is_run default release; then run_steps demo simulation; fi
-  if is_run release; then run_steps properties rotations; fi
+  if is_run default release; then run_steps demo; fi
+  case $DKRON_HA_TEST_RUN in
+  default) run_steps simulation ;;
+  all) test_random_cases ;;
+  esac
   if is_run extended; then run_steps peers; fi
   is_run measurements || wait_for_background target/ci/apiserver.out
 }
 
-# Nothing runs beside these: a starved leader steps down, and dkron drops job results until the next one is elected.
+# These need the processors: a starved leader steps down, and dkron drops job results until the next one is elected.
 test_clusters() {
   run_steps wrapper job_runs
   if [ "$DKRON_HA_TEST_RUN" = default ]; then
     run_steps cluster
+  elif [ "$DKRON_HA_TEST_RUN" = release ]; then
+    # The cluster suite begins with an hour of shared scenarios, which mostly wait and survive elections.
+    in_background target/ci/random_cases.out test_random_cases
+    run_steps real_cluster
+    wait_for_background target/ci/random_cases.out
   elif [ -n "${DKRON_BIN:-}" ]; then
     run_steps real_cluster
   else

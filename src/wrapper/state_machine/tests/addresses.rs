@@ -78,7 +78,7 @@ fn with_reused_address(count: u32, heir: u32) -> Vec<RaftServer> {
 #[test]
 fn without_a_leader_waits_while_a_peer_could_count_its_vote_twice() {
     let starting_beside = |count: u32, peer: WrapperState| {
-        let mut harness = Harness::new(0, count, Some(marker(&Vec::from_iter(0..count))));
+        let mut harness = Harness::new(0, count, Some(marker(&(0..count).collect::<Vec<_>>())));
         harness.peers.insert(1, WrapperState { raft: Some(with_reused_address(count, 0)), ..peer });
         harness.advance(20_000);
         harness
@@ -97,7 +97,7 @@ fn without_a_leader_waits_while_a_peer_could_count_its_vote_twice() {
 #[test]
 fn without_a_leader_restarts_if_it_could_count_a_peers_vote_twice() {
     let restarts = |count: u32| {
-        let mut harness = Harness::in_cluster(0, 1, &Vec::from_iter(0..count));
+        let mut harness = Harness::in_cluster(0, 1, &(0..count).collect::<Vec<_>>());
         harness.raft = with_reused_address(count, 1);
         harness.peers = [(1, peer_with_state(1, &[0, 1]))].into();
         harness.serve(None, &[0]);

@@ -63,6 +63,7 @@ test_clusters() {
     run_steps cluster
   elif [ "$DKRON_HA_TEST_RUN" = release ]; then
     # The cluster suite begins with an hour of shared scenarios, which mostly wait and survive elections.
+    # On two cores the random cases take about 90 minutes, so they also overlap the first scenarios that run alone.
     in_background target/ci/random_cases.out test_random_cases
     run_steps real_cluster
     wait_for_background target/ci/random_cases.out

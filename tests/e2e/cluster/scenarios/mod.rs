@@ -39,6 +39,7 @@ use anyhow::Result;
 use test_support::scenario::{Need, Tier};
 
 use crate::cluster::Cluster;
+use crate::servers::Servers;
 
 pub type Scenario = test_support::scenario::Scenario<fn(&Cluster) -> Result<()>>;
 
@@ -253,6 +254,20 @@ const IDLE_SCHEDULE: &str = "0 0 0 1 1 *";
 
 const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
+}
+
+/// Applies [`PLAIN_MANIFEST`], and waits until the servers are healthy and the agents have joined.
+///
+/// Use it before timing a graceful replacement. An agent that joins while a server leaves can make Serf ignore the
+/// leave. Serf then lists that server as failed, and holds its name for about 30 s.
+fn start_with_agents<'a>(cluster: &'a Cluster, name: &str) -> Result<Servers<'a>> {
+    let servers = Servers::apply(cluster, name, PLAIN_MANIFEST)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    // The fake dkron has no Kubernetes discovery, so its agents never join.
+    if cluster.assets.is_real_dkron {
+        servers.wait_for_members(5, STARTUP_TIMEOUT)?;
+    }
+    Ok(servers)
 }
 
 /// Whether `DKRON_HA_REPEAT=full` asks for the long variants of the scenarios.

@@ -8,12 +8,12 @@ use crate::leader_watcher::LeaderWatcher;
 use crate::report::RowExt as _;
 use crate::servers::Servers;
 
-use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, repetitions, seconds};
+use super::{repetitions, seconds, start_with_agents};
 
 /// After a graceful deletion, the server must be back within 15 s, and the leader Service must be unavailable for at
 /// most 3 s. The servers run no jobs, because a busy server also waits for its runs before it stops.
 pub fn recovers_from_pod_deletion(cluster: &Cluster) -> Result<()> {
-    let servers = start_servers(cluster)?;
+    let servers = start_with_agents(cluster, "restart")?;
     let stats = replace_follower_and_leader(&servers, &[], repetitions(1, 10))?;
     let expected = "a ready voter again <= 15 s; the leader Service is unavailable <= 3 s; one leader change";
     stats
@@ -28,7 +28,7 @@ pub fn recovers_from_pod_deletion(cluster: &Cluster) -> Result<()> {
 /// `kubectl delete pod --force` kills dkron after 2 s, so the other servers have to detect by themselves that it is
 /// gone. The deleted server must be back within 75 s, and no job run may be duplicated.
 pub fn recovers_from_forced_deletion(cluster: &Cluster) -> Result<()> {
-    let servers = start_servers(cluster)?;
+    let servers = start_with_agents(cluster, "restart")?;
     let mut workload = servers.start_short_workload()?;
     let stats = replace_follower_and_leader(&servers, &["--force", "--grace-period=0"], repetitions(1, 5))?;
     let expected = "a ready voter again <= 75 s";
@@ -59,12 +59,6 @@ impl RestartStats {
             .measure("longest leader gap", &self.leader_gaps)
             .measure("leader changes", format!("{:?}", self.leader_changes))
     }
-}
-
-fn start_servers(cluster: &Cluster) -> Result<Servers<'_>> {
-    let servers = Servers::apply(cluster, "restart", PLAIN_MANIFEST)?;
-    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    Ok(servers)
 }
 
 fn replace_follower_and_leader(servers: &Servers<'_>, delete_flags: &[&str], rounds: usize) -> Result<RestartStats> {

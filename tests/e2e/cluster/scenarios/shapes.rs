@@ -10,7 +10,7 @@ use crate::images::{DKRON, PAUSE};
 use crate::report::RowExt as _;
 use crate::servers::Servers;
 
-use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds, start_with_agents};
 
 const OFFICIAL_CHART: &str = include_str!("../../../fixtures/manifests/server-official-chart.yaml");
 const SHELL_SCRIPT: &str = include_str!("../../../fixtures/manifests/server-shell-script.yaml");
@@ -103,8 +103,7 @@ pub fn custom_serf_port(cluster: &Cluster) -> Result<()> {
 /// After the label that enables injection is removed from the namespace, new pods of a StatefulSet that was already
 /// injected must still be injected.
 pub fn namespace_opted_out(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "opted-out", PLAIN_MANIFEST)?;
-    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let servers = start_with_agents(cluster, "opted-out")?;
     servers.run_kubectl(&["label", "namespace", &servers.namespace, &format!("{INJECTION}-")])?;
     let follower = servers.follower()?;
     let recovery_time = servers.replace(&follower, &[], seconds(90))?;

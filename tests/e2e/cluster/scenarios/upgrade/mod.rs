@@ -21,7 +21,7 @@ use crate::report::RowExt as _;
 use crate::servers::{Server, Servers, job_names};
 
 use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};
-use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds, start_with_agents};
 
 pub use previous_release::from_the_previous_release;
 pub use record::record_stored_data;
@@ -30,8 +30,7 @@ pub use reports::{from_the_previous_release_with_faults, from_the_previous_relea
 /// Upgrading dkron-ha must not replace any dkron pod. A pod that is created afterwards is injected with the new
 /// dkron-ha release, and must join the servers that still run the old release.
 pub fn two_releases_in_one_set(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "upgrade", PLAIN_MANIFEST)?;
-    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let servers = start_with_agents(cluster, "upgrade")?;
     let original_uids = servers.pod_uids()?;
     let watcher = LeaderWatcher::via_service(&servers)?;
     let recovery_time = with_next_release(cluster, || {

@@ -36,8 +36,12 @@ impl StateMachine {
         if members.len() == 1 && view.peers.is_empty() && !view.is_dkron_v3() {
             return members.to_vec();
         }
+        // The others learn this server's new address only from a log entry. As the leader, it writes one only if it has
+        // an address to correct, so it keeps none of theirs.
+        let has_moved = members.iter().any(|member| member.id == view.local.node && !view.is_at_stored_address(member));
         let replace = |(member, number): (&RaftServer, u8)| {
-            let is_usable = member.id == view.local.node || view.is_dkron_v3() || view.is_at_stored_address(member);
+            let is_kept = !has_moved && view.is_at_stored_address(member);
+            let is_usable = member.id == view.local.node || view.is_dkron_v3() || is_kept;
             let current = view.current_address(&member.id).filter(|_| is_usable);
             // Raft rejects a configuration that has an address twice.
             let address = current.unwrap_or(SocketAddr::from(([127, 0, 0, number], 0)));

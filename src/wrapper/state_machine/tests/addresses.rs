@@ -43,6 +43,21 @@ fn keeps_an_address_only_if_that_very_member_has_it() {
     assert_eq!(addresses(&harness, [1, 0, 2]), [&own, &peer, "127.0.0.3:0"]);
 }
 
+/// If the edit left nothing to correct and this server won the election, the others would keep its old address.
+#[test]
+fn leaves_a_correction_to_log_after_it_has_moved() {
+    let mut harness = starting();
+    harness.peers.insert(2, peer_with_state(2, &ALL));
+    harness.advance(1000);
+    assert_eq!(harness.machine.with_trusted_addresses(&servers(&ALL)), servers(&ALL));
+    let replaced = harness.machine.with_trusted_addresses(&stored_at([7, 1, 2]));
+    let addresses: Vec<_> = replaced.iter().map(|member| member.address.to_string()).collect();
+    assert_eq!(addresses, [&rpc_address(0).to_string(), "127.0.0.2:0", "127.0.0.3:0"]);
+    assert_eq!(harness.machine.with_trusted_addresses(&replaced), replaced, "a second edit writes nothing");
+    harness.send(Input::DkronVersion(DkronVersion::V3));
+    assert_eq!(harness.machine.with_trusted_addresses(&stored_at([7, 1, 2])), servers(&ALL));
+}
+
 #[test]
 fn leaves_only_its_own_address_to_a_leader() {
     assert!(starting().machine.must_check_addresses());

@@ -11,6 +11,7 @@ mod kill;
 mod long_job;
 mod merged_snapshot;
 mod missing_peer;
+mod moved_leader;
 mod plain;
 mod plugins;
 mod quorum;
@@ -120,6 +121,7 @@ const REAL_DKRON_SCENARIOS: &[Scenario] = &[
         .timed(),
     Scenario::new(Release, Alone, "stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader).timed(),
     Scenario::new(Extended, Alone, "many_full_restarts", stray_follower::many_full_restarts),
+    Scenario::new(Release, Shared, "moved_leader", moved_leader::logs_its_address),
     Scenario::new(Release, Shared, "storage_corrupt_truncated", damaged_storage::truncated),
     Scenario::new(Release, Shared, "storage_corrupt_data_pages", damaged_storage::overwritten_data_pages),
     Scenario::new(Release, Alone, "snapshot_missed_deletion", merged_snapshot::deleted_job_stays_deleted),

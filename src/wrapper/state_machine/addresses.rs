@@ -37,7 +37,7 @@ impl StateMachine {
             return members.to_vec();
         }
         // The others learn this server's new address only from a log entry. As the leader, it writes one only if it has
-        // an address to correct, so it keeps none of theirs.
+        // an address to correct, so it keeps none of theirs. dkron 3 needs them, and so writes no such entry.
         let has_moved = members.iter().any(|member| member.id == view.local.node && !view.is_at_stored_address(member));
         let replace = |(member, number): (&RaftServer, u8)| {
             let is_kept = !has_moved && view.is_at_stored_address(member);

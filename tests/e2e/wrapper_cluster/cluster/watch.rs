@@ -87,6 +87,15 @@ impl Cluster {
         Ok(at.saturating_sub(start))
     }
 
+    /// Waits until each of these servers has the leader's Raft configuration as its own.
+    pub fn wait_for_same_raft_config(&self, ordinals: &[Ordinal], timeout: Duration) -> Result<()> {
+        let all_have = |config: &Vec<Server>| {
+            ordinals.iter().all(|ordinal| self.raft_config_of(*ordinal).is_ok_and(|own| own == *config))
+        };
+        let poll = || Ok(self.raft_config().filter(all_have).map(drop));
+        wait_until_with("all servers to have the leader's Raft configuration", timeout, POLL_INTERVAL, poll)
+    }
+
     /// Waits until the leader's Raft configuration has this pod as a voter at its current address, and the pod knows a
     /// leader. Both the timeout and the returned time count from `start`.
     pub fn wait_until_voter(&self, ordinal: Ordinal, start: Duration, timeout: Duration) -> Result<Duration> {

@@ -77,12 +77,7 @@ fn roll_with_a_job(cluster: &Cluster, replacement: LaunchMode) -> Result<Duratio
 /// Waits until every server lists all servers as voters, at the addresses that plain dkron would choose.
 fn wait_for_voters(cluster: &Cluster) -> Result<()> {
     cluster.wait_until_settled(&SERVERS, cluster.now(), TIMEOUT)?;
-    wait_until("all servers to have the leader's Raft configuration", TIMEOUT, || {
-        let has_it = |config: &Vec<_>| {
-            SERVERS.iter().all(|server| cluster.raft_config_of(*server).is_ok_and(|own| own == *config))
-        };
-        Ok(cluster.raft_config().filter(has_it).map(drop))
-    })
+    cluster.wait_for_same_raft_config(&SERVERS, TIMEOUT)
 }
 
 /// Waits until every server has recorded a successful run on the agent that was dispatched after this call.

@@ -14,15 +14,7 @@ pub fn logs_its_address() -> Result<()> {
     let dkron = Dkron::primary()?;
     let elapsed = Cluster::with(ClusterSpec::new(&dkron, 3), "moved-leader", |cluster| {
         let servers = form_cluster(cluster, 3)?;
-        let wait_for_same_config = || {
-            wait_until_with("all servers to have the leader's Raft configuration", seconds(30), seconds(1), || {
-                let has_it = |config: &Vec<_>| {
-                    servers.iter().all(|server| cluster.raft_config_of(*server).is_ok_and(|own| own == *config))
-                };
-                Ok(cluster.raft_config().filter(has_it).map(drop))
-            })
-        };
-        wait_for_same_config()?;
+        cluster.wait_for_same_raft_config(&servers, seconds(30))?;
         // The leader has the longest log, so both followers will vote for it. They cannot ask anyone for a vote.
         let moved = cluster.leader().context("no leader")?;
         let [first, second] = [(moved + 1) % 3, (moved + 2) % 3];
@@ -35,7 +27,7 @@ pub fn logs_its_address() -> Result<()> {
         cluster.start(moved)?;
         let _to_the_new_address = [cluster.block_raft(first, moved)?, cluster.block_raft(second, moved)?];
         cluster.wait_until_settled(&servers, start, seconds(240))?;
-        wait_for_same_config()?;
+        cluster.wait_for_same_raft_config(&servers, seconds(30))?;
         ensure!(cluster.leader() == Some(moved), "another server has won the election");
         Ok(cluster.since(start))
     })?;

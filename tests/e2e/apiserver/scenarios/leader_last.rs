@@ -128,7 +128,7 @@ struct LeaderLastSet {
 impl LeaderLastSet {
     fn wait_as_a_pipeline(&self, timeout: &str) -> Result<Output> {
         let commands = markdown::commands(include_str!("../../../../docs/operations.md"), "wait-for-leader-last")?;
-        self.namespace.run_from_manual(&commands.join("\n").replace("25m", timeout).replace("5m", timeout), "")
+        self.namespace.run_from_manual(&commands.join("\n").replace("30m", timeout).replace("5m", timeout), "")
     }
 
     /// Runs `plain` without injection, and then opts in and starts a leader-last rollout. Also returns the UIDs of the

@@ -1,6 +1,7 @@
 //! Measures how much memory and disk a dkron server needs for its execution history. It needs real dkron.
 
 use std::fs;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::DKRON_HTTP;
@@ -20,6 +21,12 @@ use super::seconds;
 
 /// How many executions dkron keeps for each job.
 const KEPT_EXECUTIONS: usize = 100;
+
+/// Raft writes a snapshot after 8,192 log entries, and dkron logs three for each run: the job, the start and the end.
+const RUNS_PER_SNAPSHOT: usize = 8_192_usize.div_ceil(3);
+
+/// Raft checks whether a snapshot is due every two to four minutes.
+const SNAPSHOT_TIMEOUT: Duration = seconds(360);
 
 struct History {
     jobs: usize,
@@ -52,9 +59,22 @@ fn measure(cluster: &Cluster, history: &History) -> Result<()> {
         jobs::create(address, name, "@manually", &format!("printf %{output_bytes}s x"), &json!({"server": "true:1"}))?;
     }
     let mut peak_mib = empty_mib;
-    for name in names.iter().cycle().take(jobs * runs_per_job) {
-        http::request((address, DKRON_HTTP), "POST", &format!("/v1/jobs/{name}/run"), None, seconds(60))?.json()?;
-        peak_mib = peak_mib.max(private_memory_mib(&pid)?);
+    let mut run_jobs = |runs| -> Result<()> {
+        for name in names.iter().cycle().take(runs) {
+            http::request((address, DKRON_HTTP), "POST", &format!("/v1/jobs/{name}/run"), None, seconds(60))?.json()?;
+            peak_mib = peak_mib.max(private_memory_mib(&pid)?);
+        }
+        Ok(())
+    };
+    run_jobs(jobs * KEPT_EXECUTIONS)?;
+    let history_full_at = SystemTime::now();
+    let further_runs = jobs * (runs_per_job - KEPT_EXECUTIONS);
+    run_jobs(further_runs)?;
+    if further_runs >= RUNS_PER_SNAPSHOT {
+        wait_until("a snapshot of the full history", SNAPSHOT_TIMEOUT, || {
+            peak_mib = peak_mib.max(private_memory_mib(&pid)?);
+            Ok(has_snapshot_since(&pid, history_full_at)?.then_some(()))
+        })?;
     }
     let stored = wait_until("the executions", seconds(60), || {
         let mut stored = jobs::Executions::new();
@@ -74,6 +94,13 @@ fn private_memory_mib(pid: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let kib = status.split_once("RssAnon:").and_then(|(_, rest)| rest.split_whitespace().next());
     Ok(kib.context("no RssAnon")?.parse::<u64>()? >> 10)
+}
+
+/// The directory of a snapshot has the extension `tmp` until it is complete.
+fn has_snapshot_since(pid: &str, since: SystemTime) -> Result<bool> {
+    let snapshots = fs::read_dir(format!("/proc/{pid}/root/data/raft/snapshots"))?;
+    let mut complete = snapshots.flatten().filter(|entry| entry.path().extension().is_none());
+    Ok(complete.any(|entry| entry.metadata().and_then(|it| it.modified()).is_ok_and(|written| written > since)))
 }
 
 fn disk_usage(servers: &Servers<'_>) -> Result<String> {

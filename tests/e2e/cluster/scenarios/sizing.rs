@@ -1,7 +1,7 @@
 //! Measures how much memory and disk a dkron server needs for its execution history. It needs real dkron.
 
 use std::fs;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::DKRON_HTTP;
@@ -10,6 +10,7 @@ use test_support::http;
 use test_support::pod_client::jobs;
 use test_support::report::Row;
 use test_support::wait::wait_until;
+use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
@@ -67,13 +68,13 @@ fn measure(cluster: &Cluster, history: &History) -> Result<()> {
         Ok(())
     };
     run_jobs(jobs * KEPT_EXECUTIONS)?;
-    let history_full_at = SystemTime::now();
+    let history_full_at = unix_time();
     let further_runs = jobs * (runs_per_job - KEPT_EXECUTIONS);
     run_jobs(further_runs)?;
     if further_runs >= RUNS_PER_SNAPSHOT {
         wait_until("a snapshot of the full history", SNAPSHOT_TIMEOUT, || {
             peak_mib = peak_mib.max(private_memory_mib(&pid)?);
-            Ok(has_snapshot_since(&pid, history_full_at)?.then_some(()))
+            Ok(has_snapshot_since(&servers, history_full_at)?.then_some(()))
         })?;
     }
     let stored = wait_until("the executions", seconds(60), || {
@@ -96,15 +97,19 @@ fn private_memory_mib(pid: &str) -> Result<u64> {
     Ok(kib.context("no RssAnon")?.parse::<u64>()? >> 10)
 }
 
-/// The directory of a snapshot has the extension `tmp` until it is complete.
-fn has_snapshot_since(pid: &str, since: SystemTime) -> Result<bool> {
-    let snapshots = fs::read_dir(format!("/proc/{pid}/root/data/raft/snapshots"))?;
-    let mut complete = snapshots.flatten().filter(|entry| entry.path().extension().is_none());
-    Ok(complete.any(|entry| entry.metadata().and_then(|it| it.modified()).is_ok_and(|written| written > since)))
+/// A snapshot is named `TERM-INDEX-UNIX_MILLISECONDS`, with the suffix `.tmp` until it is complete.
+fn has_snapshot_since(servers: &Servers<'_>, since: Duration) -> Result<bool> {
+    let names = run_in_raft_directory(servers, "busybox ls snapshots")?;
+    let mut start_times = names.lines().filter_map(|name| name.rsplit('-').next()?.parse().ok());
+    Ok(start_times.any(|millis| Duration::from_millis(millis) > since))
 }
 
 fn disk_usage(servers: &Servers<'_>) -> Result<String> {
-    let script = "cd /data/raft && busybox du -sm raft.db snapshots/* 2>/dev/null || true";
-    let output = servers.run_kubectl(&["exec", "dkron-0", "-c=dkron", "--", "sh", "-c", script])?;
-    Ok(output.stdout.lines().map(|line| line.replace('\t', " in ")).collect::<Vec<_>>().join(", "))
+    let sizes = run_in_raft_directory(servers, "busybox du -sm raft.db snapshots/* 2>/dev/null || true")?;
+    Ok(sizes.lines().map(|line| line.replace('\t', " in ")).collect::<Vec<_>>().join(", "))
+}
+
+fn run_in_raft_directory(servers: &Servers<'_>, command: &str) -> Result<String> {
+    let script = format!("cd /data/raft && {command}");
+    Ok(servers.run_kubectl(&["exec", "dkron-0", "-c=dkron", "--", "sh", "-c", &script])?.stdout)
 }

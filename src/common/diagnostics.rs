@@ -130,6 +130,9 @@ codes! {
     VOLUME_ALMOST_FULL = 315, "the data volume is almost full";
     RAFT_FILES_UNWRITABLE = 316, "dkron has no permission to write its Raft files";
     RAFT_EDIT_FAILED = 317, "the stored Raft configuration cannot be edited";
+    PLUGIN_EXITED = 318, "a plugin of dkron has exited";
+    RESTART_NEEDED = 319, "dkron needs a restart that the wrapper cannot perform";
+    ALL_CUT_OFF = 320, "every server seems to be cut off, although there is a leader";
 
     BACKUP_FROM_OTHER_CLUSTER = 401, "the job backup belongs to another cluster";
     BACKUP_UNREADABLE = 402, "the job backup cannot be read";

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::state_machine::{Reason, RestartCause, StartMode};
+use super::state_machine::{Fault, Reason, RestartCause, StartMode};
 use crate::common::protocol::notices::{AsEvent, NoticeKind};
 
 /// How long a server must have waited for the other servers before that is published as a Kubernetes Event. Shorter
@@ -30,7 +30,9 @@ pub fn event_kind(reason: &Reason) -> Option<NoticeKind> {
         Reason::Starting(StartMode::Bootstrap) => normal("FoundingCluster"),
         Reason::Starting(StartMode::Vote) => warning("EmptyDiskVotes"),
         Reason::AddressesReplaced => normal("AddressesReplaced"),
-        Reason::Crashed { .. } => warning("DkronDied"),
+        Reason::Crashed { .. } | Reason::CrashedUnderCommand => warning("DkronDied"),
+        Reason::Fault(Fault::AllCutOff) => warning("AllServersCutOff"),
+        Reason::Fault(_) => warning("RestartNeeded"),
         Reason::CrashLooping(_) | Reason::StartFailed(_) | Reason::FilesUnwritable(_) | Reason::AddressTaken { .. } => {
             warning("DkronGivenUp")
         }

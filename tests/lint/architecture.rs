@@ -114,6 +114,8 @@ const WITHOUT_IO: &[&str] = &[
     "wrapper::output::error_line",
     "wrapper::output::log_line",
     "wrapper::output::origin",
+    "wrapper::process::table",
+    "wrapper::process::tracker",
 ];
 
 const IO: &[&str] = &[

@@ -4,7 +4,7 @@
 //! or actions so that one safety rule has no effect.
 
 use dkron_ha::common::protocol::state::{DiskState, MemberStatus, Name, PROTOCOL_VERSION, Phase, WrapperState};
-use dkron_ha::wrapper::state_machine::{Action, AddressPoll, Input, LocalServer, Reply};
+use dkron_ha::wrapper::state_machine::{Action, AddressPoll, Input, LocalServer, ProcessChange, Reply};
 
 use crate::names::{Slot, ip_addr, ordinal_of, rpc_addr, set_of};
 use crate::world::{Event, World};
@@ -145,7 +145,7 @@ impl Interceptor {
                 if world.dkron[slot].is_some() { Action::Leave } else { Action::Exit(143) }
             }
             Input::Left(_) if self.controls_shutdown => Action::Terminate,
-            Input::DkronExited(code) if self.controls_shutdown => Action::Exit(*code),
+            Input::Dkron(ProcessChange::Exited(code)) if self.controls_shutdown => Action::Exit(*code),
             _ => return !self.controls_shutdown,
         };
         enqueue_action(world, slot, action);
@@ -161,9 +161,9 @@ impl Interceptor {
             match (self.bug, &*action) {
                 (Bug::LeavesWithoutRemovePeer, Action::RemovePeer { id, .. }) if *id == own_name && is_stopping => {
                     // Keep the stopping server from removing itself from the Raft configuration: replace its
-                    // `RemovePeer` action with `KillPlugins`, which the simulation ignores, and falsely report that the
+                    // `RemovePeer` action with `LinkConfig`, which the simulation ignores, and falsely report that the
                     // removal succeeded.
-                    *action = Action::KillPlugins;
+                    *action = Action::LinkConfig;
                     world.enqueue(5, Event::FakeRemoval { slot: slot as u8 });
                 }
                 (Bug::LeaderRemovesItself, Action::TransferLeadership(_)) => {

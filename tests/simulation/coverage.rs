@@ -26,6 +26,7 @@ counters! {
     Zombie = "zombies (servers that lost a Serf name conflict)",
     ZombieExited = "zombies that exited",
     DkronKilled = "dkron processes killed",
+    DkronReplaced = "dkron processes that a loop started again",
     WrapperKilled = "wrappers killed",
     PodForceDeleted = "pods force-deleted",
     PodDeleted = "pods deleted",

@@ -10,7 +10,7 @@ use dkron_ha::common::moment::{Moment, Now};
 use dkron_ha::common::protocol::state::{Name, RaftServer, WrapperState};
 use dkron_ha::wrapper::state_machine::{
     Action, AddressPoll, DiskPreparation, DkronVersion, DkronView, Health, Input, Launch, LocalServer, PeerName,
-    PollIntervals, RaftConfiguration, Reason, Reply, Storage,
+    PollIntervals, ProcessChange, RaftConfiguration, Reason, Reply, Storage,
 };
 use released::init::procedure as old;
 use serde::Serialize;
@@ -82,6 +82,8 @@ fn to_old_input(input: Input) -> old::Input {
         | Input::StateCorrupt(_)
         | Input::JobsCompared { .. }
         | Input::PeersJsonFound
+        | Input::RestartChecked(_)
+        | Input::Dkron(ProcessChange::Gone | ProcessChange::Held | ProcessChange::Replaced)
         | Input::SnapshotSaved
         | Input::VolumeUnusable(_)
         | Input::VolumeRecovered => old::Input::Tick,
@@ -93,7 +95,7 @@ fn to_old_input(input: Input) -> old::Input {
         Input::LocalPolled(view) => old::Input::Own(view.map(to_old_view)),
         Input::Desired(desired, written_at) => old::Input::Desired(via_json(&desired), old::Moment(written_at.0)),
         Input::DkronVersion(version) => old::Input::Generation(to_old_version(version)),
-        Input::DkronExited(code) => old::Input::Ended(code),
+        Input::Dkron(ProcessChange::Exited(code)) => old::Input::Ended(code),
         Input::RaftListed(address, outcome) => {
             let convert =
                 |RaftConfiguration { servers, leader }| old::Configuration { servers: via_json(&servers), leader };
@@ -121,7 +123,8 @@ fn from_old_action(action: old::Action, peers_json: &mut Option<Vec<RaftServer>>
         }
         old::Action::Term => Action::Terminate,
         old::Action::Kill => Action::Kill,
-        old::Action::EndPlugins => Action::KillPlugins,
+        // The simulation ignores both.
+        old::Action::EndPlugins => Action::LinkConfig,
         old::Action::ListRaft(address) => Action::ListRaft(address),
         old::Action::RemovePeer { at, id } => Action::RemovePeer { leader: at, id },
         old::Action::HandOver(target) => Action::TransferLeadership(target),

@@ -18,6 +18,8 @@ pub struct Diagnosis {
     pub volume: Option<Volume>,
     /// Why the wrapper leaves this server as it was started, without high availability. The message begins with its code.
     pub unmanaged: Option<String>,
+    /// A fault of dkron that the wrapper cannot fix, or not yet. The message begins with its code.
+    pub fault: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::PluginCount;
 use crate::common::protocol::announcement::{Announcement, ClusterRef};
 use crate::common::protocol::state::{MemberStatus, Name, SerfMember};
-use crate::wrapper::state_machine::Outcome;
+use crate::wrapper::state_machine::{Outcome, ProcessChange, Restartable};
 
 /// This agent's identity and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,8 +67,8 @@ pub enum Input {
     Tick,
     /// A check of the agent's membership has finished.
     Polled(Membership),
-    /// dkron's plugins have been counted, after a check that showed that it has started.
-    PluginsCounted(PluginCount),
+    /// The names of dkron's running plugins, after a check that showed that it has started.
+    PluginsListed(Vec<Name>),
     /// The leader of a cluster has announced itself. That need not be this agent's cluster.
     Announced(Announcement),
     /// The response to `Action::Introduce`.
@@ -78,10 +77,9 @@ pub enum Input {
     ExitDelayed(Outcome<()>),
     /// The response to `Action::CountJobs`: the number of jobs that are running on this agent.
     JobsCounted(usize),
-    /// dkron exited with this code (128 + n after signal n).
-    DkronExited(u8),
-    /// dkron has exited for a restart, and the user's command has started it again.
-    DkronReplaced,
+    /// The response to `Action::CheckRestart`.
+    RestartChecked(Restartable),
+    Dkron(ProcessChange),
     /// The wrapper received SIGTERM or SIGINT.
     Stop,
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::diagnostics;
 use crate::common::protocol::state::Name;
-use crate::wrapper::state_machine::write_with_code;
+use crate::wrapper::state_machine::{Fault, write_with_code};
 
 /// A log message about an agent. `Display` gives the text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,9 +21,8 @@ pub enum AgentMessage {
     Disconnected(Obstacle),
     /// The agent is missing from the cluster, so dkron is restarted to join again.
     Restarting,
-    /// One of dkron's plugins has exited.
-    PluginExited { can_restart: bool },
-    /// dkron is restarted to get that plugin back.
+    Fault(Fault),
+    /// dkron is restarted to get a plugin back.
     RestartingForPlugin,
     /// The wrapper has received SIGTERM.
     Stopping,
@@ -56,7 +55,7 @@ impl AgentMessage {
     }
 
     pub fn is_warning(&self) -> bool {
-        matches!(self, Self::Disconnected(_) | Self::ExitNotDelayed(_) | Self::PluginExited { .. })
+        matches!(self, Self::Disconnected(_) | Self::ExitNotDelayed(_) | Self::Fault(_))
     }
 }
 
@@ -72,15 +71,7 @@ impl fmt::Display for AgentMessage {
             Self::Restarting => {
                 f.write_str("the servers do not see this agent and no job is running: restarting dkron to rejoin")
             }
-            Self::PluginExited { can_restart } => write!(
-                f,
-                "a plugin of dkron has exited, so every run that needs it fails; {}; if this repeats, check the memory limit",
-                if *can_restart {
-                    "dkron will be restarted once no job is running"
-                } else {
-                    "restart dkron or this pod"
-                }
-            ),
+            Self::Fault(fault) => fault.fmt(f),
             Self::RestartingForPlugin => f.write_str("no job is running: restarting dkron to get its plugin back"),
             Self::Stopping => f.write_str("stopping"),
             Self::ExitNotDelayed(error) => write_with_code(

@@ -10,23 +10,21 @@
 mod discovery;
 mod input;
 mod message;
-mod plugins;
 mod servers;
 
 use std::mem;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use self::plugins::Plugins;
 use self::servers::Servers;
-use super::state_machine::{Health, Outcome};
+use super::state_machine::{Fault, Health, Outcome, ProcessChange, REPLACEMENT_TIMEOUT, Restartable};
 use crate::common::moment::{ConditionTimer, Moment};
 use crate::common::protocol::announcement::Announcement;
+use crate::common::protocol::state::Name;
 
 pub use discovery::DiscoveryQuery;
 pub use input::{Input, LocalAgent, MemberReport, Membership};
 pub use message::{AgentMessage, Obstacle};
-pub use plugins::PluginCount;
 
 /// How often the wrapper checks the membership of an agent that is a member. The interval is long because the check can
 /// be expensive: a server that runs without the wrapper can only answer by listing every agent.
@@ -72,7 +70,7 @@ const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(3600);
 /// One thing for the caller to do. Actions must be carried out in the order in which they are returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Start dkron. Its exit is reported as `Input::DkronExited`.
+    /// Start dkron. Its exit is reported as `Input::Dkron`.
     Start,
     /// Check the agent's membership at once.
     PollNow,
@@ -86,8 +84,10 @@ pub enum Action {
     Terminate,
     /// Send SIGKILL to dkron.
     Kill,
-    /// Count the jobs that are running on this agent. Answered by `Input::JobsCounted`.
+    /// Count the jobs that are running on this agent. Answered by `Input::JobsCounted`, unless dkron has exited.
     CountJobs,
+    /// Find out whether something would start dkron again. Answered by `Input::RestartChecked`.
+    CheckRestart,
     /// Log this message.
     Log(AgentMessage),
     /// Exit the wrapper with this code, which is dkron's.
@@ -101,6 +101,11 @@ enum Stage {
     /// dkron has been sent SIGTERM for a restart. The timeout for its exit counts from `since`.
     Restarting {
         since: Moment,
+    },
+    /// dkron has exited, but the container's command has not.
+    Gone {
+        since: Moment,
+        is_restart: bool,
     },
     /// The wrapper has received SIGTERM, and exits when dkron does.
     Stopping,
@@ -129,7 +134,13 @@ enum Standing {
 pub struct Agent {
     local: LocalAgent,
     servers: Servers,
-    plugins: Plugins,
+    /// Every plugin that dkron has had. This outlasts a restart, because a plugin can exit again before it is listed.
+    plugins: Vec<Name>,
+    /// dkron starts each plugin once, so every run that needs one of these fails. An agent has no `/health` to say so.
+    exited_plugins: Vec<Name>,
+    /// Checked once for each fault. A script that is busy could look idle in one of many checks.
+    can_restart: Option<bool>,
+    fault: Option<Fault>,
     stage: Stage,
     /// When dkron was last started.
     started_at: Moment,
@@ -157,7 +168,10 @@ impl Agent {
         Self {
             servers: Servers::new(&local),
             local,
-            plugins: Plugins::default(),
+            plugins: Vec::new(),
+            exited_plugins: Vec::new(),
+            can_restart: None,
+            fault: None,
             stage: Stage::NotStarted,
             started_at: Moment::default(),
             start_attempts: 0,
@@ -181,13 +195,18 @@ impl Agent {
                 self.actions.push(Action::CountJobs);
             }
             // A dkron that is stopping takes no runs, not even for its other plugins. So it is only stopped while it is idle.
-            (Input::Tick, Stage::Running) if self.plugins.needs_restart() => self.actions.push(Action::CountJobs),
-            (Input::PluginsCounted(count), Stage::Running) => {
-                let was_known = self.plugins.has_lost_one();
-                self.plugins.record(count);
-                if self.plugins.has_lost_one() && !was_known {
-                    self.actions.push(Action::Log(AgentMessage::PluginExited { can_restart: count.can_restart }));
+            (Input::Tick, Stage::Running) if self.awaits_idle_moment() => self.actions.push(Action::CountJobs),
+            (Input::PluginsListed(running), Stage::Running) => {
+                self.plugins.retain(|plugin| !running.contains(plugin));
+                self.exited_plugins.clone_from(&self.plugins);
+                self.plugins.extend(running);
+                if !self.exited_plugins.is_empty() {
+                    self.try_restart();
                 }
+            }
+            (Input::RestartChecked(restartable), Stage::Running) => {
+                self.can_restart = Some(restartable == Restartable::Yes);
+                self.try_restart();
             }
             (Input::Polled(membership), Stage::Running) => self.on_polled(now, membership),
             (Input::Announced(announcement), _) => {
@@ -208,23 +227,69 @@ impl Agent {
             }
             // Do not signal dkron again. It has already been sent SIGTERM for the restart, and a second signal would
             // change its exit code.
-            (Input::Stop, Stage::Restarting { .. }) => self.stage = Stage::Stopping,
-            (Input::Tick, Stage::NotStarted) | (Input::DkronExited(_), Stage::Restarting { .. }) => {
+            (Input::Stop, Stage::Restarting { .. } | Stage::Gone { .. }) => self.stage = Stage::Stopping,
+            (Input::Tick, Stage::NotStarted)
+            | (Input::Dkron(ProcessChange::Held), Stage::Gone { .. })
+            | (
+                Input::Dkron(ProcessChange::Exited(_)),
+                Stage::Restarting { .. } | Stage::Gone { is_restart: true, .. },
+            ) => {
                 self.record_start(now);
                 self.actions.push(Action::Start);
             }
-            (Input::DkronReplaced, Stage::Restarting { .. }) => self.record_start(now),
-            (Input::DkronExited(code), _) => self.actions.push(Action::Exit(code)),
+            (Input::Dkron(ProcessChange::Gone), Stage::Running | Stage::Restarting { .. }) => {
+                self.stage = Stage::Gone { since: now, is_restart: self.stage != Stage::Running };
+                self.set_standing(now, Standing::Unknown);
+            }
+            (Input::Dkron(ProcessChange::Replaced), Stage::Gone { .. }) => self.record_start(now),
+            (Input::Dkron(ProcessChange::Exited(code)), _) => self.actions.push(Action::Exit(code)),
             _ => {}
         }
+        self.update_fault(now);
         mem::take(&mut self.actions)
+    }
+
+    /// The fault that this wrapper cannot fix, or not yet.
+    pub fn fault(&self) -> Option<&Fault> {
+        self.fault.as_ref()
+    }
+
+    fn update_fault(&mut self, now: Moment) {
+        if self.is_member() && self.exited_plugins.is_empty() {
+            self.can_restart = None;
+        }
+        let fault = match (self.stage, self.can_restart) {
+            (Stage::Gone { since, .. }, _) => (now.since(since) >= REPLACEMENT_TIMEOUT).then_some(Fault::NotRunning),
+            (Stage::Running, Some(can_restart)) if !self.exited_plugins.is_empty() => {
+                Some(Fault::PluginsExited { plugins: self.exited_plugins.clone(), can_restart })
+            }
+            (Stage::Running, Some(false)) => Some(Fault::NeedsRestart("the servers do not see this agent")),
+            _ => None,
+        };
+        if fault != self.fault {
+            self.actions.extend(fault.clone().map(|fault| Action::Log(AgentMessage::Fault(fault))));
+            self.fault = fault;
+        }
+    }
+
+    /// Takes the next step towards a restart, which needs something that starts dkron again, and a moment without jobs.
+    fn try_restart(&mut self) {
+        match self.can_restart {
+            None => self.actions.push(Action::CheckRestart),
+            Some(true) => self.actions.push(Action::CountJobs),
+            Some(false) => {}
+        }
+    }
+
+    fn awaits_idle_moment(&self) -> bool {
+        matches!(self.fault, Some(Fault::PluginsExited { can_restart: true, .. }))
     }
 
     /// The latest moment at which the next [`Input::Tick`] must be sent.
     pub fn next_tick(&self, now: Moment) -> Moment {
         match self.stage {
             Stage::Restarting { since } => since + self.exit_timeout(),
-            Stage::Running if self.plugins.needs_restart() => now + IDLE_SEARCH_INTERVAL,
+            Stage::Running if self.awaits_idle_moment() => now + IDLE_SEARCH_INTERVAL,
             _ => now + IDLE_TICK_INTERVAL,
         }
     }
@@ -274,7 +339,8 @@ impl Agent {
     fn record_start(&mut self, now: Moment) {
         self.stage = Stage::Running;
         self.started_at = now;
-        self.plugins.forget_count();
+        self.exited_plugins.clear();
+        self.can_restart = None;
         self.start_attempts += 1;
     }
 
@@ -313,7 +379,7 @@ impl Agent {
             ));
         }
         if self.is_restart_due(now, has_started) {
-            self.actions.push(Action::CountJobs);
+            self.try_restart();
         }
     }
 

@@ -17,6 +17,7 @@ struct Harness {
     second: u64,
     /// The number of running jobs.
     jobs: usize,
+    restartable: Restartable,
     actions: Vec<Action>,
 }
 
@@ -68,7 +69,13 @@ fn alone() -> Membership {
 
 impl Harness {
     fn new(local: LocalAgent) -> Self {
-        let mut harness = Self { agent: Agent::new(local), second: 1000, jobs: 0, actions: Vec::new() };
+        let mut harness = Self {
+            agent: Agent::new(local),
+            second: 1000,
+            jobs: 0,
+            restartable: Restartable::Yes,
+            actions: Vec::new(),
+        };
         harness.send(Input::Tick);
         assert_eq!(harness.take_actions(), [Action::Start]);
         harness
@@ -93,6 +100,7 @@ impl Harness {
             for action in self.agent.step(self.now(), input) {
                 match action {
                     Action::CountJobs => inputs.push(Input::JobsCounted(self.jobs)),
+                    Action::CheckRestart => inputs.push(Input::RestartChecked(self.restartable)),
                     action => self.actions.push(action),
                 }
             }
@@ -130,6 +138,11 @@ impl Harness {
     fn is_ready(&self) -> bool {
         self.agent.health().ready.is_ok()
     }
+}
+
+/// Lists the first `count` of dkron's two plugins.
+fn plugins(count: usize) -> Input {
+    Input::PluginsListed(["shell", "http"].into_iter().take(count).map(Name::from).collect())
 }
 
 fn disconnected(obstacle: Obstacle) -> Action {
@@ -230,7 +243,7 @@ fn restarts_a_lost_agent_if_introductions_fail() {
     // until a poll first finds the agent missing, and up to 5 s until the poll that triggers the restart.
     assert!((15..=55).contains(&(harness.second - start)), "{}", harness.second - start);
     assert_eq!(actions[0], disconnected(Obstacle::IntroductionFailed("timed out".into())));
-    harness.send(Input::DkronExited(0));
+    harness.send(Input::Dkron(ProcessChange::Exited(0)));
     assert_eq!(harness.take_actions(), [Action::Start]);
     harness.advance(3, &seen());
     assert!(matches!(harness.take_actions()[..], [Action::Log(AgentMessage::SeenByServers(Some(_)))]));
@@ -295,7 +308,7 @@ fn backs_off_when_restarts_do_not_help() {
         harness.advance(5, &unseen());
         if harness.take_restart() {
             restarts.push(harness.second);
-            harness.send(Input::DkronExited(0));
+            harness.send(Input::Dkron(ProcessChange::Exited(0)));
         }
     }
     let pauses: Vec<_> = restarts.windows(2).map(|pair| pair[1] - pair[0]).collect();
@@ -327,7 +340,7 @@ fn forwards_sigterm_once_and_only_after_delaying_the_exit() {
     assert_eq!(harness.take_actions(), [Action::Terminate]);
     harness.advance(3600, &Membership { report: Ok(report(Some(MemberStatus::Left))), ..seen() });
     assert_eq!(harness.take_actions(), [], "dkron waits for its jobs, and the kubelet for dkron");
-    harness.send(Input::DkronExited(0));
+    harness.send(Input::Dkron(ProcessChange::Exited(0)));
     assert_eq!(harness.take_actions(), [Action::Exit(0)]);
 }
 
@@ -350,7 +363,7 @@ fn sigterm_cancels_a_restart() {
     harness.advance(60, &unseen());
     assert!(harness.take_restart());
     harness.send(Input::Stop);
-    harness.send(Input::DkronExited(0));
+    harness.send(Input::Dkron(ProcessChange::Exited(0)));
     assert_eq!(harness.take_actions(), [Action::Exit(0)]);
 }
 
@@ -370,30 +383,31 @@ fn kills_a_dkron_that_does_not_exit_once_no_job_is_running() {
     harness.second += 301;
     harness.send(Input::Tick);
     assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::Killing), Action::Kill]);
-    harness.send(Input::DkronExited(137));
+    harness.send(Input::Dkron(ProcessChange::Exited(137)));
     assert_eq!(harness.take_actions(), [Action::Start]);
 }
 
 #[test]
 fn exits_when_dkron_exits_by_itself() {
     let mut harness = Harness::joined();
-    harness.send(Input::DkronExited(1));
+    harness.send(Input::Dkron(ProcessChange::Exited(1)));
     assert_eq!(harness.take_actions(), [Action::Exit(1)]);
 }
 
 #[test]
 fn restarts_dkron_for_a_lost_plugin_once_no_job_is_running() {
-    let count = |running, can_restart| Input::PluginsCounted(PluginCount { running, can_restart });
     for can_restart in [false, true] {
         let mut harness = Harness::new(local_agent());
         harness.send(Input::Polled(seen()));
-        harness.send(count(2, can_restart));
+        harness.restartable = if can_restart { Restartable::Yes } else { Restartable::No };
+        harness.send(plugins(2));
         harness.jobs = 1;
-        for input in [count(1, can_restart), Input::Tick, count(1, can_restart), Input::Tick] {
+        for input in [plugins(1), Input::Tick, plugins(1), Input::Tick] {
             harness.send(input);
         }
         let actions = harness.take_actions();
-        let warning = Action::Log(AgentMessage::PluginExited { can_restart });
+        let warning =
+            Action::Log(AgentMessage::Fault(Fault::PluginsExited { plugins: vec!["http".into()], can_restart }));
         assert!(
             actions.iter().filter(|action| **action == warning).count() == 1 && !actions.contains(&Action::Terminate)
         );
@@ -402,11 +416,11 @@ fn restarts_dkron_for_a_lost_plugin_once_no_job_is_running() {
         harness.send(Input::Tick);
         assert_eq!(harness.take_actions().contains(&Action::Terminate), can_restart);
         if can_restart {
-            for input in [Input::DkronExited(0), Input::Tick] {
+            for input in [Input::Dkron(ProcessChange::Exited(0)), Input::Tick] {
                 harness.send(input);
             }
             assert_eq!(harness.take_actions(), [Action::Start]);
-            harness.send(count(1, true));
+            harness.send(plugins(1));
             assert!(harness.take_actions().contains(&warning), "the plugin has exited again before it was counted");
         }
     }
@@ -416,11 +430,12 @@ fn restarts_dkron_for_a_lost_plugin_once_no_job_is_running() {
 fn a_dkron_that_the_command_has_restarted_is_stopped_like_the_first() {
     let mut harness = Harness::joined();
     for running in [2, 1] {
-        harness.send(Input::PluginsCounted(PluginCount { running, can_restart: true }));
+        harness.send(plugins(running));
     }
     harness.send(Input::Tick);
     assert!(harness.take_actions().contains(&Action::Terminate));
-    harness.send(Input::DkronReplaced);
+    harness.send(Input::Dkron(ProcessChange::Gone));
+    harness.send(Input::Dkron(ProcessChange::Replaced));
     harness.send(Input::Stop);
     assert!(harness.take_actions().contains(&Action::DelayExit));
 }
@@ -430,4 +445,19 @@ fn an_agent_that_is_seen_before_it_has_started_is_checked_again_soon() {
     let mut harness = Harness::new(local_agent());
     harness.send(Input::Polled(Membership { has_started: false, ..seen() }));
     assert_eq!(harness.agent.poll_interval(harness.now()), JOINING_POLL_INTERVAL);
+}
+
+#[test]
+fn reports_once_what_it_cannot_fix_beside_an_application() {
+    let report = |fault| [Action::Log(AgentMessage::Fault(fault))];
+    let mut harness = Harness::joined();
+    harness.restartable = Restartable::No;
+    harness.advance(3600, &unseen());
+    assert_eq!(harness.take_other_actions(), report(Fault::NeedsRestart("the servers do not see this agent")));
+    harness.send(Input::Dkron(ProcessChange::Gone));
+    harness.advance(3600, &unseen());
+    assert_eq!(harness.take_actions(), report(Fault::NotRunning));
+    harness.send(Input::Dkron(ProcessChange::Held));
+    assert_eq!(harness.take_actions(), [Action::Start]);
+    assert_eq!(harness.agent.fault(), None);
 }

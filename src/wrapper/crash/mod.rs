@@ -59,13 +59,18 @@ impl CrashWatch {
         Some(streams)
     }
 
-    /// Call this for every exit of dkron.
-    pub fn examine(&self, exit: Exit) -> ExitDetails {
-        let errors = self.relay.take().map(OutputRelay::finish).unwrap_or_default();
+    /// Call this for every exit of dkron. `exit` is the command's. If that keeps running, only the log shows a failure.
+    pub fn examine(&self, exit: Option<Exit>) -> ExitDetails {
+        let errors = match exit {
+            Some(_) => self.relay.take().map(OutputRelay::finish),
+            None => self.relay.borrow().as_ref().map(OutputRelay::take_errors),
+        };
+        let errors = errors.unwrap_or_default();
         self.output.runs.record_exit();
         let kills = memory::count_kills();
-        let is_out_of_memory = self.memory_kills.replace(kills) < kills && exit.code() == SIGKILL_EXIT_CODE;
-        let is_fatal_error = matches!(exit, Exit::Code(1 | 2));
+        let is_out_of_memory =
+            self.memory_kills.replace(kills) < kills && exit.map(Exit::code) == Some(SIGKILL_EXIT_CODE);
+        let is_fatal_error = exit.map_or(errors.error_line.is_some(), |exit| matches!(exit, Exit::Code(1 | 2)));
         // A storage error makes the server discard its Raft state, so it only counts if dkron fails twice in a row.
         let had_failed = self.has_failed.replace(is_fatal_error);
         let cause = errors.error_line.filter(|_| is_fatal_error).or(is_out_of_memory.then(memory::describe_exhaustion));

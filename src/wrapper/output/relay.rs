@@ -81,6 +81,11 @@ impl OutputRelay {
         while Arc::strong_count(&self.errors) > 1 && started.elapsed() < timeout() {
             std::thread::sleep(DRAIN_POLL_INTERVAL);
         }
+        self.take_errors()
+    }
+
+    /// Returns the errors since the last call.
+    pub fn take_errors(&self) -> Errors {
         std::mem::take(&mut self.errors.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

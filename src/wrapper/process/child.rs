@@ -1,4 +1,4 @@
-//! Starts, signals and reaps the child process, and reaps orphans.
+//! Starts and reaps the child process, and reaps orphans.
 //!
 //! Only the main loop's thread calls these functions, so a PID is never used after its process has been reaped.
 
@@ -10,9 +10,7 @@ use std::sync::PoisonError;
 
 use nix::errno::Errno;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
-use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, test_kill_process, waitpid,
-};
+use rustix::process::{Pid, WaitOptions, getpid, set_child_subreaper, test_kill_process, waitpid};
 
 use super::dkron_cli::RUNNING_PIDS;
 use crate::wrapper::command::ChildCommand;
@@ -84,24 +82,18 @@ fn build_command(program: &Path, prepared: &ChildCommand) -> Command {
     command
 }
 
-/// Signals only the process `pid`, not its process group, because dkron's group also contains its plugins and jobs.
-pub fn send_signal(pid: Pid, signal: Signal) {
-    // Ignore a failure to send the signal, because the process may have just exited.
-    let _ = kill_process(pid, signal);
-}
-
 /// Whether the wrapper is allowed to signal `pid`. It needs the capability `KILL` for a process of another user.
 pub fn may_signal(pid: Pid) -> bool {
     test_kill_process(pid) != Err(rustix::io::Errno::PERM)
 }
 
-/// Reaps exited processes. If `child` is among them, clears it and returns its exit status. Every other process is
+/// Reaps exited processes. If `child` is among them, returns its exit status. Every other process is
 /// counted in `orphans_reaped`.
 ///
 /// This function does not reap the dkron subcommands that the `dkron_cli` module starts, because that module waits for
 /// them itself. `waitid` keeps returning such a process until it is reaped, so this function returns early when it
 /// meets one. The caller must call it again once `dkron_cli` has reaped the subcommand.
-pub fn reap(child: &mut Option<Pid>, orphans_reaped: &mut u64) -> Option<Exit> {
+pub fn reap(child: Option<Pid>, orphans_reaped: &mut u64) -> Option<Exit> {
     let mut child_exit = None;
     let subcommands = RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner);
     // `WNOWAIT` reports an exited process without reaping it.
@@ -115,10 +107,7 @@ pub fn reap(child: &mut Option<Pid>, orphans_reaped: &mut u64) -> Option<Exit> {
         let Some(pid) = exited.filter(|pid| !subcommands.contains(pid)) else { return child_exit };
         let reaped = waitpid(Some(pid), WaitOptions::NOHANG).ok().flatten();
         match reaped.and_then(|(_, status)| Exit::from_wait_status(status)) {
-            Some(exit) if Some(pid) == *child => {
-                *child = None;
-                child_exit = Some(exit);
-            }
+            Some(exit) if Some(pid) == child => child_exit = Some(exit),
             Some(_) => *orphans_reaped += 1,
             None => {}
         }

@@ -1,13 +1,7 @@
-//! Counts the jobs that run on an agent. dkron does not report them, so the wrapper relies on two outside signs:
-//!
-//! - The server that dispatched a job stays connected to the agent's gRPC port for as long as the job runs.
-//! - A shell job is a child process of a dkron plugin, even if no server is waiting for its result any more.
+//! Counts the runs on an agent, which dkron does not report. The server that has dispatched a run stays connected to the
+//! agent's gRPC port for as long as the run lasts.
 
 use std::fs;
-
-use rustix::process::Pid;
-
-use super::process_tree;
 
 /// The kernel's lists of the TCP sockets in this network namespace.
 const SOCKET_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
@@ -15,11 +9,9 @@ const SOCKET_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 /// The value in the state column of `/proc/net/tcp` for an established connection.
 const ESTABLISHED: &str = "01";
 
-/// Counts the jobs that run on this agent: the number of connections to its gRPC port or the number of job processes,
-/// whichever is larger. The two are not added, because one job can show up as both.
-pub fn count_running(dkron: Pid, grpc_port: u16) -> usize {
+pub fn count_connected(grpc_port: u16) -> usize {
     let tables = SOCKET_TABLES.iter().filter_map(|path| fs::read_to_string(path).ok()).collect::<String>();
-    count_connections(&tables, grpc_port).max(process_tree::count_job_processes(dkron))
+    count_connections(&tables, grpc_port)
 }
 
 /// Counts the established connections to a local port. Each line of `table` has the form
@@ -58,10 +50,9 @@ mod tests {
     fn counts_a_connection_to_the_grpc_port_as_a_job() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("its address");
-        let own_pid = rustix::process::getpid();
-        assert_eq!(count_running(own_pid, address.port()), 0);
+        assert_eq!(count_connected(address.port()), 0);
         let _client = std::net::TcpStream::connect(address).expect("a connection");
         let _server = listener.accept().expect("the other end");
-        assert_eq!(count_running(own_pid, address.port()), 1);
+        assert_eq!(count_connected(address.port()), 1);
     }
 }

@@ -4,10 +4,12 @@
 //! | --- | --- |
 //! | `find` | locates executables |
 //! | `dkron_start` | reads the settings of one execution of dkron, and applies the wrapper's changes |
-//! | `child`, `signals` | start, signal and reap the child; receive signals |
+//! | `child`, `signals` | start and reap the child; receive signals |
 //! | `dkron_cli` | runs dkron subcommands such as `raft list-peers` |
-//! | `process_tree` | identifies dkron, its plugins and its jobs among the wrapper's descendants |
-//! | `jobs` | counts the jobs that run on an agent |
+//! | `proc_fs` | reads the process table |
+//! | `table` | identifies dkron, its plugins, its jobs and an application in one reading of that table |
+//! | `tracker` | follows the command and its dkron from one reading to the next, and decides on their signals |
+//! | `jobs` | counts the runs that an agent's connections show |
 //! | `run_activity` | lists the processes and sockets that could be a run of a job |
 //! | `time_zones` | finds the time zone files that dkron uses |
 
@@ -16,7 +18,12 @@ pub mod dkron_cli;
 pub mod dkron_start;
 pub mod find;
 pub mod jobs;
-pub mod process_tree;
+pub mod proc_fs;
 pub mod run_activity;
 pub mod signals;
+pub mod table;
 pub mod time_zones;
+pub mod tracker;
+
+// `table` and `tracker` do no I/O, so these two plain values are all that they may use from rustix.
+use rustix::process::{Pid, Signal};

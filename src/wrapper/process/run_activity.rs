@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::{process_tree, time_zones};
+use super::{proc_fs, time_zones};
 use crate::common::clock;
 use crate::common::protocol::run_log::RunLog;
 use crate::common::protocol::runs::{JobProcess, PluginSocket, RunActivity};
@@ -55,7 +55,8 @@ impl RunObserver {
     pub fn observe(&self, job: &str) -> io::Result<RunActivity> {
         let now = SystemTime::now();
         let booted_at = now - clock::since_boot();
-        let trees = process_tree::list_job_trees()?;
+        let process_table = proc_fs::read_table().ok_or(io::ErrorKind::NotFound)?;
+        let trees = process_table.job_trees();
         let processes = trees.iter().filter(|tree| tree.job.as_deref().is_none_or(|name| name == job)).map(|tree| {
             let started_at = unix_millis(booted_at + tree.started_after_boot);
             JobProcess { started_at, identified: tree.job.is_some(), orphaned: tree.is_orphaned }
@@ -63,7 +64,7 @@ impl RunObserver {
         let table = fs::read(UNIX_SOCKET_TABLE)?;
         let table = String::from_utf8_lossy(&table);
         // Each plugin listens on a socket of its own for as long as it lives. Only dkron's sockets belong to runs.
-        let sockets = plugin_sockets(&table, &process_tree::sockets_of_plugins());
+        let sockets = plugin_sockets(&table, &proc_fs::sockets_of_plugins(&process_table));
         let created_at = |path| fs::metadata(path).and_then(|file| file.modified()).ok().map(unix_millis);
         Ok(RunActivity {
             namespace: self.namespace.clone(),
@@ -73,7 +74,7 @@ impl RunObserver {
             now: unix_millis(now),
             processes: processes.collect(),
             sockets: sockets.into_iter().map(|path| PluginSocket { created_at: created_at(path) }).collect(),
-            orphaned_plugins: process_tree::orphaned_plugins().len(),
+            orphaned_plugins: process_table.orphaned_plugins().count(),
             local_zone: time_zones::local_rule(),
         })
     }

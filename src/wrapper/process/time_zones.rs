@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 
-use super::process_tree;
+use super::proc_fs;
 use crate::common::protocol::runs::LocalZone;
 
 const LOCAL_TIME_FILE: &str = "/etc/localtime";
@@ -22,7 +22,7 @@ const MAX_FILE_BYTES: u64 = 64 << 10;
 /// # Errors
 /// Fails if a file exists, but cannot be read.
 pub fn read(name: &str) -> io::Result<Option<Vec<u8>>> {
-    let variable = |name| process_tree::dkron_variable(name).or_else(|| std::env::var(name).ok());
+    let variable = |name| proc_fs::dkron_variable(name).or_else(|| std::env::var(name).ok());
     let paths = if name.is_empty() { local_paths(variable("TZ")) } else { named_paths(name, variable("ZONEINFO")) };
     paths.iter().find_map(|path| read_file(path).transpose()).transpose()
 }

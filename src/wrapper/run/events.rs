@@ -7,11 +7,14 @@ use std::time::Duration;
 use crate::wrapper::agent;
 use crate::wrapper::polling::InputSender;
 use crate::wrapper::process::signals::CaughtSignal;
+use crate::wrapper::shim::WaitingShim;
 use crate::wrapper::state_machine::Input;
 
 #[derive(Debug)]
 pub enum Event {
     Signal(CaughtSignal),
+    /// The command has executed the shim.
+    Shim(WaitingShim),
     /// An input for a server's state machine.
     ServerInput(Input),
     /// An input for an agent's state machine.

@@ -1,12 +1,12 @@
 //! Starts and restarts dkron with the wrapper's changes, in the way that the user's command allows.
 
-use std::ffi::{OsStr, OsString};
-use std::time::Duration;
+use std::ffi::OsString;
 
-use rustix::process::{Pid, Signal};
+use rustix::process::Pid;
 
+use super::command::Command;
 use super::container::Container;
-use super::events::{Event, EventQueue};
+use super::events::EventQueue;
 use crate::common::dkron_args::Environment;
 use crate::wrapper::command::{OverrideMethod, find_uncontrolled_setting};
 use crate::wrapper::exit::Exit;
@@ -14,26 +14,24 @@ use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log::info;
 use crate::wrapper::output::relay::pipe_id;
 use crate::wrapper::process::dkron_start::{Changes, DkronStart};
-use crate::wrapper::process::process_tree::{self, RunningDkron};
-use crate::wrapper::process::signals::CaughtSignal;
+use crate::wrapper::process::proc_fs::RunningDkron;
 use crate::wrapper::process::{child, find};
-use crate::wrapper::shim::{Instruction, LAUNCH_ENV_VAR, PIPES_ENV_VAR, Report, ShimTask, WaitingShim};
+use crate::wrapper::shim::{Address, Instruction, LAUNCH_ENV_VAR, PIPES_ENV_VAR, Report};
 use crate::wrapper::unmanaged::UnmanagedServer;
 
-/// How often the wrapper checks whether the processes that it has killed are gone.
-const KILL_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// What a script needs to reach the shim, and the shim to reach the wrapper.
+pub struct ShimSetup {
+    /// The script's `PATH`, if that has the shim.
+    pub search_path: Option<OsString>,
+    pub address: Option<Address>,
+}
 
 /// How the wrapper's changes reach dkron.
 enum Route {
     /// The command is dkron itself.
     Direct,
     /// The command is a script, or another program, that executes the shim.
-    Shim {
-        /// The script's `PATH`, if that has the shim.
-        search_path: Option<OsString>,
-        /// The shim of the first start, until it is released.
-        waiting: Option<WaitingShim>,
-    },
+    Shim(ShimSetup),
     /// The script executes dkron itself. The wrapper can only change the script's arguments and environment.
     Bypass { start: Box<DkronStart>, first_dkron: Pid, runs_as_wrapper_user: bool },
 }
@@ -43,30 +41,21 @@ pub struct Launcher<'a> {
     /// How dkron is executed.
     pub dkron: Report,
     route: Route,
-    /// The script that the wrapper has run to learn about dkron. The first start continues with this process.
-    first_script: Option<Pid>,
 }
 
 impl<'a> Launcher<'a> {
     pub fn direct(container: &'a Container) -> Self {
         let dkron = Report::new(Some(container.program.clone()), container.start.effective_config());
-        Self { container, dkron, route: Route::Direct, first_script: None }
+        Self { container, dkron, route: Route::Direct }
     }
 
-    pub fn through_shim(
-        container: &'a Container,
-        script: Pid,
-        search_path: Option<OsString>,
-        dkron: Report,
-        shim: WaitingShim,
-    ) -> Self {
-        Self { container, dkron, route: Route::Shim { search_path, waiting: Some(shim) }, first_script: Some(script) }
+    pub fn through_shim(container: &'a Container, setup: ShimSetup, dkron: Report) -> Self {
+        Self { container, dkron, route: Route::Shim(setup) }
     }
 
-    pub fn without_shim(container: &'a Container, script: Pid, running: RunningDkron) -> Self {
-        let RunningDkron { pid, argv, environment, working_dir, runs_as_wrapper_user } = running;
-        let executable = process_tree::executable_path(pid)
-            .or_else(|| find::program(argv.first()?, std::env::var_os("PATH").as_deref()).ok());
+    pub fn without_shim(container: &'a Container, running: RunningDkron) -> Self {
+        let RunningDkron { pid, argv, executable, environment, working_dir, runs_as_wrapper_user } = running;
+        let executable = executable.or_else(|| find::program(argv.first()?, std::env::var_os("PATH").as_deref()).ok());
         // What cannot be read is assumed to be inherited from the wrapper.
         let inherited = || Environment::from_vars(std::env::vars_os().chain([(LAUNCH_ENV_VAR.into(), "{}".into())]));
         let working_dir = working_dir.or_else(|| std::env::current_dir().ok()).unwrap_or_default();
@@ -79,7 +68,7 @@ impl<'a> Launcher<'a> {
         }
         let dkron = Report { executable, config, unwritable: None };
         let route = Route::Bypass { start, first_dkron: pid, runs_as_wrapper_user };
-        Self { container, dkron, route, first_script: Some(script) }
+        Self { container, dkron, route }
     }
 
     /// Returns what would keep the wrapper's join and bootstrap settings from reaching dkron.
@@ -99,60 +88,27 @@ impl<'a> Launcher<'a> {
 
     /// If dkron has bypassed the shim, and so runs without the wrapper's changes, kills it together with its script. It
     /// has only just started. Returns an exit status if the wrapper is told to stop meanwhile.
-    pub fn stop_unchanged_dkron(&mut self, events: &EventQueue) -> Option<Exit> {
+    pub fn stop_unchanged_dkron(&self, command: &mut Command, events: &EventQueue) -> Option<Exit> {
         let Route::Bypass { first_dkron, .. } = self.route else { return None };
         if !child::may_signal(first_dkron) {
             return None;
         }
         info("the script has started dkron without the shim: it will be run again, with the settings for this cluster");
-        while process_tree::kill_descendants() > 0 {
-            if let Some(Event::Signal(CaughtSignal::ForDkron(signal @ (Signal::TERM | Signal::INT)))) =
-                events.next(KILL_POLL_INTERVAL)
-            {
-                return Some(Exit::Signal(signal.as_raw()));
-            }
-            child::reap(&mut self.first_script, &mut 0);
-        }
-        child::reap(&mut self.first_script.take(), &mut 0);
-        None
+        command.kill_all(events)
     }
 
-    /// Reaps exited processes while dkron waits for its first start. Returns the script's exit status if it has exited.
-    pub fn reap_waiting_script(&mut self, orphans_reaped: &mut u64) -> Option<Exit> {
-        child::reap(&mut self.first_script, orphans_reaped)
-    }
-
-    /// Makes a shim that is still waiting exit, and returns its script.
-    pub fn abandon_first_start(&mut self) -> Option<Pid> {
-        if let Route::Shim { waiting, .. } = &mut self.route {
-            *waiting = None;
-        }
-        self.first_script.take()
-    }
-
-    /// Starts dkron, and returns the wrapper's child process, which may be a script.
-    pub fn start(&mut self, mut changes: Changes) -> Result<Pid, FatalError> {
+    /// Starts dkron. That runs the command, unless it is still running and has reached the shim or dkron by itself.
+    pub fn start(&self, command: &mut Command, mut changes: Changes) -> Result<(), FatalError> {
         let Container { program, start: given, status, .. } = self.container;
         status.runs.record_dkron_start();
-        let first_script = self.first_script.take();
+        let (node_name, data_dir) = (self.dkron.config.node_name.clone(), self.dkron.config.data_dir.clone());
+        command.allow_start(Instruction { changes: changes.clone(), node_name, data_dir });
         let is_direct = matches!(self.route, Route::Direct);
-        let observed = match &mut self.route {
+        let observed = match &self.route {
+            _ if command.is_running() => return Ok(()),
             Route::Direct => given,
-            Route::Shim { search_path, waiting } => {
-                let config = &self.dkron.config;
-                let instruction =
-                    Instruction { changes, node_name: config.node_name.clone(), data_dir: config.data_dir.clone() };
-                if let Some((script, shim)) = first_script.zip(waiting.take()) {
-                    shim.release(&instruction);
-                    return Ok(script);
-                }
-                let task = ShimTask::Start(instruction);
-                return spawn_with_shim(self.container, search_path.as_deref(), Some(&task));
-            }
+            Route::Shim(setup) => return spawn_with_shim(self.container, command, setup),
             Route::Bypass { start, runs_as_wrapper_user, .. } => {
-                if let Some(script) = first_script {
-                    return Ok(script);
-                }
                 // The copy of the configuration file needs the flag `--config`, and another user could not read it.
                 let can_use_copy =
                     *runs_as_wrapper_user && given.command().override_method() == OverrideMethod::Arguments;
@@ -169,32 +125,28 @@ impl<'a> Launcher<'a> {
                 start
             }
         };
-        let mut command = observed.apply(&changes, &given.command());
-        command.unset_env.extend_from_slice(given.environment.service_links());
+        let mut child = observed.apply(&changes, &given.command());
+        child.unset_env.extend_from_slice(given.environment.service_links());
         let streams = self.container.crashes.streams();
         if is_direct && streams.is_some() && changes != Changes::None {
-            given.raise_log_level(&mut command);
+            given.raise_log_level(&mut child);
         }
-        Ok(child::start(program, &command, streams)?)
+        Ok(command.spawn(program, &child, streams, given.command().is_dkron_agent())?)
     }
 }
 
 /// Runs the user's command so that it executes the shim in place of dkron.
-pub fn spawn_with_shim(
-    container: &Container,
-    search_path: Option<&OsStr>,
-    task: Option<&ShimTask>,
-) -> Result<Pid, FatalError> {
+pub fn spawn_with_shim(container: &Container, command: &mut Command, setup: &ShimSetup) -> Result<(), FatalError> {
     let given = container.start.command();
-    let mut command = container.start.apply(&Changes::None, &given);
+    let mut child = container.start.apply(&Changes::None, &given);
     let wrapper = std::env::current_exe().ok();
     if let Some(argv) = wrapper.and_then(|wrapper| given.insert_shim(wrapper.to_str()?)) {
-        command.argv = argv;
+        child.argv = argv;
     }
-    command.set_env.extend(search_path.and_then(OsStr::to_str).map(|path| ("PATH".into(), path.into())));
-    command.set_env.push((LAUNCH_ENV_VAR.into(), serde_json::to_string(&task).unwrap_or_default()));
+    child.set_env.extend(setup.search_path.as_ref().and_then(|path| Some(("PATH".into(), path.to_str()?.into()))));
+    child.set_env.push((LAUNCH_ENV_VAR.into(), serde_json::to_string(&setup.address).unwrap_or_default()));
     let streams = container.crashes.streams();
     let pipes = streams.iter().flat_map(|streams| [&streams.stdout, &streams.stderr]).filter_map(pipe_id);
-    command.set_env.push((PIPES_ENV_VAR.into(), pipes.collect::<Vec<_>>().join(" ")));
-    Ok(child::start(&container.program, &command, streams)?)
+    child.set_env.push((PIPES_ENV_VAR.into(), pipes.collect::<Vec<_>>().join(" ")));
+    Ok(command.spawn(&container.program, &child, streams, false)?)
 }

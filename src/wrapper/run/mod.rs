@@ -5,7 +5,7 @@
 //! | `container` | the wrapper's settings, the user's command and the HTTP server |
 //! | `observe` | runs a start script until it executes dkron |
 //! | `launcher` | starts and restarts dkron, directly or through the script |
-//! | `command_stop` | passes the stop signal to a command that is more than dkron |
+//! | `command` | owns the container's command and its dkron, and sends all signals |
 //! | `mode` | decides whether dkron is managed as a server, as an agent or not at all |
 //! | `context` | derives the configuration of the state machines from dkron's settings |
 //! | `events` | the queue on which a main loop waits |
@@ -14,11 +14,10 @@
 //! | `requests` | runs a server's slow actions in the background |
 //! | `non_server` | the main loop for an agent, and for a dkron that is not managed |
 //! | `agent_requests` | runs an agent's slow actions in the background |
-//! | `report` | the final log line |
 
 mod addresses;
 mod agent_requests;
-mod command_stop;
+mod command;
 mod container;
 mod context;
 mod events;
@@ -26,7 +25,6 @@ mod launcher;
 mod mode;
 mod non_server;
 mod observe;
-mod report;
 mod requests;
 mod server;
 
@@ -38,6 +36,7 @@ use super::exit::Exit;
 use super::fatal_error::FatalError;
 use super::process::{child, signals};
 
+use command::Command;
 use container::Container;
 use context::RunContext;
 use events::{Event, EventQueue};
@@ -52,7 +51,8 @@ fn supervise(find_dkron: bool, args: Vec<OsString>) -> Result<Exit, FatalError> 
     let events = EventQueue::new();
     set_up_init_process(events.sender()).map_err(|error| FatalError::new(Exit::SystemError, &error))?;
     let container = Container::load(find_dkron, args)?;
-    let mut launcher = match observe::wait_for_dkron(&container, &events)? {
+    let mut command = Command::default();
+    let launcher = match observe::wait_for_dkron(&container, &mut command, &events)? {
         Continue(launcher) => launcher,
         Break(exit) => return Ok(exit),
     };
@@ -60,13 +60,13 @@ fn supervise(find_dkron: bool, args: Vec<OsString>) -> Result<Exit, FatalError> 
     context.publish_settings();
     let mode = mode::select(&context, &launcher);
     if mode.needs_changes(&context)
-        && let Some(exit) = launcher.stop_unchanged_dkron(&events)
+        && let Some(exit) = launcher.stop_unchanged_dkron(&mut command, &events)
     {
         return Ok(exit);
     }
     match mode {
-        Mode::Server => server::run(&context, launcher, events),
-        _ => non_server::run(&context, mode, launcher, &events),
+        Mode::Server => server::run(&context, launcher, command, events),
+        _ => non_server::run(&context, mode, launcher, command, &events),
     }
 }
 

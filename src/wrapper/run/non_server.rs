@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 
 use super::agent_requests::AgentRequests;
-use super::command_stop::CommandStop;
+use super::command::Command;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
@@ -24,9 +24,7 @@ use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::process::dkron_start::Changes;
 use crate::wrapper::process::signals::{self, CaughtSignal};
-use crate::wrapper::process::{jobs, process_tree};
-use crate::wrapper::run::report;
-use crate::wrapper::state_machine::Health;
+use crate::wrapper::state_machine::{Health, ProcessChange};
 use crate::wrapper::{config, join_probe};
 
 /// How often the wrapper checks whether an unmanaged server listens on its HTTP port.
@@ -41,12 +39,7 @@ struct Supervisor<'a> {
     agent_ip: Option<IpAddr>,
     requests: AgentRequests,
     counters: Counters,
-    child: Option<Pid>,
-    stop: CommandStop,
-    /// How the most recent child exited.
-    last_child_exit: Option<Exit>,
-    /// Set when the wrapper should exit.
-    final_exit: Option<Exit>,
+    command: Command,
 }
 
 /// Supervises the child until it has exited and will not be restarted.
@@ -54,12 +47,14 @@ pub fn run<'a>(
     context: &'a RunContext<'a>,
     mode: Mode,
     launcher: Launcher<'a>,
+    mut command: Command,
     events: &EventQueue,
 ) -> Result<Exit, FatalError> {
     let is_agent = mode == Mode::Agent;
     let (config, server_hosts) = if is_agent { context.agent_config() } else { (LocalAgent::default(), Vec::new()) };
     let agent_ip = if is_agent { context.agent_ip(&server_hosts) } else { None };
     let ip = agent_ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
+    command.agent_port = is_agent.then_some(context.dkron.rpc_port);
     let mut supervisor = Supervisor {
         context,
         launcher,
@@ -68,10 +63,7 @@ pub fn run<'a>(
         agent_ip,
         requests: AgentRequests::new(context, ip, server_hosts, events.sender()),
         counters: Counters::default(),
-        child: None,
-        stop: CommandStop::new(is_agent.then_some(context.dkron.rpc_port)),
-        last_child_exit: None,
-        final_exit: None,
+        command,
     };
     if is_agent {
         let sender = events.sender();
@@ -80,7 +72,7 @@ pub fn run<'a>(
     }
     supervisor.announce();
     supervisor.step(Input::Tick)?;
-    while supervisor.final_exit.is_none() {
+    while supervisor.command.final_exit.is_none() {
         let now = clock::now().at;
         let agent = &supervisor.state_machine;
         let until_next_check = match supervisor.mode {
@@ -88,14 +80,10 @@ pub fn run<'a>(
             Mode::Unmanaged(_) => PORT_CHECK_INTERVAL,
             Mode::Server | Mode::PassThrough => Duration::MAX,
         };
-        let timeout = agent.next_tick(now).since(now).min(until_next_check).min(supervisor.stop.poll_interval());
+        let timeout = agent.next_tick(now).since(now).min(until_next_check).min(supervisor.command.poll_interval());
         supervisor.handle_next_event(events, timeout)?;
-        if supervisor.stop.signal().is_some() {
-            supervisor.stop.advance(supervisor.child, context.grace_period());
-            supervisor.reap()?;
-        }
     }
-    Ok(supervisor.final_exit.unwrap_or(Exit::SystemError))
+    Ok(supervisor.command.final_exit.unwrap_or(Exit::SystemError))
 }
 
 impl Supervisor<'_> {
@@ -140,24 +128,30 @@ impl Supervisor<'_> {
             }
         };
         let health = Health { live: Ok("alive".into()), ready };
-        self.context.container.status.set_snapshot(Snapshot { health, state: None, counters: self.counters });
+        let counters = Counters { orphans_reaped: self.command.orphans_reaped, ..self.counters };
+        let status = &self.context.container.status;
+        status.set_snapshot(Snapshot { health, state: None, counters });
+        status.update_diagnosis(|it| it.fault = self.state_machine.fault().map(ToString::to_string));
     }
 
     /// Handles the next event, or a tick if none arrives within `timeout`.
     fn handle_next_event(&mut self, events: &EventQueue, timeout: Duration) -> Result<(), FatalError> {
         let event = events.next(timeout);
-        if self.stop.accept_replacement(self.child) {
-            self.step(Input::DkronReplaced)?;
+        while let Some(change) = self.command.next_change() {
+            self.handle_change(change)?;
         }
         match event {
+            _ if self.command.final_exit.is_some() => Ok(()),
+            Some(Event::Shim(shim)) => {
+                self.command.add_shim(shim);
+                Ok(())
+            }
             None => self.step(Input::Tick),
             Some(Event::AgentInput(Input::Polled(membership))) if membership.has_started => {
                 self.step(Input::Polled(membership))?;
-                let Some(child) = self.child else { return Ok(()) };
-                self.step(Input::PluginsCounted(process_tree::count_plugins(child)))
+                self.command.list_plugins().map_or(Ok(()), |plugins| self.step(Input::PluginsListed(plugins)))
             }
             Some(Event::AgentInput(input)) => self.step(input),
-            Some(Event::Signal(CaughtSignal::Child)) => self.reap(),
             Some(Event::Signal(CaughtSignal::ForDkron(signal @ (Signal::TERM | Signal::INT)))) => {
                 self.request_stop(signal)
             }
@@ -166,28 +160,28 @@ impl Supervisor<'_> {
                 if signal == Signal::HUP {
                     config::link_to_original(&self.context.settings.run_dir);
                 }
-                process_tree::forward_signal(self.child, signal);
+                self.command.forward(signal);
                 Ok(())
             }
             Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => {
                 signals::suspend_with_group(signal);
                 Ok(())
             }
-            Some(Event::ServerInput(_)) => Ok(()),
+            Some(Event::ServerInput(_) | Event::Signal(CaughtSignal::Child)) => Ok(()),
         }
     }
 
     fn request_stop(&mut self, signal: Signal) -> Result<(), FatalError> {
         match self.mode {
             Mode::Agent => {
-                self.stop.request(signal);
+                self.command.request_stop(signal, self.context.grace_period());
                 return self.step(Input::Stop);
             }
-            Mode::Unmanaged(_) if self.stop.signal().is_none() => {
-                self.stop.request(signal);
-                self.terminate_dkron();
+            Mode::Unmanaged(_) if self.command.stop_signal().is_none() => {
+                self.command.request_stop(signal, self.context.grace_period());
+                self.command.stop_dkron(Signal::TERM);
             }
-            _ => process_tree::forward_signal(self.child, signal),
+            _ => _ = self.command.forward(signal),
         }
         Ok(())
     }
@@ -206,18 +200,13 @@ impl Supervisor<'_> {
                         join_probe::end_wait(&self.context.settings.run_dir);
                     }
                     Action::DelayExit => self.requests.delay_exit(),
-                    Action::Terminate => self.terminate_dkron(),
-                    Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
-                    Action::CountJobs => inputs.push_back(Input::JobsCounted(self.count_jobs())),
+                    Action::Terminate => self.command.stop_dkron(Signal::TERM),
+                    Action::Kill => self.command.stop_dkron(Signal::KILL),
+                    Action::CountJobs => inputs.extend(self.command.count_jobs().map(Input::JobsCounted)),
+                    Action::CheckRestart => inputs.push_back(Input::RestartChecked(self.command.restartable())),
                     Action::Log(message) if message.is_warning() => warn(message),
                     Action::Log(message) => info(message),
-                    Action::Exit(code) => {
-                        // Exit with the child's own exit status if it matches the code that the state machine chose.
-                        // Unlike the bare code, that status also tells whether a signal killed the child.
-                        let exit = self.last_child_exit.filter(|exit| exit.code() == code).unwrap_or(Exit::Code(code));
-                        report::log_dkron_exit(exit, self.counters.orphans_reaped);
-                        self.final_exit = Some(exit);
-                    }
+                    Action::Exit(code) => self.command.exit_with(code),
                 }
             }
         }
@@ -225,20 +214,7 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    fn terminate_dkron(&mut self) {
-        self.stop.terminate_dkron(self.child, self.context.grace_period());
-    }
-
-    fn count_jobs(&self) -> usize {
-        let Some(child) = self.child else { return 0 };
-        jobs::count_running(process_tree::find_dkron(child), self.context.dkron.rpc_port)
-    }
-
     fn start_child(&mut self) -> Result<(), FatalError> {
-        let is_restart = self.last_child_exit.is_some();
-        if is_restart {
-            process_tree::kill_orphaned_plugins();
-        }
         let changes = if self.mode == Mode::Agent {
             let default_join = self.context.settings.default_join.clone();
             Changes::Agent {
@@ -249,19 +225,20 @@ impl Supervisor<'_> {
         } else {
             Changes::None
         };
-        self.child = Some(self.launcher.start(changes)?);
-        self.stop.record_start();
+        self.launcher.start(&mut self.command, changes)?;
         self.counters.dkron_starts += 1;
         Ok(())
     }
 
-    fn reap(&mut self) -> Result<(), FatalError> {
-        let Some(exit) = self.stop.reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
-        self.last_child_exit = Some(exit);
+    fn handle_change(&mut self, change: ProcessChange) -> Result<(), FatalError> {
         let crashes = &self.context.container.crashes;
-        let details = crashes.examine(exit);
-        self.step(Input::DkronExited(exit.code()))?;
-        if self.final_exit.is_some() && self.mode != Mode::PassThrough {
+        let details = match change {
+            ProcessChange::Exited(_) => crashes.examine(self.command.last_exit),
+            ProcessChange::Held => crashes.examine(None),
+            ProcessChange::Gone | ProcessChange::Replaced => return self.step(Input::Dkron(change)),
+        };
+        self.step(Input::Dkron(change))?;
+        if self.command.final_exit.is_some() && self.mode != Mode::PassThrough {
             if let Some(cause) = &details.cause {
                 warn(format_args!("dkron has exited: {cause}"));
             }

@@ -4,12 +4,13 @@ use std::ffi::{OsStr, OsString};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 
+use super::command::Command;
 use super::container::{Container, WAITING_FOR_DKRON};
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
-use super::launcher::{Launcher, spawn_with_shim};
+use super::launcher::{Launcher, ShimSetup, spawn_with_shim};
 use crate::common::clock;
 use crate::common::dkron_args::DKRON_BINARY;
 use crate::common::protocol::state::{DiskState, WrapperState};
@@ -17,9 +18,9 @@ use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::log::{info, warn};
+use crate::wrapper::process::find;
+use crate::wrapper::process::proc_fs::RunningDkron;
 use crate::wrapper::process::signals::{self, CaughtSignal};
-use crate::wrapper::process::{child, find, process_tree};
-use crate::wrapper::run::report;
 use crate::wrapper::state_machine::{Health, StateMachine};
 use crate::wrapper::{disk, shim};
 
@@ -36,44 +37,61 @@ const SLOW_SCRIPT_DELAY: Duration = Duration::from_secs(2);
 /// Returns as soon as dkron's settings are known, or with the command's exit status if it never executes dkron.
 pub fn wait_for_dkron<'a>(
     container: &'a Container,
+    command: &mut Command,
     events: &EventQueue,
 ) -> Result<ControlFlow<Exit, Launcher<'a>>, FatalError> {
     if !container.settings.is_injected() || container.start.command().is_dkron_agent() {
         return Ok(Continue(Launcher::direct(container)));
     }
     container.start_http_server_if_configured();
-    let listener = shim::Listener::bind(&container.settings.run_dir).map_err(|error| warn_no_shim(&error)).ok();
-    let search_path = link_shim(container);
+    let sender = events.sender();
+    let address = shim::listen(move |shim| drop(sender.send(Event::Shim(shim)))).map_err(|error| warn_no_shim(&error));
+    let setup = ShimSetup { address: address.ok(), search_path: link_shim(container) };
     info("starting the command, and waiting for it to execute dkron");
     container.status.runs.record_dkron_start();
-    let task = listener.as_ref().map(shim::Listener::task);
-    let script = spawn_with_shim(container, search_path.as_deref(), task.as_ref())?;
-    let mut waiting = Waiting { container, script, counters: Counters::default(), state: None, stop_signal: None };
+    spawn_with_shim(container, command, &setup)?;
+    let mut waiting = Waiting { container, state: None };
+    // A request to stop, which the script may survive.
+    let mut stop_signal = None;
 
     let started = Instant::now();
     let mut next_poll = started;
-    loop {
-        if let Some(exit) = waiting.handle_event(events, next_poll) {
-            return Ok(Break(exit));
-        }
-        if Instant::now() < next_poll {
-            continue;
-        }
-        let launcher = match listener.as_ref().and_then(shim::Listener::accept) {
-            Some((dkron, shim)) => Some(Launcher::through_shim(container, script, search_path.clone(), dkron, shim)),
-            None => process_tree::find_running_dkron().map(|dkron| Launcher::without_shim(container, script, dkron)),
-        };
-        if let Some(launcher) = launcher {
-            if let Some(signal) = waiting.stop_signal {
-                // The main loop has to stop dkron, or keep it from starting.
-                _ = events.sender().send(Event::Signal(CaughtSignal::ForDkron(signal)));
+    let launcher = loop {
+        match events.next(next_poll.saturating_duration_since(Instant::now())) {
+            Some(Event::Shim(shim)) => {
+                let report = (*shim.report).clone();
+                command.add_shim(shim);
+                break Some(Launcher::through_shim(container, setup, report));
             }
-            return Ok(Continue(launcher));
+            Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
+                stop_signal = stop_signal.or(matches!(signal, Signal::TERM | Signal::INT).then_some(signal));
+                command.forward(signal);
+            }
+            Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => signals::suspend_with_group(signal),
+            _ => {}
         }
-        waiting.publish(started.elapsed() >= SLOW_SCRIPT_DELAY);
-        let interval = if started.elapsed() < FAST_POLL_DURATION { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
-        next_poll = Instant::now() + interval;
+        if Instant::now() >= next_poll {
+            command.observe();
+            waiting.publish(started.elapsed() >= SLOW_SCRIPT_DELAY, command.orphans_reaped);
+            let interval = if started.elapsed() < FAST_POLL_DURATION { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
+            next_poll = Instant::now() + interval;
+        }
+        while command.next_change().is_some() {}
+        let dkron = command.dkron().and_then(RunningDkron::read);
+        if dkron.is_some() || !command.is_running() {
+            break dkron.map(|dkron| Launcher::without_shim(container, dkron));
+        }
+    };
+    let Some(launcher) = launcher.filter(|_| command.is_running()) else {
+        let exit = command.last_exit.unwrap_or(Exit::SystemError);
+        command.exit_with(exit.code());
+        return Ok(Break(exit));
+    };
+    // The main loop has to stop dkron, or keep it from starting.
+    if let Some(signal) = stop_signal {
+        _ = events.sender().send(Event::Signal(CaughtSignal::ForDkron(signal)));
     }
+    Ok(Continue(launcher))
 }
 
 /// Returns the script's `PATH`, which starts with the shim. Returns `None` if dkron is not on `PATH`, because the shim
@@ -90,34 +108,12 @@ fn warn_no_shim(error: &std::io::Error) {
 
 struct Waiting<'a> {
     container: &'a Container,
-    script: Pid,
-    counters: Counters,
     /// What this server tells its peers while the script is slow.
     state: Option<WrapperState>,
-    /// A request to stop, which the script may have survived.
-    stop_signal: Option<Signal>,
 }
 
 impl Waiting<'_> {
-    /// Handles at most one signal, and returns the script's exit status if it has exited.
-    fn handle_event(&mut self, events: &EventQueue, deadline: Instant) -> Option<Exit> {
-        match events.next(deadline.saturating_duration_since(Instant::now())) {
-            Some(Event::Signal(CaughtSignal::Child)) => {
-                let exit = child::reap(&mut Some(self.script), &mut self.counters.orphans_reaped)?;
-                report::log_dkron_exit(exit, self.counters.orphans_reaped);
-                return Some(exit);
-            }
-            Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
-                self.stop_signal = self.stop_signal.or(matches!(signal, Signal::TERM | Signal::INT).then_some(signal));
-                process_tree::signal_dkron(Some(self.script), signal);
-            }
-            Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => signals::suspend_with_group(signal),
-            _ => {}
-        }
-        None
-    }
-
-    fn publish(&mut self, is_slow: bool) {
+    fn publish(&mut self, is_slow: bool, orphans_reaped: u64) {
         if is_slow && self.state.is_none() && self.container.knows_peers() {
             self.state = Some(self.assumed_state());
         }
@@ -126,7 +122,8 @@ impl Waiting<'_> {
             && self.container.desired_state().is_none_or(|desired| desired.pods.iter().all(|pod| !pod.formed));
         let ready = if is_new { Ok(WAITING_FOR_DKRON.into()) } else { Err(WAITING_FOR_DKRON.into()) };
         let health = Health { live: Ok("alive".into()), ready };
-        self.container.status.set_snapshot(Snapshot { health, state: self.state.clone(), counters: self.counters });
+        let counters = Counters { orphans_reaped, ..Counters::default() };
+        self.container.status.set_snapshot(Snapshot { health, state: self.state.clone(), counters });
     }
 
     /// The state of a server that waits to start. The script may choose any data directory, so the disk only counts as

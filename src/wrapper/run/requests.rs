@@ -7,8 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use rustix::process::Pid;
-
 use crate::common::clock;
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
@@ -20,7 +18,6 @@ use crate::wrapper::dkron::runs::RunLister;
 use crate::wrapper::dkron::{api, leadership_transfer, log_position, raft_output};
 use crate::wrapper::polling::InputSender;
 use crate::wrapper::process::dkron_cli::{self, Output};
-use crate::wrapper::process::process_tree;
 use crate::wrapper::state_machine::{DkronVersion, Input, JOB_LIST_TIMEOUT, Outcome, PROBE_TIMEOUT};
 use crate::wrapper::sys::threads;
 
@@ -102,13 +99,10 @@ impl Requests {
         self.spawn(move || Input::JobsCompared { local: fetch(local), leader: fetch(leader.into()) });
     }
 
-    /// Sends one liveness probe to the local dkron, which is `child` or was started by it, and looks for its jobs.
-    pub fn probe(&self, child: Option<Pid>) {
+    /// Sends one liveness probe to the local dkron.
+    pub fn probe(&self, has_jobs: bool) {
         let dkron = Arc::clone(&self.dkron);
-        self.spawn(move || Input::Probed {
-            timed_out: dkron.probe_times_out(PROBE_TIMEOUT),
-            has_jobs: child.is_some_and(|child| process_tree::count_job_processes(process_tree::find_dkron(child)) > 0),
-        });
+        self.spawn(move || Input::Probed { timed_out: dkron.probe_times_out(PROBE_TIMEOUT), has_jobs });
     }
 
     /// Reads the Raft configuration of the server at `server`.

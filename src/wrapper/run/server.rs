@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 use time::OffsetDateTime;
 
 use super::addresses;
-use super::command_stop::CommandStop;
+use super::command::Command;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
@@ -32,32 +32,35 @@ use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapsho
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::polling::Poller;
 use crate::wrapper::process::dkron_start::Changes;
-use crate::wrapper::process::process_tree;
 use crate::wrapper::process::signals::{self, CaughtSignal};
-use crate::wrapper::run::report;
 use crate::wrapper::state_machine::{
-    Action, DiskPreparation, EVENT_RESERVE, Input, Launch, Reason, RestartCause, SIGTERM_EXIT_CODE, StateMachine,
+    Action, DiskPreparation, EVENT_RESERVE, Input, Launch, ProcessChange, Reason, RestartCause, StateMachine,
 };
 
 /// Supervises a dkron server until it has exited and will not be restarted.
-pub fn run<'a>(context: &'a RunContext<'a>, launcher: Launcher<'a>, events: EventQueue) -> Result<Exit, FatalError> {
+pub fn run<'a>(
+    context: &'a RunContext<'a>,
+    launcher: Launcher<'a>,
+    command: Command,
+    events: EventQueue,
+) -> Result<Exit, FatalError> {
     let data_dir = context.data_dir();
     let state_machine = StateMachine::new(context.server_config(data_dir.as_ref()));
-    let mut supervisor = Supervisor::new(context, launcher, data_dir, state_machine, events);
+    let mut supervisor = Supervisor::new(context, launcher, command, data_dir, state_machine, events);
     if let Some(files) = supervisor.launcher.dkron.unwritable.take() {
         supervisor.refuse_start(&Reason::FilesUnwritable(files.into()));
     }
     supervisor.read_desired_file()?;
     supervisor.step(Input::Tick)?;
-    while supervisor.final_exit.is_none() {
+    while supervisor.command.final_exit.is_none() {
         supervisor.run_iteration()?;
     }
-    let script = supervisor.launcher.abandon_first_start();
-    let script_exit = script.and_then(|script| supervisor.stop.stop_without_dkron(script, &supervisor.events));
+    let script_exit = supervisor.command.stop_without_dkron(&supervisor.events);
     // A container that fails at once exits before the sidecar's first poll.
-    let has_failed = supervisor.stop.signal().is_none() && supervisor.notices.all().iter().any(|notice| notice.warning);
+    let has_failed =
+        supervisor.command.stop_signal().is_none() && supervisor.notices.all().iter().any(|notice| notice.warning);
     supervisor.status.wait_until_notices_are_read(has_failed, EVENT_RESERVE);
-    Ok(script_exit.or(supervisor.final_exit).unwrap_or(Exit::SystemError))
+    Ok(script_exit.or(supervisor.command.final_exit).unwrap_or(Exit::SystemError))
 }
 
 /// A message about a crash, with its cause.
@@ -95,16 +98,11 @@ struct Supervisor<'a> {
     notices: Notices,
     poller: Poller,
     requests: Requests,
-    child: Option<Pid>,
+    command: Command,
     /// Whether `dkron version` has yet to be run. It is slow, and a server with an empty disk starts dkron in the same
     /// way for every version, so on such a server it runs only after dkron has been started.
     needs_version_check: bool,
-    /// How the most recent child exited.
-    last_child_exit: Option<Exit>,
     last_exit_details: ExitDetails,
-    stop: CommandStop,
-    /// Set when the wrapper should exit.
-    final_exit: Option<Exit>,
 }
 
 impl<'a> Supervisor<'a> {
@@ -112,6 +110,7 @@ impl<'a> Supervisor<'a> {
     fn new(
         context: &'a RunContext<'a>,
         launcher: Launcher<'a>,
+        command: Command,
         data_dir: Option<DataDir>,
         state_machine: StateMachine,
         events: EventQueue,
@@ -154,29 +153,32 @@ impl<'a> Supervisor<'a> {
             poller,
             requests: Requests::new(dkron, node, pod_ip.map(|ip| context.dkron.rpc_address(ip)), send_input),
             events,
-            child: None,
+            command,
             needs_version_check,
-            last_child_exit: None,
             last_exit_details: ExitDetails::default(),
-            stop: CommandStop::new(None),
-            final_exit: None,
         }
     }
 
-    /// Starts the polls that are due and handles one event or tick. Then reaps exited processes, and tells the state
-    /// machine if another server has polled this one or if the sidecar has written a new `desired.json`.
+    /// Starts the polls that are due and handles one event or tick. Also tells the state machine what has become of
+    /// dkron, and if another server has polled this one or the sidecar has written a new `desired.json`.
     fn run_iteration(&mut self) -> Result<(), FatalError> {
         let now = clock::now();
         let until_next_poll = self.poller.poll_due(self.state_machine.peers(), self.state_machine.poll_intervals());
         let until_next_tick = self.state_machine.next_tick(now).since(now.at);
-        match self.events.next(until_next_poll.min(until_next_tick).min(self.stop.poll_interval())) {
+        let event = self.events.next(until_next_poll.min(until_next_tick).min(self.command.poll_interval()));
+        if let Some(signal) = self.command.stop_signal() {
+            self.command.request_stop(signal, self.state_machine.grace_period());
+        }
+        while let Some(change) = self.command.next_change() {
+            self.handle_change(change)?;
+        }
+        match event {
+            Some(Event::Shim(shim)) => self.command.add_shim(shim),
             None => self.step(Input::Tick)?,
             Some(Event::ServerInput(input)) => self.step(input)?,
             Some(Event::Signal(caught)) => self.handle_signal(caught)?,
             Some(Event::AgentInput(_)) => {}
         }
-        self.stop.advance(self.child, self.state_machine.grace_period());
-        self.reap()?;
         if let Some(pod) = self.status.take_caller() {
             self.step(Input::PolledBy(pod))?;
         }
@@ -185,7 +187,7 @@ impl<'a> Supervisor<'a> {
 
     /// Feeds `input` to the state machine and carries out its actions.
     fn step(&mut self, input: Input) -> Result<(), FatalError> {
-        if self.final_exit.is_some() {
+        if self.command.final_exit.is_some() {
             return Ok(());
         }
         self.count_request_result(&input);
@@ -200,7 +202,9 @@ impl<'a> Supervisor<'a> {
         let now = clock::now();
         let health = self.state_machine.health();
         let state = Some(self.state_machine.state(now));
-        self.status.set_snapshot(Snapshot { health, state, counters: self.counters });
+        let counters = Counters { orphans_reaped: self.command.orphans_reaped, ..self.counters };
+        self.status.set_snapshot(Snapshot { health, state, counters });
+        self.status.update_diagnosis(|it| it.fault = self.state_machine.fault().map(ToString::to_string));
     }
 
     fn read_desired_file(&mut self) -> Result<(), FatalError> {
@@ -218,13 +222,14 @@ impl<'a> Supervisor<'a> {
     fn execute(&mut self, action: Action) -> Result<(), FatalError> {
         match action {
             Action::Start(launch) => return self.start_dkron(&launch),
-            Action::Terminate => self.stop.terminate_dkron(self.child, self.state_machine.grace_period()),
-            Action::Kill => process_tree::signal_dkron(self.child, Signal::KILL),
-            Action::KillPlugins => process_tree::kill_orphaned_plugins(),
+            Action::Terminate => self.command.stop_dkron(Signal::TERM),
+            Action::Kill => self.command.stop_dkron(Signal::KILL),
+            Action::CheckRestart => return self.step(Input::RestartChecked(self.command.restartable())),
+            Action::LinkConfig => config::link_to_original(&self.context.settings.run_dir),
             Action::ListRaft(server) => self.requests.list_peers(self.dkron_executable(), server),
             Action::RemovePeer { leader, id } => {
                 // Before a start, a successful removal allows the Raft state to be discarded, so it must be certain.
-                let must_be_committed = self.child.is_none();
+                let must_be_committed = self.command.dkron().is_none();
                 self.requests.remove_peer(self.dkron_executable(), leader, id, must_be_committed);
             }
             Action::ReadLogPositions(servers) => self.requests.read_log_positions(servers),
@@ -232,7 +237,7 @@ impl<'a> Supervisor<'a> {
             Action::Leave => self.requests.leave(),
             Action::ListRuns { led_until } => self.requests.list_runs(led_until),
             Action::CompareJobs(leader) => self.requests.compare_jobs(leader),
-            Action::Probe => self.requests.probe(self.child),
+            Action::Probe => self.requests.probe(self.command.count_jobs() > Some(0)),
             Action::WriteMarker(marker) => {
                 if let Some(data_dir) = &self.data_dir
                     && let Err(error) = data_dir.write_marker(&marker)
@@ -249,7 +254,7 @@ impl<'a> Supervisor<'a> {
                 self.poller.poll_all_now(self.state_machine.peers());
             }
             Action::Log(reason) => self.report_reason(&reason),
-            Action::Exit(code) => self.final_exit = Some(self.resolve_exit(code)),
+            Action::Exit(code) => self.command.exit_with(code),
         }
         Ok(())
     }
@@ -257,24 +262,25 @@ impl<'a> Supervisor<'a> {
     /// Logs `reason`, counts it in the metrics, and queues it for the sidecar if it should become a Kubernetes Event.
     fn report_reason(&mut self, reason: &Reason) {
         match reason {
-            Reason::ApiUp(_) => config::link_to_original(&self.context.settings.run_dir),
             Reason::Restarting(RestartCause::EmptyRaft) => self.counters.stall_restarts += 1,
             Reason::Restarting(cause) if cause.is_cut_off() => self.counters.zombie_restarts += 1,
             Reason::Crashed { code, .. } | Reason::CrashLooping(code) | Reason::StartFailed(code) => {
-                return self.report_crash(reason, *code);
+                return self.report_crash(reason, Some(*code));
             }
+            Reason::CrashedUnderCommand => return self.report_crash(reason, None),
             _ => {}
         }
         self.report(reason);
     }
 
-    fn report_crash(&mut self, reason: &Reason, exit_code: u8) {
+    fn report_crash(&mut self, reason: &Reason, exit_code: Option<u8>) {
         self.counters.unexpected_exits += 1;
         let details = std::mem::take(&mut self.last_exit_details);
         self.report(&CrashMessage { reason, cause: details.cause.as_deref() });
         if matches!(reason, Reason::CrashLooping(_) | Reason::StartFailed(_)) {
             self.context.container.crashes.record_final_crash(&details);
         }
+        let Some(exit_code) = exit_code else { return };
         let at = OffsetDateTime::now_utc().unix_timestamp();
         self.status
             .update_diagnosis(|diagnosis| diagnosis.last_crash = Some(Crash { at, exit_code, cause: details.cause }));
@@ -320,8 +326,7 @@ impl<'a> Supervisor<'a> {
             ServerStart { join: launch.join.clone(), bootstrap_expect: launch.bootstrap_expect, pod_ip: self.pod_ip };
         let has_peers_json = self.data_dir.as_ref().is_some_and(DataDir::has_peers_json);
         let changes = Changes::Server { start, config_dir: Some(self.context.settings.run_dir.clone()) };
-        self.child = Some(self.launcher.start(changes)?);
-        self.stop.record_start();
+        self.launcher.start(&mut self.command, changes)?;
         self.counters.dkron_starts += 1;
         self.poller.poll_local_now();
         if std::mem::take(&mut self.needs_version_check) {
@@ -335,7 +340,7 @@ impl<'a> Supervisor<'a> {
         self.report(obstacle);
         let details = ExitDetails { cause: Some(obstacle.to_string()), ..ExitDetails::default() };
         self.context.container.crashes.record_final_crash(&details);
-        self.final_exit = Some(Exit::Code(1));
+        self.command.final_exit = Some(Exit::Code(1));
     }
 
     fn dkron_executable(&self) -> Option<PathBuf> {
@@ -343,45 +348,30 @@ impl<'a> Supervisor<'a> {
     }
 
     fn handle_signal(&mut self, caught: CaughtSignal) -> Result<(), FatalError> {
-        let (signal, reached_dkron) = match caught {
-            // SIGCHLD needs no handling here, because `run_iteration` reaps processes after every event.
-            CaughtSignal::Child => return Ok(()),
-            CaughtSignal::ForDkron(signal) => (signal, false),
-            CaughtSignal::FromTerminal(signal) => (signal, true),
-        };
-        match signal {
-            Signal::TERM | Signal::INT => {
-                // The state machine is still waiting for the exit of a replaced dkron, and will not signal another.
-                let is_replaced = self.stop.accept_replacement(self.child);
-                self.stop.request(signal);
-                self.step(Input::Stop)?;
-                return if is_replaced { self.execute(Action::Terminate) } else { Ok(()) };
-            }
-            Signal::QUIT if self.child.is_none() => self.final_exit = Some(Exit::Signal(signal.as_raw())),
-            _ if !reached_dkron => process_tree::forward_signal(self.child, signal),
-            _ => {}
+        // SIGCHLD needs no handling here, because `run_iteration` reaps processes at every event.
+        let (CaughtSignal::ForDkron(signal) | CaughtSignal::FromTerminal(signal)) = caught else { return Ok(()) };
+        if matches!(signal, Signal::TERM | Signal::INT) {
+            self.command.request_stop(signal, self.state_machine.grace_period());
+            return self.step(Input::Stop);
         }
-        if reached_dkron {
+        let is_delivered = if caught == CaughtSignal::FromTerminal(signal) {
             signals::suspend_with_group(signal);
+            self.command.is_running()
+        } else {
+            self.command.forward(signal)
+        };
+        if signal == Signal::QUIT && !is_delivered {
+            self.command.final_exit = Some(Exit::Signal(signal.as_raw()));
         }
         Ok(())
     }
 
-    fn reap(&mut self) -> Result<(), FatalError> {
-        if self.child.is_none() {
-            // Without the wrapper, the container would also have ended with its script.
-            let script_exit = self.launcher.reap_waiting_script(&mut self.counters.orphans_reaped);
-            self.final_exit = self.final_exit.or(script_exit);
-            return Ok(());
-        }
-        let Some(exit) = self.stop.reap(&mut self.child, &mut self.counters.orphans_reaped) else { return Ok(()) };
-        if process_tree::find_running_dkron().is_some() {
-            // Running the command again would start a second dkron.
-            warn("the container's command has exited while dkron is running, so the container exits too");
-            self.final_exit = Some(exit);
-            return Ok(());
-        }
-        self.last_child_exit = Some(exit);
+    fn handle_change(&mut self, change: ProcessChange) -> Result<(), FatalError> {
+        let exit = match change {
+            ProcessChange::Exited(_) => self.command.last_exit,
+            ProcessChange::Held => None,
+            ProcessChange::Gone | ProcessChange::Replaced => return self.step(Input::Dkron(change)),
+        };
         self.last_exit_details = self.context.container.crashes.examine(exit);
         let ExitDetails { is_fatal_error, storage_error, .. } = self.last_exit_details;
         if is_fatal_error {
@@ -399,21 +389,6 @@ impl<'a> Supervisor<'a> {
                 (None, None) => {}
             }
         }
-        self.step(Input::DkronExited(exit.code()))
-    }
-
-    /// Turns the state machine's exit code into the wrapper's exit status, and logs its cause.
-    fn resolve_exit(&self, code: u8) -> Exit {
-        match (self.last_child_exit, self.stop.signal()) {
-            (Some(exit), _) if exit.code() == code => {
-                report::log_dkron_exit(exit, self.counters.orphans_reaped);
-                exit
-            }
-            (_, Some(signal)) if self.child.is_none() && code == SIGTERM_EXIT_CODE => {
-                info(format_args!("exiting on {} while dkron is not running", signals::name(signal)));
-                Exit::Signal(signal.as_raw())
-            }
-            _ => Exit::Code(code),
-        }
+        self.step(Input::Dkron(change))
     }
 }

@@ -1,63 +1,42 @@
 //! The messages between the shim and the wrapper, which are lines of JSON on a Unix socket.
 //!
-//! The socket exists only until dkron's first start, so no job can use it. It has an abstract address, which works for
-//! any user and needs no writable directory. Other containers can connect to it too, so the shim must send a token.
+//! The socket has an abstract address, which works for any user and needs no writable directory. Jobs and other
+//! containers can connect to it too, so the shim must send a token. Only the first report is used for dkron's settings.
 
-use std::fs;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
+use rustix::process::{Pid, getpid};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::common::atomic_file::{self, WriteMode};
 use crate::wrapper::command::EffectiveConfig;
 use crate::wrapper::disk::permissions::describe_unwritable;
 use crate::wrapper::process::dkron_start::Changes;
-use crate::wrapper::sys::random;
+use crate::wrapper::sys::{random, threads};
 
-/// Passes a [`ShimTask`], as JSON, through the start script to the shim.
+/// Passes an [`Address`], as JSON, through the start script to the shim.
 pub const LAUNCH_ENV_VAR: &str = "DKRON_HA_LAUNCH";
 
 /// Lists the pipes that the wrapper relays, so that the shim can tell whether the script has redirected dkron's log.
 pub const PIPES_ENV_VAR: &str = "DKRON_HA_PIPES";
-
-/// The file in the run directory that holds the changes of the first start, for a script that starts dkron again.
-const CHANGES_FILE: &str = "first-start.json";
 
 const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 
 /// How long the wrapper waits for the report of a shim that has connected.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Serialize, Deserialize)]
-pub enum ShimTask {
-    /// dkron's first start: report to the wrapper, and wait for its instruction.
-    Report(Address),
-    /// A later start, which the wrapper has decided on before it ran the script.
-    Start(Instruction),
-}
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Address {
     socket: String,
     token: String,
-    changes_file: PathBuf,
-}
-
-impl Address {
-    /// Returns the changes that the wrapper made to the first dkron. A script's own retry loop must not lose them.
-    pub fn repeat_instruction(&self) -> Option<Instruction> {
-        let changes = serde_json::from_slice(&fs::read(&self.changes_file).ok()?).ok()?;
-        Some(Instruction { changes, node_name: None, data_dir: None })
-    }
 }
 
 /// How dkron is about to be executed.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Report {
     pub executable: Option<PathBuf>,
     pub config: EffectiveConfig,
@@ -75,11 +54,12 @@ impl Report {
 #[derive(Serialize, Deserialize)]
 struct Envelope<T> {
     token: String,
+    pid: i32,
     report: T,
 }
 
 /// How the shim must start dkron.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Instruction {
     pub changes: Changes,
     /// The node name of the first start. The wrapper relies on it, so a script that picks a new one is overridden.
@@ -88,48 +68,34 @@ pub struct Instruction {
     pub data_dir: Option<PathBuf>,
 }
 
-/// The wrapper's end of the socket.
-#[derive(Debug)]
-pub struct Listener {
-    socket: UnixListener,
-    address: Address,
-}
-
-impl Listener {
-    pub fn bind(run_dir: &Path) -> io::Result<Self> {
-        let changes_file = run_dir.join(CHANGES_FILE);
-        _ = fs::remove_file(&changes_file);
-        let address = Address { socket: format!("dkron-ha-{}", random::uuid()?), token: random::uuid()?, changes_file };
-        let socket = UnixListener::bind_addr(&SocketAddr::from_abstract_name(&address.socket)?)?;
-        socket.set_nonblocking(true)?;
-        Ok(Self { socket, address })
-    }
-
-    pub fn task(&self) -> ShimTask {
-        ShimTask::Report(self.address.clone())
-    }
-
-    /// Returns the shim, if one has connected. Does not wait for a connection.
-    pub fn accept(&self) -> Option<(Report, WaitingShim)> {
-        let (stream, _) = self.socket.accept().ok()?;
+/// Opens the wrapper's end of the socket, and spawns a thread that calls `on_shim` for each shim that reports.
+pub fn listen(on_shim: impl Fn(WaitingShim) + Send + 'static) -> io::Result<Address> {
+    let address = Address { socket: format!("dkron-ha-{}", random::uuid()?), token: random::uuid()? };
+    let socket = UnixListener::bind_addr(&SocketAddr::from_abstract_name(&address.socket)?)?;
+    let expected = address.token.clone();
+    let accept = move |stream: io::Result<UnixStream>| {
+        // Do not spin while the wrapper is out of file descriptors.
+        let stream = stream.inspect_err(|_| std::thread::sleep(REPORT_TIMEOUT)).ok()?;
         stream.set_read_timeout(Some(REPORT_TIMEOUT)).ok()?;
-        let Envelope { token, report } = receive(&mut BufReader::new(&stream)).ok()?;
-        let is_accepted = token == self.address.token && send(&stream, &()).is_ok();
-        is_accepted.then(|| (report, WaitingShim { stream, changes_file: self.address.changes_file.clone() }))
-    }
+        let Envelope { token, pid, report } = receive(&mut BufReader::new(&stream)).ok()?;
+        let pid = Pid::from_raw(pid.max(0))?;
+        (token == expected && send(&stream, &()).is_ok()).then_some(WaitingShim { stream, pid, report })
+    };
+    threads::spawn_detached("shim", Box::new(move || socket.incoming().filter_map(accept).for_each(on_shim)))?;
+    Ok(address)
 }
 
 /// A shim that waits for its instruction. It exits if this is dropped.
 #[derive(Debug)]
 pub struct WaitingShim {
     stream: UnixStream,
-    changes_file: PathBuf,
+    /// dkron will have the same PID.
+    pub pid: Pid,
+    pub report: Box<Report>,
 }
 
 impl WaitingShim {
     pub fn release(self, instruction: &Instruction) {
-        let changes = serde_json::to_vec(&instruction.changes).unwrap_or_default();
-        _ = atomic_file::write(&self.changes_file, &changes, WriteMode::Transient);
         // This fails if the shim was killed. The script then continues as it would after a crash of dkron.
         _ = send(&self.stream, instruction);
     }
@@ -139,16 +105,15 @@ impl WaitingShim {
 pub struct AcceptedReport(BufReader<UnixStream>);
 
 impl AcceptedReport {
-    /// Sends the report. Fails if the wrapper has stopped listening, because it already supervises another dkron.
     pub fn send(address: &Address, report: &Report) -> io::Result<Self> {
         let stream = UnixStream::connect_addr(&SocketAddr::from_abstract_name(&address.socket)?)?;
-        send(&stream, &Envelope { token: address.token.clone(), report })?;
+        send(&stream, &Envelope { token: address.token.clone(), pid: getpid().as_raw_pid(), report })?;
         let mut reader = BufReader::new(stream);
         receive::<()>(&mut reader)?;
         Ok(Self(reader))
     }
 
-    /// Blocks until the wrapper allows dkron to start. Fails if the wrapper exits first.
+    /// Blocks until the wrapper allows dkron to start. Fails if the container stops first.
     pub fn wait_for_instruction(mut self) -> io::Result<Instruction> {
         receive(&mut self.0)
     }

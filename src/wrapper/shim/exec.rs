@@ -5,7 +5,7 @@ use std::env::{var, var_os};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, absolute};
 
-use super::channel::{AcceptedReport, Instruction, LAUNCH_ENV_VAR, PIPES_ENV_VAR, Report, ShimTask};
+use super::channel::{AcceptedReport, Instruction, LAUNCH_ENV_VAR, PIPES_ENV_VAR, Report};
 use super::link::search_path_without_shim;
 use crate::common::dkron_args::{DKRON_BINARY, flag};
 use crate::common::names::env;
@@ -50,16 +50,13 @@ fn try_exec_dkron(argv: Vec<OsString>) -> Result<Infallible, FatalError> {
 
 /// Returns `None` if the wrapper does not expect this start of dkron.
 fn get_instruction(start: &DkronStart, program: &Path) -> Result<Option<Instruction>, FatalError> {
-    match var(LAUNCH_ENV_VAR).ok().and_then(|json| serde_json::from_str(&json).ok()) {
-        None => Ok(None),
-        Some(ShimTask::Start(instruction)) => Ok(Some(instruction)),
-        Some(ShimTask::Report(address)) => {
-            let report = Report::new(absolute(program).ok(), start.effective_config());
-            let Ok(accepted) = AcceptedReport::send(&address, &report) else { return Ok(address.repeat_instruction()) };
-            let message = "not starting dkron, because the wrapper has exited";
-            accepted.wait_for_instruction().map(Some).map_err(|_| FatalError::new(Exit::SystemError, &message))
-        }
-    }
+    let Some(address) = var(LAUNCH_ENV_VAR).ok().and_then(|json| serde_json::from_str(&json).ok()) else {
+        return Ok(None);
+    };
+    let report = Report::new(absolute(program).ok(), start.effective_config());
+    let Ok(accepted) = AcceptedReport::send(&address, &report) else { return Ok(None) };
+    let message = "not starting dkron, because the container is stopping";
+    accepted.wait_for_instruction().map(Some).map_err(|_| FatalError::new(Exit::SystemError, &message))
 }
 
 /// Restores the node name and data directory of dkron's first start, if the script has chosen others this time.

@@ -23,12 +23,12 @@
 //! | `replay` | when a server that has started has applied its Raft log |
 //! | `stop` | the graceful shutdown after SIGTERM |
 //! | `transfer`, `drain`, `full_stop` | how a shutdown protects job runs, with and without remaining servers |
-//! | `liveness` | when dkron is killed |
+//! | `liveness` | what is known about dkron's process, and when it is killed |
 //! | `quorum` | whether the cluster can spare this server, or needs its vote or more replicas |
 //! | `raft` | reading the Raft configuration, saving it in the marker file, and removing servers from it |
 //! | `addresses` | which of the stored Raft addresses can be trusted |
 //! | `reset` | discarding Raft state that is corrupt, or that may contain deleted jobs |
-//! | `reason` | the messages for logs and Events |
+//! | `reason`, `fault` | the messages for logs and Events |
 //! | `times` | the timeouts and intervals, and the reasons for their values |
 //!
 //! # Terms
@@ -43,6 +43,7 @@ mod action;
 mod addresses;
 mod cluster_view;
 mod drain;
+mod fault;
 mod full_stop;
 mod input;
 mod liveness;
@@ -64,16 +65,18 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 pub use action::{Action, DiskPreparation, Launch, SIGTERM_EXIT_CODE};
+pub use fault::{Fault, write_with_code};
 pub use input::{
     AddressPoll, DispatchedRun, DkronVersion, DkronView, Input, JobTotals, LocalServer, LogPosition, Marker, Outcome,
-    PeerName, RaftConfiguration, Reply, RunState, Storage,
+    PeerName, ProcessChange, RaftConfiguration, Reply, Restartable, RunState, Storage,
 };
-pub use reason::{Reason, RestartCause, StartMode, StateFault, write_with_code};
-pub use times::{EVENT_RESERVE, JOB_LIST_TIMEOUT, PROBE_TIMEOUT};
+pub use reason::{Reason, RestartCause, StartMode, StateFault};
+pub use times::{EVENT_RESERVE, JOB_LIST_TIMEOUT, PROBE_TIMEOUT, REPLACEMENT_TIMEOUT};
 
 use crate::common::moment::{ConditionTimer, Moment, Now, millis};
 use crate::common::protocol::state::{Name, PROTOCOL_VERSION, Phase, WrapperState};
 use cluster_view::{ClusterView, Peer};
+use liveness::Life;
 use stop::Shutdown;
 use supervise::DkronProcess;
 use wait::StartupWait;
@@ -101,7 +104,7 @@ pub struct Health {
 enum Stage {
     /// dkron is not running, and the wrapper is waiting until it can be started.
     Waiting(StartupWait),
-    /// The dkron process exists.
+    /// dkron has been started, and cannot be started again yet.
     Running,
     /// The wrapper has received SIGTERM, and dkron has not exited yet.
     Stopping(Shutdown),
@@ -137,8 +140,6 @@ pub struct StateMachine {
     /// The current or most recent dkron process. Replaced at every start.
     dkron: DkronProcess,
     current_reason: CurrentReason,
-    /// When dkron was sent SIGTERM or SIGKILL. Cleared when it exits.
-    signalled_at: Option<Moment>,
     restarts: rejoin::Restarts,
     /// The times of dkron's recent crashes, which are exits without a SIGTERM or SIGKILL from the wrapper.
     crashes: Vec<Moment>,
@@ -163,7 +164,6 @@ impl StateMachine {
             stage: Stage::Waiting(StartupWait::default()),
             dkron: DkronProcess::default(),
             current_reason: CurrentReason::new(Reason::DiscoveringPeers, Moment::default()),
-            signalled_at: None,
             restarts: rejoin::Restarts::default(),
             crashes: Vec::new(),
             next_raft_read: None,
@@ -189,7 +189,7 @@ impl StateMachine {
         }
         match &self.stage {
             Stage::Waiting(_) => self.advance_startup(),
-            Stage::Running if self.signalled_at.is_none() => self.supervise(),
+            Stage::Running if self.dkron.life == Life::Running => self.supervise(),
             Stage::Stopping(_) => self.advance_shutdown(),
             Stage::Running | Stage::Exited => {}
         }
@@ -208,7 +208,8 @@ impl StateMachine {
             Input::LocalPolled(dkron) => self.on_local_poll(dkron),
             Input::Desired(desired, written_at) => self.view.record_desired(desired, written_at),
             Input::DkronVersion(major_version) => self.view.local.dkron_version = major_version,
-            Input::DkronExited(code) => self.on_dkron_exited(code),
+            Input::Dkron(change) => self.on_process_change(change),
+            Input::RestartChecked(restartable) => self.dkron.restartable = Some(restartable),
             Input::StateCorrupt(error) => self.on_state_corrupt(error),
             Input::PeersJsonFound => self.dkron.catch_up.is_first_snapshot_harmless = true,
             Input::SnapshotSaved => self.on_snapshot_saved(),
@@ -233,7 +234,7 @@ impl StateMachine {
         // Once dkron has been sent SIGTERM or SIGKILL and knows no leader, treat its API as if it did not answer. While
         // dkron waits for its last jobs, the API still shows the Serf members as they were when dkron left the cluster,
         // and peers must not rely on that outdated list.
-        let up_to_date = dkron.filter(|dkron| self.signalled_at.is_none() || dkron.leader.is_some());
+        let up_to_date = dkron.filter(|dkron| self.dkron.life == Life::Running || dkron.leader.is_some());
         self.view.record_local_poll(up_to_date);
     }
 
@@ -312,18 +313,27 @@ impl StateMachine {
     fn phase(&self) -> Phase {
         match &self.stage {
             Stage::Waiting(_) => Phase::Waiting,
+            Stage::Running if matches!(self.dkron.life, Life::Gone { .. }) => Phase::Waiting,
             Stage::Running if self.dkron.restart_announced.started_at().is_some() => Phase::AboutToRestart,
-            Stage::Running if self.view.local_dkron.is_some() && self.signalled_at.is_none() => Phase::Serving,
+            Stage::Running if self.view.local_dkron.is_some() && self.dkron.life == Life::Running => Phase::Serving,
             Stage::Running => Phase::Starting,
             Stage::Stopping(shutdown) if shutdown.is_still_participating() => Phase::Holding,
             Stage::Stopping(_) | Stage::Exited => Phase::Leaving,
         }
     }
 
-    /// The results of the container's probes. The liveness probe always succeeds, even while dkron waits to start.
+    /// The fault that this wrapper cannot fix, if there is one.
+    pub fn fault(&self) -> Option<&Fault> {
+        if let Reason::Fault(fault) = &self.current_reason.reason { Some(fault) } else { None }
+    }
+
+    /// The results of the container's probes. The liveness probe replaces the team's own probe of dkron, and so fails
+    /// only if dkron does not answer and the wrapper cannot restart it.
     pub fn health(&self) -> Health {
         let reason = self.current_reason.text.to_string();
-        Health { live: Ok("alive".into()), ready: if self.is_ready() { Ok(reason) } else { Err(reason) } }
+        let is_dead = matches!(self.fault(), Some(Fault::NotRunning | Fault::Hung));
+        let live = if is_dead { Err(reason.clone()) } else { Ok("alive".into()) };
+        Health { live, ready: if self.is_ready() { Ok(reason) } else { Err(reason) } }
     }
 
     /// Whether the readiness probe succeeds.

@@ -8,9 +8,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::cluster_view::Peer;
+use super::fault::{Fault, write_with_code};
 use super::input::LocalServer;
 use super::times;
-use crate::common::diagnostics::{self, Code};
+use crate::common::diagnostics;
 use crate::common::protocol::desired::ScaleUp;
 use crate::common::protocol::diagnosis::VolumeFault;
 use crate::common::protocol::state::{DiskState, Name};
@@ -62,7 +63,15 @@ pub enum Reason {
     /// Neither the local dkron nor any peer knows a leader.
     WaitingForElection,
     /// dkron exited unexpectedly with `code`, and is restarted after `backoff`.
-    Crashed { code: u8, backoff: Duration },
+    Crashed {
+        code: u8,
+        backoff: Duration,
+    },
+    /// dkron has exited unexpectedly, and the container's command starts it again.
+    CrashedUnderCommand,
+    /// The command has restarted dkron without the shim, so the wrapper could not prepare that start.
+    ReplacedUnprepared,
+    Fault(Fault),
     /// dkron has crashed too often, most recently with this code, and the wrapper exits.
     CrashLooping(u8),
     /// dkron has exited with this code before it had finished starting, and the wrapper exits.
@@ -70,7 +79,10 @@ pub enum Reason {
     /// DKHA-316: dkron is not started, because it may not write the files that this text describes.
     FilesUnwritable(Name),
     /// DKHA-317: another server has this stored address, and `error` has kept the wrapper from replacing it.
-    AddressTaken { ip: IpAddr, error: Name },
+    AddressTaken {
+        ip: IpAddr,
+        error: Name,
+    },
     /// DKHA-317: this error has kept the wrapper from replacing addresses that no other server is known to have.
     AddressesKept(Name),
     /// DKHA-305: dkron exited with this error about its Raft state.
@@ -91,7 +103,10 @@ pub enum Reason {
     /// The wrapper has received SIGTERM.
     Stopping,
     /// DKHA-304: the shutdown is delayed to preserve quorum.
-    WaitingForQuorum { remaining: usize, required: usize },
+    WaitingForQuorum {
+        remaining: usize,
+        required: usize,
+    },
     /// The server can wait no longer, so dkron is stopped without leaving the cluster.
     StopForced,
     /// No server will keep running, so dkron is stopped without removing this server from the Raft configuration.
@@ -121,7 +136,10 @@ pub enum Reason {
     /// dkron is still running at the end of the grace period.
     Killing,
     /// A request to dkron failed.
-    RequestFailed { operation: &'static str, error: Name },
+    RequestFailed {
+        operation: &'static str,
+        error: Name,
+    },
 }
 
 /// The purpose for which dkron is started.
@@ -155,6 +173,20 @@ pub enum RestartCause {
 }
 
 impl RestartCause {
+    /// The fault alone, without the remedy that `Display` adds.
+    pub fn fault(self) -> &'static str {
+        match self {
+            Self::EmptyRaft => "there is no leader and the local Raft configuration is empty",
+            Self::OutdatedAddress => {
+                "there is no leader, and a member no longer has the address at which dkron dials it"
+            }
+            Self::UnseenByPeers => "the other servers do not see this server as alive",
+            Self::NotFollowing => "the other servers have a leader that this server does not follow",
+            Self::Unhealthy => "dkron's health check fails because a plugin has exited",
+            Self::MergedSnapshot => "this server may have kept jobs that were deleted while it was away",
+        }
+    }
+
     /// Whether the fault is that this server is cut off from a working cluster (see the module `rejoin`).
     pub fn is_cut_off(self) -> bool {
         matches!(self, Self::UnseenByPeers | Self::NotFollowing)
@@ -251,6 +283,11 @@ impl fmt::Display for Reason {
                 "dkron exited unexpectedly with code {code}: restarting it in {} s",
                 backoff.as_secs()
             ),
+            Self::CrashedUnderCommand => f.write_str("dkron exited unexpectedly: the container's command starts it again"),
+            Self::ReplacedUnprepared => f.write_str(
+                "the command has restarted dkron without the shim, and so with outdated settings: exiting the container",
+            ),
+            Self::Fault(fault) => fault.fmt(f),
             Self::CrashLooping(code) => write!(
                 f,
                 "dkron exited unexpectedly with code {code}, its fifth crash within a minute: exiting the container"
@@ -369,38 +406,21 @@ impl fmt::Display for StartMode {
 
 impl fmt::Display for RestartCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::EmptyRaft => {
-                "there is no leader and the local Raft configuration is empty: \
-                 stopping dkron until it can join or bootstrap a cluster"
-            }
-            Self::OutdatedAddress => {
-                "there is no leader, and a member no longer has the address at which dkron dials it: \
-                 restarting dkron to replace the stored address"
-            }
+        let remedy = match self {
+            Self::EmptyRaft => "stopping dkron until it can join or bootstrap a cluster",
+            Self::OutdatedAddress => "restarting dkron to replace the stored address",
             Self::UnseenByPeers => {
-                "the other servers do not see this server as alive: restarting dkron; \
+                "restarting dkron; \
                  if this repeats, check that all have the same --encrypt, and ports 8946 and 6868 between the pods"
             }
             Self::NotFollowing => {
-                "the other servers have a leader that this server does not follow: restarting dkron; \
-                 if this repeats, check that all have the same --region, and port 6868 between the pods"
+                "restarting dkron; if this repeats, check that all have the same --region, and port 6868 between the pods"
             }
-            Self::Unhealthy => {
-                "dkron's health check fails because a plugin has exited: restarting dkron; \
-                 see dkron's log for the cause"
-            }
-            Self::MergedSnapshot => "restarting dkron to discard jobs that were deleted while this server was away",
-        })
+            Self::Unhealthy => "restarting dkron; see dkron's log for the cause",
+            Self::MergedSnapshot => "restarting dkron to discard them",
+        };
+        write!(f, "{}: {remedy}", self.fault())
     }
-}
-
-/// Writes a message that starts with an error code and its title, and ends with a link to the code's documentation.
-///
-/// # Errors
-/// The formatter has failed.
-pub fn write_with_code(f: &mut fmt::Formatter<'_>, code: Code, details: &str) -> fmt::Result {
-    write!(f, "{code}: {}: {details}; see {}", code.title(), code.docs_link())
 }
 
 /// Describes a peer that this server is waiting for. `http_port` is the port at which its dkron was polled.

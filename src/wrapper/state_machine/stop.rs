@@ -24,6 +24,7 @@ use super::action::{Action, DiskPreparation, Launch, SIGTERM_EXIT_CODE};
 use super::cluster_view::ClusterView;
 use super::full_stop::FullStop;
 use super::input::{DispatchedRun, Outcome, RaftConfiguration, Storage};
+use super::liveness::Life;
 use super::quorum::LeaveImpact;
 use super::reason::{Reason, StartMode};
 use super::supervise::DkronProcess;
@@ -108,8 +109,11 @@ impl StateMachine {
                 self.set_reason(Reason::Stopping);
                 // If dkron has already been signalled for a restart, it cannot take part in a graceful shutdown, so
                 // just wait for it to exit.
-                let step =
-                    if self.signalled_at.is_some() { ShutdownStep::Terminate } else { ShutdownStep::WaitUntilSafe };
+                let step = if self.dkron.life == Life::Running {
+                    ShutdownStep::WaitUntilSafe
+                } else {
+                    ShutdownStep::Terminate
+                };
                 self.stage = Stage::Stopping(Shutdown { since: now, step_started: now, step, ..Shutdown::default() });
                 self.actions.push(Action::PollNow);
             }

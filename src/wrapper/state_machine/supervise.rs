@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
-use super::action::Action;
+use super::action::{Action, SIGTERM_EXIT_CODE};
 use super::cluster_view::{ClusterView, Peer};
 use super::drain::Dispatches;
-use super::liveness::Liveness;
+use super::fault::Fault;
+use super::input::{ProcessChange, Restartable};
+use super::liveness::{Life, Liveness};
 use super::reason::{Reason, RestartCause, StartMode};
 use super::rejoin::Restarts;
 use super::replay::Replay;
@@ -23,6 +25,9 @@ const CRASH_LIMIT: usize = 5;
 #[derive(Debug, Default)]
 pub struct DkronProcess {
     started_at: Moment,
+    pub life: Life,
+    /// Checked once for each fault. A script that is busy could look idle in one of many checks.
+    pub restartable: Option<Restartable>,
     /// The purpose for which this dkron process was started, such as bootstrapping a cluster. `None` before the wrapper
     /// has started dkron for the first time.
     start_mode: Option<StartMode>,
@@ -65,13 +70,14 @@ impl StateMachine {
     pub(super) fn supervise(&mut self) {
         let now = self.view.now.at;
         if self.view.local_dkron.is_none() {
-            if self.dkron.has_served {
+            if self.dkron.has_served && !self.dkron.liveness.is_hung() {
                 self.set_reason(Reason::ApiUnreachable);
             }
             return;
         }
         if !self.dkron.has_served {
             self.dkron.has_served = true;
+            self.actions.push(Action::LinkConfig);
             self.log(Reason::ApiUp(now.since(self.dkron.started_at)));
         }
         let has_lost_contact = self.dkron.leaderless.elapsed(now) >= Some(times::CONTACT_LOSS_TIME);
@@ -86,8 +92,20 @@ impl StateMachine {
         if self.active_voter.elapsed(now) >= Some(times::UNSEEN_TIMEOUT) && self.view.cut_off().is_none() {
             self.restarts.rejoin_attempts = 0;
         }
-        let membership = self.dkron.track_membership(&self.view, &self.restarts);
-        let restart_cause = self.dkron.check_for_restart(&self.view, &self.restarts);
+        let mut reason = self.dkron.track_membership(&self.view, &self.restarts);
+        let fault = self.dkron.find_fault(&self.view, &self.restarts);
+        let mut remedy = None;
+        match (fault, self.dkron.restartable) {
+            (None, _) => self.dkron.restartable = None,
+            // Being cut off is an inference. A dkron that has never known a leader has nothing that contradicts it.
+            (Some(RestartCause::UnseenByPeers), _) if self.dkron.has_known_leader && self.view.are_peers_unseen() => {
+                reason = Reason::Fault(Fault::AllCutOff);
+            }
+            (Some(_), None) => self.actions.push(Action::CheckRestart),
+            (Some(_), Some(Restartable::Yes)) => remedy = fault,
+            (Some(cause), Some(_)) => reason = Reason::Fault(Fault::NeedsRestart(cause.fault())),
+        }
+        let restart_cause = self.dkron.coordinate_restart(remedy, &self.view, &self.restarts);
         // If dkron is still a working member of the cluster, first transfer leadership and wait for the results of the
         // job runs that it dispatched. With any other fault, it could not forward those results.
         if matches!(restart_cause, Some(RestartCause::Unhealthy | RestartCause::MergedSnapshot)) {
@@ -96,7 +114,7 @@ impl StateMachine {
                 return;
             }
         }
-        self.set_reason(membership);
+        self.set_reason(reason);
         if let Some(cause) = restart_cause {
             if cause == RestartCause::EmptyRaft {
                 self.view.forget_raft_state();
@@ -111,23 +129,47 @@ impl StateMachine {
     /// Sends SIGTERM to dkron. When dkron exits, the wrapper starts it again, unless the wrapper is shutting down by
     /// then (`Stage::Stopping`).
     pub(super) fn terminate_dkron(&mut self) {
-        self.signalled_at = Some(self.view.now.at);
+        if self.dkron.life == Life::Running {
+            self.dkron.life = Life::Terminated(self.view.now.at);
+        }
         self.actions.push(Action::Terminate);
     }
 
-    /// Handles the exit of dkron. The wrapper goes back to waiting until dkron can be started, unless it is shutting
-    /// down, dkron has failed to start, or it has crashed `CRASH_LIMIT` times within `times::CRASH_WINDOW`.
-    pub(super) fn on_dkron_exited(&mut self, code: u8) {
+    pub(super) fn on_process_change(&mut self, change: ProcessChange) {
         let now = self.view.now.at;
-        let has_crashed = self.signalled_at.take().is_none();
+        let has_crashed = matches!(self.dkron.life, Life::Running | Life::Gone { has_crashed: true, .. });
+        self.dkron.life = Life::Gone { since: now, has_crashed };
+        self.view.local_dkron = None;
+        match change {
+            ProcessChange::Gone => {}
+            ProcessChange::Exited(code) => self.prepare_next_start(Some(code), has_crashed),
+            ProcessChange::Held => self.prepare_next_start(None, has_crashed),
+            // A remedy needs current join addresses or a prepared disk. It has shown that there is no application.
+            ProcessChange::Replaced if self.dkron.restart_cause.is_some() => {
+                self.set_reason(Reason::ReplacedUnprepared);
+                self.exit(1);
+            }
+            ProcessChange::Replaced => {
+                self.actions.extend(has_crashed.then_some(Action::Log(Reason::CrashedUnderCommand)));
+                self.set_reason(Reason::DiscoveringPeers);
+                self.dkron = DkronProcess::new(now, StartMode::Elect);
+                self.view.raft = None;
+            }
+        }
+    }
+
+    /// Goes back to waiting until dkron can be started, unless the wrapper is shutting down, dkron has failed to start, or
+    /// it has crashed `CRASH_LIMIT` times within `times::CRASH_WINDOW`.
+    ///
+    /// `code` is `None` if the command is still running. It may be an application, so no crash then ends the container.
+    fn prepare_next_start(&mut self, code: Option<u8>, has_crashed: bool) {
+        let now = self.view.now.at;
         // dkron's API answers before Raft has opened its files, and applying the log is still a part of the start.
         let had_started =
             if self.dkron.has_known_leader { !self.dkron.replay.is_waiting() } else { self.view.raft.is_some() };
-        self.view.local_dkron = None;
         self.view.raft = None;
-        self.actions.push(Action::KillPlugins);
         if matches!(self.stage, Stage::Stopping(_)) {
-            return self.on_dkron_exited_during_shutdown(code);
+            return self.on_dkron_exited_during_shutdown(code.unwrap_or(SIGTERM_EXIT_CODE));
         }
         let mut wait = StartupWait {
             since: Some(now),
@@ -144,16 +186,16 @@ impl StateMachine {
             // Each attempt joins Serf, and attracts runs that it loses. So leave the next one to the kubelet and its
             // back-off, unless discarding the Raft state will cure the fault.
             let has_cure = wait.is_state_corrupt && earlier_crashes == 0 && self.view.has_quorum_elsewhere();
-            if !had_started && !has_cure {
+            if let Some(code) = code.filter(|_| !had_started && !has_cure) {
                 self.set_reason(Reason::StartFailed(code));
                 return self.exit(code);
             }
-            if self.crashes.len() >= CRASH_LIMIT {
+            if let Some(code) = code.filter(|_| self.crashes.len() >= CRASH_LIMIT) {
                 self.set_reason(Reason::CrashLooping(code));
                 return self.exit(code);
             }
             let backoff = Duration::from_secs(2 * earlier_crashes);
-            self.set_reason(Reason::Crashed { code, backoff });
+            self.set_reason(code.map_or(Reason::CrashedUnderCommand, |code| Reason::Crashed { code, backoff }));
             wait.backoff_until = Some(now + backoff);
         }
         self.stage = Stage::Waiting(wait);
@@ -194,13 +236,8 @@ impl DkronProcess {
         }
     }
 
-    /// Updates the timers of dkron's faults. If a fault has lasted so long that dkron must be restarted now, returns
-    /// that fault.
-    ///
-    /// This function itself checks two faults: an empty Raft configuration, and an outdated address in it. Both only
-    /// matter without a leader, so restarting dkron for them needs no coordination with the peers.
-    /// `check_for_coordinated_restart` checks the other faults.
-    fn check_for_restart(&mut self, view: &ClusterView, restarts: &Restarts) -> Option<RestartCause> {
+    /// Updates the timers of dkron's faults, and returns one that has lasted so long that dkron needs a restart.
+    fn find_fault(&mut self, view: &ClusterView, restarts: &Restarts) -> Option<RestartCause> {
         let now = view.now.at;
         // An empty Raft configuration is a fault that requires a restart of dkron, with two exceptions. First, it is
         // expected on a server that was started with an empty log to vote in an election, as long as a peer with Raft
@@ -218,17 +255,7 @@ impl DkronProcess {
         if outdated_for >= Some(times::ELECTION_WAIT_TIMEOUT) {
             return Some(RestartCause::OutdatedAddress);
         }
-        self.check_for_coordinated_restart(view, restarts)
-    }
 
-    /// Checks the faults that can occur in a working cluster: this server is cut off, dkron's `/health` fails, or dkron
-    /// has merged a snapshot. Returns the fault if dkron must be restarted for it now.
-    ///
-    /// A restart takes a voter away for a while, so it is only allowed if the quorum survives, and on one server at a
-    /// time. A server announces its restart to the peers first, so that two servers that decide to restart at the same
-    /// moment notice each other.
-    fn check_for_coordinated_restart(&mut self, view: &ClusterView, restarts: &Restarts) -> Option<RestartCause> {
-        let now = view.now.at;
         let cut_off = view.cut_off();
         let cut_off_for = self.cut_off.track(cut_off.is_some(), now);
         let unhealthy_for = self.unhealthy.track(view.local_dkron.as_ref().is_some_and(|dkron| dkron.unhealthy), now);
@@ -247,7 +274,7 @@ impl DkronProcess {
             _ if has_raft_leader || view.is_reference_server() => times::LONG_UNSEEN_TIMEOUT,
             _ => times::UNSEEN_TIMEOUT,
         };
-        let cause = if cut_off_for >= Some(timeout) {
+        if cut_off_for >= Some(timeout) {
             cut_off
         } else if unhealthy_for >= Some(times::UNHEALTHY_TIMEOUT) {
             Some(RestartCause::Unhealthy)
@@ -255,7 +282,24 @@ impl DkronProcess {
             Some(RestartCause::MergedSnapshot)
         } else {
             None
-        };
+        }
+    }
+
+    /// Returns `cause` once it is this server's turn to restart dkron for it.
+    ///
+    /// A restart takes a voter away for a while, so it is only allowed if the quorum survives, and on one server at a
+    /// time. A server announces its restart to the peers first, so that two servers that decide to restart at the same
+    /// moment notice each other. The faults that only matter without a leader need no such coordination.
+    fn coordinate_restart(
+        &mut self,
+        cause: Option<RestartCause>,
+        view: &ClusterView,
+        restarts: &Restarts,
+    ) -> Option<RestartCause> {
+        if matches!(cause, Some(RestartCause::EmptyRaft | RestartCause::OutdatedAddress)) {
+            return cause;
+        }
+        let now = view.now.at;
         let cause = cause.filter(|cause| restarts.allows(*cause, now));
 
         // A server that no peer sees in Serf is assumed to contribute nothing to the quorum, so its restart cannot

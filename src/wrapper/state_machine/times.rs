@@ -138,6 +138,9 @@ pub const MAX_RESTART_INTERVAL: Duration = Duration::from_secs(600);
 /// indicate a problem that restarts do not fix.
 pub const CRASH_WINDOW: Duration = Duration::from_secs(60);
 
+/// How long dkron may be gone before the wrapper reports that. A supervisor normally replaces it within seconds.
+pub const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// How long a server must appear to be removed by a scale-down, and not be alive in Serf, before the leader removes it
 /// from Raft. The delay prevents the removal of a new server that Serf does not show yet.
 pub const SURPLUS_REMOVAL_DELAY: Duration = Duration::from_secs(3);

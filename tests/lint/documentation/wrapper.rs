@@ -15,7 +15,7 @@ use dkron_ha::common::protocol::run_log::RunLog;
 use dkron_ha::common::protocol::state::WrapperState;
 use dkron_ha::wrapper::agent::{AgentMessage, MemberReport};
 use dkron_ha::wrapper::notices;
-use dkron_ha::wrapper::state_machine::{Marker, Reason, RestartCause, StartMode, StateFault};
+use dkron_ha::wrapper::state_machine::{Fault, Marker, Reason, RestartCause, StartMode, StateFault};
 use dkron_ha::wrapper::unmanaged::UnmanagedServer;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -97,7 +97,11 @@ fn server_reasons() -> impl Iterator<Item = Reason> {
             Reason::ApiUnreachable => Reason::Hung,
             Reason::Hung => Reason::Killing,
             Reason::Killing => Reason::RequestFailed { operation: "listing the running jobs", error: "…".into() },
-            Reason::RequestFailed { .. } => return None,
+            Reason::RequestFailed { .. } => Reason::CrashedUnderCommand,
+            Reason::CrashedUnderCommand => Reason::ReplacedUnprepared,
+            Reason::ReplacedUnprepared => Reason::Fault(Fault::AllCutOff),
+            Reason::Fault(Fault::AllCutOff) => Reason::Fault(Fault::NotRunning),
+            Reason::Fault(_) => return None,
         })
     })
 }

@@ -125,6 +125,16 @@ impl ClusterView {
         }
     }
 
+    /// Whether a server leads, and every serving peer has reason to count itself as [unseen](Self::is_unseen).
+    pub fn are_peers_unseen(&self) -> bool {
+        let views = || self.peers().filter_map(Peer::dkron).chain(&self.local_dkron);
+        let is_seen = |peer: &Peer| {
+            let leads = peer.dkron().is_some_and(|dkron| dkron.is_leader);
+            views().any(|view| view.is_leader != leads && sees_alive(view, peer))
+        };
+        views().any(|view| view.is_leader) && !self.serving_peers().any(is_seen)
+    }
+
     /// Whether the other servers check this server's Serf member list to learn if they are missing from Serf (see
     /// [`Self::is_unseen`]). They do if this server is the leader or, without a leader, if no peer with a lower ordinal
     /// has a dkron API that answers.

@@ -139,6 +139,7 @@ pub struct Harness {
     pub local_jobs: Outcome<JobTotals>,
     pub leader_jobs: Outcome<JobTotals>,
     pub probes_time_out: bool,
+    pub restartable: Restartable,
     /// Whether a job is running on this server.
     pub has_jobs: bool,
     /// The Raft term of every server.
@@ -188,6 +189,7 @@ impl Harness {
             local_jobs: Ok(JobTotals::default()),
             leader_jobs: Ok(JobTotals::default()),
             probes_time_out: false,
+            restartable: Restartable::Yes,
             has_jobs: false,
             term: 1,
             last_index: 100,
@@ -265,6 +267,7 @@ impl Harness {
                     self.send(Input::LogPositions(servers.iter().map(|server| self.log_position(*server)).collect()));
                 }
                 Action::Probe => self.send(Input::Probed { timed_out: self.probes_time_out, has_jobs: self.has_jobs }),
+                Action::CheckRestart => self.send(Input::RestartChecked(self.restartable)),
                 Action::Log(reason) => self.logged.push(reason.clone()),
                 _ => {}
             }
@@ -321,6 +324,8 @@ impl Harness {
                     | Action::ListRuns { .. }
                     | Action::CompareJobs(_)
                     | Action::Probe
+                    | Action::CheckRestart
+                    | Action::LinkConfig
             )
         };
         std::mem::take(&mut self.actions).into_iter().filter(|action| !is_read_only(action)).collect()

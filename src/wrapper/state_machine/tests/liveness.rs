@@ -1,4 +1,4 @@
-//! Tests when the wrapper considers dkron to be hung.
+//! Tests when the wrapper considers dkron to be hung, and what it does if the command outlives dkron.
 
 use super::harness::{Harness, after_sigterm, healthy_peer, marker};
 use crate::wrapper::state_machine::*;
@@ -21,7 +21,7 @@ fn a_hung_dkron_is_killed_and_started_again() {
     harness.advance(7_000);
     assert_eq!(harness.take_actions(), [Action::Kill]);
     assert_eq!(harness.reason(), &Reason::Hung);
-    harness.send(Input::DkronExited(137));
+    harness.send(Input::Dkron(ProcessChange::Exited(137)));
     harness.advance(1_000);
     assert!(harness.take_launch().is_some());
 }
@@ -58,4 +58,51 @@ fn a_slow_start_is_not_a_hang() {
     assert!(harness.take_launch().is_some());
     harness.advance(600_000);
     assert_eq!(harness.take_actions(), []);
+}
+
+#[test]
+fn a_hung_dkron_that_nothing_would_restart_is_left_to_the_teams_probe() {
+    let mut harness = frozen();
+    harness.restartable = Restartable::No;
+    harness.advance(600_000);
+    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.logged.iter().filter(|reason| **reason == Reason::Fault(Fault::Hung)).count(), 1);
+    assert!(harness.machine.health().live.is_err());
+    harness.serve(Some(1), &[0, 1, 2]);
+    harness.advance(1_000);
+    assert!(harness.is_ready() && harness.machine.health().live.is_ok());
+}
+
+#[test]
+fn a_replacement_is_supervised_like_the_first_dkron() {
+    let mut harness = frozen();
+    harness.restartable = Restartable::IfKilled;
+    for change in [ProcessChange::Held, ProcessChange::Replaced, ProcessChange::Held] {
+        harness.local_dkron = None;
+        harness.advance(31_000);
+        assert_eq!(harness.take_actions(), [Action::Kill]);
+        harness.send(Input::Dkron(ProcessChange::Gone));
+        harness.send(Input::Dkron(change));
+        harness.advance(1_000);
+        assert_eq!(harness.take_launch().is_some(), change == ProcessChange::Held);
+        harness.serve(Some(1), &[0, 1, 2]);
+        harness.advance(600_000);
+        assert_eq!(harness.take_actions(), []);
+    }
+    assert_eq!(after_sigterm(harness, 2_000).take_actions(), [Action::Leave]);
+}
+
+#[test]
+fn no_crash_ends_a_command_that_is_still_running() {
+    let mut harness = frozen();
+    for _ in 0..10 {
+        harness.send(Input::Dkron(ProcessChange::Gone));
+        harness.send(Input::Dkron(ProcessChange::Held));
+        harness.advance(13_000);
+        assert!(harness.take_launch().is_some());
+    }
+    harness.send(Input::Dkron(ProcessChange::Gone));
+    harness.advance(600_000);
+    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.machine.fault(), Some(&Fault::NotRunning));
 }

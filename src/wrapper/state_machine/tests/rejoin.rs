@@ -23,7 +23,7 @@ fn next_restart(harness: &mut Harness) -> (u64, Vec<Action>) {
         assert!(seconds < 1_000, "dkron was not restarted");
     }
     harness.local_dkron = None;
-    harness.send(Input::DkronExited(0));
+    harness.send(Input::Dkron(ProcessChange::Exited(0)));
     harness.advance(500);
     harness.send(Input::PeerRemoved(name(0), Ok(())));
     harness.advance(500);
@@ -143,4 +143,39 @@ fn a_leader_with_an_old_leave_stays_and_a_follower_that_it_lists_so_restarts() {
 #[test]
 fn an_old_leave_does_not_delay_a_shutdown() {
     assert_eq!(after_sigterm(follower_with_an_old_leave(), 2_000).take_actions(), [Action::Leave]);
+}
+
+#[test]
+fn no_server_restarts_if_all_seem_cut_off_under_a_leader() {
+    for server in ALL {
+        let mut harness = Harness::in_cluster(server, 1, &ALL);
+        let own = harness.local_dkron.iter_mut().flat_map(|dkron| &mut dkron.members);
+        for member in harness.peers.values_mut().flat_map(|peer| &mut peer.members).chain(own) {
+            member.ip = [10, 96, 0, 1].into();
+        }
+        harness.advance(600_000);
+        assert_eq!(harness.take_actions(), []);
+        assert_eq!(harness.machine.fault(), Some(&Fault::AllCutOff));
+    }
+}
+
+#[test]
+fn a_restart_that_nothing_would_finish_is_neither_announced_nor_begun() {
+    for restartable in [Restartable::No, Restartable::IfKilled] {
+        let mut harness = stray_follower();
+        harness.restartable = restartable;
+        harness.advance(600_000);
+        assert_eq!(harness.take_actions(), []);
+        assert_eq!(harness.machine.state(harness.now).phase, Phase::Serving);
+        assert_eq!(harness.machine.fault(), Some(&Fault::NeedsRestart(RestartCause::NotFollowing.fault())));
+    }
+}
+
+#[test]
+fn the_container_exits_if_the_command_finishes_a_restart_without_the_shim() {
+    let mut harness = stray_follower();
+    harness.advance(40_000);
+    harness.send(Input::Dkron(ProcessChange::Gone));
+    harness.send(Input::Dkron(ProcessChange::Replaced));
+    assert_eq!(harness.take_actions(), [Action::Terminate, Action::Exit(1)]);
 }

@@ -13,7 +13,7 @@ fn corrupt_follower(change_cluster: impl FnOnce(&mut Harness)) -> Harness {
     harness.local_dkron = None;
     harness.advance(500);
     harness.send(Input::StateCorrupt("invalid database".into()));
-    harness.send(Input::DkronExited(1));
+    harness.send(Input::Dkron(ProcessChange::Exited(1)));
     harness.advance(1_000);
     harness
 }
@@ -76,7 +76,7 @@ fn a_server_that_merged_a_snapshot_rejoins_empty_and_only_once() {
     harness.advance(1_500);
     assert_eq!(harness.take_actions(), [Action::Terminate]);
     harness.local_dkron = None;
-    harness.send(Input::DkronExited(0));
+    harness.send(Input::Dkron(ProcessChange::Exited(0)));
     harness.advance(500);
     harness.send(Input::PeerRemoved(name(2), Ok(())));
     assert_eq!(launch_disk(&mut harness), DiskPreparation::MoveAside);

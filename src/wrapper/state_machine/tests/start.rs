@@ -213,7 +213,7 @@ fn does_not_bootstrap_after_the_peers_that_it_was_joining_are_scaled_away() {
     harness.serve(None, &[0]);
     harness.advance(500);
     harness.local_dkron = None;
-    harness.send(Input::DkronExited(1));
+    harness.send(Input::Dkron(ProcessChange::Exited(1)));
     harness.advance(61_000);
     assert_eq!(harness.take_launch(), None);
     let reason = harness.reason().to_string();

@@ -6,8 +6,8 @@ use crate::wrapper::state_machine::*;
 /// Lets dkron exit, and checks that the wrapper exits too.
 fn assert_exits_with_dkron(mut harness: Harness) {
     harness.local_dkron = None;
-    harness.send(Input::DkronExited(0));
-    assert_eq!(harness.take_actions(), [Action::KillPlugins, Action::Exit(0)]);
+    harness.send(Input::Dkron(ProcessChange::Exited(0)));
+    assert_eq!(harness.take_actions(), [Action::Exit(0)]);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn one_of_two_voters_is_removed_before_it_leaves_and_restarts_if_it_was_readded(
     assert_eq!(harness.take_actions(), [Action::Terminate]);
     assert_eq!(harness.reason(), &Reason::ReaddedWhileLeaving);
     harness.local_dkron = None;
-    harness.send(Input::DkronExited(0));
+    harness.send(Input::Dkron(ProcessChange::Exited(0)));
     assert!(harness.take_launch().is_some(), "dkron must restart, because the leader needs its vote");
 }
 

@@ -123,14 +123,14 @@ fn restarts_a_crashed_dkron_with_backoff_and_gives_up_at_the_fifth_crash() {
     let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
     for backoff in [0, 2, 4, 6] {
         harness.local_dkron = None;
-        harness.send(Input::DkronExited(1));
+        harness.send(Input::Dkron(ProcessChange::Exited(1)));
         assert!(harness.logged.contains(&Reason::Crashed { code: 1, backoff: Duration::from_secs(backoff) }));
         harness.advance(backoff * 1_000 + 500);
         assert!(harness.take_launch().is_some());
         harness.serve(Some(1), &[0, 1, 2]);
         harness.advance(1_000);
     }
-    harness.send(Input::DkronExited(7));
+    harness.send(Input::Dkron(ProcessChange::Exited(7)));
     assert_eq!(harness.take_actions().last(), Some(&Action::Exit(7)));
     assert_eq!(harness.reason(), &Reason::CrashLooping(7));
 }
@@ -141,13 +141,13 @@ fn a_dkron_that_exits_before_it_has_applied_its_log_is_left_to_the_kubelet() {
         let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
         harness.local_dkron = None;
         harness.leader_jobs = Ok(JobTotals { jobs: 5, results: 0 });
-        harness.send(Input::DkronExited(137));
+        harness.send(Input::Dkron(ProcessChange::Exited(137)));
         harness.advance(500);
         if has_answered {
             harness.serve(Some(1), &[0, 1, 2]);
         }
         harness.advance(20_000);
-        harness.send(Input::DkronExited(137));
+        harness.send(Input::Dkron(ProcessChange::Exited(137)));
         assert_eq!(harness.take_actions().last(), Some(&Action::Exit(137)));
         assert_eq!(harness.reason(), &Reason::StartFailed(137));
     }

@@ -1,0 +1,131 @@
+//! Reads processes from `/proc`.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::ffi::OsStringExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::process::{Pid, geteuid, getpid};
+
+use super::table::{Details, Dkron, Process, ProcessId, ProcessTable};
+use crate::common::dkron_args::Environment;
+
+/// The variable that dkron sets for its plugins.
+const PLUGIN_VARIABLE: &str = "DKRON_PLUGIN_MAGIC_COOKIE";
+
+/// The variable in which dkron's shell plugin passes a job its name.
+const JOB_NAME_VARIABLE: &str = "ENV_JOB_NAME";
+
+/// The unit of the times in `/proc/PID/stat`. It is the same on all supported architectures.
+const MILLIS_PER_TICK: u64 = 10;
+
+fn path(pid: Pid, file: &str) -> PathBuf {
+    format!("/proc/{}/{file}", pid.as_raw_pid()).into()
+}
+
+/// Returns `None` if `/proc` does not even list the wrapper.
+pub fn read_table() -> Option<ProcessTable> {
+    fs::metadata(path(getpid(), "stat")).ok()?;
+    let entries = fs::read_dir("/proc").ok()?.flatten();
+    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
+    Some(ProcessTable::new(getpid(), pids.filter_map(read_process), add_details))
+}
+
+/// Reads a process without its details. Returns `None` if it has exited.
+pub fn read_process(pid: Pid) -> Option<Process> {
+    let stat = fs::read(path(pid, "stat")).ok()?;
+    let stat = String::from_utf8_lossy(&stat);
+    // The format is `PID (NAME) STATE PARENT …`. NAME may contain any character, so split from the right.
+    let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
+    let mut fields = fields.split(' ');
+    let is_zombie = fields.next()? == "Z";
+    let parent = Pid::from_raw(fields.next()?.parse().ok()?)?;
+    let threads = fields.nth(15)?.parse().ok()?;
+    let start_ticks: u64 = fields.nth(1)?.parse().ok()?;
+    let caught_signals = fields.nth(11)?.parse().ok()?;
+    let id = ProcessId { pid, started_after_boot: Duration::from_millis(start_ticks.saturating_mul(MILLIS_PER_TICK)) };
+    // The state is that of the first thread. The process keeps its files and its children until the last has exited.
+    (!is_zombie || threads > 1).then(|| Process {
+        id,
+        parent,
+        name: name.into(),
+        threads,
+        caught_signals,
+        details: Details::default(),
+    })
+}
+
+pub fn is_running(id: ProcessId) -> bool {
+    read_process(id.pid).is_some_and(|process| process.id == id)
+}
+
+fn add_details(process: Process) -> Process {
+    let pid = process.id.pid;
+    let variables = read_list(pid, "environ").unwrap_or_default();
+    let pipe = |descriptor| inode(&path(pid, descriptor), "pipe:[");
+    let details = Details {
+        argv: read_list(pid, "cmdline").iter().flatten().map(|arg| arg.to_string_lossy().into()).collect(),
+        has_plugin_variable: find_variable(&variables, PLUGIN_VARIABLE).is_some(),
+        job: find_variable(&variables, JOB_NAME_VARIABLE),
+        input_pipe: pipe("fd/0"),
+        output_pipes: ["fd/1", "fd/2"].map(pipe),
+    };
+    Process { details, ..process }
+}
+
+/// Reads a file whose entries each end in a NUL byte.
+fn read_list(pid: Pid, file: &str) -> Option<Vec<OsString>> {
+    let entry = |bytes: &[u8]| OsString::from_vec(bytes.strip_suffix(&[0]).unwrap_or(bytes).to_vec());
+    Some(fs::read(path(pid, file)).ok()?.split_inclusive(|byte| *byte == 0).map(entry).collect())
+}
+
+fn find_variable(variables: &[OsString], name: &str) -> Option<String> {
+    variables.iter().find_map(|entry| Some(entry.to_string_lossy().strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+}
+
+fn inode(descriptor: &Path, prefix: &str) -> Option<u64> {
+    fs::read_link(descriptor).ok()?.to_str()?.strip_prefix(prefix)?.strip_suffix(']')?.parse().ok()
+}
+
+/// Reads a variable from the environment of the running dkron, which a start script may have changed.
+pub fn dkron_variable(name: &str) -> Option<String> {
+    find_variable(&read_list(read_table()?.find_dkron()?.id().pid, "environ")?, name)
+}
+
+/// Returns the inodes of the sockets that dkron's plugins have open, as far as they can be read.
+pub fn sockets_of_plugins(table: &ProcessTable) -> BTreeSet<u64> {
+    let plugins = table.all().filter(|process| table.is_plugin(process));
+    let descriptors = plugins.filter_map(|plugin| fs::read_dir(path(plugin.id.pid, "fd")).ok()).flatten();
+    descriptors.flatten().filter_map(|descriptor| inode(&descriptor.path(), "socket:[")).collect()
+}
+
+/// How a running dkron was executed. The optional fields are unreadable for a process of another user.
+pub struct RunningDkron {
+    pub pid: Pid,
+    pub argv: Vec<OsString>,
+    pub executable: Option<PathBuf>,
+    pub environment: Option<Environment>,
+    pub working_dir: Option<PathBuf>,
+    pub runs_as_wrapper_user: bool,
+}
+
+impl RunningDkron {
+    pub fn read(dkron: Dkron) -> Option<Self> {
+        let pid = dkron.id().pid;
+        let parse = |entries: Vec<OsString>| {
+            let variables = entries.iter().filter_map(|entry| entry.to_str()?.split_once('='));
+            Environment::from_vars(variables.map(|(name, value)| (name.into(), value.into())))
+        };
+        Some(Self {
+            pid,
+            argv: read_list(pid, "cmdline").filter(|argv| !argv.is_empty())?,
+            executable: fs::read_link(path(pid, "exe")).ok(),
+            environment: read_list(pid, "environ").map(parse),
+            working_dir: fs::read_link(path(pid, "cwd")).ok(),
+            runs_as_wrapper_user: fs::metadata(path(pid, "")).is_ok_and(|it| it.uid() == geteuid().as_raw()),
+        })
+    }
+}

@@ -1,0 +1,265 @@
+//! One reading of the wrapper's descendants, and the queries that tell dkron, its plugins, its jobs and a team's
+//! application apart. Does no I/O.
+
+use std::collections::BTreeMap;
+use std::iter::successors;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::{Pid, Signal};
+use crate::common::dkron_args::{AGENT_SUBCOMMAND, DKRON_BINARY};
+use crate::wrapper::state_machine::Restartable;
+
+/// dkron only loads external plugins whose file names start with one of these.
+const PLUGIN_PREFIXES: [&str; 2] = ["dkron-executor-", "dkron-processor-"];
+
+/// The subcommands with which dkron runs its built-in plugins.
+const BUILT_IN_PLUGINS: [&str; 2] = ["shell", "http"];
+
+/// The programs that pass every signal to their child, and exit when it does.
+const INIT_PROGRAMS: [&str; 4] = ["tini", "tini-static", "dumb-init", "catatonit"];
+
+/// The other programs that do all their work in child processes.
+const SHELLS: [&str; 11] = ["sh", "ash", "bash", "dash", "ksh", "zsh", "busybox", "su", "sudo", "runuser", "flock"];
+
+/// The programs that start a killed child again. Whether they do so after a clean exit depends on their configuration.
+const SUPERVISORS: [&str; 3] = ["supervisord", "runsv", "s6-supervise"];
+
+/// Identifies a process, even after its PID has been reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProcessId {
+    pub pid: Pid,
+    pub started_after_boot: Duration,
+}
+
+/// A process that is known to be dkron. Only a [`ProcessTable`] can create one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Dkron(ProcessId);
+
+impl Dkron {
+    pub fn id(self) -> ProcessId {
+        self.0
+    }
+}
+
+/// A process that has not exited.
+#[derive(Clone, Debug)]
+pub struct Process {
+    pub id: ProcessId,
+    pub parent: Pid,
+    /// The kernel's name for the process. For a script, that is the script's name, and not its interpreter's.
+    pub name: String,
+    pub threads: u32,
+    /// Bit n - 1 is set if the process has a handler for signal n.
+    pub caught_signals: u64,
+    pub details: Details,
+}
+
+/// Of another user's process, only `argv` is readable.
+#[derive(Clone, Debug, Default)]
+pub struct Details {
+    /// Empty while the process is exiting.
+    pub argv: Vec<String>,
+    /// Whether it has the variable that dkron sets for its plugins. Jobs inherit that.
+    pub has_plugin_variable: bool,
+    /// The job that its environment names.
+    pub job: Option<String>,
+    /// The inode of the pipe on its standard input.
+    pub input_pipe: Option<u64>,
+    /// The inodes of the pipes on its standard output and standard error.
+    pub output_pipes: [Option<u64>; 2],
+}
+
+impl Process {
+    fn program(&self) -> &str {
+        self.details.argv.first().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
+    }
+
+    fn has_dkrons_name(&self) -> bool {
+        self.program().starts_with(DKRON_BINARY)
+    }
+
+    fn has_agent_argument(&self) -> bool {
+        self.details.argv.iter().skip(1).any(|arg| arg == AGENT_SUBCOMMAND)
+    }
+}
+
+/// A process that is not part of dkron itself, together with its descendants.
+#[derive(Debug, PartialEq, Eq)]
+pub struct JobTree {
+    /// The job that the process's environment names.
+    pub job: Option<String>,
+    pub started_after_boot: Duration,
+    /// Whether the parent is not a dkron plugin.
+    pub is_orphaned: bool,
+}
+
+#[derive(Debug)]
+pub struct ProcessTable {
+    wrapper: Pid,
+    /// The wrapper's descendants. Each comes after its parent.
+    processes: Vec<Process>,
+}
+
+impl ProcessTable {
+    /// Keeps the descendants of `wrapper`, and calls `complete` for each of them.
+    pub fn new(wrapper: Pid, all: impl Iterator<Item = Process>, complete: fn(Process) -> Process) -> Self {
+        let mut by_parent = BTreeMap::<i32, Vec<Process>>::new();
+        all.for_each(|process| by_parent.entry(process.parent.as_raw_pid()).or_default().push(process));
+        let (mut processes, mut parents) = (Vec::new(), vec![wrapper]);
+        while let Some(parent) = parents.pop() {
+            let children = by_parent.remove(&parent.as_raw_pid()).unwrap_or_default();
+            parents.extend(children.iter().map(|child| child.id.pid));
+            processes.extend(children.into_iter().map(complete));
+        }
+        Self { wrapper, processes }
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Process> {
+        self.processes.iter()
+    }
+
+    pub fn children(&self, parent: Pid) -> impl Iterator<Item = &Process> {
+        self.all().filter(move |process| process.parent == parent)
+    }
+
+    fn get(&self, pid: Pid) -> Option<&Process> {
+        self.all().find(|process| process.id.pid == pid)
+    }
+
+    /// The process itself, and then its ancestors below the wrapper.
+    fn lineage(&self, pid: Pid) -> impl Iterator<Item = &Process> {
+        successors(self.get(pid), |process| self.get(process.parent))
+    }
+
+    /// The name of the plugin that `process` is, such as `http` or `dkron-executor-kafka`.
+    pub fn plugin_name<'a>(&self, process: &'a Process) -> Option<&'a str> {
+        if PLUGIN_PREFIXES.iter().any(|prefix| process.program().starts_with(prefix)) {
+            return Some(process.program());
+        }
+        let Details { argv, has_plugin_variable, job, .. } = &process.details;
+        let subcommand = argv.get(1).map(String::as_str).filter(|arg| BUILT_IN_PLUGINS.contains(arg))?;
+        let is_copy_of = |parent: &Process| parent.has_agent_argument() && parent.program() == process.program();
+        let is_plugin = process.has_dkrons_name()
+            || (*has_plugin_variable && job.is_none())
+            || self.get(process.parent).is_some_and(is_copy_of);
+        is_plugin.then_some(subcommand)
+    }
+
+    pub fn is_plugin(&self, process: &Process) -> bool {
+        self.plugin_name(process).is_some()
+    }
+
+    /// Whether this is `dkron agent`, which runs both servers and agents. Under another name, its plugins show that.
+    fn is_dkron_agent(&self, process: &Process) -> bool {
+        process.has_agent_argument()
+            && (process.has_dkrons_name() || self.children(process.id.pid).any(|child| self.is_plugin(child)))
+    }
+
+    /// Finds a running `dkron agent`, even a detached one, that is neither the shim nor a job.
+    pub fn find_dkron(&self) -> Option<Dkron> {
+        // The shim has dkron's command line, but only one thread. A Go program has several from its first milliseconds.
+        let mut candidates = self.all().filter(|process| process.threads > 1 && !process.details.has_plugin_variable);
+        candidates.find(|process| self.is_dkron_agent(process)).map(|process| Dkron(process.id))
+    }
+
+    /// Finds the dkron that the wrapper or the shim has executed as the process `pid`. An image's `dkron` can be a
+    /// script, which counts as dkron until it has started the real one.
+    pub fn find_executed(&self, pid: Pid) -> Option<Dkron> {
+        let process = self.get(pid)?;
+        let is_script = !process.details.argv.is_empty() && !self.is_dkron_agent(process);
+        self.find_dkron().filter(|_| is_script).or(Some(Dkron(process.id)))
+    }
+
+    /// Finds a dkron from an earlier reading, unless it has exited.
+    pub fn find_again(&self, Dkron(id): Dkron) -> Option<Dkron> {
+        self.get(id.pid).filter(|process| process.id == id).and_then(|_| self.find_executed(id.pid))
+    }
+
+    /// Counts the grandchildren of dkron. These are its jobs, because dkron starts only plugins, and they only jobs.
+    pub fn count_jobs(&self, Dkron(id): Dkron) -> usize {
+        self.children(id.pid).flat_map(|plugin| self.children(plugin.id.pid)).count()
+    }
+
+    /// The plugins that the wrapper has adopted because their dkron has exited.
+    pub fn orphaned_plugins(&self) -> impl Iterator<Item = Pid> {
+        self.children(self.wrapper).filter(|process| self.is_plugin(process)).map(|process| process.id.pid)
+    }
+
+    /// The process that receives a signal which is sent to `command`.
+    pub fn signal_receiver(&self, command: Pid) -> Option<&Process> {
+        let forwards_to = |process: &&Process| {
+            let children = self.children(process.id.pid).filter(|_| INIT_PROGRAMS.contains(&process.program()));
+            children.min_by_key(|child| child.id.started_after_boot)
+        };
+        successors(self.get(command), forwards_to).last()
+    }
+
+    pub fn has_handler(&self, command: Pid, signal: Signal) -> bool {
+        self.signal_receiver(command).is_some_and(|process| process.caught_signals >> (signal.as_raw() - 1) & 1 == 1)
+    }
+
+    /// Whether the command would end with dkron, or start it again, without disturbing an application. `setup` is the
+    /// time from the command's start to that of its first dkron.
+    pub fn restartable(&self, command: Pid, Dkron(id): Dkron, setup: &Range<Duration>) -> Restartable {
+        let lineage: Vec<_> = self.lineage(id.pid).collect();
+        let Some((_, ancestors)) = lineage.split_first() else { return Restartable::No };
+        // A filter of dkron's log, as in `dkron agent | tee log`, ends when dkron does.
+        let mut own = lineage.clone();
+        let is_in = |own: &[&Process], pid| own.iter().any(|process| process.id.pid == pid);
+        let reads_from = |own: &[&Process], pipe| own.iter().any(|it| it.details.output_pipes.contains(&Some(pipe)));
+        while let Some(filter) = self
+            .all()
+            .find(|it| !is_in(&own, it.id.pid) && it.details.input_pipe.is_some_and(|pipe| reads_from(&own, pipe)))
+        {
+            own.push(filter);
+        }
+        let mut others = self.all().filter(|process| !is_in(&own, process.id.pid));
+        let has_application = others.any(|it| is_in(ancestors, it.parent) || self.is_from_setup(it, setup));
+        let only_waits = |it: &&Process| SHELLS.contains(&it.program()) || INIT_PROGRAMS.contains(&it.program());
+        if is_in(&lineage, command) && ancestors.iter().all(only_waits) && !has_application {
+            Restartable::Yes
+        } else if ancestors.first().is_some_and(|parent| SUPERVISORS.contains(&parent.name.as_str())) {
+            Restartable::IfKilled
+        } else {
+            Restartable::No
+        }
+    }
+
+    /// Whether a command that has exited has left something running that it would start a second time.
+    pub fn has_leftovers(&self, setup: &Range<Duration>) -> bool {
+        let is_application = |it: &Process| self.is_from_setup(it, setup) && it.details.input_pipe.is_none();
+        self.find_dkron().is_some() || self.all().any(is_application)
+    }
+
+    /// Whether the command has started this process before dkron. Its parent does not show that, because a daemon
+    /// detaches itself, and `app & exec dkron` makes the application a child of dkron.
+    fn is_from_setup(&self, process: &Process, setup: &Range<Duration>) -> bool {
+        setup.contains(&process.id.started_after_boot)
+            && !process.details.has_plugin_variable
+            && !self.is_plugin(process)
+    }
+
+    /// Lists the processes that may be jobs: everything except dkron, its plugins and the script that starts it.
+    pub fn job_trees(&self) -> Vec<JobTree> {
+        let agents = self.all().filter(|process| self.is_dkron_agent(process));
+        let above_dkron: Vec<_> = agents.flat_map(|agent| self.lineage(agent.id.pid)).map(|it| it.id).collect();
+        let (mut trees, mut parents) = (Vec::new(), vec![self.wrapper]);
+        while let Some(parent) = parents.pop() {
+            let is_orphaned = !self.get(parent).is_some_and(|parent| self.is_plugin(parent));
+            for process in self.children(parent) {
+                let job = process.details.job.clone();
+                let is_part = above_dkron.contains(&process.id) || self.is_plugin(process) || process.has_dkrons_name();
+                if job.is_none() && is_orphaned && is_part {
+                    parents.push(process.id.pid);
+                } else {
+                    trees.push(JobTree { job, started_after_boot: process.id.started_after_boot, is_orphaned });
+                }
+            }
+        }
+        trees
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

@@ -1,0 +1,119 @@
+//! Tests the signals and reports for sequences of process tables. The command is PID 2, and its first dkron PID 3.
+
+use super::Effect::{ExitContainer, KillOrphanedPlugin, Report, SignalCommand, SignalDkron};
+use super::*;
+use crate::wrapper::process::table::tests::{dkron, id, pid, table};
+
+const SCRIPT: &str = "2 1 sh, 3 2 dkron agent";
+const GONE: Effect = Report(ProcessChange::Gone);
+
+struct Harness {
+    tracker: Tracker,
+    second: u64,
+    is_stopping: bool,
+}
+
+impl Harness {
+    fn new(text: &str) -> Self {
+        let mut harness = Self { tracker: Tracker::new(id(2)), second: 0, is_stopping: false };
+        assert_eq!(harness.observe(text), []);
+        harness
+    }
+
+    fn stopping(text: &str) -> Self {
+        Self { is_stopping: true, ..Self::new(text) }
+    }
+
+    fn reading<'a>(&self, table: &'a ProcessTable) -> Reading<'a> {
+        let request = StopRequest { signal: Signal::INT, at: Moment(0), grace_period: Duration::from_secs(300) };
+        Reading {
+            table,
+            now: Moment(self.second * 1000),
+            since_boot: Duration::from_secs(10),
+            stop: self.is_stopping.then_some(request),
+            has_shim: table.all().any(|process| process.threads == 1),
+            connected_runs: Some(0),
+        }
+    }
+
+    fn observe(&mut self, text: &str) -> Vec<Effect> {
+        self.tracker.observe(self.reading(&table(text)))
+    }
+
+    fn terminate(&mut self, text: &str) -> Vec<Effect> {
+        self.tracker.stop_dkron(Signal::TERM, self.reading(&table(text)))
+    }
+}
+
+fn stop_of_command() -> Effect {
+    SignalCommand(pid(2), Signal::INT)
+}
+
+#[test]
+fn nothing_is_signalled_in_place_of_a_missing_dkron() {
+    let mut harness = Harness::new("2 1 app, 3 1 dkron agent");
+    assert_eq!(harness.terminate("2 1 app"), []);
+    assert_eq!(harness.observe("2 1 app"), [GONE]);
+    harness.second = 9000;
+    assert_eq!(harness.observe("2 1 app"), []);
+    assert_eq!(harness.terminate("2 1 app"), []);
+    assert_eq!(harness.tracker.forward(Signal::HUP, &table("2 1 app")), None);
+}
+
+#[test]
+fn a_replacement_gets_no_signal_before_it_has_been_reported() {
+    let mut harness = Harness::new(SCRIPT);
+    let replaced = "2 1 sh, 11 1 dkron http, 12 1 dkron shell, 13 12 sh +job, 14 2 dkron agent";
+    assert_eq!(harness.terminate(replaced), []);
+    assert_eq!(harness.observe(replaced), [GONE, KillOrphanedPlugin(pid(11)), Report(ProcessChange::Replaced)]);
+    assert_eq!(harness.terminate(replaced), [SignalDkron(dkron(14), Signal::TERM)]);
+    assert_eq!(harness.observe("2 1 sh, 15 2 dkron agent +shim"), [GONE, Report(ProcessChange::Held)]);
+}
+
+#[test]
+fn the_container_exits_if_a_script_does_not_finish_a_restart() {
+    let mut harness = Harness::new(SCRIPT);
+    harness.terminate(SCRIPT);
+    assert_eq!(harness.observe("2 1 sh, 11 2 sleep"), [GONE]);
+    harness.second = SCRIPT_TIMEOUT.as_secs();
+    assert!(matches!(harness.observe("2 1 sh, 11 2 sleep")[..], [ExitContainer(..)]));
+}
+
+#[test]
+fn a_command_is_not_run_again_beside_what_it_has_left_running() {
+    let mut harness = Harness::new(SCRIPT);
+    harness.tracker.record_exit(Exit::Code(2));
+    for text in ["3 1 dkron agent", "4 1 app"] {
+        assert!(matches!(harness.observe(text)[..], [ExitContainer(Exit::Code(2), _)]), "{text}");
+    }
+    let effects = harness.observe("11 1 dkron shell, 12 1 daemon +job");
+    assert_eq!(effects, [KillOrphanedPlugin(pid(11)), Report(ProcessChange::Exited(2))]);
+}
+
+#[test]
+fn an_application_is_signalled_when_the_jobs_have_ended_or_the_time_is_up() {
+    let busy = "2 1 app +traps, 3 2 dkron agent, 11 3 dkron shell, 12 11 sh +job";
+    for (second, text) in [(1, "2 1 app +traps, 3 2 dkron agent"), (1, "2 1 app +traps"), (280, busy)] {
+        let mut harness = Harness::stopping(busy);
+        assert_eq!(harness.terminate(busy), [SignalDkron(dkron(3), Signal::TERM)]);
+        harness.second = second;
+        assert_eq!(harness.observe(text).last(), Some(&stop_of_command()), "{text}");
+        assert_eq!(harness.observe(text), [], "{text}");
+    }
+}
+
+#[test]
+fn a_command_without_a_handler_is_only_killed_if_it_would_not_end() {
+    let mut program = Harness::stopping("2 1 sleep, 3 2 dkron agent");
+    program.terminate("2 1 sleep, 3 2 dkron agent");
+    assert_eq!(program.observe("2 1 sleep"), [GONE]);
+    program.second = PIPELINE_TIMEOUT.as_secs();
+    assert_eq!(program.observe("2 1 sleep"), [stop_of_command()]);
+
+    let mut script = Harness::stopping(SCRIPT);
+    script.terminate(SCRIPT);
+    assert_eq!(script.observe("2 1 sh"), [GONE]);
+    script.second = 200;
+    assert_eq!(script.observe("2 1 sh"), []);
+    assert_eq!(script.observe("2 1 sh, 11 2 dkron agent"), [SignalDkron(dkron(11), Signal::KILL), stop_of_command()]);
+}

@@ -6,6 +6,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::pod::PodSummary;
+use crate::common::job_error::JobError;
 use crate::common::protocol::diagnosis::{Diagnosis, VolumeFault};
 use crate::common::protocol::state::WrapperState;
 use crate::common::text::Names;
@@ -88,7 +89,7 @@ pub struct Agent {
     pub pod: PodSummary,
     /// Whether the agent has been running for a while, and is a member of neither this cluster nor another.
     pub is_outside: bool,
-    /// Only read for a few of the agents that are outside.
+    /// Only read for a few of the agents that are outside, and for members while runs fail.
     pub diagnosis: Diagnosis,
 }
 
@@ -131,6 +132,13 @@ impl Cluster {
 
     pub(super) fn servers_with(&self, has_problem: impl Fn(&Server) -> bool) -> Names {
         self.servers.iter().filter(|server| has_problem(server)).map(|server| &*server.pod.name).collect()
+    }
+
+    /// The faults that the wrappers report, each with its pod.
+    pub(super) fn faults(&self) -> impl Iterator<Item = (&PodSummary, JobError)> {
+        let servers = self.servers.iter().map(|server| (&server.pod, &server.diagnosis));
+        let agents = self.agents.iter().map(|agent| (&agent.pod, &agent.diagnosis));
+        servers.chain(agents).filter_map(|(pod, diagnosis)| Some((pod, diagnosis.fault.clone()?.into())))
     }
 
     /// The endpoints of the leader Service, if they differ from the leader.

@@ -7,7 +7,8 @@ use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, explain};
 use crate::common::diagnostics::{
     CATCH_UP_INVALID, CHILD_DECLARED_TWICE, EXPECTED_DURATION_INVALID, JOB_BLOCKED, JOB_NEVER_RUNS, JOBS_FAILING,
-    JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, RUN_TOO_LONG, RUNS_MISSED, RUNS_NOT_CHECKED,
+    JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, PLUGIN_EXITED, RESTART_NEEDED, RUN_TOO_LONG,
+    RUNS_MISSED, RUNS_NOT_CHECKED,
 };
 use crate::common::text::{Names, as_argument, count_of, excerpt, list_names};
 use crate::job_runs::long_runs::LongRun;
@@ -138,6 +139,12 @@ fn describe_missing_node(TagGroup { tags, jobs, hint, .. }: &TagGroup, survey: &
 }
 
 fn check_failing(cluster: &Cluster, survey: &Survey) -> Vec<Finding> {
+    let faults = cluster.faults().filter(|(_, fault)| [PLUGIN_EXITED, RESTART_NEEDED].contains(&fault.code));
+    let faulty: Names = faults.map(|(pod, _)| &*pod.name).collect();
+    let fix = match faulty.count {
+        0 => "correct the job, or disable it".into(),
+        _ => format!("first check whether it runs on {faulty}, where dkron needs a restart"),
+    };
     let describe = |FailingJob { job, failures, last_success }: &FailingJob| {
         let failures = count_of((*failures).try_into().unwrap_or(usize::MAX), "time");
         let history = match last_success {
@@ -148,7 +155,7 @@ fn check_failing(cluster: &Cluster, survey: &Survey) -> Vec<Finding> {
         let output = output.map(|output| format!("; its last output ends with: {output}")).unwrap_or_default();
         let subject = Names::from_iter([&**job]);
         let problem = format!("{subject} is failing: {history}{output}");
-        Finding::new(Warning, JOBS_FAILING, problem, "correct the job, or disable it").about(subject)
+        Finding::new(Warning, JOBS_FAILING, problem, &fix).about(subject)
     };
     let mut findings: Vec<_> = survey.failing.iter().map(describe).collect();
     if let count @ 1.. = survey.failing_count.saturating_sub(findings.len()) {

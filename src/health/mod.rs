@@ -34,6 +34,7 @@ pub fn findings(cluster: &Cluster) -> Vec<Finding> {
     findings.extend(servers::check_settings(cluster));
     findings.extend(volumes::check(cluster));
     findings.extend(processes::check_crashes(cluster));
+    findings.extend(processes::check_faults(cluster));
     // A pod that is not ready, or not a member, is only reported if no finding has the cause already.
     let unexplained = processes::check_pods(cluster, &findings);
     findings.extend(unexplained);

@@ -16,6 +16,11 @@ const JOIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 /// The number of agents that are asked why they are not members. Any others are assumed to be like the last of them.
 const MAX_ASKED_AGENTS: usize = 10;
 
+/// A member's wrapper may know why runs fail. Members are asked for this long after a failure, and while a job is failing.
+const FAILURE_RETENTION: SignedDuration = SignedDuration::from_mins(15);
+
+const MAX_ASKED_MEMBERS: usize = 100;
+
 /// Sends requests to wrappers. The sidecar connects directly, and the CLI through the API server's pod proxy.
 pub trait Wrappers: Sync {
     /// Returns the body of a successful response.
@@ -59,10 +64,23 @@ pub async fn observe_agents(
             unasked.push(agent);
         }
     }
+    if survey.is_some_and(has_failed_runs) {
+        let mut questions = Vec::new();
+        for member in agents.iter_mut().take(MAX_ASKED_MEMBERS) {
+            questions.push(async {
+                member.diagnosis = get(wrappers, &member.pod, path::DIAGNOSIS).await.unwrap_or_default()
+            });
+        }
+        join_all(questions).await;
+    }
     agents.extend(join_all(requests).await);
     let is_outside = agents.last().is_some_and(|agent| agent.is_outside);
     agents.extend(unasked.into_iter().map(|agent| Agent { is_outside, ..agent }));
     agents
+}
+
+fn has_failed_runs(survey: &Survey) -> bool {
+    survey.failing_count > 0 || survey.last_failure.is_some_and(|at| survey.at.duration_since(at) < FAILURE_RETENTION)
 }
 
 /// Whether the agent has had the time to join, but is not among the survey's members.

@@ -1,4 +1,4 @@
-//! The findings about single servers and agents: those that crash, do not become ready, or do not join.
+//! The findings about single servers and agents: those that crash, need a restart, do not become ready, or do not join.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,11 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::cluster::{Agent, Cluster, Server};
 use super::finding::Severity::{Error, Warning};
-use super::finding::{Finding, Severity};
+use super::finding::{Finding, Severity, explain};
 use super::pod::PodSummary;
-use crate::common::diagnostics::{AGENT_DISCONNECTED, DKRON_CRASHED, SERVER_DOWN};
+use crate::common::diagnostics::{
+    AGENT_DISCONNECTED, ALL_CUT_OFF, DKRON_CRASHED, PLUGIN_EXITED, RESTART_NEEDED, SERVER_DOWN,
+};
 use crate::common::protocol::diagnosis::Crash;
 use crate::common::text::{Names, count_of, excerpt};
 
@@ -50,6 +52,31 @@ pub(super) fn check_crashes(cluster: &Cluster) -> Vec<Finding> {
         Finding::new(severity, DKRON_CRASHED, format!("dkron on {pods} {text}"), fix).about(pods)
     };
     group(servers.chain(agents)).into_iter().map(to_finding).collect()
+}
+
+/// Passes on the faults that the wrappers cannot fix, or not yet.
+pub(super) fn check_faults(cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for code in [PLUGIN_EXITED, RESTART_NEEDED, ALL_CUT_OFF] {
+        let problems = cluster.faults().map(|(pod, fault)| {
+            (
+                pod,
+                (fault.code == code)
+                    .then(|| Problem { severity: Error, text: excerpt(&fault.detail, MAX_REASON_BYTES) }),
+            )
+        });
+        findings.extend(group(problems).into_iter().map(|(Problem { severity, text }, pods)| {
+            let fix = match code {
+                ALL_CUT_OFF => explain(code),
+                _ => format!(
+                    "to replace the pod, which gives its jobs one grace period: kubectl -n {} delete pod {}",
+                    cluster.namespace, pods.first[0]
+                ),
+            };
+            Finding::new(severity, code, format!("{pods}: {}: {text}", code.title()), fix).about(pods)
+        }));
+    }
+    findings
 }
 
 fn describe_crash(cluster: &Cluster, pod: &PodSummary, server: Option<&Server>) -> Option<Problem> {

@@ -31,6 +31,8 @@ pub struct Survey {
     pub failing_count: usize,
     /// The first few of the failing jobs.
     pub failing: Vec<FailingJob>,
+    /// When a run of any job last failed.
+    pub last_failure: Option<Timestamp>,
     pub inactive: BTreeMap<JobState, Names>,
     /// The enabled child jobs that their parent lists more than once.
     pub repeated_children: Names,
@@ -101,6 +103,7 @@ impl Survey {
 
         let mut counter = NodeCounter::new(nodes);
         for job in jobs.all() {
+            survey.last_failure = survey.last_failure.max(job.last_error);
             if !job.disabled && jobs.starts_after_parent(job) > 1 {
                 survey.repeated_children.add(&job.name);
             }

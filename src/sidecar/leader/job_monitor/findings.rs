@@ -42,6 +42,9 @@ fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
     let is_server = |name: &String| cluster.servers.iter().any(|server| server.pod.name == *name);
     match finding.code {
         diagnostics::DKRON_CRASHED if !finding.subjects.first.iter().all(is_server) => Some("AgentCrashed"),
+        diagnostics::PLUGIN_EXITED | diagnostics::RESTART_NEEDED if !finding.subjects.first.iter().all(is_server) => {
+            Some("RestartNeeded")
+        }
         diagnostics::AGENT_DISCONNECTED => Some("AgentNotJoined"),
         diagnostics::SETTINGS_DIFFER => Some("SettingsDiffer"),
         diagnostics::JOBS_WITHOUT_NODE => Some("JobsWithoutNode"),

@@ -87,6 +87,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, findings::jobs::stuck_start_notification),
     scenario!(Release, Shared, findings::jobs::stuck_notification),
     scenario!(Release, Shared, findings::jobs::without_a_node),
+    scenario!(Release, Shared, findings::jobs::dead_plugin_of_a_busy_agent),
     scenario!(Release, Shared, findings::jobs::mistakes),
     scenario!(Release, Shared, findings::pods::new_gossip_key),
     scenario!(Release, Shared, restore::with_the_teams_services),

@@ -6,6 +6,7 @@ use dkron_ha::common::diagnostics::{self as codes, Code};
 use dkron_ha::common::job_error::JobError;
 use dkron_ha::common::protocol::diagnosis::{Crash, Diagnosis, Volume, VolumeFault};
 use dkron_ha::health::{Agent, Cluster, JobsReport, PodSummary, Replicas, Server, SharedService};
+use dkron_ha::wrapper::state_machine::Fault;
 use dkron_ha::wrapper::unmanaged::UnmanagedServer;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, from_value, json};
@@ -44,6 +45,11 @@ pub fn with_fault(code: Code) -> Option<Cluster> {
             diagnosis.unmanaged = Some(UnmanagedServer::JoinsOtherServers("a".into()).to_string());
         }
         codes::START_NOT_CONTROLLED => diagnosis.unmanaged = Some(UnmanagedServer::CannotSignal.to_string()),
+        codes::PLUGIN_EXITED => {
+            diagnosis.fault = Some(Fault::PluginsExited { plugins: vec!["http".into()], can_restart: true }.to_string())
+        }
+        codes::RESTART_NEEDED => diagnosis.fault = Some(Fault::NotRunning.to_string()),
+        codes::ALL_CUT_OFF => diagnosis.fault = Some(Fault::AllCutOff.to_string()),
         codes::API_ON_LOOPBACK => diagnosis.settings.api_on_loopback = true,
         codes::DATA_NOT_ON_VOLUME => pod.persistent_mounts = vec!["/volume".into()],
         codes::SERVICE_SHARED => cluster.shared_service = Some(SharedService { name: "a".into(), owner: "b".into() }),

@@ -81,6 +81,8 @@ pub fn of_event(reason: &str) -> Option<Event> {
         "LogReplayTimedOut" => Reports(codes::LOG_REPLAY_TIMED_OUT),
         "AgentNotJoined" => Reports(codes::AGENT_DISCONNECTED),
         "NotFollowingLeader" => Reports(codes::NOT_FOLLOWING),
+        "RestartNeeded" => Reports(codes::RESTART_NEEDED),
+        "AllServersCutOff" => Reports(codes::ALL_CUT_OFF),
         "JobsCopyRefused" => Reports(codes::BACKUP_UNREADABLE),
         "JobsNotCopied" => Reports(codes::BACKUP_TOO_LARGE),
         "JobsNotRestored" => Reports(codes::JOBS_REJECTED),

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::thread;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port::SIDECAR;
 use serde_json::{Value, json};
 use test_support::pod_client::jobs::Executions;
@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, collapse_whitespace};
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
 use crate::scenarios::job_recovery::run_cli;
-use crate::scenarios::job_runs::{AGENTS_MANIFEST, restart_servers};
+use crate::scenarios::job_runs::{AGENTS_MANIFEST, restart_servers, start_agents};
 use crate::scenarios::jobs::{single_server, start_servers};
 use crate::scenarios::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 use crate::servers::{REQUEST_TIMEOUT, Servers};
@@ -58,6 +58,31 @@ pub fn without_a_node(cluster: &Cluster) -> Result<()> {
     wait_for_output(&servers, "jobs list -o json", 0, &["\"state\": \"ok\"", "\"nodes\": 1"])?;
     crate::scenarios::job_recovery::stop_all_servers(&servers)?;
     wait_for_output(&servers, "check", 0, &["warning", "DKHA-612"]).map(drop)
+}
+
+/// The finding names the plugin and the pod for as long as a job delays the restart, and does not blame the failing job.
+pub fn dead_plugin_of_a_busy_agent(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
+    start_agents(&servers, 1)?;
+    let tags = json!({"worker": "cron:1"});
+    let request = json!({"method": "GET", "url": "http://127.0.0.1:8947/probe/live", "expectCode": "200"});
+    create(&servers, "ping", &json!({"tags": tags, "executor": "http", "executor_config": request}))?;
+    let script = "mkdir /tmp/busy || exit 0; for p in /proc/[0-9]*; do \
+        [ \"$(tr '\\0' '\\n' < $p/cmdline | busybox tail -n 1)\" != http ] || kill -9 ${p#/proc/}; done; \
+        until [ -e /tmp/busy/done ]; do sleep 1; done";
+    create(&servers, "long", &json!({"tags": tags, "executor_config": {"command": script}}))?;
+
+    let pods = servers.kubectl.list_json("pods", &servers.namespace)?;
+    let mut names = pods.iter().filter_map(|pod| pod["metadata"]["name"].as_str());
+    let pod = names.find(|name| !name.ends_with("-0")).context("the agent has no pod")?;
+    let problem = format!("{pod}: a plugin of dkron has exited: every run that needs the plugin http fails");
+    let output = wait_for_error(&servers, &["DKHA-318", &problem, "waits for any running job", "ping is failing"])?;
+    ensure!(!collapse_whitespace(&output).contains("correct the job"), "{output}");
+    wait_for_event(&servers, "RestartNeeded", &problem)?;
+
+    create(&servers, "long", &json!({"tags": tags, "executor_config": {"command": "echo > /tmp/busy/done"}}))?;
+    wait_for_output(&servers, "jobs list", 0, &["ping ok"])?;
+    wait_for_output(&servers, "check", 0, &[]).map(drop)
 }
 
 pub fn mistakes(cluster: &Cluster) -> Result<()> {

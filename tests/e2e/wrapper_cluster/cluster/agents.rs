@@ -1,7 +1,6 @@
 //! Runs dkron agents. Their pods are not part of the StatefulSet, and have no DNS names.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -134,9 +133,7 @@ impl Cluster {
 
     /// Counts the lines of the agent's log that contain `needle`.
     pub fn count_agent_log_lines(&self, number: u32, needle: &str) -> Result<usize> {
-        let path = self.dir.join(format!("{}.log", agent_name(number)));
-        let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-        Ok(text.lines().filter(|line| line.contains(needle)).count())
+        Ok(self.log_of(&agent_name(number))?.lines().filter(|line| line.contains(needle)).count())
     }
 
     /// The path of a file that a job on this agent and the scenario can both change.

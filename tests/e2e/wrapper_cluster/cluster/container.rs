@@ -72,6 +72,10 @@ impl Container {
         }
     }
 
+    pub fn dkron(&self) -> Option<Pid> {
+        find_dkron(self.init)
+    }
+
     /// Sends a signal to the dkron that the wrapper started. Returns false if there is none.
     pub fn signal_dkron(&self, signal: Signal) -> bool {
         let found = find_dkron(self.init);
@@ -124,13 +128,14 @@ fn wait_for_init(child: &mut Child) -> Result<Pid> {
     }
 }
 
-/// Finds the wrapper's child process that runs `dkron agent`.
-fn find_dkron(init: Pid) -> Option<Pid> {
-    let is_agent = |pid: &&String| {
-        let cmdline = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        cmdline.split(|byte| *byte == 0).any(|arg| arg == b"agent")
-    };
-    Pid::from_raw(children_of(init).iter().find(is_agent)?.parse().ok()?)
+/// Finds the process that runs `dkron agent`, at or below `process`.
+fn find_dkron(process: Pid) -> Option<Pid> {
+    let cmdline = fs::read_to_string(format!("/proc/{}/cmdline", process.as_raw_nonzero())).unwrap_or_default();
+    let mut argv = cmdline.split('\0');
+    if argv.next().is_some_and(|program| program.ends_with("dkron")) && argv.next() == Some("agent") {
+        return Some(process);
+    }
+    children_of(process).iter().find_map(|child| find_dkron(Pid::from_raw(child.parse().ok()?)?))
 }
 
 /// Lists the PIDs of the children of all threads of a process.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -12,6 +13,7 @@ use serde_json::Value;
 use test_support::http;
 use test_support::pod_client::raft::{self, Server};
 
+use super::container::Container;
 use super::pod::Pod;
 use super::{Cluster, Ordinal};
 
@@ -34,6 +36,16 @@ impl Cluster {
     pub fn address_of(&self, pod: &str) -> Result<IpAddr> {
         let (_, address) = self.pod_named(pod)?.instance().with_context(|| format!("{pod} is not running"))?;
         Ok(address)
+    }
+
+    pub fn container_of(&self, pod: &str) -> Result<Arc<Container>> {
+        self.pod_named(pod)?.container()
+    }
+
+    /// The output of all containers that the pod has had.
+    pub fn log_of(&self, pod: &str) -> Result<String> {
+        std::fs::read_to_string(self.dir.join(format!("{pod}.log")))
+            .with_context(|| format!("reading the log of {pod}"))
     }
 
     /// The directory that serves as the pod's data volume.

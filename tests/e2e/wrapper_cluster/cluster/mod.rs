@@ -49,7 +49,7 @@ use test_support::http;
 use test_support::leadership::Observer;
 
 pub use dkron::{Dkron, DkronKind};
-pub use lifecycle::in_parallel;
+pub use lifecycle::{StopResult, in_parallel};
 pub use manifest::{DATA_VOLUME, DKRON_PATH, FILES_VOLUME, ManifestContainer};
 pub use network::{DeadAddress, IpStack};
 pub use spec::{ClusterSpec, GOSSIP_KEY, LaunchMode, NAME, NAMESPACE, agent_name, host_name, pod_name};

@@ -43,6 +43,8 @@ type Scenario = test_support::scenario::Scenario<fn() -> Result<()>>;
 
 /// All scenarios except those in the lists below.
 const SCENARIOS: &[Scenario] = &[
+    Scenario::new(Default, Shared, "incidents_server_in_a_loop", start_styles::incidents::server_in_a_loop),
+    Scenario::new(Default, Shared, "incidents_detached_agent", start_styles::incidents::detached_agent),
     Scenario::new(Release, Shared, "stray_follower_healed_by_a_removal", stray_follower::healed_by_a_removal).timed(),
     Scenario::new(Release, Shared, "stray_follower_healed_by_a_restart", stray_follower::healed_by_a_restart).timed(),
     Scenario::new(Default, Shared, "first_start_of_3", first_start::three_servers).timed(),
@@ -99,6 +101,7 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Default, Shared, "running_dkron", start_styles::same_behaviour),
     Scenario::new(Default, Shared, "beside_application", start_styles::beside::application_gets_its_signal).timed(),
     Scenario::new(Release, Shared, "beside_trap", start_styles::beside::script_runs_its_trap),
+    Scenario::new(Release, Shared, "beside_detached", start_styles::beside::detached_dkron_is_stopped_first),
     Scenario::new(Release, Shared, "beside_supervisord", start_styles::beside::supervisord_stops_its_programs),
     Scenario::new(Default, Shared, "peer_never_starts", missing_peer::never_starts).timed(),
     Scenario::new(Default, Shared, "storage_corrupt_header", damaged_storage::overwritten_header),
@@ -120,6 +123,7 @@ const REAL_DKRON_SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Alone, "stray_follower_while_the_network_stays_cut", stray_follower::network_stays_cut)
         .timed(),
     Scenario::new(Release, Alone, "stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader).timed(),
+    Scenario::new(Extended, Alone, "incidents_every_layout", start_styles::incidents::every_layout),
     Scenario::new(Extended, Alone, "many_full_restarts", stray_follower::many_full_restarts),
     Scenario::new(Release, Shared, "moved_leader", moved_leader::logs_its_address),
     Scenario::new(Release, Shared, "storage_corrupt_truncated", damaged_storage::truncated),

@@ -9,18 +9,23 @@ use test_support::report::Row;
 use test_support::skip::NotApplicable;
 use test_support::wait::wait_until;
 
-use super::combination::{Combination, JOB_TAG, Role, Style};
+use super::combination::{Combination, Role, Style};
 use super::inject::inject;
 use super::observe::{self, STEP_TIMEOUT};
 use super::options::Options;
 use super::{compare, containers};
-use crate::cluster::{Cluster, DATA_VOLUME, DKRON_PATH, Dkron, FILES_VOLUME, ManifestContainer, agent_name, pod_name};
+use crate::cluster::{
+    Cluster, DATA_VOLUME, DKRON_PATH, Dkron, FILES_VOLUME, ManifestContainer, StopResult, agent_name, pod_name,
+};
 use crate::report::RowExt as _;
 
-/// Writes `stopped` to the file `events` when it gets SIGTERM, and exits with a code that dkron does not use.
+/// Writes `stopped` to the file `events` when it gets SIGTERM, and exits with a code that dkron does not use. Its workers
+/// run until the file `work-is-done` exists.
 const APPLICATION: &str = "#!/bin/sh
 trap 'echo stopped >> /mnt/data/events; exit 7' TERM
 touch /mnt/data/events
+echo >> /mnt/data/starts
+for worker in 1 2; do until [ -e /mnt/data/work-is-done ]; do sleep 1; done & done
 while :; do sleep 1 & wait $!; done
 ";
 
@@ -32,7 +37,7 @@ const JOB: &str = "mkdir /mnt/data/began || exit 0; until [ -e /mnt/data/deleted
 const TOLERANCE: Duration = Duration::from_millis(1200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Layout {
+pub enum Layout {
     /// `dkron agent & exec app`
     Background,
     /// A loop in the background starts dkron again whenever it exits.
@@ -41,14 +46,33 @@ enum Layout {
     Trap,
     /// Like `Trap`, in a loop. Before the stop, dkron loses a plugin, so that the wrapper has the loop restart it.
     TrapAfterRestart,
+    /// supervisord runs dkron by its path, and so bypasses the shim.
     Supervisord,
+    SupervisordWithShim,
+    /// `(dkron agent &); exec app`
+    Subshell,
+    /// `setsid --fork dkron agent; exec app`
+    Setsid,
+}
+
+impl Layout {
+    pub const ALL: [Self; 8] = [
+        Self::TrapAfterRestart,
+        Self::Trap,
+        Self::RestartLoop,
+        Self::SupervisordWithShim,
+        Self::Supervisord,
+        Self::Background,
+        Self::Subshell,
+        Self::Setsid,
+    ];
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Case {
-    layout: Layout,
-    role: Role,
-    has_job: bool,
+pub struct Case {
+    pub layout: Layout,
+    pub role: Role,
+    pub has_job: bool,
 }
 
 #[derive(Debug)]
@@ -74,8 +98,25 @@ pub fn script_runs_its_trap() -> Result<()> {
     ])
 }
 
-pub fn supervisord_stops_its_programs() -> Result<()> {
+pub fn detached_dkron_is_stopped_first() -> Result<()> {
+    let cases = in_both_roles(&[Layout::Subshell, Layout::Setsid]);
+    compare_cases(&cases.into_iter().map(|case| Case { has_job: true, ..case }).collect::<Vec<_>>())
+}
+
+pub fn in_both_roles(layouts: &[Layout]) -> Vec<Case> {
+    layouts
+        .iter()
+        .flat_map(|&layout| [Role::Server, Role::Agent].map(|role| Case { layout, role, has_job: false }))
+        .collect()
+}
+
+pub fn require_supervisord() -> Result<()> {
     Command::new("supervisord").arg("--version").output().map_err(|_| NotApplicable("supervisord is not installed"))?;
+    Ok(())
+}
+
+pub fn supervisord_stops_its_programs() -> Result<()> {
+    require_supervisord()?;
     compare_cases(&[false, true].map(|has_job| Case { layout: Layout::Supervisord, role: Role::Agent, has_job }))
 }
 
@@ -110,11 +151,11 @@ fn compare_cases(cases: &[Case]) -> Result<()> {
     row.finish()
 }
 
-fn combination(case: Case) -> Combination {
+pub fn combination(case: Case) -> Combination {
     Combination { style: Style::Args, role: case.role, settings: Vec::new() }
 }
 
-fn container(case: Case) -> ManifestContainer {
+pub fn container(case: Case) -> ManifestContainer {
     let arguments = format!("agent {}", Options::of(&combination(case)).shell_words());
     let application = format!("{FILES_VOLUME}/app");
     let script = match case.layout {
@@ -126,13 +167,32 @@ fn container(case: Case) -> ManifestContainer {
         Layout::TrapAfterRestart => format!(
             "trap 'echo stopped >> events; exit 7' TERM; touch events; while :; do dkron {arguments} & wait; done"
         ),
-        Layout::Supervisord => format!("exec supervisord --nodaemon -c {FILES_VOLUME}/supervisord.conf"),
+        Layout::Subshell => format!("(dkron {arguments} &); exec {application}"),
+        Layout::Setsid => format!("setsid --fork dkron {arguments}; exec {application}"),
+        Layout::Supervisord | Layout::SupervisordWithShim => {
+            format!("exec supervisord --nodaemon -c {FILES_VOLUME}/supervisord.conf")
+        }
     };
+    let program = if case.layout == Layout::Supervisord { DKRON_PATH } else { "dkron" };
     let programs = format!(
-        "[supervisord]\ndirectory={DATA_VOLUME}\n[program:dkron]\ncommand={DKRON_PATH} {arguments}\nautorestart=true\n\
+        "[supervisord]\ndirectory={DATA_VOLUME}\n[program:dkron]\ncommand={program} {arguments}\nautorestart=true\n\
          [program:app]\ncommand={application}\n"
     );
     containers::shell(&script).file("app", APPLICATION.into()).file("supervisord.conf", programs).0
+}
+
+/// Starts all pods, and returns the name of the one to test.
+pub fn start(cluster: &Cluster, case: Case, is_plain: bool) -> Result<String> {
+    let is_unmanaged = is_plain || case.layout == Layout::Supervisord;
+    compare::start_pods(cluster, &combination(case), is_unmanaged && case.role == Role::Server)?;
+    if !is_plain && case.role == Role::Agent {
+        cluster.wait_for_join_probe(0)?;
+    }
+    Ok(if case.role == Role::Server { pod_name(2) } else { agent_name(0) })
+}
+
+pub fn delete(cluster: &Cluster, case: Case) -> Result<StopResult> {
+    if case.role == Role::Server { cluster.delete(2) } else { cluster.delete_agent(0) }
 }
 
 fn stop(dkron: &Dkron, case: Case, container: ManifestContainer, is_plain: bool) -> Result<Stop> {
@@ -141,33 +201,23 @@ fn stop(dkron: &Dkron, case: Case, container: ManifestContainer, is_plain: bool)
     let mut spec = compare::spec(dkron, &combination, container);
     spec.grace = Duration::from_secs(90);
     Cluster::with(spec, "beside", |cluster| {
-        compare::start_pods(cluster, &combination, is_plain && case.role == Role::Server)?;
-        let pod = if case.role == Role::Server { pod_name(2) } else { agent_name(0) };
+        let pod = start(cluster, case, is_plain)?;
         let volume = cluster.volume_of(&pod)?;
         let wait_for = |file| wait_until(file, STEP_TIMEOUT, || Ok(volume.join(file).exists().then_some(())));
-        if !is_plain && case.role == Role::Agent {
-            cluster.wait_for_join_probe(0)?;
-        }
         if has_application {
             wait_for("events")?;
         }
         if case.has_job {
             let kill_plugin = "[ -e /mnt/data/killed ] || { touch /mnt/data/killed; kill -9 $PPID; exit 1; };";
             let command = format!("{} {JOB}", if case.layout == Layout::TrapAfterRestart { kill_plugin } else { "" });
-            let job = serde_json::json!({
-                "name": "last", "schedule": "*/2 * * * * *", "tags": {JOB_TAG.key: JOB_TAG.value},
-                "executor": "shell", "executor_config": {"shell": "true", "command": command},
-            });
-            observe::retry("the job to be saved", STEP_TIMEOUT, || {
-                cluster.call_api(0, "POST", "/v1/jobs", Some(&job))
-            })?;
+            observe::save_tagged_job(cluster, "last", &command, false)?;
             wait_for("began")?;
         }
         // The jobs of the other servers must end too, because this one may have dispatched them.
         for other in observe::SERVERS.map(pod_name).iter().chain([&pod]) {
             fs::write(cluster.volume_of(other)?.join("deleted"), "")?;
         }
-        let stop = if case.role == Role::Server { cluster.delete(2)? } else { cluster.delete_agent(0)? };
+        let stop = delete(cluster, case)?;
         let events = fs::read_to_string(volume.join("events")).unwrap_or_default();
         Ok(Stop { events, code: stop.code, elapsed: stop.elapsed })
     })

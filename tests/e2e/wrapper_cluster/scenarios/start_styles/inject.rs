@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::k8s::manifest;
@@ -13,6 +14,10 @@ use super::combination::Role;
 use crate::cluster::{ManifestContainer, NAME, NAMESPACE};
 
 pub fn inject(plain: &ManifestContainer, role: Role) -> Result<ManifestContainer> {
+    inject_with_grace(plain, role, None)
+}
+
+pub fn inject_with_grace(plain: &ManifestContainer, role: Role, grace: Option<Duration>) -> Result<ManifestContainer> {
     let mut child = Command::new(env!("CARGO_BIN_EXE_dkron-ha"))
         .args(["inject", "--pods", "--namespace", NAMESPACE, "--filename", "-"])
         .env_clear()
@@ -21,8 +26,12 @@ pub fn inject(plain: &ManifestContainer, role: Role) -> Result<ManifestContainer
         .stderr(Stdio::piped())
         .spawn()
         .context("starting dkron-ha inject")?;
-    let input = workload(&plain.container, role).to_string();
-    child.stdin.take().context("opening the stdin of dkron-ha inject")?.write_all(input.as_bytes())?;
+    let mut input = workload(&plain.container, role);
+    if let Some(grace) = grace {
+        input["spec"]["template"]["metadata"]["annotations"] =
+            json!({"dkron-ha.io/grace": grace.as_secs().to_string()});
+    }
+    child.stdin.take().context("opening the stdin of dkron-ha inject")?.write_all(input.to_string().as_bytes())?;
     let output = child.wait_with_output().context("waiting for dkron-ha inject")?;
     let warnings = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "dkron-ha inject failed: {warnings}");

@@ -15,12 +15,14 @@
 //! | `observe` | how its pods really run |
 //! | `compare` | the checks |
 //! | `beside` | tests of stopping a container in which dkron is not alone |
+//! | `incidents` | tests of crashes, hangs and lost plugins in such a container |
 //! | `running` | a second test, of reloads, jobs' environment and exit codes |
 
 pub mod beside;
 mod combination;
 mod compare;
 mod containers;
+pub mod incidents;
 mod inject;
 mod observe;
 mod options;
@@ -80,16 +82,7 @@ pub fn plain_and_injected() -> Result<()> {
     let seed = std::env::var("DKRON_HA_SEED").map_or(Ok(DEFAULT_SEED), |seed| seed.parse()).context("DKRON_HA_SEED")?;
     let combinations = select(seed);
     ensure!(!combinations.is_empty(), "no combination matches DKRON_HA_STYLE");
-    let next = AtomicUsize::new(0);
-    let work = || {
-        let take = || combinations.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| interrupt::check().is_ok());
-        std::iter::from_fn(take).map(|combination| run(&dkron, combination)).collect::<Vec<_>>()
-    };
-    let results: Vec<Result<Outcome>> = thread::scope(|scope| {
-        let workers: Vec<_> = (0..WORKERS).map(|_| scope.spawn(work)).collect();
-        workers.into_iter().flat_map(|worker| worker.join().expect("a worker does not panic")).collect()
-    });
-    interrupt::check()?;
+    let results = in_workers(&combinations, |combination| run(&dkron, combination))?;
     let count = |outcome| results.iter().flatten().filter(|result| **result == outcome).count();
     let failures: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).map(ToString::to_string).collect();
     Row::new("start styles, plain and injected", &dkron, results.len(), "same settings; survives a restart or says why")
@@ -98,6 +91,26 @@ pub fn plain_and_injected() -> Result<()> {
         .measure("reported as unmanaged", count(Outcome::ReportedUnmanaged))
         .check(failures.is_empty(), &failures.join("\n"))
         .finish()
+}
+
+/// Runs `work` for several cases at a time, and keeps the logs of those that fail. The results are in no particular order.
+fn in_workers<C: Sync, T: Send>(cases: &[C], work: impl Fn(&C) -> Result<T> + Sync) -> Result<Vec<Result<T>>> {
+    let next = AtomicUsize::new(0);
+    let take = || cases.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| interrupt::check().is_ok());
+    let run_case = |case| match work(case) {
+        Ok(outcome) => log_dirs::remove().map(|()| outcome),
+        Err(error) => {
+            println!("    FAILED: {error:#}");
+            Err(anyhow::anyhow!("{error:#} (logs: {})", log_dirs::keep()))
+        }
+    };
+    let results = thread::scope(|scope| {
+        let worker = || std::iter::from_fn(take).map(run_case).collect::<Vec<_>>();
+        let workers: Vec<_> = (0..WORKERS).map(|_| scope.spawn(worker)).collect();
+        workers.into_iter().flat_map(|worker| worker.join().expect("a worker does not panic")).collect()
+    });
+    interrupt::check()?;
+    Ok(results)
 }
 
 fn select(seed: u64) -> Vec<Combination> {
@@ -115,19 +128,10 @@ fn select(seed: u64) -> Vec<Combination> {
     combinations
 }
 
-/// Runs one combination and prints its result. Keeps its logs only if it fails.
+/// Runs one combination and prints its result.
 fn run(dkron: &Dkron, combination: &Combination) -> Result<Outcome> {
     let started = Instant::now();
-    let result = compare::compare(dkron, combination);
-    let seconds = started.elapsed().as_secs();
-    match result {
-        Ok(outcome) => {
-            println!("    {combination}: {outcome:?}, {seconds} s");
-            log_dirs::remove().map(|()| outcome)
-        }
-        Err(error) => {
-            println!("    {combination}: FAILED, {seconds} s: {error:#}");
-            Err(anyhow::anyhow!("{combination}: {error:#} (logs: {})", log_dirs::keep()))
-        }
-    }
+    let outcome = compare::compare(dkron, combination).with_context(|| combination.to_string())?;
+    println!("    {combination}: {outcome:?}, {} s", started.elapsed().as_secs());
+    Ok(outcome)
 }

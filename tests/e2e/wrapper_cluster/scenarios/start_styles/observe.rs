@@ -117,15 +117,18 @@ pub fn stable_tags(member: &Value) -> Result<BTreeMap<String, String>> {
     Ok(tags)
 }
 
+/// Saves a job that is due every two seconds, in all pods that use the start style.
+pub fn save_tagged_job(cluster: &Cluster, name: &str, command: &str, disabled: bool) -> Result<()> {
+    let job = json!({
+        "name": name, "schedule": "*/2 * * * * *", "disabled": disabled, "tags": {JOB_TAG.key: JOB_TAG.value},
+        "executor": "shell", "executor_config": {"shell": "true", "command": command},
+    });
+    retry("the job to be saved", STEP_TIMEOUT, || cluster.call_api(0, "POST", "/v1/jobs", Some(&job))).map(drop)
+}
+
 /// Runs a job until it has succeeded in each of these pods, and returns their outputs. The job then stays, disabled.
 pub fn run_tagged_job(cluster: &Cluster, name: &str, command: &str, pods: &[String]) -> Result<Vec<String>> {
-    let save = |disabled: bool| {
-        let job = json!({
-            "name": name, "schedule": "*/2 * * * * *", "disabled": disabled, "tags": {JOB_TAG.key: JOB_TAG.value},
-            "executor": "shell", "executor_config": {"shell": "true", "command": command},
-        });
-        retry("the job to be saved", STEP_TIMEOUT, || cluster.call_api(0, "POST", "/v1/jobs", Some(&job)))
-    };
+    let save = |disabled| save_tagged_job(cluster, name, command, disabled);
     save(false)?;
     let outputs = retry("the tagged job to run", STEP_TIMEOUT, || {
         let executions = cluster.call_api(0, "GET", &format!("/v1/jobs/{name}/executions"), None)?;

@@ -13,6 +13,9 @@ use rustix::process::{Pid, geteuid, getpid};
 use super::table::{Details, Dkron, Process, ProcessId, ProcessTable};
 use crate::common::dkron_args::Environment;
 
+/// Passes the address of the wrapper's socket, as JSON, through the start script to the shim.
+pub const LAUNCH_ENV_VAR: &str = "DKRON_HA_LAUNCH";
+
 /// The variable that dkron sets for its plugins.
 const PLUGIN_VARIABLE: &str = "DKRON_PLUGIN_MAGIC_COOKIE";
 
@@ -69,6 +72,7 @@ fn add_details(process: Process) -> Process {
     let details = Details {
         argv: read_list(pid, "cmdline").iter().flatten().map(|arg| arg.to_string_lossy().into()).collect(),
         has_plugin_variable: find_variable(&variables, PLUGIN_VARIABLE).is_some(),
+        has_script_variable: find_variable(&variables, LAUNCH_ENV_VAR).is_some(),
         job: find_variable(&variables, JOB_NAME_VARIABLE),
         input_pipe: pipe("fd/0"),
         output_pipes: ["fd/1", "fd/2"].map(pipe),

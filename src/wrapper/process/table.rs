@@ -25,6 +25,9 @@ const SHELLS: [&str; 11] = ["sh", "ash", "bash", "dash", "ksh", "zsh", "busybox"
 /// The programs that start a killed child again. Whether they do so after a clean exit depends on their configuration.
 const SUPERVISORS: [&str; 3] = ["supervisord", "runsv", "s6-supervise"];
 
+/// The program with which scripts show a log file. It is no application.
+const LOG_VIEWER: &str = "tail";
+
 /// Identifies a process, even after its PID has been reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProcessId {
@@ -62,6 +65,8 @@ pub struct Details {
     pub argv: Vec<String>,
     /// Whether it has the variable that dkron sets for its plugins. Jobs inherit that.
     pub has_plugin_variable: bool,
+    /// Whether it has the variable that the wrapper sets for a start script.
+    pub has_script_variable: bool,
     /// The job that its environment names.
     pub job: Option<String>,
     /// The inode of the pipe on its standard input.
@@ -73,6 +78,10 @@ pub struct Details {
 impl Process {
     fn program(&self) -> &str {
         self.details.argv.first().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
+    }
+
+    pub fn is_supervisor(&self) -> bool {
+        SUPERVISORS.contains(&self.name.as_str())
     }
 
     fn has_dkrons_name(&self) -> bool {
@@ -214,12 +223,14 @@ impl ProcessTable {
         {
             own.push(filter);
         }
-        let mut others = self.all().filter(|process| !is_in(&own, process.id.pid));
-        let has_application = others.any(|it| is_in(ancestors, it.parent) || self.is_from_setup(it, setup));
-        let only_waits = |it: &&Process| SHELLS.contains(&it.program()) || INIT_PROGRAMS.contains(&it.program());
+        let mut others = self.all().filter(|process| !is_in(&own, process.id.pid) && process.program() != LOG_VIEWER);
+        let has_application = others.any(|it| is_in(ancestors, it.parent) || self.is_from_command(it, setup));
+        let only_waits = |it: &&Process| {
+            SHELLS.contains(&it.program()) || INIT_PROGRAMS.contains(&it.program()) || it.is_supervisor()
+        };
         if is_in(&lineage, command) && ancestors.iter().all(only_waits) && !has_application {
             Restartable::Yes
-        } else if ancestors.first().is_some_and(|parent| SUPERVISORS.contains(&parent.name.as_str())) {
+        } else if ancestors.first().is_some_and(|parent| parent.is_supervisor()) {
             Restartable::IfKilled
         } else {
             Restartable::No
@@ -228,14 +239,15 @@ impl ProcessTable {
 
     /// Whether a command that has exited has left something running that it would start a second time.
     pub fn has_leftovers(&self, setup: &Range<Duration>) -> bool {
-        let is_application = |it: &Process| self.is_from_setup(it, setup) && it.details.input_pipe.is_none();
+        let is_application = |it: &Process| self.is_from_command(it, setup) && it.details.input_pipe.is_none();
         self.find_dkron().is_some() || self.all().any(is_application)
     }
 
-    /// Whether the command has started this process before dkron. Its parent does not show that, because a daemon
-    /// detaches itself, and `app & exec dkron` makes the application a child of dkron.
-    fn is_from_setup(&self, process: &Process, setup: &Range<Duration>) -> bool {
-        setup.contains(&process.id.started_after_boot)
+    /// Whether the command has started this process. Its parent does not show that, because a daemon
+    /// detaches itself, and `app & exec dkron` makes the application a child of dkron. Its environment may be
+    /// unreadable, so a start before dkron counts too.
+    fn is_from_command(&self, process: &Process, setup: &Range<Duration>) -> bool {
+        (process.details.has_script_variable || setup.contains(&process.id.started_after_boot))
             && !process.details.has_plugin_variable
             && !self.is_plugin(process)
     }

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::table::{Dkron, ProcessId, ProcessTable};
+use super::table::{Dkron, Process, ProcessId, ProcessTable};
 use super::{Pid, Signal};
 use crate::common::moment::Moment;
 use crate::wrapper::exit::Exit;
@@ -243,10 +243,11 @@ impl Tracker {
                 has_handler || is_restarting || (!was_awaited && now.since(since) >= PIPELINE_TIMEOUT)
             }
             // The run that delays an agent's exit is a connected one, so an idle agent has also left. A server's HTTP jobs
-            // cannot be seen, so an application has to wait for its exit.
+            // cannot be seen, so an application or a supervisor has to wait for its exit.
             DkronState::Signalled { dkron, is_awaited } => {
+                let is_script = is_awaited && !table.all().any(Process::is_supervisor);
                 let is_idle =
-                    table.count_jobs(dkron) == 0 && reading.connected_runs.map_or(is_awaited, |runs| runs == 0);
+                    table.count_jobs(dkron) == 0 && reading.connected_runs.map_or(is_script, |runs| runs == 0);
                 has_handler && (is_idle || is_out_of_time)
             }
             _ => has_handler && is_out_of_time,

@@ -85,6 +85,8 @@ impl Command {
     }
 
     pub fn add_shim(&mut self, shim: WaitingShim) {
+        // A supervisor may have stopped an earlier shim.
+        self.shims.retain(|earlier| proc_fs::read_process(earlier.pid).is_some());
         self.shims.push_back(shim);
         self.reap();
         self.observe();

@@ -14,9 +14,9 @@ use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log::info;
 use crate::wrapper::output::relay::pipe_id;
 use crate::wrapper::process::dkron_start::{Changes, DkronStart};
-use crate::wrapper::process::proc_fs::RunningDkron;
+use crate::wrapper::process::proc_fs::{LAUNCH_ENV_VAR, RunningDkron};
 use crate::wrapper::process::{child, find};
-use crate::wrapper::shim::{Address, Instruction, LAUNCH_ENV_VAR, PIPES_ENV_VAR, Report};
+use crate::wrapper::shim::{Address, Instruction, PIPES_ENV_VAR, Report};
 use crate::wrapper::unmanaged::UnmanagedServer;
 
 /// What a script needs to reach the shim, and the shim to reach the wrapper.

@@ -18,9 +18,6 @@ use crate::wrapper::disk::permissions::describe_unwritable;
 use crate::wrapper::process::dkron_start::Changes;
 use crate::wrapper::sys::{random, threads};
 
-/// Passes an [`Address`], as JSON, through the start script to the shim.
-pub const LAUNCH_ENV_VAR: &str = "DKRON_HA_LAUNCH";
-
 /// Lists the pipes that the wrapper relays, so that the shim can tell whether the script has redirected dkron's log.
 pub const PIPES_ENV_VAR: &str = "DKRON_HA_PIPES";
 

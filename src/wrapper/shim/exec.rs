@@ -5,7 +5,7 @@ use std::env::{var, var_os};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, absolute};
 
-use super::channel::{AcceptedReport, Instruction, LAUNCH_ENV_VAR, PIPES_ENV_VAR, Report};
+use super::channel::{AcceptedReport, Instruction, PIPES_ENV_VAR, Report};
 use super::link::search_path_without_shim;
 use crate::common::dkron_args::{DKRON_BINARY, flag};
 use crate::common::names::env;
@@ -14,6 +14,7 @@ use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log;
 use crate::wrapper::output::relay::pipe_id;
 use crate::wrapper::process::dkron_start::{Changes, DkronStart};
+use crate::wrapper::process::proc_fs::LAUNCH_ENV_VAR;
 use crate::wrapper::process::{child, find};
 
 /// Replaces this process with the dkron command `argv`. Returns only on failure.

@@ -13,6 +13,6 @@ mod channel;
 mod exec;
 mod link;
 
-pub use channel::{Address, Instruction, LAUNCH_ENV_VAR, PIPES_ENV_VAR, Report, WaitingShim, listen};
+pub use channel::{Address, Instruction, PIPES_ENV_VAR, Report, WaitingShim, listen};
 pub use exec::exec_dkron;
 pub use link::search_path_with_shim;

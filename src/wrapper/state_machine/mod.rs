@@ -328,10 +328,13 @@ impl StateMachine {
     }
 
     /// The results of the container's probes. The liveness probe replaces the team's own probe of dkron, and so fails
-    /// only if dkron does not answer and the wrapper cannot restart it.
+    /// only if dkron's `/health` would, and the wrapper cannot restart dkron.
     pub fn health(&self) -> Health {
         let reason = self.current_reason.text.to_string();
-        let is_dead = matches!(self.fault(), Some(Fault::NotRunning | Fault::Hung));
+        let is_dead = match self.fault() {
+            Some(Fault::NeedsRestart(_)) => self.view.local_dkron.as_ref().is_some_and(|dkron| dkron.unhealthy),
+            fault => matches!(fault, Some(Fault::NotRunning | Fault::Hung)),
+        };
         let live = if is_dead { Err(reason.clone()) } else { Ok("alive".into()) };
         Health { live, ready: if self.is_ready() { Ok(reason) } else { Err(reason) } }
     }

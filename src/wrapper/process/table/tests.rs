@@ -12,7 +12,7 @@ pub fn id(number: i32) -> ProcessId {
 }
 
 /// Parses processes of the form `PID PARENT ARGV…`, which are separated by commas. The wrapper is PID 1. The words
-/// `+shim`, `+job` and `+traps` describe a process, and `<n` and `>n` connect it to a pipe.
+/// `+shim`, `+job`, `+script` and `+traps` describe a process, and `<n` and `>n` connect it to a pipe.
 pub fn table(text: &str) -> ProcessTable {
     let parse = |line: &str| {
         let words: Vec<_> = line.split_whitespace().collect();
@@ -25,6 +25,7 @@ pub fn table(text: &str) -> ProcessTable {
                 .map(ToString::to_string)
                 .collect(),
             has_plugin_variable: words.contains(&"+job"),
+            has_script_variable: words.contains(&"+script"),
             job: words.contains(&"+job").then(|| "bill".into()),
             input_pipe: pipe('<'),
             output_pipes: [pipe('>'), None],
@@ -101,6 +102,9 @@ fn dkron_is_restartable_only_if_the_command_does_nothing_else() {
         ("2 1 sh, 4 1 dkron agent", No),
         ("2 1 dkron agent, 3 2 app", No),
         ("2 1 dkron agent, 4 1 nginx", No),
+        ("2 1 sh, 3 2 dkron agent, 14 1 app +script", No),
+        ("2 1 dkron agent, 3 2 tail", Yes),
+        ("2 1 supervisord, 3 2 dkron agent", Yes),
         ("2 1 supervisord, 3 2 dkron agent, 4 2 app", IfKilled),
     ] {
         let table = table(text);

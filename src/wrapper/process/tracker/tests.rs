@@ -83,7 +83,7 @@ fn the_container_exits_if_a_script_does_not_finish_a_restart() {
 fn a_command_is_not_run_again_beside_what_it_has_left_running() {
     let mut harness = Harness::new(SCRIPT);
     harness.tracker.record_exit(Exit::Code(2));
-    for text in ["3 1 dkron agent", "4 1 app"] {
+    for text in ["3 1 dkron agent", "4 1 app", "14 1 app +script"] {
         assert!(matches!(harness.observe(text)[..], [ExitContainer(Exit::Code(2), _)]), "{text}");
     }
     let effects = harness.observe("11 1 dkron shell, 12 1 daemon +job");

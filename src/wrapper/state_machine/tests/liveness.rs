@@ -106,3 +106,13 @@ fn no_crash_ends_a_command_that_is_still_running() {
     assert_eq!(harness.take_actions(), []);
     assert_eq!(harness.machine.fault(), Some(&Fault::NotRunning));
 }
+
+#[test]
+fn a_dead_plugin_that_needs_a_person_fails_the_teams_probe() {
+    let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
+    harness.restartable = Restartable::IfKilled;
+    harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
+    harness.advance(40_000);
+    assert_eq!(harness.take_actions(), []);
+    assert!(harness.machine.health().live.is_err());
+}

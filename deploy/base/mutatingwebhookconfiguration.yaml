@@ -323,7 +323,8 @@ webhooks:
   sideEffects: None
   reinvocationPolicy: Never
   timeoutSeconds: 3
-# This webhook receives the Deployments and DaemonSets that may run dkron servers. It changes nothing, and returns a
+# This webhook receives the Deployments and DaemonSets that may run dkron servers or set a node name.
+# It changes nothing, and returns a
 # warning if they do, because those cannot be injected. Its failurePolicy is Ignore for the same reason.
 - name: workloads.dkron-ha.io
   admissionReviewVersions:
@@ -373,10 +374,11 @@ webhooks:
     expression: >-
       object.spec.template.?metadata.?labels[?'dkron-ha.io/inject'].orValue('') == 'true' || object.spec.template.spec.containers.exists(c,
       ([c.?image.orValue('')] + c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('dkron')))
-  - name: dkron-ha.io/may-be-a-server
+  - name: dkron-ha.io/may-need-a-warning
     expression: >-
       object.spec.template.?metadata.?annotations[?'dkron-ha.io/role'].orValue('') == 'server' || object.spec.template.spec.containers.exists(c,
-      (c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('--server')) || c.?env.orValue([]).exists(v, v.name == 'DKRON_SERVER'))
+      (c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('--server') || word.contains('--node-name')) ||
+      c.?env.orValue([]).exists(v, v.name in ['DKRON_SERVER', 'DKRON_NODE_NAME']))
   failurePolicy: Ignore
   sideEffects: None
   reinvocationPolicy: Never

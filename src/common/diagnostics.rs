@@ -110,6 +110,8 @@ codes! {
     SERVICE_SHARED = 128, "another cluster already uses the StatefulSet's Service";
     STILL_INJECTED = 129, "the StatefulSet stays injected although its namespace is not opted in";
     CLIENT_CERTIFICATE_REQUIRED = 130, "dkron requires client certificates, which dkron-ha does not support";
+    NODE_NAME_SHARED = 131, "several pods have the same node name";
+    PROXY_IN_THE_WAY = 132, "dkron calls other members through an HTTP proxy";
 
     PATCH_DOES_NOT_APPLY = 201, "the generated patch does not apply to the object";
 
@@ -133,6 +135,7 @@ codes! {
     PLUGIN_EXITED = 318, "a plugin of dkron has exited";
     RESTART_NEEDED = 319, "dkron needs a restart that the wrapper cannot perform";
     ALL_CUT_OFF = 320, "every server seems to be cut off, although there is a leader";
+    SETTING_UNSUPPORTED = 321, "dkron has a setting with which it cannot be highly available";
 
     BACKUP_FROM_OTHER_CLUSTER = 401, "the job backup belongs to another cluster";
     BACKUP_UNREADABLE = 402, "the job backup cannot be read";

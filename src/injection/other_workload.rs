@@ -1,13 +1,13 @@
-//! Warns about dkron servers in a Deployment or DaemonSet.
+//! Warns about dkron servers in a Deployment or DaemonSet, and about agents there that share a node name.
 //!
-//! Their pods are not injected, but no user sees the warning for a pod that a controller creates.
+//! No user sees the warning for a pod that a controller creates.
 
 use std::ops::ControlFlow::Continue;
 
 use super::analysis::labels::inject_label;
 use super::analysis::workload::Workload;
 use super::container::find_dkron::Hints;
-use super::verdict::Verdict;
+use super::verdict::{Decision, Verdict};
 use super::{Engine, Request};
 use crate::common::config::options::Role;
 use crate::common::diagnostics;
@@ -23,6 +23,9 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Verdict {
         Continue(workload) if opt_in != Some(false) && workload.role.value == Some(Role::Server) => {
             let text = "not injected: dkron servers need stable names, so run them in a StatefulSet instead";
             Verdict::skip_with_warning(diagnostics::UNSUPPORTED_SERVER_OWNER, text)
+        }
+        Continue(workload) if opt_in != Some(false) => {
+            Verdict::new(Decision::Skip(None), Vec::from_iter(workload.node_name_warning()))
         }
         _ => Verdict::skip(),
     }

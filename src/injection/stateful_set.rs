@@ -342,6 +342,9 @@ impl SetInjection<'_, '_> {
             self.edit.write_status(metadata, &path, &self.workload.container.spec.name);
             warnings.extend(self.workload.warnings(details, self.engine.settings.ports));
         }
+        if !was_injected || self.injected_template.is_some() {
+            warnings.extend(self.workload.node_name_warning());
+        }
         if details.role() == Role::Server {
             let shared_token = SharedToken::find(&self.workload, self.request, self.engine);
             let is_update = self.injected_template.is_some();

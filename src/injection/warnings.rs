@@ -11,7 +11,7 @@ use super::verdict::Warning;
 use crate::common::config::options::{Role, Storage};
 use crate::common::config::settings::Ports;
 use crate::common::diagnostics;
-use crate::common::dkron_args::{AGENT_SUBCOMMAND, flag, is_loopback_address};
+use crate::common::dkron_args::{AGENT_SUBCOMMAND, NO_PROXY_VARIABLES, PROXY_VARIABLES, flag, is_loopback_address};
 use crate::common::names::MAX_ARG_BYTES;
 
 /// The role that a workload is injected with, and the facts that the warnings for that role depend on.
@@ -64,6 +64,10 @@ impl Workload<'_> {
                 "--http-addr is a loopback address, so the leader's Service and `dkron-ha jobs` cannot reach dkron";
             warnings.push(Warning::new(diagnostics::API_ON_LOOPBACK, text));
         }
+        if self.has_proxy_for_members() {
+            let text = "dkron calls its members through HTTPS_PROXY; add the pods' address range to NO_PROXY";
+            warnings.push(Warning::new(diagnostics::PROXY_IN_THE_WAY, text));
+        }
         if dkron_pro::may_need_client_certificate(&self.container) {
             let text = "--client-cert-auth is not supported: dkron-ha has no client certificate for dkron's API";
             warnings.push(Warning::new(diagnostics::CLIENT_CERTIFICATE_REQUIRED, text));
@@ -76,6 +80,31 @@ impl Workload<'_> {
             warnings.push(Warning::new(diagnostics::DATA_NOT_ON_VOLUME, text));
         }
         warnings
+    }
+
+    /// Warns about a pod template that gives all of its pods one node name.
+    pub fn node_name_warning(&self) -> Option<Warning> {
+        let name = self.container.setting(flag::NODE_NAME).value?;
+        // Any other character may be a part of something that a shell or Kubernetes replaces.
+        let is_literal = !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it));
+        let text = "all pods get the same --node-name, so only one can be a member at a time; use the pod's name";
+        is_literal.then(|| Warning::new(diagnostics::NODE_NAME_SHARED, text))
+    }
+
+    /// Whether the manifest sets a proxy, and shows that no range of addresses is exempt from it.
+    fn has_proxy_for_members(&self) -> bool {
+        let container = &self.container;
+        let first_set = |names: [&str; 2]| {
+            let mut values = names.into_iter().map(|name| container.env_value(container.env_var(name)));
+            values.find(|it| it.is_configured() && it.value.as_deref() != Some(""))
+        };
+        first_set(PROXY_VARIABLES).is_some()
+            && match first_set(NO_PROXY_VARIABLES) {
+                None => container.spec.env_from.is_empty(),
+                Some(list) => {
+                    list.value.is_some_and(|it| !it.contains(['/', '$']) && it.split(',').all(|it| it.trim() != "*"))
+                }
+            }
     }
 
     fn warn_about_pod_spec(&self, ports: Ports, warnings: &mut Vec<Warning>) {

@@ -11,6 +11,10 @@ pub mod flag {
     pub const BIND_ADDR: &str = "bind-addr";
     /// The number of servers that must have joined before the first election.
     pub const BOOTSTRAP_EXPECT: &str = "bootstrap-expect";
+    /// Makes an empty server bootstrap alone. It has no flag, and its variable only overrides a value in the file.
+    pub const BOOTSTRAP: &str = "bootstrap";
+    /// Keeps the Raft state in memory, and bootstraps at every start. It is set like [`BOOTSTRAP`].
+    pub const DEV_MODE: &str = "devmode";
     /// Peers that dkron tries to join once.
     pub const JOIN: &str = "join";
     /// Peers that dkron keeps trying to join until one responds.

@@ -10,6 +10,12 @@ use std::ffi::OsString;
 /// The prefix of all variables that dkron reads. The `DKRON_HA_` variables have it too.
 const DKRON_PREFIX: &str = "DKRON_";
 
+/// The variables that name the proxy for dkron's gRPC calls. The first one that is set counts.
+pub const PROXY_VARIABLES: [&str; 2] = ["HTTPS_PROXY", "https_proxy"];
+
+/// The variables that exempt addresses from that proxy.
+pub const NO_PROXY_VARIABLES: [&str; 2] = ["NO_PROXY", "no_proxy"];
+
 /// The value of a service link such as `<SERVICE>_PORT` starts with one of these.
 const SERVICE_LINK_SCHEMES: [&str; 3] = ["tcp://", "udp://", "sctp://"];
 

@@ -127,7 +127,10 @@ fn check_long_runs(cluster: &Cluster, runs: &[LongRun]) -> Vec<Finding> {
 fn describe_missing_node(TagGroup { tags, jobs, hint, .. }: &TagGroup, survey: &Survey) -> Finding {
     let fix = match hint {
         Some(_) => "correct the job's tags, or the agent's flags",
-        None => "correct the job's tags, or start an agent that has them",
+        None => {
+            "correct the job's tags, or start an agent that has them; \
+                 if all servers were replaced, restart the agents that are not injected"
+        }
     };
     let hint = hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
     let agents = if survey.members.iter().all(|member| member.is_server) { "; no agent has joined" } else { "" };

@@ -9,7 +9,8 @@ use super::finding::Severity::{Error, Warning};
 use super::finding::{Finding, Severity, explain};
 use super::pod::PodSummary;
 use crate::common::diagnostics::{
-    AGENT_DISCONNECTED, ALL_CUT_OFF, DKRON_CRASHED, PLUGIN_EXITED, RESTART_NEEDED, SERVER_DOWN,
+    AGENT_DISCONNECTED, ALL_CUT_OFF, DKRON_CRASHED, NODE_NAME_SHARED, PLUGIN_EXITED, PROXY_IN_THE_WAY, RESTART_NEEDED,
+    SERVER_DOWN,
 };
 use crate::common::protocol::diagnosis::Crash;
 use crate::common::text::{Names, count_of, excerpt};
@@ -57,7 +58,7 @@ pub(super) fn check_crashes(cluster: &Cluster) -> Vec<Finding> {
 /// Passes on the faults that the wrappers cannot fix, or not yet.
 pub(super) fn check_faults(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for code in [PLUGIN_EXITED, RESTART_NEEDED, ALL_CUT_OFF] {
+    for code in [PLUGIN_EXITED, RESTART_NEEDED, ALL_CUT_OFF, NODE_NAME_SHARED, PROXY_IN_THE_WAY] {
         let problems = cluster.faults().map(|(pod, fault)| {
             (
                 pod,
@@ -67,7 +68,7 @@ pub(super) fn check_faults(cluster: &Cluster) -> Vec<Finding> {
         });
         findings.extend(group(problems).into_iter().map(|(Problem { severity, text }, pods)| {
             let fix = match code {
-                ALL_CUT_OFF => explain(code),
+                ALL_CUT_OFF | NODE_NAME_SHARED | PROXY_IN_THE_WAY => explain(code),
                 _ => format!(
                     "to replace the pod, which gives its jobs one grace period: kubectl -n {} delete pod {}",
                     cluster.namespace, pods.first[0]

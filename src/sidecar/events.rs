@@ -27,6 +27,7 @@ use crate::common::moment::Moment;
 use crate::common::names::{DOMAIN, annotation, injected, path};
 use crate::common::protocol::notices::{Notice, Notices};
 use crate::common::protocol::state::DiskOwner;
+use crate::common::protocol::state::SerfMember;
 
 /// The `action` field of the Events that the sidecar publishes for the wrapper's messages (`Notice`).
 const EVENT_ACTION: &str = "Watching";
@@ -62,6 +63,8 @@ struct EventSeries {
 /// The fields that the sidecar needs from the JSON document in which the wrapper reports its state.
 #[derive(Deserialize)]
 pub(super) struct WrapperState {
+    #[serde(default)]
+    pub members: Vec<SerfMember>,
     namespace: String,
     pod: String,
     #[serde(default)]

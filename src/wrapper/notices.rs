@@ -32,6 +32,8 @@ pub fn event_kind(reason: &Reason) -> Option<NoticeKind> {
         Reason::AddressesReplaced => normal("AddressesReplaced"),
         Reason::Crashed { .. } | Reason::CrashedUnderCommand => warning("DkronDied"),
         Reason::Fault(Fault::AllCutOff) => warning("AllServersCutOff"),
+        Reason::Fault(Fault::NameTaken(_)) => warning("NodeNameShared"),
+        Reason::Fault(Fault::ProxyBlocks { .. }) => warning("ProxyBlocksCalls"),
         Reason::Fault(_) => warning("RestartNeeded"),
         Reason::CrashLooping(_) | Reason::StartFailed(_) | Reason::FilesUnwritable(_) | Reason::AddressTaken { .. } => {
             warning("DkronGivenUp")

@@ -19,11 +19,14 @@ pub enum UnmanagedServer {
     ScriptClearsEnvironment,
     /// A script starts dkron without the shim, as a user whose processes the wrapper may not signal.
     CannotSignal,
+    /// dkron has the setting that this text describes.
+    Unsupported(&'static str),
 }
 
 impl UnmanagedServer {
     fn code(&self) -> Code {
         match self {
+            Self::Unsupported(_) => diagnostics::SETTING_UNSUPPORTED,
             Self::AdmittedAsAgent => diagnostics::SERVER_ADMITTED_AS_AGENT,
             Self::JoinsOtherServers(_) => diagnostics::JOINS_OTHER_SERVERS,
             Self::ScriptSets(_) | Self::ScriptClearsEnvironment | Self::CannotSignal => {
@@ -54,6 +57,7 @@ impl fmt::Display for UnmanagedServer {
                 "its start script sets {setting} and does not look up dkron in the wrapper's PATH; \
                  run `dkron` without a directory, or remove the join and bootstrap settings from the script"
             ),
+Self::Unsupported(setting) => f.write_str(setting),
             Self::ScriptClearsEnvironment => {
                 f.write_str("its start script clears the environment; pass PATH and the DKRON_ variables on to dkron")
             }

@@ -113,7 +113,10 @@ impl ClusterStatus {
     /// Returns `None` if neither this server nor any other has shown whether it is a voter.
     fn is_voter(&self, server: &ServerStatus) -> Option<bool> {
         let voters = self.voters();
-        (server.state.is_ok() || !voters.is_empty()).then(|| voters.contains(&server.node()))
+        // Of several pods with one node name, only one is that voter.
+        let is_down = server.state.as_ref().is_ok_and(|state| !state.up);
+        let is_displaced = is_down && self.states().any(|other| other.up && *other.node == *server.node());
+        (server.state.is_ok() || !voters.is_empty()).then(|| voters.contains(&server.node()) && !is_displaced)
     }
 
     fn headline(&self) -> String {

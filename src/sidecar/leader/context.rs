@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hyper::Method;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -15,6 +15,7 @@ use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::k8s::request::within;
 use crate::common::names::{object, path};
 use crate::common::protocol::runs::RunActivity;
+use crate::common::protocol::state::SerfMember;
 use crate::dkron::direct::DkronApi;
 use crate::dkron::{Dkron, DkronError, escape_name};
 use crate::job_runs::catch_up::Window;
@@ -30,6 +31,9 @@ use crate::sidecar::{events, wrapper_client};
 /// The `action` of the Events about blocked jobs, missed runs and findings.
 pub(super) const MONITORING: &str = "MonitoringJobs";
 
+/// Long enough for one round of requests to all members.
+const SERVERS_MAX_AGE: Duration = Duration::from_secs(2);
+
 pub struct Context {
     pub client: Client,
     pub config: SidecarConfig,
@@ -37,6 +41,14 @@ pub struct Context {
     pub snapshots: watch::Receiver<Option<Snapshot>>,
     status: watch::Sender<JobsStatus>,
     limiter: Mutex<EventLimiter>,
+    servers: tokio::sync::Mutex<KnownServers>,
+}
+
+/// The servers that this pod's wrapper has last reported.
+#[derive(Default)]
+struct KnownServers {
+    members: Vec<SerfMember>,
+    read_at: Option<Instant>,
 }
 
 impl Context {
@@ -47,7 +59,15 @@ impl Context {
         snapshots: watch::Receiver<Option<Snapshot>>,
         status: watch::Sender<JobsStatus>,
     ) -> Self {
-        Self { client, config, metrics, snapshots, status, limiter: Mutex::default() }
+        Self {
+            client,
+            config,
+            metrics,
+            snapshots,
+            status,
+            limiter: Mutex::default(),
+            servers: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Changes the status that the sidecar serves.
@@ -113,10 +133,20 @@ impl Context {
         let _ = self.snapshots.clone().wait_for(|pod| pod.as_ref().is_some_and(|pod| pod.is_terminating)).await;
     }
 
-    /// Asks the wrapper at `ip` what could be a run of `job`. Returns `None` if it does not say.
+    /// Where to ask the wrapper of the member that advertises `ip`. A server's Service need not forward the wrapper's port.
+    pub(super) async fn wrapper_ip(&self, ip: IpAddr) -> IpAddr {
+        let mut servers = self.servers.lock().await;
+        if !ip.is_loopback() && servers.read_at.is_none_or(|at| at.elapsed() >= SERVERS_MAX_AGE) {
+            let members = events::fetch_wrapper_state(&self.config).await.map(|state| state.members);
+            *servers = KnownServers { members: members.unwrap_or_default(), read_at: Some(Instant::now()) };
+        }
+        servers.members.iter().filter(|member| member.ip == ip).find_map(|member| member.pod_ip).unwrap_or(ip)
+    }
+
+    /// Asks the wrapper of the member at `ip` what could be a run of `job`. Returns `None` if it does not say.
     pub(super) async fn run_activity(&self, ip: IpAddr, job: &str) -> Option<RunActivity> {
         let path = format!("{}{}", path::RUNS, escape_name(job));
-        wrapper_client::request(&self.config, ip, Method::GET, &path).await.ok()?.json()
+        wrapper_client::request(&self.config, self.wrapper_ip(ip).await, Method::GET, &path).await.ok()?.json()
     }
 
     /// Asks this pod's wrapper. Returns `None` if it has no answer, as the wrapper of an earlier release may not.

@@ -1,6 +1,6 @@
 //! The inputs of an agent's state machine: its fixed settings, and what the wrapper observes.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -14,6 +14,8 @@ use crate::wrapper::state_machine::{Outcome, ProcessChange, Restartable};
 pub struct LocalAgent {
     /// dkron's node name.
     pub node: Name,
+    /// Whether another pod could have the same node name.
+    pub may_share_name: bool,
     /// The values of dkron's settings `retry-join` and `join`.
     pub joins: Vec<String>,
     /// Whether the servers that the wrapper polls are known to be the ones that this agent joins. They are if their
@@ -56,6 +58,8 @@ pub struct Membership {
     pub has_started: bool,
     /// Whether dkron's Serf lists a live server. `None` if the list cannot be read.
     pub knows_server: Option<bool>,
+    /// The IP that dkron advertises, or will advertise.
+    pub own_ip: Option<IpAddr>,
     /// A server's response, or the reason why none answered.
     pub report: Outcome<MemberReport>,
 }

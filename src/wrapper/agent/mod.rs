@@ -13,14 +13,16 @@ mod message;
 mod servers;
 
 use std::mem;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use self::servers::Servers;
-use super::state_machine::{Fault, Health, Outcome, ProcessChange, REPLACEMENT_TIMEOUT, Restartable};
+use super::state_machine::{
+    Fault, Health, Outcome, ProcessChange, REPLACEMENT_TIMEOUT, Restartable, SIGTERM_EXIT_CODE,
+};
 use crate::common::moment::{ConditionTimer, Moment};
 use crate::common::protocol::announcement::Announcement;
-use crate::common::protocol::state::Name;
+use crate::common::protocol::state::{MemberStatus, Name};
 
 pub use discovery::DiscoveryQuery;
 pub use input::{Input, LocalAgent, MemberReport, Membership};
@@ -77,6 +79,8 @@ pub enum Action {
     /// Introduce the agent to the server whose Serf port is at this address. Answered by `Input::Introduced`.
     Introduce(SocketAddr),
     /// Let the probe that waits for this agent to join succeed.
+    EndJoinWait,
+    /// Do that, and replace the copy of the configuration file with a link to the original.
     ReportJoined,
     /// Keep dkron from exiting before it has left Serf. Always answered by `Input::ExitDelayed`.
     DelayExit,
@@ -97,6 +101,8 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     NotStarted,
+    /// dkron starts once no live member has its node name. Serf would make it give up for good otherwise.
+    AwaitingName,
     Running,
     /// dkron has been sent SIGTERM for a restart. The timeout for its exit counts from `since`.
     Restarting {
@@ -122,6 +128,8 @@ enum Standing {
     KnowsServer,
     /// One of the agent's servers knows a leader, and does not list the agent as alive.
     Unseen,
+    /// One of the agent's servers lists another agent, at this address, under this agent's name.
+    NameTaken(IpAddr),
     /// None of the agent's servers has answered, and dkron knows no live server.
     Alone,
 }
@@ -208,7 +216,11 @@ impl Agent {
                 self.can_restart = Some(restartable == Restartable::Yes);
                 self.try_restart();
             }
-            (Input::Polled(membership), Stage::Running) => self.on_polled(now, membership),
+            (Input::Polled(membership), Stage::Running | Stage::AwaitingName) => self.on_polled(now, membership),
+            (Input::Tick, Stage::NotStarted) if self.local.may_share_name => {
+                (self.stage, self.started_at) = (Stage::AwaitingName, now)
+            }
+            (Input::Stop, Stage::AwaitingName) => self.actions.push(Action::Exit(SIGTERM_EXIT_CODE)),
             (Input::Announced(announcement), _) => {
                 let is_new_leader = self.servers.record_announcement(announcement);
                 self.actions.extend(is_new_leader.then_some(Action::PollNow));
@@ -264,7 +276,10 @@ impl Agent {
                 Some(Fault::PluginsExited { plugins: self.exited_plugins.clone(), can_restart })
             }
             (Stage::Running, Some(false)) => Some(Fault::NeedsRestart("the servers do not see this agent")),
-            _ => None,
+            _ => match self.standing {
+                Standing::NameTaken(ip) => Some(Fault::NameTaken(format!("the member at {ip}").into())),
+                _ => None,
+            },
         };
         if fault != self.fault {
             self.actions.extend(fault.clone().map(|fault| Action::Log(AgentMessage::Fault(fault))));
@@ -319,7 +334,7 @@ impl Agent {
         let ready = match self.standing {
             Standing::Seen => Ok("the servers see this agent".into()),
             Standing::KnowsServer => Ok("this agent knows a live server".into()),
-            Standing::Unseen => Err("no server with a leader sees this agent as alive".into()),
+            Standing::Unseen | Standing::NameTaken(_) => Err("no server with a leader sees this agent as alive".into()),
             Standing::Alone | Standing::Unknown => Err("this agent knows no live server".into()),
         };
         Health { live: Ok("alive".into()), ready }
@@ -345,13 +360,31 @@ impl Agent {
     }
 
     fn on_polled(&mut self, now: Moment, membership: Membership) {
-        let Membership { has_started, knows_server, report } = membership;
+        let Membership { has_started, knows_server, own_ip, report } = membership;
         let knows_no_server = knows_server == Some(false);
         // A server without a leader may be partitioned itself, so its list says nothing about the agent.
         let report = report.and_then(|report| {
             let report = self.servers.record_report(report, knows_no_server).ok_or("another cluster has answered")?;
             if report.has_leader { Ok(report) } else { Err("the servers have none".into()) }
         });
+        let entry = report.as_ref().ok().and_then(|report| report.member.as_ref());
+        let namesake = entry.filter(|entry| {
+            let is_live = matches!(entry.status, MemberStatus::Alive | MemberStatus::Leaving);
+            is_live
+                && own_ip.is_some_and(|ip| ip != entry.ip)
+                && self.local.may_share_name
+                && self.servers.may_be_joined()
+        });
+        if let Some(namesake) = namesake {
+            // A rollout stops the pod that has the name only once this one is ready.
+            self.actions.extend((self.fault.is_none()).then_some(Action::EndJoinWait));
+            return self.set_standing(now, Standing::NameTaken(namesake.ip));
+        }
+        if self.stage == Stage::AwaitingName {
+            self.standing = Standing::Unknown;
+            self.record_start(now);
+            return self.actions.push(Action::Start);
+        }
         let standing = match (&report, knows_server) {
             (Ok(report), _) if report.lists_agent_as_alive() => Standing::Seen,
             (Ok(_), _) if self.servers.are_ours => Standing::Unseen,

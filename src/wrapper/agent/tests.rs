@@ -25,6 +25,7 @@ fn local_agent() -> LocalAgent {
     LocalAgent {
         node: "w-1".into(),
         joins: vec!["a.n.svc".into()],
+        may_share_name: false,
         servers_confirmed: true,
         cluster: Some(cluster_ref("a")),
         grace_period: Duration::from_secs(300),
@@ -54,12 +55,17 @@ fn report(status: Option<MemberStatus>) -> MemberReport {
 
 /// dkron and the servers know each other.
 fn seen() -> Membership {
-    Membership { has_started: true, knows_server: Some(true), report: Ok(report(Some(MemberStatus::Alive))) }
+    Membership {
+        has_started: true,
+        own_ip: None,
+        knows_server: Some(true),
+        report: Ok(report(Some(MemberStatus::Alive))),
+    }
 }
 
 /// dkron knows no server, and the servers have never heard of it.
 fn unseen() -> Membership {
-    Membership { has_started: true, knows_server: Some(false), report: Ok(report(None)) }
+    Membership { has_started: true, own_ip: None, knows_server: Some(false), report: Ok(report(None)) }
 }
 
 /// dkron knows no server, and the wrapper finds none.
@@ -460,4 +466,17 @@ fn reports_once_what_it_cannot_fix_beside_an_application() {
     harness.send(Input::Dkron(ProcessChange::Held));
     assert_eq!(harness.take_actions(), [Action::Start]);
     assert_eq!(harness.agent.fault(), None);
+}
+
+#[test]
+fn waits_until_the_previous_pod_has_given_up_a_fixed_name() {
+    let mut harness =
+        Harness { agent: Agent::new(LocalAgent { may_share_name: true, ..local_agent() }), ..Harness::joined() };
+    harness.send(Input::Tick);
+    let taken = Membership { has_started: false, own_ip: Some([10, 0, 0, 8].into()), ..seen() };
+    harness.advance(600, &taken);
+    let fault = Fault::NameTaken("the member at 10.0.0.9".into());
+    assert_eq!(harness.take_actions(), [Action::EndJoinWait, Action::Log(AgentMessage::Fault(fault))]);
+    harness.advance(1, &Membership { report: Ok(report(Some(MemberStatus::Left))), ..taken });
+    assert_eq!(harness.take_actions(), [Action::Start]);
 }

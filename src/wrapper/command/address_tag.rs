@@ -7,12 +7,12 @@
 //! Setting `rpc_addr` early does not add the member to Raft. That also requires the `port` tag, which dkron still sets
 //! only once Raft is running.
 
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use super::bind_address::bind_addr;
+use super::advertised::Advertised;
 use super::sources::SettingSources;
 use crate::common::dkron_args::{FlagValue, env_var_name, flag};
-use crate::common::names::port;
 
 const TAG_NAME: &str = "rpc_addr";
 
@@ -27,17 +27,18 @@ pub enum TagSetting {
     /// The value for `tag` in the copy of the configuration file. A flag would hide the tags that the user adds to the
     /// file before a reload, so it is only used if there is no copy.
     File(String),
-    /// An environment variable (`DKRON_TAG`), whose value is any tags that the user had set in it, followed by the
-    /// `rpc_addr` tag.
+    /// A tag to add to the user's own under `key`, in the copy of the configuration file. A flag would replace them all.
+    AmongFileTags { key: &'static str, tag: String },
+    /// An environment variable (`DKRON_TAG` or `DKRON_TAGS`), with the user's tags and the `rpc_addr` tag.
     EnvVar { name: String, value: String },
 }
 
 /// Decides how to add the `rpc_addr` tag without overriding the user's tags.
 ///
-/// Returns `None` if the address cannot be determined, or if the user's tags are in the configuration file, where a flag
-/// would replace all of them.
+/// Returns `None` if the address cannot be determined.
 pub fn rpc_addr_tag(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Option<TagSetting> {
-    let tag = format!("{TAG_NAME}={}", advertised_rpc_address(sources, pod_ip)?);
+    let address = Advertised::resolve(sources).rpc_target(pod_ip?)?;
+    let tag = format!("{TAG_NAME}={address}");
 
     if sources.command.value(flag::TAG) != FlagValue::Absent {
         // The user passes tags with `--tag`, so `rpc_addr` must be a flag too: dkron ignores `DKRON_TAG` if there is a
@@ -49,31 +50,17 @@ pub fn rpc_addr_tag(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Opt
         // Append the tag after a space, because dkron splits `DKRON_TAG` at spaces.
         return Some(TagSetting::EnvVar { name, value: format!("{user_tags} {tag}") });
     }
-    (!may_have_other_tags(sources)).then_some(TagSetting::File(tag))
-}
-
-/// Whether the user may have set Serf tags in the configuration file or in `DKRON_TAGS`. The wrapper cannot add its
-/// `rpc_addr` tag to either of them.
-fn may_have_other_tags(sources: &SettingSources<'_>) -> bool {
-    sources.may_be_in_file(flag::TAG)
-        || sources.may_be_in_file(TAG_MAP_KEY)
-        || sources.environment.get(&env_var_name(TAG_MAP_KEY)).is_some()
-}
-
-/// The RPC address that dkron will advertise, or `None` if the wrapper cannot predict it.
-fn advertised_rpc_address(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Option<SocketAddr> {
-    if sources.value(flag::ADVERTISE_ADDR) != FlagValue::Absent {
-        return None;
+    match [flag::TAG, TAG_MAP_KEY].into_iter().find(|key| sources.may_be_in_file(key)) {
+        Some(key) => Some(TagSetting::AmongFileTags { key, tag }),
+        None => match sources.environment.get(&env_var_name(TAG_MAP_KEY)) {
+            None => Some(TagSetting::File(tag)),
+            Some(json) => {
+                let mut tags: BTreeMap<String, String> = serde_json::from_str(json).ok()?;
+                tags.insert(TAG_NAME.into(), address);
+                Some(TagSetting::EnvVar { name: env_var_name(TAG_MAP_KEY), value: serde_json::to_string(&tags).ok()? })
+            }
+        },
     }
-    let ip = bind_addr(sources, pod_ip)?.ip();
-    let port = match (sources.value(flag::ADVERTISE_RPC_PORT), sources.value(flag::RPC_PORT)) {
-        (FlagValue::Known(port), _) | (FlagValue::Absent, FlagValue::Known(port)) => {
-            port.parse().ok().filter(|port| *port > 0)?
-        }
-        (FlagValue::Absent, FlagValue::Absent) => port::DKRON_RPC,
-        _ => return None,
-    };
-    Some(SocketAddr::new(ip, port))
 }
 
 #[cfg(test)]
@@ -98,6 +85,7 @@ mod tests {
             Some(TagSetting::Flag(tag)) => format!("--tag={tag}"),
             Some(TagSetting::File(tag)) => format!("tag: {tag}"),
             Some(TagSetting::EnvVar { name, value }) => format!("{name}={value}"),
+            Some(TagSetting::AmongFileTags { key, tag }) => format!("{key} += {tag}"),
             None => String::new(),
         }
     }
@@ -112,10 +100,14 @@ mod tests {
             ("--rpc-port=7000 --advertise-rpc-port 7001", "10.0.0.2", "tag: rpc_addr=10.0.0.2:7001"),
             ("--bind-addr=0.0.0.0:9000", "10.0.0.2", "tag: rpc_addr=10.0.0.2:6868"),
             ("", "", ""),
-            ("--advertise-addr=192.0.2.1", "10.0.0.2", ""),
-            ("--bind-addr=192.0.2.1", "10.0.0.2", ""),
+            ("--advertise-addr=192.0.2.1", "10.0.0.2", "tag: rpc_addr=192.0.2.1:6868"),
+            ("--bind-addr=192.0.2.1", "10.0.0.2", "tag: rpc_addr=192.0.2.1:6868"),
             ("--rpc-port=none", "10.0.0.2", ""),
-            ("--advertise-rpc-port=0", "10.0.0.2", ""),
+            ("--advertise-rpc-port=0", "10.0.0.2", "tag: rpc_addr=10.0.0.2:6868"),
+            ("--advertise-addr=[fd00::9]:8946", "10.0.0.2", "tag: rpc_addr=[fd00::9]:6868"),
+            ("--advertise-addr=cron.example:8946", "10.0.0.2", "tag: rpc_addr=cron.example:6868"),
+            ("--advertise-addr={{GetPrivateIP}}:8946", "10.0.0.2", "tag: rpc_addr=10.0.0.2:6868"),
+            ("--advertise-addr={{GetPublicIP}}", "10.0.0.2", ""),
         ];
         for (flags, pod_ip, expected) in cases {
             let setting = tag_setting(&format!("dkron agent {flags}"), &[], &Values::default(), pod_ip);
@@ -136,9 +128,9 @@ mod tests {
             ("dkron agent --tag a=b", Some(("DKRON_TAG", "c=d")), &no_file, flag),
             ("dkron agent --tag a=b", None, &file_with_tags, flag),
             ("dkron agent", Some(("DKRON_TAG", "a=b c=d")), &no_file, "DKRON_TAG=a=b c=d rpc_addr=10.0.0.2:6868"),
-            ("dkron agent", None, &file_with_tags, ""),
+            ("dkron agent", None, &file_with_tags, "tags += rpc_addr=10.0.0.2:6868"),
             ("dkron agent", None, &unparsed_file, ""),
-            ("dkron agent", Some(("DKRON_TAGS", "{}")), &no_file, ""),
+            ("dkron agent", Some(("DKRON_TAGS", "{}")), &no_file, r#"DKRON_TAGS={"rpc_addr":"10.0.0.2:6868"}"#),
         ];
         for (line, variable, config, expected) in cases {
             let setting = tag_setting(line, variable.as_slice(), config, "10.0.0.2");

@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::effective::parse_port;
 use super::sources::SettingSources;
 use crate::common::dkron_args::{FlagValue, flag};
 use crate::common::names::port;
@@ -24,7 +23,7 @@ pub fn bind_addr(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Option
 }
 
 /// The port of a wildcard address such as `0.0.0.0:9000`, `:9000` or `::`. Returns `None` for a specific address.
-fn wildcard_port(address: &str) -> Option<u16> {
+pub fn wildcard_port(address: &str) -> Option<u16> {
     let port = parse_port(address);
     let host = match port {
         Some(_) => address.rsplit_once(':')?.0.trim_matches(['[', ']']),
@@ -32,4 +31,14 @@ fn wildcard_port(address: &str) -> Option<u16> {
     };
     let is_wildcard = host.is_empty() || host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
     is_wildcard.then_some(port.unwrap_or(port::DKRON_SERF))
+}
+
+/// Parses the non-zero port at the end of an address. The host may be a template, as in `{{ GetPrivateIP }}:8946`.
+pub fn parse_port(address: &str) -> Option<u16> {
+    // The last group of an IPv6 address without brackets must not be mistaken for a port.
+    if address.parse::<IpAddr>().is_ok() {
+        return None;
+    }
+    let (_, port) = address.rsplit_once(':')?;
+    port.parse().ok().filter(|port| *port > 0)
 }

@@ -1,12 +1,17 @@
 //! Works out the values that dkron uses for the settings that the wrapper depends on.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::advertised::Advertised;
+use super::bind_address::parse_port;
 use super::sources::SettingSources;
-use crate::common::dkron_args::{FlagValue, flag, is_loopback_address, parse_go_bool};
+use crate::common::dkron_args::{
+    FlagValue, NO_PROXY_VARIABLES, PROXY_VARIABLES, flag, is_loopback_address, parse_go_bool,
+};
 use crate::common::names::port;
 use crate::common::protocol::diagnosis::DispatchRetries;
 
@@ -46,6 +51,10 @@ pub struct EffectiveConfig {
     pub login: Option<String>,
     pub log_level: Option<String>,
     pub dispatch_retries: DispatchRetries,
+    pub advertised: Advertised,
+    pub is_dev_mode: bool,
+    /// The variables that choose a proxy for gRPC. They may contain a password.
+    pub proxy_variables: BTreeMap<String, String>,
 }
 
 impl EffectiveConfig {
@@ -76,6 +85,14 @@ impl EffectiveConfig {
             login: value_or(flag::USERNAME, None)
                 .map(|username| format!("{username}:{}", value_or(flag::PASSWORD, None).unwrap_or_default())),
             log_level: value_or(flag::LOG_LEVEL, None).map(str::to_owned),
+            advertised: Advertised::resolve(sources),
+            is_dev_mode: sources.may_be_in_file(flag::DEV_MODE)
+                && value_or(flag::DEV_MODE, None).and_then(parse_go_bool) == Some(true),
+            proxy_variables: PROXY_VARIABLES
+                .into_iter()
+                .chain(NO_PROXY_VARIABLES)
+                .filter_map(|name| Some((name.into(), sources.environment.get(name)?.into())))
+                .collect(),
             dispatch_retries: DispatchRetries {
                 count: value_or(flag::RUN_MAX_RETRIES, None).map(str::to_owned),
                 initial_interval: value_or(flag::RUN_RETRY_INITIAL_INTERVAL, None).map(str::to_owned),
@@ -100,22 +117,13 @@ fn parse_ip(address: &str) -> Option<IpAddr> {
     address.parse().ok().or_else(|| Some(address.parse::<SocketAddr>().ok()?.ip()))
 }
 
-/// Parses the non-zero port at the end of an address. The host may be a template, as in `{{ GetPrivateIP }}:8946`.
-pub fn parse_port(address: &str) -> Option<u16> {
-    // The last group of an IPv6 address without brackets must not be mistaken for a port.
-    if address.parse::<IpAddr>().is_ok() {
-        return None;
-    }
-    let (_, port) = address.rsplit_once(':')?;
-    port.parse().ok().filter(|port| *port > 0)
-}
-
 #[cfg(test)]
 mod tests {
     use std::ffi::OsString;
 
     use super::*;
     use crate::common::dkron_args::Environment;
+    use crate::wrapper::command::Host;
     use crate::wrapper::command::dkron_command::DkronCommand;
     use crate::wrapper::config::{Value, Values};
 
@@ -134,6 +142,9 @@ mod tests {
     #[test]
     fn uses_dkrons_defaults_when_nothing_is_configured() {
         let expected = EffectiveConfig {
+            advertised: Advertised { host: Host::PodIp, rpc_port: Some(6868) },
+            is_dev_mode: false,
+            proxy_variables: BTreeMap::new(),
             is_server: Some(false),
             node_name: Some("host".into()),
             data_dir: Some("dkron.data".into()),
@@ -165,6 +176,9 @@ mod tests {
     #[test]
     fn flags_override_variables_and_variables_override_the_file() {
         let expected = |name: &str, data_dir: &str, rpc_port, http_port| EffectiveConfig {
+            advertised: Advertised { host: Host::PodIp, rpc_port: Some(rpc_port) },
+            is_dev_mode: false,
+            proxy_variables: BTreeMap::new(),
             is_server: Some(true),
             node_name: Some(name.into()),
             data_dir: Some(data_dir.into()),

@@ -100,7 +100,11 @@ impl ChildCommand {
         overrides.push(FlagOverride { name: flag::BOOTSTRAP_EXPECT, values: bootstrap_expect });
         overrides.extend(bind_overrides(sources, start.pod_ip));
         overrides.extend(config_override(merged_config));
-        Self::with_overrides(command, sources, overrides, rpc_addr_tag(sources, start.tagged_ip()))
+        let mut child = Self::with_overrides(command, sources, overrides, rpc_addr_tag(sources, start.tagged_ip()));
+        if matches!(sources.value(flag::BOOTSTRAP), FlagValue::Known(_)) {
+            child.set_env.push((env_var_name(flag::BOOTSTRAP), false.to_string()));
+        }
+        child
     }
 
     /// Applies the overrides with flags, or with environment variables if the wrapper cannot change the flags.
@@ -121,7 +125,7 @@ impl ChildCommand {
             Some(TagSetting::File(_)) if overridden_names.contains(&flag::CONFIG) => {}
             Some(TagSetting::Flag(tag) | TagSetting::File(tag)) => new_args.push(format!("--{}={tag}", flag::TAG)),
             Some(TagSetting::EnvVar { name, value }) => tag_variable = Some((name, value)),
-            None => {}
+            Some(TagSetting::AmongFileTags { .. }) | None => {}
         }
         if let Some(argv) = command.replace_flags(&overridden_names, &new_args) {
             child.argv = argv;

@@ -11,11 +11,13 @@
 //! | `launch` | builds the command for a server or an agent |
 //! | `bypass` | decides whether a dkron that did not start through the shim can be controlled |
 //! | `bind_address` | chooses `--bind-addr` |
+//! | `advertised` | predicts the address that dkron advertises |
 //! | `address_tag` | sets the `rpc_addr` tag early |
 //! | `peers` | the DNS names of the servers |
 //! | `version` | parses the output of `dkron version` |
 
 mod address_tag;
+mod advertised;
 mod bind_address;
 mod bypass;
 mod dkron_command;
@@ -27,6 +29,7 @@ mod sources;
 mod version;
 
 pub use address_tag::{TagSetting, rpc_addr_tag};
+pub use advertised::Host;
 pub use bypass::find_uncontrolled_setting;
 pub use dkron_command::{DkronCommand, OverrideMethod};
 pub use effective::EffectiveConfig;

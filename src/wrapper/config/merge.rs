@@ -1,5 +1,7 @@
 //! Inserts a setting into the text of dkron's configuration file, and preserves every byte of the original.
 
+use serde_json::{Map, Value};
+
 use super::format::Format;
 
 /// A top-level setting of dkron's configuration file.
@@ -21,6 +23,9 @@ pub const RECONCILE_INTERVAL: Setting<'static> = Setting { key: "reconcileinterv
 /// How many non-blank, non-comment lines of a YAML file are tried as the position at which to insert
 /// a setting. Three are needed because a YAML directive and a `---` line can precede the file's first key.
 const MAX_YAML_CANDIDATE_LINES: usize = 3;
+
+/// How many occurrences of a key's name are tried. Comments and values can contain it too.
+const MAX_KEY_CANDIDATES: usize = 16;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
@@ -55,14 +60,54 @@ pub fn add_setting(format: Format, text: &str, setting: Setting<'_>) -> MergeOut
     }
     let insertions = candidate_insertions(format, text, setting, settings.is_empty());
     settings.insert(setting.key.to_owned(), setting.value.into());
-    insertions
-        .into_iter()
-        .map(|insertion| [&text[..insertion.offset], &insertion.text, &text[insertion.offset..]].concat())
-        .find(|merged| format.parse(merged).as_ref() == Ok(&settings))
-        .map_or(
-            MergeOutcome::Unsupported("no setting can be added to the file without changing its meaning"),
-            MergeOutcome::Added,
-        )
+    insert(format, text, insertions, &settings).map_or(
+        MergeOutcome::Unsupported("no setting can be added to the file without changing its meaning"),
+        MergeOutcome::Added,
+    )
+}
+
+/// Adds a tag of the form `name=value` to the map or the list of tags that the file has under `key`.
+pub fn add_tag(format: Format, text: &str, Setting { key, value: tag }: Setting<'_>) -> Option<String> {
+    let mut settings = format.parse(text).ok()?;
+    let (name, value) = tag.split_once('=')?;
+    let (bracket, line_prefix, entry) = match settings.iter_mut().find(|(found, _)| found.to_lowercase() == key)?.1 {
+        Value::Object(tags) if !tags.contains_key(name) => {
+            tags.insert(name.into(), value.into());
+            ('{', "", format!("\"{name}\"{} \"{value}\"", if format == Format::Toml { " =" } else { ":" }))
+        }
+        // An empty list lets dkron use the map instead.
+        Value::Array(tags) if !tags.is_empty() => {
+            tags.insert(0, tag.into());
+            ('[', "- ", format!("\"{tag}\""))
+        }
+        _ => return None,
+    };
+    let mut insertions = Vec::new();
+    for (start, _) in text.to_ascii_lowercase().match_indices(key).take(MAX_KEY_CANDIDATES) {
+        let after = |character| text[start..].find(character).map(|index| start + index + 1);
+        if let Some(offset) = after(bracket) {
+            insertions.extend([",", ""].map(|comma| Insertion { offset, text: format!("{entry}{comma}") }));
+        }
+        if let Some(offset) = after('\n') {
+            let next = text[offset..].lines().find(|line| !is_blank_or_comment(line)).unwrap_or_default();
+            insertions.push(Insertion { offset, text: format!("{}{line_prefix}{entry}\n", indent(next)) });
+        }
+    }
+    insert(format, text, insertions, &settings)
+}
+
+/// Applies the first of the edits after which the file has exactly the `expected` settings.
+fn insert(format: Format, text: &str, edits: Vec<Insertion>, expected: &Map<String, Value>) -> Option<String> {
+    let mut results = edits.into_iter().map(|edit| [&text[..edit.offset], &edit.text, &text[edit.offset..]].concat());
+    results.find(|merged| format.parse(merged).as_ref() == Ok(expected))
+}
+
+fn is_blank_or_comment(line: &str) -> bool {
+    line.trim_start().chars().next().is_none_or(|first| first == '#')
+}
+
+fn indent(line: &str) -> &str {
+    &line[..line.len() - line.trim_start().len()]
 }
 
 /// The edits that may add the setting correctly, the preferred one first. `has_no_keys` is true if the file
@@ -94,11 +139,8 @@ fn candidate_insertions(
     let mut insertions = Vec::new();
     let mut offset = start;
     for line in text[start..].split_inclusive('\n') {
-        let content = line.trim_start();
-        let is_blank_or_comment = content.is_empty() || content.starts_with('#');
-        if !is_blank_or_comment && insertions.len() < MAX_YAML_CANDIDATE_LINES {
-            let indent = &line[..line.len() - content.len()];
-            insertions.push(Insertion { offset, text: format!("{indent}{entry}") });
+        if !is_blank_or_comment(line) && insertions.len() < MAX_YAML_CANDIDATE_LINES {
+            insertions.push(Insertion { offset, text: format!("{}{entry}", indent(line)) });
         }
         offset += line.len();
     }
@@ -106,4 +148,27 @@ fn candidate_insertions(
     let separator = if text.is_empty() || text.ends_with('\n') { "" } else { newline };
     insertions.push(Insertion { offset: text.len(), text: format!("{separator}{entry}") });
     insertions
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adds_a_tag_to_those_of_the_file_in_every_notation() {
+        for (format, key, text) in [
+            (Format::Yaml, "tags", "# tags: {}\nTags: # ours\r\n\n    a: 1.0\nui: true\n"),
+            (Format::Yaml, "tags", "dog-statsd-tags: [x]\ntags: {a: b c}"),
+            (Format::Yaml, "tags", "tags: {}"),
+            (Format::Yaml, "tag", "tag:\n- a=b\n"),
+            (Format::Json, "tags", r#"{"tags": {"a": "b"}}"#),
+            (Format::Json, "tag", r#"{"tag": ["a=b"]}"#),
+            (Format::Toml, "tags", "[tags]\na = 'b'\n"),
+            (Format::Toml, "tags", "tags = {a = 'b'}"),
+        ] {
+            let merged = add_tag(format, text, Setting { key, value: "rpc_addr=[fd00::2]:6868" });
+            assert!(merged.is_some_and(|merged| merged.contains("[fd00::2]:6868")), "{text}");
+        }
+        assert_eq!(add_tag(Format::Yaml, "tag: []\ntags: {a: b}", Setting { key: "tag", value: "c=d" }), None);
+    }
 }

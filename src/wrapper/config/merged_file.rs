@@ -41,7 +41,7 @@ pub enum MergedFileError {
 }
 
 /// Writes a copy of the user's configuration file to `run_dir`, replacing an earlier copy, and returns its absolute path.
-/// The copy also has those of `settings` that the file lacks.
+/// The copy also has those of `settings` that the file lacks. A tag is added to the file's own tags.
 ///
 /// # Errors
 /// See [`MergedFileError`]. dkron works without the copy.
@@ -62,7 +62,7 @@ pub fn write_merged_file(
     for setting in settings {
         match merge::add_setting(format, &text, *setting) {
             MergeOutcome::Added(merged) => text = merged,
-            MergeOutcome::AlreadySet => {}
+            MergeOutcome::AlreadySet => text = merge::add_tag(format, &text, *setting).unwrap_or(text),
             MergeOutcome::Unsupported(reason) => return Err(MergedFileError::Unsupported(reason)),
         }
     }

@@ -8,7 +8,7 @@
 //! | `survey` | asks the servers once, before dkron starts |
 //! | `dns` | resolves names with a timeout |
 
-mod dns;
+pub mod dns;
 pub mod membership;
 mod peer;
 pub mod survey;

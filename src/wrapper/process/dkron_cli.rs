@@ -1,5 +1,6 @@
 //! Runs dkron subcommands (`raft list-peers`, `raft remove-peer`, `version`). Each run blocks the calling thread.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 
+use crate::common::dkron_args::{NO_PROXY_VARIABLES, PROXY_VARIABLES};
 use crate::wrapper::exit::Exit;
 
 /// A subcommand is killed after this time, which is slightly longer than the 10 s after which dkron itself gives up on
@@ -26,9 +28,6 @@ const MAX_OUTPUT_SIZE: u64 = 64 * 1024;
 /// other subcommands fail.
 const AGENT_ENV_PREFIX: &str = "DKRON_";
 
-/// These variables are not passed to subcommands either, because requests to other servers must not go through a proxy.
-const PROXY_ENV_VARS: [&str; 2] = ["HTTPS_PROXY", "https_proxy"];
-
 /// The PIDs of the dkron subcommands that [`run`] is waiting for. The wrapper's main loop must not reap these
 /// processes, or their exit status would be lost.
 pub static RUNNING_PIDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
@@ -40,8 +39,9 @@ pub struct Output {
     pub stderr: String,
 }
 
-/// Runs `program` and waits for it to exit. Kills it after [`COMMAND_TIMEOUT`].
-pub fn run(program: &Path, args: &[&str]) -> io::Result<Output> {
+/// Runs `program` and waits for it to exit. Kills it after [`COMMAND_TIMEOUT`]. It uses no proxy other than one
+/// in `proxy_variables`.
+pub fn run(program: &Path, args: &[&str], proxy_variables: &BTreeMap<String, String>) -> io::Result<Output> {
     let mut command = Command::new(program);
     command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     for (name, _) in std::env::vars_os() {
@@ -50,9 +50,10 @@ pub fn run(program: &Path, args: &[&str]) -> io::Result<Output> {
         }
     }
 
-    for name in PROXY_ENV_VARS {
+    for name in PROXY_VARIABLES.into_iter().chain(NO_PROXY_VARIABLES) {
         command.env_remove(name);
     }
+    command.envs(proxy_variables);
 
     // Hold the lock on `RUNNING_PIDS` while spawning the subcommand, so that the main loop cannot reap the process
     // before its PID is in that list.

@@ -75,13 +75,14 @@ impl DkronStart {
             Changes::None => ChildCommand::unmodified(command, &self.environment),
             Changes::Agent { default_join, pod_ip, config_dir } => {
                 let tag = rpc_addr_tag(sources, *pod_ip);
-                let copy = config_dir.as_deref().and_then(|directory| self.write_copy(directory, None, tag).ok());
+                let copy =
+                    config_dir.as_deref().and_then(|directory| self.write_copy(directory, None, tag.as_ref()).ok());
                 ChildCommand::for_agent(command, sources, default_join.as_deref(), *pod_ip, copy.as_deref())
             }
             Changes::Server { start, config_dir } => {
                 let tag = rpc_addr_tag(sources, start.tagged_ip());
                 let copy = config_dir.as_deref().and_then(|directory| {
-                    self.write_copy(directory, Some(RECONCILE_INTERVAL), tag)
+                    self.write_copy(directory, Some(RECONCILE_INTERVAL), tag.as_ref())
                         .map_err(|reason| info(format_args!("leaving dkron's configuration unchanged: {reason}")))
                         .ok()
                 });
@@ -106,11 +107,14 @@ impl DkronStart {
         &self,
         directory: &Path,
         setting: Option<Setting<'_>>,
-        tag: Option<TagSetting>,
+        tag: Option<&TagSetting>,
     ) -> Result<PathBuf, MergedFileError> {
-        let tag = if let Some(TagSetting::File(tag)) = tag { Some(tag) } else { None };
-        let settings: Vec<_> =
-            setting.into_iter().chain(tag.as_deref().map(|value| Setting { key: flag::TAG, value })).collect();
+        let tag = match tag {
+            Some(TagSetting::File(value)) => Some(Setting { key: flag::TAG, value }),
+            Some(TagSetting::AmongFileTags { key, tag }) => Some(Setting { key, value: tag }),
+            _ => None,
+        };
+        let settings: Vec<_> = setting.into_iter().chain(tag).collect();
         config::write_merged_file(directory, &self.config_file, &settings)
     }
 

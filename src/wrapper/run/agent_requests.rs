@@ -1,5 +1,6 @@
 //! Runs the slow actions of an agent's state machine, each on a worker thread, and delivers the results as inputs.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
@@ -29,6 +30,7 @@ struct Clients {
     node: Option<Name>,
     serf_address: SocketAddr,
     rpc_address: SocketAddr,
+    predicted_ip: IpAddr,
     gossip: Gossip,
     checker: MembershipChecker,
     events: Sender<Event>,
@@ -42,14 +44,21 @@ impl Clients {
 
     fn check_membership(&self, announced: Option<&Announcement>) -> Membership {
         let has_started = accepts_connections(self.rpc_address);
-        let members = self.gossip.read_members(self.serf_address).ok();
-        let knows_server = members.map(|list| list.members.iter().any(Member::is_live_server));
+        let members = self.gossip.read_members(self.serf_address);
+        let own_ip = match &members {
+            Ok(list) => {
+                list.members.iter().find(|it| Some(&*it.name) == self.node.as_deref()).map(|it| it.address.ip())
+            }
+            // dkron has not started, or has shut Serf down after losing a conflict over its name.
+            Err(error) => (error.kind() == ErrorKind::ConnectionRefused).then_some(self.predicted_ip),
+        };
+        let knows_server = members.ok().map(|list| list.members.iter().any(Member::is_live_server));
         let report = if self.node.is_some() {
             self.checker.check(announced)
         } else {
             Err("dkron's node name is unknown".into())
         };
-        Membership { has_started, knows_server, report }
+        Membership { has_started, knows_server, own_ip, report }
     }
 }
 
@@ -62,6 +71,7 @@ impl AgentRequests {
             node,
             serf_address: context.dkron.serf_address(ip),
             rpc_address: context.dkron.rpc_address(ip),
+            predicted_ip: context.advertised_address(ip).ip(),
             gossip: Gossip::new(context.dkron.gossip_key.as_deref()),
             events,
         };

@@ -14,13 +14,13 @@ use crate::common::protocol::diagnosis::DkronSettings;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::agent;
-use crate::wrapper::command::{EffectiveConfig, WrapperSettings, fully_qualify, parse_join_hosts};
+use crate::wrapper::command::{EffectiveConfig, Host, WrapperSettings, fully_qualify, parse_join_hosts};
 use crate::wrapper::disk::DataDir;
 use crate::wrapper::dkron::gossip::message::Key;
 use crate::wrapper::dkron::http::ApiProxy;
 use crate::wrapper::log::warn;
 use crate::wrapper::output::log_line::hidden_levels;
-use crate::wrapper::polling::{Ports, survey};
+use crate::wrapper::polling::{Ports, dns, survey};
 use crate::wrapper::state_machine::{DkronVersion, LocalServer, Marker, PeerName, Storage};
 use crate::wrapper::sys::random;
 
@@ -72,11 +72,21 @@ impl<'a> RunContext<'a> {
         let config = agent::LocalAgent {
             node: name_or_empty(self.dkron.node_name.as_ref()),
             joins,
+            may_share_name: self.may_share_node_name(),
             servers_confirmed: joins_these_hosts,
             cluster: expected_cluster,
             grace_period: self.grace_period(),
         };
         (config, hosts)
+    }
+
+    /// Whether the node name is not derived from the pod's name, so that another pod could have it too.
+    fn may_share_node_name(&self) -> bool {
+        self.dkron
+            .node_name
+            .as_ref()
+            .zip(self.settings.pod_name.as_ref())
+            .is_some_and(|(node, pod)| !node.contains(pod))
     }
 
     /// Returns the address on which an agent gossips. On a dual-stack pod that is IPv4, as without the wrapper, unless the
@@ -100,6 +110,33 @@ impl<'a> RunContext<'a> {
             None => self.survey_peers().iter().any(|peer| peer.gossip_ip.is_some_and(|ip| ip.is_ipv4())),
         };
         if uses_ipv4 { Some(ipv4) } else { self.settings.pod_ip }
+    }
+
+    /// Predicts the RPC address that dkron advertises if it gossips on `ip`.
+    pub fn advertised_address(&self, ip: IpAddr) -> SocketAddr {
+        let advertised = match &self.dkron.advertised.host {
+            Host::Ip(ip) => Some(*ip),
+            // DNS can still have the previous address of the pod's own name. Like dkron, prefer IPv4.
+            Host::Name(name) if !self.is_own_dns_name(name) => {
+                dns::resolve(&name.as_str().into()).unwrap_or_default().into_iter().min_by_key(IpAddr::is_ipv6)
+            }
+            _ => None,
+        };
+        SocketAddr::new(advertised.unwrap_or(ip), self.dkron.advertised.rpc_port.unwrap_or(self.dkron.rpc_port))
+    }
+
+    /// Whether dkron advertises another RPC address than one of its pod.
+    pub fn is_advertised_elsewhere(&self) -> bool {
+        let Some(pod_ip) = self.settings.pod_ip else { return false };
+        let advertised = self.advertised_address(pod_ip);
+        [pod_ip].into_iter().chain(self.secondary_ipv4_address()).all(|ip| self.dkron.rpc_address(ip) != advertised)
+    }
+
+    fn is_own_dns_name(&self, name: &str) -> bool {
+        let peers = self.container.peers();
+        let domain = peers.iter().take(1).flat_map(|peer| peer.host.split('.').skip(1));
+        let mut own = self.settings.pod_name.as_deref().into_iter().chain(domain);
+        name.split_terminator('.').all(|label| own.next() == Some(label))
     }
 
     /// Returns the IPv4 address of a dual-stack pod whose primary address is IPv6.
@@ -190,12 +227,14 @@ impl<'a> RunContext<'a> {
         // version affects how dkron is started only if there may be Raft state.
         let version =
             if disk == DiskState::Empty { None } else { read_dkron_version(self.dkron_executable.as_deref()) };
+        let ip = self.server_ip(marker.as_ref());
         LocalServer {
             namespace: name_or_empty(settings.namespace.as_ref()),
             cluster: name_or_empty(settings.cluster.as_ref()),
             node: name_or_empty(self.dkron.node_name.as_ref().or(settings.pod_name.as_ref())),
             pod: name_or_empty(settings.pod_name.as_ref()),
-            ip: self.server_ip(marker.as_ref()),
+            ip,
+            advertised: ip.map(|ip| self.advertised_address(ip)),
             peers: self.container.peers(),
             storage: settings.storage.unwrap_or(Storage::Persistent),
             dkron_version: version.unwrap_or(DkronVersion::V4),

@@ -11,6 +11,7 @@
 //! | `events` | the queue on which a main loop waits |
 //! | `server` | the main loop for a dkron server |
 //! | `addresses` | checks the stored Raft addresses before a server's dkron starts |
+//! | `proxy_check` | tests whether a proxy blocks a server's gRPC calls |
 //! | `requests` | runs a server's slow actions in the background |
 //! | `non_server` | the main loop for an agent, and for a dkron that is not managed |
 //! | `agent_requests` | runs an agent's slow actions in the background |
@@ -25,6 +26,7 @@ mod launcher;
 mod mode;
 mod non_server;
 mod observe;
+mod proxy_check;
 mod requests;
 mod server;
 

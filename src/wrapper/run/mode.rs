@@ -4,9 +4,11 @@ use std::net::IpAddr;
 
 use super::context::RunContext;
 use super::launcher::Launcher;
+use super::requests::read_dkron_version;
 use crate::common::dkron_args::{Joins, OwnNames, describe_join_target, summarize_query};
 use crate::wrapper::command::{ConfiguredRole, parse_join_hosts};
 use crate::wrapper::polling::survey;
+use crate::wrapper::state_machine::DkronVersion;
 use crate::wrapper::unmanaged::UnmanagedServer;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -35,7 +37,9 @@ pub fn select(context: &RunContext<'_>, launcher: &Launcher<'_>) -> Mode {
     // The role `server` is trusted, because the image's `dkron` may be a script that adds `--server`.
     let is_server = role == ConfiguredRole::Server || context.dkron.is_server == Some(true);
     if is_server && role != ConfiguredRole::Agent && context.container.knows_peers() {
-        let obstacle = find_other_servers(context).or_else(|| launcher.find_obstacle());
+        let obstacle = find_other_servers(context)
+            .or_else(|| find_unsupported_setting(context))
+            .or_else(|| launcher.find_obstacle());
         return obstacle.map_or(Mode::Server, Mode::Unmanaged);
     }
     match role {
@@ -44,6 +48,18 @@ pub fn select(context: &RunContext<'_>, launcher: &Launcher<'_>) -> Mode {
         ConfiguredRole::Auto if context.dkron.is_server == Some(false) => Mode::Agent,
         _ => Mode::PassThrough,
     }
+}
+
+fn find_unsupported_setting(context: &RunContext<'_>) -> Option<UnmanagedServer> {
+    let is_dkron_3 = || read_dkron_version(context.dkron_executable.as_deref()) == Some(DkronVersion::V3);
+    let setting = if context.dkron.is_dev_mode {
+        "devmode makes every server bootstrap a cluster of its own, in memory; remove it from the configuration file"
+    } else if context.is_advertised_elsewhere() && is_dkron_3() {
+        "dkron 3 cannot name its leader if --advertise-addr or --advertise-rpc-port differs from the pod's; upgrade dkron"
+    } else {
+        return None;
+    };
+    Some(UnmanagedServer::Unsupported(setting))
 }
 
 /// Applies the webhook's rule for join addresses to those that the webhook could not see. Managing a server that joins

@@ -24,7 +24,7 @@ use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::process::dkron_start::Changes;
 use crate::wrapper::process::signals::{self, CaughtSignal};
-use crate::wrapper::state_machine::{Health, ProcessChange};
+use crate::wrapper::state_machine::{Fault, Health, ProcessChange};
 use crate::wrapper::{config, join_probe};
 
 /// How often the wrapper checks whether an unmanaged server listens on its HTTP port.
@@ -51,7 +51,10 @@ pub fn run<'a>(
     events: &EventQueue,
 ) -> Result<Exit, FatalError> {
     let is_agent = mode == Mode::Agent;
-    let (config, server_hosts) = if is_agent { context.agent_config() } else { (LocalAgent::default(), Vec::new()) };
+    let (mut config, server_hosts) =
+        if is_agent { context.agent_config() } else { (LocalAgent::default(), Vec::new()) };
+    // A dkron that has bypassed the shim cannot wait for its name.
+    config.may_share_name &= command.dkron().is_none();
     let agent_ip = if is_agent { context.agent_ip(&server_hosts) } else { None };
     let ip = agent_ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
     command.agent_port = is_agent.then_some(context.dkron.rpc_port);
@@ -83,7 +86,7 @@ pub fn run<'a>(
         let timeout = agent.next_tick(now).since(now).min(until_next_check).min(supervisor.command.poll_interval());
         supervisor.handle_next_event(events, timeout)?;
     }
-    Ok(supervisor.command.final_exit.unwrap_or(Exit::SystemError))
+    Ok(supervisor.command.stop_without_dkron(events).or(supervisor.command.final_exit).unwrap_or(Exit::SystemError))
 }
 
 impl Supervisor<'_> {
@@ -127,7 +130,8 @@ impl Supervisor<'_> {
                 Err("the wrapper does not manage this command: its dkron role or its peers are unknown".into())
             }
         };
-        let health = Health { live: Ok("alive".into()), ready };
+        let is_dead = self.mode != Mode::Agent && self.state_machine.fault() == Some(&Fault::NotRunning);
+        let health = Health { live: if is_dead { ready.clone() } else { Ok("alive".into()) }, ready };
         let counters = Counters { orphans_reaped: self.command.orphans_reaped, ..self.counters };
         let status = &self.context.container.status;
         status.set_snapshot(Snapshot { health, state: None, counters });
@@ -195,6 +199,7 @@ impl Supervisor<'_> {
                     Action::Start => self.start_child()?,
                     Action::PollNow => self.requests.poll_now(),
                     Action::Introduce(server) => self.requests.introduce(server),
+                    Action::EndJoinWait => join_probe::end_wait(&self.context.settings.run_dir),
                     Action::ReportJoined => {
                         config::link_to_original(&self.context.settings.run_dir);
                         join_probe::end_wait(&self.context.settings.run_dir);

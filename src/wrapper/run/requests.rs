@@ -2,6 +2,7 @@
 //!
 //! If a thread cannot be spawned, no result is delivered, and the state machine repeats the action later.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -150,5 +151,5 @@ pub fn read_dkron_version(executable: Option<&Path>) -> Option<DkronVersion> {
 
 fn run_dkron(executable: Option<&Path>, args: &[&str]) -> Outcome<Output> {
     let executable = executable.ok_or("the dkron executable was not found")?;
-    dkron_cli::run(executable, args).map_err(|error| error.to_string().into())
+    dkron_cli::run(executable, args, &BTreeMap::new()).map_err(|error| error.to_string().into())
 }

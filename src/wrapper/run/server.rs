@@ -14,6 +14,7 @@ use super::command::Command;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
+use super::proxy_check::{ProxyCheck, ProxyState};
 use super::requests::Requests;
 use crate::common::clock;
 use crate::common::diagnostics::VOLUME_UNUSABLE;
@@ -98,6 +99,9 @@ struct Supervisor<'a> {
     notices: Notices,
     poller: Poller,
     requests: Requests,
+    proxy_check: ProxyCheck,
+    /// The latest result of that check.
+    proxy: ProxyState,
     command: Command,
     /// Whether `dkron version` has yet to be run. It is slow, and a server with an empty disk starts dkron in the same
     /// way for every version, so on such a server it runs only after dkron has been started.
@@ -154,6 +158,8 @@ impl<'a> Supervisor<'a> {
             requests: Requests::new(dkron, node, pod_ip.map(|ip| context.dkron.rpc_address(ip)), send_input),
             events,
             command,
+            proxy_check: ProxyCheck::start(context),
+            proxy: ProxyState::Unchecked,
             needs_version_check,
             last_exit_details: ExitDetails::default(),
         }
@@ -198,13 +204,28 @@ impl<'a> Supervisor<'a> {
         actions.into_iter().try_for_each(|action| self.execute(action))
     }
 
-    fn publish_snapshot(&self) {
-        let now = clock::now();
-        let health = self.state_machine.health();
-        let state = Some(self.state_machine.state(now));
+    fn publish_snapshot(&mut self) {
+        let mut health = self.state_machine.health();
+        let mut state = self.state_machine.state(clock::now());
+        let mut fault = self.state_machine.fault().map(ToString::to_string);
+        let previous = std::mem::replace(&mut self.proxy, self.proxy_check.state());
+        // A server that is not ready stops a rollout before the fault reaches the leader.
+        match self.proxy.clone() {
+            ProxyState::Unchecked if state.leader.is_some() => {
+                health.ready = health.ready.and(Err("checking whether dkron's proxy lets it reach the leader".into()));
+            }
+            ProxyState::Blocks(blocked) => {
+                health.ready = Err(fault.get_or_insert(blocked.to_string()).clone());
+                state.can_dispatch = Some(false);
+                if previous != self.proxy {
+                    self.report(&Reason::Fault(blocked));
+                }
+            }
+            _ => {}
+        }
         let counters = Counters { orphans_reaped: self.command.orphans_reaped, ..self.counters };
-        self.status.set_snapshot(Snapshot { health, state, counters });
-        self.status.update_diagnosis(|it| it.fault = self.state_machine.fault().map(ToString::to_string));
+        self.status.set_snapshot(Snapshot { health, state: Some(state), counters });
+        self.status.update_diagnosis(|it| it.fault = fault);
     }
 
     fn read_desired_file(&mut self) -> Result<(), FatalError> {

@@ -10,7 +10,7 @@
 //! A member can also lose its address to a peer while this server runs. If there is no leader to correct that, the peer
 //! waits, and this server restarts dkron for another edit.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use super::StateMachine;
 use super::cluster_view::{ClusterView, Peer};
@@ -42,7 +42,7 @@ impl StateMachine {
         let replace = |(member, number): (&RaftServer, u8)| {
             let is_kept = !has_moved && view.is_at_stored_address(member);
             let is_usable = member.id == view.local.node || view.is_dkron_v3() || is_kept;
-            let current = view.current_address(&member.id).filter(|_| is_usable);
+            let current = view.advertised_address(&member.id).filter(|_| is_usable);
             // Raft rejects a configuration that has an address twice.
             let address = current.unwrap_or(SocketAddr::from(([127, 0, 0, number], 0)));
             RaftServer { address: address.to_string().into(), ..member.clone() }
@@ -79,7 +79,7 @@ impl StateMachine {
 impl ClusterView {
     /// Whether the member is known to have the address in its Raft entry. This is false for an unreachable peer.
     fn is_at_stored_address(&self, member: &RaftServer) -> bool {
-        member.address.parse().is_ok_and(|address| Some(address) == self.current_address(&member.id))
+        member.address.parse().is_ok_and(|address| Some(address) == self.advertised_address(&member.id))
     }
 
     /// Whether this server would dial the member at an address that the member is not known to have.
@@ -99,27 +99,28 @@ impl ClusterView {
     pub fn dials_outdated_address(&self) -> bool {
         let Some(raft) = &self.raft else { return false };
         let has_moved =
-            |member: &RaftServer| self.current_address(&member.id).is_some() && !self.is_at_stored_address(member);
+            |member: &RaftServer| self.advertised_address(&member.id).is_some() && !self.is_at_stored_address(member);
         let counts_twice = |peer: &Peer| {
-            let identity = peer.state().zip(peer.ip());
-            identity.is_some_and(|(state, ip)| find_double(&raft.servers, &state.node, ip).is_some())
+            let identity = peer.state().zip(self.advertised_address(peer.node()));
+            identity.is_some_and(|(state, address)| find_double(&raft.servers, &state.node, address).is_some())
         };
         (self.is_dkron_v3() && raft.servers.iter().any(has_moved)) || self.peers().any(counts_twice)
     }
 
-    /// The member in whose place a running peer would dial this server at `ip`, while there is no leader.
-    pub(super) fn mistaken_for(&self, ip: IpAddr) -> Option<&Name> {
+    /// The member in whose place a running peer would dial this server, while there is no leader.
+    pub(super) fn mistaken_for(&self) -> Option<&Name> {
+        let address = self.advertised_address(&self.local.node)?;
         // Only a peer with a wrapper can correct its configuration.
         let configurations = self.serving_peers().filter_map(|peer| peer.state()?.raft_configuration());
         configurations
             .filter(|_| self.leader().is_none())
-            .find_map(|servers| find_double(servers, &self.local.node, ip))
+            .find_map(|servers| find_double(servers, &self.local.node, address))
     }
 }
 
-/// The other member that `servers` lists at the IP of `node`, if counting that node's vote twice could fake a majority. Of
+/// The other member that `servers` lists at the address of `node`, if counting that node's vote twice could fake a majority. Of
 /// up to three members, a candidate and one other are a real majority.
-fn find_double<'a>(servers: &'a [RaftServer], node: &Name, ip: IpAddr) -> Option<&'a Name> {
-    let other = servers.iter().find(|member| member.id != *node && member.dialable_ip() == Some(ip))?;
+fn find_double<'a>(servers: &'a [RaftServer], node: &Name, address: SocketAddr) -> Option<&'a Name> {
+    let other = servers.iter().find(|member| member.id != *node && member.address.parse() == Ok(address))?;
     (servers.len() > 3).then_some(&other.id)
 }

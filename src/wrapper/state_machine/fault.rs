@@ -19,6 +19,10 @@ pub enum Fault {
     NeedsRestart(&'static str),
     /// Every server seems to be cut off, although there is a leader.
     AllCutOff,
+    /// Another pod, which this text names, has this dkron's node name.
+    NameTaken(Name),
+    /// A call to `address` fails because of the variable `proxy`.
+    ProxyBlocks { proxy: &'static str, exemption: &'static str, address: Name },
 }
 
 impl fmt::Display for Fault {
@@ -36,6 +40,21 @@ impl fmt::Display for Fault {
                 let details = format!("every run that needs the plugin {names} fails; {next}");
                 write_with_code(f, diagnostics::PLUGIN_EXITED, &details)
             }
+            Self::NameTaken(owner) => write_with_code(
+                f,
+                diagnostics::NODE_NAME_SHARED,
+                &format!(
+                    "{owner} has the same --node-name, so this dkron cannot join; remove that setting, or use the pod's name"
+                ),
+            ),
+            Self::ProxyBlocks { proxy, exemption, address } => write_with_code(
+                f,
+                diagnostics::PROXY_IN_THE_WAY,
+                &format!(
+                    "{proxy} keeps dkron from reaching {address}, so it can start no job as the leader; \
+                     {exemption} must cover that address, and those of all other servers and agents"
+                ),
+            ),
             Self::AllCutOff => write_with_code(
                 f,
                 diagnostics::ALL_CUT_OFF,

@@ -36,6 +36,7 @@
 //! - A **peer** is another server of the same StatefulSet. An **uninjected** peer runs dkron without a wrapper.
 //! - A server is **desired** while its ordinal is within the StatefulSet's replicas.
 //! - A server is **serving** while the HTTP API of its dkron answers, with or without a leader.
+//! - Serf and Raft know a server by its **advertised** address. The wrapper sends its own requests to the pod's address.
 //! - The **marker file** is `dkron-ha.json` in the data directory. It records the last known Raft configuration.
 //! - A disk **has Raft state** unless it is known to be **empty**. `ClusterView::new` decides this at startup.
 
@@ -227,8 +228,13 @@ impl StateMachine {
         }
     }
 
-    fn on_local_poll(&mut self, dkron: Option<DkronView>) {
-        if let Some(dkron) = &dkron {
+    fn on_local_poll(&mut self, mut dkron: Option<DkronView>) {
+        if let Some(dkron) = &mut dkron {
+            let local = &mut self.view.local;
+            if let Some((advertised, ip)) = local.advertised.as_mut().zip(dkron.own_ip(&local.node)) {
+                advertised.set_ip(ip);
+                dkron.name_itself(&local.node, *advertised);
+            }
             self.dkron.dispatches.observe(dkron, self.view.now.at);
         }
         // Once dkron has been sent SIGTERM or SIGKILL and knows no leader, treat its API as if it did not answer. While
@@ -292,6 +298,7 @@ impl StateMachine {
             node: local.node.clone(),
             ip: local.ip,
             ports: Some(view.ports_of(&local.node)),
+            advertised: local.advertised.filter(|address| Some(*address) != view.local_address()),
             phase: self.phase(),
             disk: view.disk,
             owner: has_raft_state.then(|| view.marker.owner.clone()),
@@ -305,6 +312,7 @@ impl StateMachine {
             leader: local_dkron.and_then(|dkron| dkron.leader.clone()),
             voter_for: self.active_voter.elapsed(now.at).map(millis),
             log_applied: self.dkron.replay.is_applied(),
+            can_dispatch: None,
             raft: view.raft.as_ref().map(|raft| &raft.servers).or(marker_members).cloned(),
             members: view.serf_members(now.at),
         }
@@ -346,7 +354,7 @@ impl StateMachine {
     /// otherwise never create the next pod.
     fn is_ready(&self) -> bool {
         let view = &self.view;
-        if self.phase().is_stopping() {
+        if self.phase().is_stopping() || matches!(self.fault(), Some(Fault::NameTaken(_))) {
             return false;
         }
         if view.leader().is_some() {

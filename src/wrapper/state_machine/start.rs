@@ -14,6 +14,7 @@ use std::net::SocketAddr;
 
 use super::action::{Action, DiskPreparation, Launch};
 use super::cluster_view::{ClusterView, Peer, ordinal};
+use super::fault::Fault;
 use super::input::Storage;
 use super::reason::{self, Reason, StartMode, StateFault};
 use super::supervise::DkronProcess;
@@ -120,6 +121,9 @@ impl ClusterView {
         let has_polled_all = self.peers().all(|peer| peer.polled_at.is_some_and(|polled_at| polled_at >= since));
         if !has_polled_all {
             return StartupDecision::WaitSilently;
+        }
+        if let Some(owner) = self.name_owner() {
+            return StartupDecision::Wait(Reason::Fault(Fault::NameTaken(owner.name.pod.clone())));
         }
         if let Some(mismatch) = self.foreign_raft_state() {
             return StartupDecision::Wait(Reason::ForeignRaftState(mismatch));

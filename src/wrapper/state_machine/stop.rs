@@ -438,9 +438,11 @@ impl ClusterView {
         }
         let will_be_recreated = desired_wait_is_over && self.is_local_desired();
         // A peer that has announced a restart of its dkron to fix a fault does not count as stopping. Its pod is not
-        // terminating, and it will be back shortly.
-        let all_peers_stop =
-            self.peers().all(|peer| self.is_stopping(peer) && peer.phase() != Some(Phase::AboutToRestart));
+        // terminating, and it will be back shortly. A peer with this server's node name can never take over.
+        let all_peers_stop = self
+            .peers()
+            .filter(|peer| !self.is_namesake(peer))
+            .all(|peer| self.is_stopping(peer) && peer.phase() != Some(Phase::AboutToRestart));
         let election_is_hopeless =
             leaderless_for.is_some_and(|elapsed| !self.has_serving_peer() || elapsed >= times::ELECTION_WAIT_TIMEOUT);
         let keeps_disk = self.local.storage == Storage::Persistent;

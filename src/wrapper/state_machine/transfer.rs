@@ -243,7 +243,9 @@ impl ClusterView {
     /// The Raft addresses of the followers that may take over leadership, the preferred one first. Followers that are
     /// still applying their log are listed only if `are_replaying` is true, and all others only if it is false.
     ///
-    /// Terminating servers come last. A rolling update replaces the pods from the highest ordinal down, so a higher
+    /// Terminating servers come late, and those that could not dispatch runs last.
+    ///
+    /// A rolling update replaces the pods from the highest ordinal down, so a higher
     /// ordinal than this server's comes first, if its log is known to be applied. Of the followers whose wrapper cannot
     /// tell, the one that has had the most time comes first.
     fn transfer_targets(&self, are_replaying: bool) -> Vec<SocketAddr> {
@@ -256,7 +258,14 @@ impl ClusterView {
         let mut followers: Vec<&Peer> =
             self.remaining_voters().filter(|peer| (log_applied(peer) == Some(false)) == are_replaying).collect();
         followers.sort_by_key(|peer| {
-            (self.is_stopping(peer), !is_replaced(peer), Reverse(replay_time(peer)), ordinal(&peer.name.pod))
+            let is_blocked = peer.state().is_some_and(|state| state.can_dispatch == Some(false));
+            (
+                is_blocked,
+                self.is_stopping(peer),
+                !is_replaced(peer),
+                Reverse(replay_time(peer)),
+                ordinal(&peer.name.pod),
+            )
         });
         followers.iter().filter_map(|peer| self.current_address(peer.node())).collect()
     }

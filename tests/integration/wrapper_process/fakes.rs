@@ -105,7 +105,7 @@ pub fn write_recording_dkron(directory: &Path) -> PathBuf {
 case $1 in
 agent) ;;
 raft)
-  [ -z \"$HTTPS_PROXY\" ] || exit 1
+  [ -z \"$HTTPS_PROXY\" ] || exec [ \"$NO_PROXY\" = '*' ]
   echo \"$*\" >> raft-calls
   if [ \"$2\" = remove-peer ]; then
     grep -v \"^$6 \" raft > raft.new

@@ -205,3 +205,16 @@ fn serves_probes_but_no_state_if_the_role_is_unknown() {
     assert_eq!(get_status(port, "/probe/live"), 200);
     assert_eq!(get_status(port, "/v1/state"), 404);
 }
+
+#[test]
+fn a_server_whose_proxy_blocks_its_calls_is_not_ready() {
+    let pod = TestPod::standalone(&["--server"]).with_data_dir();
+    pod.set_desired_state(1, &[0]);
+    let wrapper = pod.wrapper_command(&[0]).env("NO_PROXY", ".svc").spawn();
+    pod.wait_for_dkron_start();
+    pod.set_raft_voters(&[0]);
+    let _api = FakeServer::dkron(Ipv4Addr::LOCALHOST, pod.dkron_port, LOCAL_LEADER);
+    wrapper.wait_for_text("stderr", "leader: a-0");
+    wait_for_readiness(pod.wrapper_port, 503, "DKHA-132");
+    wrapper.wait_for_text("stderr", "HTTPS_PROXY keeps dkron from reaching 127.0.0.10:6868");
+}

@@ -74,14 +74,16 @@ fn keeps_the_tags_in_a_configuration_file_that_the_script_writes() {
 
     let agent = TestPod::standalone(&[]).with_script(&format!("{write_config}; exec dkron agent --config=own.yaml"));
     let launch = agent.capture_launch_and_kill(agent.wrapper_command_without_peers("agent").spawn());
-    assert_eq!(launch.args_and_env, ["agent", "--config=own.yaml", "DKRON_RETRY_INTERVAL=5s"]);
+    assert_eq!(launch.args_and_env, ["agent", &agent.config_flag(), "DKRON_RETRY_INTERVAL=5s"]);
+    let copy = |pod: &TestPod| fs::read_to_string(pod.path("run/dkron.yaml")).expect("read the copy of the file");
+    let tags = "tags:\n  \"rpc_addr\": \"127.0.0.10:6868\"\n  role: worker\n";
+    assert_eq!(copy(&agent), tags);
 
     let script = format!("{write_config}; exec dkron agent --server --config=own.yaml");
     let server = TestPod::with_peers(0, &[]).with_script(&script);
     let launch = launch_beside_leader(&server);
     assert_eq!(launch.args_and_env, ["agent", "--server", "--join=127.0.0.11", BIND_FLAG, &server.config_flag()]);
-    let copy = fs::read_to_string(server.path("run/dkron.yaml")).expect("read the copy of the configuration file");
-    assert_eq!(copy, "reconcileinterval: 1s\ntags:\n  role: worker\n");
+    assert_eq!(copy(&server), format!("reconcileinterval: 1s\n{tags}"));
 }
 
 #[test]
@@ -238,4 +240,12 @@ fn a_script_that_survives_sigterm_does_not_start_dkron() {
     wrapper.signal(Signal::TERM);
     assert_eq!(wrapper.wait().code, Some(143));
     assert!(!pod.has_dkron_started());
+}
+
+#[test]
+fn a_server_in_dev_mode_is_left_alone_and_says_why() {
+    let script = "echo 'devmode: true' > own.yaml; exec dkron agent --server --config=own.yaml";
+    let launch = launch_beside_leader(&TestPod::with_peers(0, &[]).with_script(script));
+    assert!(launch.has_arg("--config=own.yaml") && !launch.has_arg(BIND_FLAG), "{:?}", launch.args_and_env);
+    assert!(launch.wrapper_log.contains("DKHA-321"), "{}", launch.wrapper_log);
 }

@@ -233,6 +233,7 @@ impl TestPod {
             .env("DKRON_HA_ROLE", role)
             .env("DKRON_HA_CLUSTER", "a")
             .env("HTTPS_PROXY", "http://127.0.0.1:9")
+            .env("NO_PROXY", "*")
             .env("STATEFULSET_NAMESPACE", "n")
             .env("POD_NAME", &pod_name)
             // dkron's default node name is the hostname, which only in a real pod is the pod's name.

@@ -101,6 +101,12 @@ fn server_reasons() -> impl Iterator<Item = Reason> {
             Reason::CrashedUnderCommand => Reason::ReplacedUnprepared,
             Reason::ReplacedUnprepared => Reason::Fault(Fault::AllCutOff),
             Reason::Fault(Fault::AllCutOff) => Reason::Fault(Fault::NotRunning),
+            Reason::Fault(Fault::NotRunning) => Reason::Fault(Fault::NameTaken("dkron-0".into())),
+            Reason::Fault(Fault::NameTaken(_)) => Reason::Fault(Fault::ProxyBlocks {
+                proxy: "HTTPS_PROXY",
+                exemption: "NO_PROXY",
+                address: "10.0.0.7:6868".into(),
+            }),
             Reason::Fault(_) => return None,
         })
     })

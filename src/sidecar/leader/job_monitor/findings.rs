@@ -40,11 +40,11 @@ pub async fn run(context: &Context, pods: &Pods) {
 /// Returns `None` for a finding that has an Event from elsewhere, or needs none.
 fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
     let is_server = |name: &String| cluster.servers.iter().any(|server| server.pod.name == *name);
+    let is_about_agent = !finding.subjects.first.iter().all(is_server);
     match finding.code {
-        diagnostics::DKRON_CRASHED if !finding.subjects.first.iter().all(is_server) => Some("AgentCrashed"),
-        diagnostics::PLUGIN_EXITED | diagnostics::RESTART_NEEDED if !finding.subjects.first.iter().all(is_server) => {
-            Some("RestartNeeded")
-        }
+        diagnostics::DKRON_CRASHED if is_about_agent => Some("AgentCrashed"),
+        diagnostics::PLUGIN_EXITED | diagnostics::RESTART_NEEDED if is_about_agent => Some("RestartNeeded"),
+        diagnostics::NODE_NAME_SHARED if is_about_agent => Some("NodeNameShared"),
         diagnostics::AGENT_DISCONNECTED => Some("AgentNotJoined"),
         diagnostics::SETTINGS_DIFFER => Some("SettingsDiffer"),
         diagnostics::JOBS_WITHOUT_NODE => Some("JobsWithoutNode"),

@@ -117,7 +117,8 @@ impl Environment for Records<'_> {
 
     async fn read_run_log(&self, ip: IpAddr, query: RunLogQuery) -> LogAnswer {
         let path = format!("{}?{}", path::RUN_LOG, query.to_query());
-        match wrapper_client::request(&self.context.config, ip, Method::GET, &path).await {
+        match wrapper_client::request(&self.context.config, self.context.wrapper_ip(ip).await, Method::GET, &path).await
+        {
             Ok(response) if response.status == 200 => response.json().map_or(LogAnswer::Silent, LogAnswer::Page),
             Err(error) if !error.is_refused() => LogAnswer::Silent,
             _ => LogAnswer::Absent,

@@ -16,6 +16,8 @@ pub fn snapshot() -> Snapshot {
     Snapshot {
         health: Health { live: Ok("alive".into()), ready: Ok("leader: a-1".into()) },
         state: Some(WrapperState {
+            advertised: None,
+            can_dispatch: None,
             protocol: PROTOCOL_VERSION,
             version: "0.1.0".into(),
             namespace: "n".into(),

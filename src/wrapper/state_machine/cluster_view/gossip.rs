@@ -36,9 +36,17 @@ impl ClusterView {
 
     /// The servers in the local Serf member list, each with the time since its entry last changed.
     pub fn serf_members(&self, now: Moment) -> Vec<SerfMember> {
+        let pod_ip = |member: &SerfMember| {
+            let ip = self.current_ip(&member.name).filter(|ip| *ip != member.ip)?;
+            (self.advertised_address(&member.name)?.ip() == member.ip).then_some(ip)
+        };
         self.serf_members
             .values()
-            .map(|tracked| SerfMember { seen_for: Some(millis(now.since(tracked.since))), ..tracked.member.clone() })
+            .map(|tracked| SerfMember {
+                seen_for: Some(millis(now.since(tracked.since))),
+                pod_ip: pod_ip(&tracked.member),
+                ..tracked.member.clone()
+            })
             .collect()
     }
 
@@ -95,14 +103,20 @@ impl ClusterView {
         let local_ip = self.contestable_ip()?;
         let mut members = self.peers().filter_map(Peer::dkron).flat_map(|dkron| &dkron.members);
         let is_listed = |member: &SerfMember| matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving);
-        let listed = members.find(|it| it.ip == local_ip && it.name != self.local.node && is_listed(it));
-        listed.map(|it| &it.name).or_else(|| self.mistaken_for(local_ip))
+        // Servers can share the IP of a load balancer or a node.
+        let has_other_port = |member: &SerfMember| {
+            let other = self.peer(&member.name).and_then(Peer::advertised);
+            other.is_some_and(|other| other.ip() == local_ip && Some(other) != self.local.advertised)
+        };
+        let listed =
+            members.find(|it| it.ip == local_ip && it.name != self.local.node && is_listed(it) && !has_other_port(it));
+        listed.map(|it| &it.name).or_else(|| self.mistaken_for())
     }
 
     /// This server's IP, for as long as the wrapper still waits for the peers' Serf to resolve a conflict.
     fn contestable_ip(&self) -> Option<IpAddr> {
         let waited = self.now.at.since(self.wrapper_started.unwrap_or(self.now.at));
-        self.local.ip.filter(|_| waited < times::NAME_CONFLICT_TIMEOUT)
+        self.advertised_ip().filter(|_| waited < times::NAME_CONFLICT_TIMEOUT)
     }
 
     /// Whether the other servers do not see this server as alive in Serf.
@@ -155,7 +169,7 @@ impl ClusterView {
     /// The status of this server in the peer's Serf, if that lists it at its current IP.
     fn status_at(&self, peer: &Peer) -> Option<MemberStatus> {
         let member = &peer.our_serf_entry.as_ref()?.member;
-        self.local.ip.is_none_or(|ip| ip == member.ip).then_some(member.status)
+        self.advertised_ip().is_none_or(|ip| ip == member.ip).then_some(member.status)
     }
 
     /// Whether both the local dkron and the leader see the peer as alive at its current IP.
@@ -168,12 +182,12 @@ impl ClusterView {
     }
 }
 
-/// Whether the Serf member list of `dkron` shows the peer as alive at the IP at which the peer last answered. The status
+/// Whether the Serf member list of `dkron` shows the peer as alive at the IP that the peer advertises. The status
 /// `leaving` counts too if the peer's wrapper contradicts it (see [`ClusterView::is_leaving`]).
 fn sees_alive(dkron: &DkronView, peer: &Peer) -> bool {
     dkron.members.iter().any(|member| {
         let is_alive =
             member.status == MemberStatus::Alive || (member.status == MemberStatus::Leaving && peer.is_participating());
-        member.name == *peer.node() && is_alive && Some(member.ip) == peer.ip()
+        member.name == *peer.node() && is_alive && Some(member.ip) == peer.advertised_ip()
     })
 }

@@ -174,8 +174,12 @@ impl ClusterView {
     pub fn leader_address(&self) -> Option<SocketAddr> {
         let leader = self.leader()?;
         let address: SocketAddr = leader.rpc_addr.parse().ok()?;
-        let verified_ip = if self.is_leader() { self.local.ip } else { self.current_ip(&leader.name) };
-        (verified_ip == Some(address.ip())).then_some(address)
+        let node = if self.is_leader() { &self.local.node } else { &leader.name };
+        if self.advertised_address(node) == Some(address) {
+            return self.current_address(node);
+        }
+        // A leader that does not report its ports may have others than this server.
+        (self.current_ip(node) == Some(address.ip())).then_some(address)
     }
 
     /// The leader's HTTP address, at the IP of its [verified RPC address](Self::leader_address).
@@ -213,6 +217,17 @@ impl ClusterView {
     /// The gRPC and Raft address of the server named `node`, at its [current IP](Self::current_ip).
     pub fn current_address(&self, node: &Name) -> Option<SocketAddr> {
         Some(SocketAddr::new(self.current_ip(node)?, self.ports_of(node).rpc))
+    }
+
+    /// The RPC address that the server named `node` advertises, unless it is an unreachable peer.
+    pub fn advertised_address(&self, node: &Name) -> Option<SocketAddr> {
+        let advertised = if *node == self.local.node { self.local.advertised } else { self.peer(node)?.advertised() };
+        advertised.or_else(|| self.current_address(node))
+    }
+
+    /// The IP at which the peers' Serf should list this server.
+    fn advertised_ip(&self) -> Option<IpAddr> {
+        self.local.advertised.map(|address| address.ip()).or(self.local.ip)
     }
 
     /// Whether the leader's Raft configuration lists this server.

@@ -28,6 +28,8 @@ pub struct Peer {
 #[derive(Debug)]
 struct PeerResponse {
     ip: IpAddr,
+    /// The RPC address that the peer advertises, if that is not its pod's.
+    advertised: Option<SocketAddr>,
     /// The state that the peer's wrapper reported. `None` if the peer has no wrapper, or one with another protocol
     /// version.
     state: Option<WrapperState>,
@@ -55,6 +57,16 @@ impl Peer {
     /// The IP of the peer's dkron, if the peer answered the latest poll.
     pub fn ip(&self) -> Option<IpAddr> {
         Some(self.response.as_ref()?.ip)
+    }
+
+    /// The RPC address that the peer advertises in place of its pod's.
+    pub fn advertised(&self) -> Option<SocketAddr> {
+        self.response.as_ref()?.advertised
+    }
+
+    /// The IP at which Serf should list the peer, if the peer answered the latest poll.
+    pub fn advertised_ip(&self) -> Option<IpAddr> {
+        self.advertised().map(|address| address.ip()).or(self.ip())
     }
 
     /// The state that the peer's wrapper reports. `None` if the peer is unreachable or has no compatible wrapper.
@@ -196,18 +208,23 @@ impl ClusterView {
     /// Kubernetes reports that the pod has this IP.
     fn verify_response(&self, pod: &Name, poll: AddressPoll) -> Option<PeerResponse> {
         let ip = poll.ip;
-        let direct_dkron = if let Reply::Answer(dkron) = poll.dkron { Some(dkron) } else { None };
+        let mut direct_dkron = if let Reply::Answer(dkron) = poll.dkron { Some(dkron) } else { None };
         let Reply::Answer(mut state) = poll.wrapper else {
             let is_verified = direct_dkron.is_some() && self.pod_ip(pod) == Some(ip);
-            let own_entry = direct_dkron.iter().flat_map(|dkron| &dkron.members).find(|member| member.name == *pod);
-            let ip = gossip_ip(ip, own_entry.map(|member| member.ip));
-            return is_verified.then_some(PeerResponse { ip, state: None, dkron: direct_dkron });
+            let own_ip = direct_dkron.as_ref().and_then(|dkron| dkron.own_ip(pod));
+            let ip = gossip_ip(ip, own_ip);
+            let port = self.local.advertised.map_or(self.local.rpc_port, |address| address.port());
+            let advertised = own_ip.filter(|own| *own != ip).map(|own| SocketAddr::new(own, port));
+            if let Some((dkron, advertised)) = direct_dkron.as_mut().zip(advertised) {
+                dkron.name_itself(pod, advertised);
+            }
+            return is_verified.then_some(PeerResponse { ip, advertised, state: None, dkron: direct_dkron });
         };
         if state.pod != *pod || state.namespace != self.local.namespace || state.cluster != self.local.cluster {
             return None;
         }
         if state.protocol != PROTOCOL_VERSION {
-            return Some(PeerResponse { ip, state: None, dkron: direct_dkron });
+            return Some(PeerResponse { ip, advertised: None, state: None, dkron: direct_dkron });
         }
         let members = mem::take(&mut state.members);
         let dkron = state.up.then(|| DkronView {
@@ -216,7 +233,7 @@ impl ClusterView {
             members,
             unhealthy: false,
         });
-        Some(PeerResponse { ip: gossip_ip(ip, state.ip), state: Some(state), dkron })
+        Some(PeerResponse { ip: gossip_ip(ip, state.ip), advertised: state.advertised, state: Some(state), dkron })
     }
 
     /// The values for dkron's `--join`: the IPs of the peers whose dkron API currently answers.
@@ -234,6 +251,23 @@ impl ClusterView {
     pub fn uninjected_peer_at(&mut self, address: SocketAddr) -> Option<&mut Peer> {
         let port = self.local.rpc_port;
         self.peers.values_mut().find(|peer| peer.uninjected_ip().is_some_and(|ip| SocketAddr::new(ip, port) == address))
+    }
+
+    /// The peer that has this server's node name, and the better claim to it: it runs dkron, or else it has Raft state,
+    /// or else the lower ordinal.
+    pub fn name_owner(&self) -> Option<&Peer> {
+        self.peers().filter(|peer| self.is_namesake(peer)).find(|peer| {
+            let is_first = if peer.has_raft_state() == self.has_raft_state() {
+                self.has_lower_ordinal(peer)
+            } else {
+                peer.has_raft_state()
+            };
+            peer.phase() != Some(Phase::Waiting) || is_first
+        })
+    }
+
+    pub fn is_namesake(&self, peer: &Peer) -> bool {
+        peer.state().is_some_and(|state| state.node == self.local.node)
     }
 
     /// Whether the peer's ordinal is lower than this server's.

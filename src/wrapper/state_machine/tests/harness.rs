@@ -165,6 +165,7 @@ impl Harness {
             pod: name(ordinal),
             node: name(ordinal),
             ip: Some(ip(ordinal)),
+            advertised: None,
             peers: (0..replicas).map(name).map(peer_name).collect(),
             storage: Storage::Persistent,
             dkron_version: DkronVersion::V4,

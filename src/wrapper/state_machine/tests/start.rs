@@ -308,3 +308,18 @@ fn dkron_3_rejoins_with_an_empty_log_after_its_ip_changed() {
     harness.send(Input::PeerRemoved(name(0), Ok(())));
     assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::MoveAside));
 }
+
+#[test]
+fn only_one_of_two_servers_with_the_same_node_name_starts() {
+    let starts = |ordinal: u32, has_state: bool, peer: WrapperState| {
+        let mut harness = Harness::new(ordinal, 2, has_state.then(|| marker(&[ordinal])));
+        harness.peers.insert(1 - ordinal, WrapperState { node: name(ordinal), ..peer });
+        harness.advance(200_000);
+        let is_reported = harness.machine.fault() == Some(&Fault::NameTaken(name(1 - ordinal))) && !harness.is_ready();
+        assert_ne!(harness.take_launch().is_some(), is_reported);
+        !is_reported
+    };
+    assert!(starts(0, false, empty_peer(1)) && !starts(1, false, empty_peer(0)));
+    assert!(starts(1, true, empty_peer(0)) && !starts(0, false, peer_with_state(1, &[0])));
+    assert!(!starts(0, true, healthy_peer(1, 1, &[0])));
+}

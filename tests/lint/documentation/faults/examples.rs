@@ -50,6 +50,11 @@ pub fn with_fault(code: Code) -> Option<Cluster> {
         }
         codes::RESTART_NEEDED => diagnosis.fault = Some(Fault::NotRunning.to_string()),
         codes::ALL_CUT_OFF => diagnosis.fault = Some(Fault::AllCutOff.to_string()),
+        codes::NODE_NAME_SHARED => diagnosis.fault = Some(Fault::NameTaken("cron-0".into()).to_string()),
+        codes::PROXY_IN_THE_WAY => {
+            diagnosis.fault = Some(Fault::ProxyBlocks { proxy: "A", exemption: "B", address: "c".into() }.to_string())
+        }
+        codes::SETTING_UNSUPPORTED => diagnosis.unmanaged = Some(UnmanagedServer::Unsupported("devmode").to_string()),
         codes::API_ON_LOOPBACK => diagnosis.settings.api_on_loopback = true,
         codes::DATA_NOT_ON_VOLUME => pod.persistent_mounts = vec!["/volume".into()],
         codes::SERVICE_SHARED => cluster.shared_service = Some(SharedService { name: "a".into(), owner: "b".into() }),

@@ -83,6 +83,8 @@ pub fn of_event(reason: &str) -> Option<Event> {
         "NotFollowingLeader" => Reports(codes::NOT_FOLLOWING),
         "RestartNeeded" => Reports(codes::RESTART_NEEDED),
         "AllServersCutOff" => Reports(codes::ALL_CUT_OFF),
+        "NodeNameShared" => Reports(codes::NODE_NAME_SHARED),
+        "ProxyBlocksCalls" => Reports(codes::PROXY_IN_THE_WAY),
         "JobsCopyRefused" => Reports(codes::BACKUP_UNREADABLE),
         "JobsNotCopied" => Reports(codes::BACKUP_TOO_LARGE),
         "JobsNotRestored" => Reports(codes::JOBS_REJECTED),

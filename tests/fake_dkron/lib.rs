@@ -92,7 +92,10 @@ fn run_agent(args: &[String]) -> ExitCode {
     let usage = "dkron agent [flags]";
     let result = match flags::parse(args, &flags::AGENT_FLAGS) {
         Ok(parsed) if parsed.wants_help => {
-            println!("Start a dkron agent\n\nUsage:\n  {usage}");
+            println!("Start a dkron agent\n\nUsage:\n  {usage}\n\nFlags:");
+            for flag in &flags::AGENT_FLAGS {
+                println!("      --{}", flag.name);
+            }
             return ExitCode::SUCCESS;
         }
         Ok(parsed) => match Settings::load(parsed.clone()) {

@@ -24,6 +24,28 @@ pub fn busy(cluster: &Cluster) -> Result<()> {
     deploy_and_scale(cluster, "busy", jobs::staggered(&Tag::agent()))
 }
 
+/// With these settings too, a new agent must have an RPC address from the moment in which it joins.
+pub fn with_other_settings(cluster: &Cluster) -> Result<()> {
+    let one_agent = job_runs::AGENTS_MANIFEST.replace("replicas: 2", "replicas: 1");
+    let tags_in_a_file = one_agent.replace("        - --tag=worker=cron\n", "")
+        + "        volumeMounts: [{name: settings, mountPath: /etc/dkron}]\n      \
+           volumes: [{name: settings, configMap: {name: settings}}]\n---\n\
+           apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {dkron.yml: 'tags: {worker: cron}'}\n";
+    let own_address = one_agent
+        + "        - --advertise-addr=$(OWN):8946\n        \
+           env: [{name: OWN, valueFrom: {fieldRef: {fieldPath: status.podIP}}}]\n";
+    for (setting, manifest) in [("tags in a file", tags_in_a_file), ("--advertise-addr", own_address)] {
+        let servers = job_runs::start_tagged_servers(cluster)?;
+        servers.kubectl.apply(&manifest, &[])?.ok()?;
+        servers.wait_for_members(4, STARTUP_TIMEOUT)?;
+        let mut workload = servers.start_workload(vec![jobs::tick("tick", &Tag::agent())])?;
+        (0..20).try_for_each(|_| redeploy(&servers))?;
+        let row = Row::new(cluster, &format!("20 deployments of an agent with {setting}"), EXPECTED);
+        row.no_run_lost(&workload.report()?).finish()?;
+    }
+    Ok(())
+}
+
 fn deploy_and_scale(cluster: &Cluster, load: &str, mut jobs: Vec<Job>) -> Result<()> {
     let are_idle = jobs.is_empty();
     jobs.push(jobs::tick("tick", &Tag::agent()));

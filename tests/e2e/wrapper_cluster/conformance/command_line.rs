@@ -12,6 +12,7 @@ use super::subject::Subject;
 
 pub const CHECKS: &[Check] = &[
     Check::new("prints its version", 3..=4, prints_its_version),
+    Check::new("has only flags that the reference lists", 3..=4, has_only_listed_flags),
     Check::new("rejects unknown flags and commands with exit code 1", 3..=4, rejects_unknown_arguments),
     Check::new("rejects values of the wrong type", 3..=4, rejects_invalid_values),
     Check::new("gives up on an unreachable address after ten seconds", 3..=4, times_out_on_an_unreachable_address),
@@ -28,6 +29,21 @@ fn prints_its_version(subject: &Subject) -> Result<(), Failed> {
     assert_eq!(lines[..2], ["Name: Dkron", &format!("Version: {version}")]);
     assert!(lines[2].starts_with("Codename: "), "{lines:?}");
     assert_eq!(lines[3..], ["Agent Protocol: 5 (Understands back to: 2)"]);
+    Ok(())
+}
+
+/// A new flag needs a decision: whether the wrapper leaves it alone, adapts to it, or cannot work with it.
+fn has_only_listed_flags(subject: &Subject) -> Result<(), Failed> {
+    let mut sections = include_str!("../../../../docs/reference.md").split("\n## ");
+    let section = sections.find(|section| section.starts_with("dkron's settings")).ok_or("the section is missing")?;
+    let listed: String = section.lines().filter_map(|row| row.split('|').nth(1)).collect();
+    let help = run_cli(subject, &["agent", "--help"], &[]).stdout;
+    let names =
+        help.lines().filter_map(|line| line.split_whitespace().take(2).find_map(|word| word.strip_prefix("--")));
+    let flags: Vec<_> = names.filter(|name| *name != "help").collect();
+    assert!(flags.contains(&"node-name"), "the help has another format: {help}");
+    let unlisted: Vec<_> = flags.iter().filter(|name| !listed.contains(&format!("`{name}`"))).collect();
+    assert!(unlisted.is_empty(), "docs/reference.md does not say what becomes of {unlisted:?}");
     Ok(())
 }
 

@@ -124,6 +124,7 @@ const REAL_DKRON_SCENARIOS: &[Scenario] = &[
         .timed(),
     Scenario::new(Release, Alone, "stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader).timed(),
     Scenario::new(Extended, Alone, "incidents_every_layout", start_styles::incidents::every_layout),
+    Scenario::new(Release, Shared, "every_setting", start_styles::every_setting),
     Scenario::new(Extended, Alone, "many_full_restarts", stray_follower::many_full_restarts),
     Scenario::new(Release, Shared, "moved_leader", moved_leader::logs_its_address),
     Scenario::new(Release, Shared, "storage_corrupt_truncated", damaged_storage::truncated),

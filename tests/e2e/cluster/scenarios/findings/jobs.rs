@@ -44,7 +44,7 @@ pub fn without_a_node(cluster: &Cluster) -> Result<()> {
     let servers = start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
     create(&servers, "bill", &json!({"schedule": IDLE_SCHEDULE, "tags": {"worker": "cron:1"}}))?;
     let problem = "bill cannot run, because no live node has the tags worker=cron:1; no agent has joined";
-    wait_for_error(&servers, &["DKHA-616", problem, "server=true"])?;
+    wait_for_error(&servers, &["DKHA-616", problem, "server=true", "restart the agents that are not injected"])?;
     wait_for_output(&servers, "jobs list", 0, &["bill no node 0 0 0 1 1 *"])?;
     wait_for_event(&servers, "JobsWithoutNode", problem)?;
     wait_until("the metric", FINDING_TIMEOUT, || {
@@ -62,7 +62,7 @@ pub fn without_a_node(cluster: &Cluster) -> Result<()> {
 
 /// The finding names the plugin and the pod for as long as a job delays the restart, and does not blame the failing job.
 pub fn dead_plugin_of_a_busy_agent(cluster: &Cluster) -> Result<()> {
-    let servers = start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
+    let servers = start_servers(cluster, MANIFEST_WITH_VOLUMES)?;
     start_agents(&servers, 1)?;
     let tags = json!({"worker": "cron:1"});
     let request = json!({"method": "GET", "url": "http://127.0.0.1:8947/probe/live", "expectCode": "200"});
@@ -72,9 +72,7 @@ pub fn dead_plugin_of_a_busy_agent(cluster: &Cluster) -> Result<()> {
         until [ -e /tmp/busy/done ]; do sleep 1; done";
     create(&servers, "long", &json!({"tags": tags, "executor_config": {"command": script}}))?;
 
-    let pods = servers.kubectl.list_json("pods", &servers.namespace)?;
-    let mut names = pods.iter().filter_map(|pod| pod["metadata"]["name"].as_str());
-    let pod = names.find(|name| !name.ends_with("-0")).context("the agent has no pod")?;
+    let pod = servers.list_agents()?.pop().context("the agent has no pod")?.name;
     let problem = format!("{pod}: a plugin of dkron has exited: every run that needs the plugin http fails");
     let output = wait_for_error(&servers, &["DKHA-318", &problem, "waits for any running job", "ping is failing"])?;
     ensure!(!collapse_whitespace(&output).contains("correct the job"), "{output}");

@@ -4,6 +4,7 @@ pub mod faults;
 pub mod jobs;
 pub mod opt_out;
 pub mod pods;
+pub mod settings;
 
 use std::thread;
 use std::time::Duration;

@@ -64,10 +64,18 @@ pub enum Setting {
     DataDir,
     Ports,
     Encryption,
+    /// One more option of dkron, which replaces any with the same name.
+    Other {
+        name: &'static str,
+        value: &'static str,
+    },
 }
 
 const SETTINGS: [Setting; 5] =
     [Setting::NodeName, Setting::Tags, Setting::DataDir, Setting::Ports, Setting::Encryption];
+
+/// Without dkron-ha, this makes each server bootstrap a cluster of its own.
+pub const BOOTSTRAP: Setting = Setting::Other { name: "bootstrap", value: "true" };
 
 /// The tag by which the job selects the pods that use the start style.
 pub const JOB_TAG: Tag = Tag { key: "team", value: "billing" };
@@ -122,7 +130,10 @@ impl Combination {
 impl fmt::Display for Combination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}/{:?}", self.style, self.role)?;
-        self.settings.iter().try_for_each(|setting| write!(f, "+{setting:?}"))
+        self.settings.iter().try_for_each(|setting| match setting {
+            Setting::Other { name, value } => write!(f, "+{name}={value}"),
+            _ => write!(f, "+{setting:?}"),
+        })
     }
 }
 
@@ -140,6 +151,37 @@ pub fn generate(seed: u64) -> Vec<Combination> {
         combinations.extend(by_style.iter_mut().filter_map(Vec::pop));
     }
     combinations
+}
+
+/// Combinations that together give an ordinary value to each setting that affects names, addresses, ports, membership,
+/// timing, storage or the log. A flag, a variable and the file take turns.
+pub fn with_every_setting() -> Vec<Combination> {
+    let other = |name, value| Setting::Other { name, value };
+    let shared = [
+        SETTINGS.to_vec(),
+        vec![other("advertise-addr", "{{ GetPrivateIP }}"), other("advertise-rpc-port", "6868")],
+        vec![other("bind-addr", "0.0.0.0:8946"), other("datacenter", "paris")],
+        vec![other("profile", "wan"), other("retry-max", "100"), other("retry-interval", "2s")],
+        vec![other("profile", "local"), other("serf-reconnect-timeout", "5s"), other("log-level", "debug")],
+        vec![other("log-level", "error"), other("join", "dkron-1.dkron.test.svc.cluster.local")],
+    ];
+    let of_servers = [
+        vec![other("region", "eu"), other("http-addr", "{{ GetPrivateIP }}:8080"), other("ui", "false")],
+        vec![
+            other("agent-run-max-retries", "1"),
+            other("agent-run-retry-initial-interval", "2s"),
+            other("agent-run-retry-max-interval", "5s"),
+        ],
+        vec![other("raft-multiplier", "5"), other("reconcileinterval", "5s")],
+    ];
+    // Only the file can set the last of the servers' settings.
+    let styles = [Style::Args, Style::Variables, Style::ConfigFile].into_iter().cycle();
+    let servers = shared.clone().into_iter().chain(of_servers).zip(styles.clone());
+    let servers = servers.map(|(settings, style)| Combination { style, role: Role::Server, settings });
+    let agents = shared.into_iter().zip(styles.skip(2));
+    let agents = agents.map(|(settings, style)| Combination { style, role: Role::Agent, settings });
+    let bootstrap = Combination { style: Style::ConfigFile, role: Role::Server, settings: vec![BOOTSTRAP] };
+    servers.chain([bootstrap]).chain(agents).collect()
 }
 
 fn of_style(style: Style, ends_with_agent: bool, rng: &mut Rng) -> Vec<Combination> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::diagnostics::START_NOT_CONTROLLED;
 
-use super::combination::{Combination, Role, Setting, Style};
+use super::combination::{BOOTSTRAP, Combination, Role, Setting, Style};
 use super::containers::{self, OTHER_WORKING_DIR, SCRIPT_RUNS_FILE};
 use super::inject::inject;
 use super::observe::{self, Nodes, SERVERS, STEP_TIMEOUT};
@@ -34,7 +34,7 @@ pub enum Outcome {
 pub fn compare(dkron: &Dkron, combination: &Combination) -> Result<Outcome> {
     let container = containers::plain(combination);
     let injected = inject(&container, combination.role)?;
-    let has_plain_run = combination.style != Style::AbsolutePathWithoutJoin;
+    let has_plain_run = combination.style != Style::AbsolutePathWithoutJoin && !combination.has(BOOTSTRAP);
     let plain = has_plain_run.then(|| run_plain(dkron, combination, container)).transpose().context("plain")?;
     let run_injected = |cluster: &Cluster| {
         let nodes = start(cluster, combination, may_be_unmanaged(combination))?;
@@ -171,6 +171,10 @@ fn restart_first_server(cluster: &Cluster, combination: &Combination, before: &N
     let stop = cluster.restart(0)?;
     ensure!(stop.code.is_some(), "the container had to be killed");
     observe::wait_for_voters(cluster, combination, STEP_TIMEOUT)?;
+    if combination.role == Role::Agent {
+        ensure!(cluster.delete_agent(0)?.code.is_some(), "the agent's container had to be killed");
+        cluster.start_agent(0)?;
+    }
     observe::retry("the earlier job", STEP_TIMEOUT, || cluster.call_api(0, "GET", "/v1/jobs/first", None))?;
     ensure_same(before, &observe::nodes(cluster, combination, "second")?)
 }

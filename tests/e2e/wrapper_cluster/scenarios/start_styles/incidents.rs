@@ -35,7 +35,8 @@ enum Incident {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
     JobsRun,
-    Reported(Code),
+    /// The number of the code.
+    Reported(u16),
     /// Only plain dkron may end like this.
     Silence,
 }
@@ -43,7 +44,7 @@ enum Ending {
 pub fn detached_agent() -> Result<()> {
     let case = Case { layout: Layout::Subshell, role: Role::Agent, has_job: false };
     let endings = run(&Dkron::primary()?, case, &[Incident::WorkersExit, Incident::PluginDies], false)?;
-    ensure!(endings == [Ending::JobsRun, Ending::Reported(PLUGIN_EXITED)], "{endings:?}");
+    ensure!(endings == [Ending::JobsRun, Ending::Reported(PLUGIN_EXITED.number())], "{endings:?}");
     Ok(())
 }
 
@@ -129,7 +130,8 @@ impl Subject<'_> {
             let is_unmanaged = matches!(incident, Incident::PluginDies | Incident::Hang)
                 && log.contains(&START_NOT_CONTROLLED.to_string());
             let code = [PLUGIN_EXITED, RESTART_NEEDED, AGENT_DISCONNECTED].into_iter().find(has_code);
-            let report = code.or(is_unmanaged.then_some(START_NOT_CONTROLLED)).map(Ending::Reported);
+            let report =
+                code.or(is_unmanaged.then_some(START_NOT_CONTROLLED)).map(|code| Ending::Reported(code.number()));
             Ok((self.count("ticks") > ticks).then_some(Ending::JobsRun).or(report))
         };
         if self.is_plain {

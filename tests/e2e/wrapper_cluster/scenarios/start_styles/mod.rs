@@ -78,15 +78,24 @@ pub fn unavailable_styles() -> Vec<UnavailableStyle> {
 }
 
 pub fn plain_and_injected() -> Result<()> {
-    let dkron = Dkron::primary()?;
     let seed = std::env::var("DKRON_HA_SEED").map_or(Ok(DEFAULT_SEED), |seed| seed.parse()).context("DKRON_HA_SEED")?;
-    let combinations = select(seed);
+    compare_all(&format!("start styles, plain and injected, seed {seed}"), &select(seed))
+}
+
+pub fn every_setting() -> Result<()> {
+    let mut combinations = combination::with_every_setting();
+    let filter = std::env::var("DKRON_HA_STYLE").unwrap_or_default();
+    combinations.retain(|combination| combination.to_string().contains(&filter));
+    compare_all("dkron's settings, plain and injected", &combinations)
+}
+
+fn compare_all(title: &str, combinations: &[Combination]) -> Result<()> {
+    let dkron = Dkron::primary()?;
     ensure!(!combinations.is_empty(), "no combination matches DKRON_HA_STYLE");
-    let results = in_workers(&combinations, |combination| run(&dkron, combination))?;
+    let results = in_workers(combinations, |combination| run(&dkron, combination))?;
     let count = |outcome| results.iter().flatten().filter(|result| **result == outcome).count();
     let failures: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).map(ToString::to_string).collect();
-    Row::new("start styles, plain and injected", &dkron, results.len(), "same settings; survives a restart or says why")
-        .measure("seed", seed)
+    Row::new(title, &dkron, results.len(), "same settings; survives a restart or says why")
         .measure("survived a restart", count(Outcome::SurvivedRestart))
         .measure("reported as unmanaged", count(Outcome::ReportedUnmanaged))
         .check(failures.is_empty(), &failures.join("\n"))

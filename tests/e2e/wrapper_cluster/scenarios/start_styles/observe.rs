@@ -57,6 +57,10 @@ pub fn wait_for_voters(cluster: &Cluster, combination: &Combination, timeout: Du
     let expected: Vec<Server> = SERVERS.into_iter().map(voter).collect::<Result<_>>()?;
     retry("three voters and a leader", timeout, || {
         for ordinal in SERVERS {
+            // A leader that listens on another address than it advertises does not find itself.
+            if cluster.call_api(ordinal, "GET", "/v1/isleader", None).is_ok() {
+                continue;
+            }
             let leader = cluster.call_api(ordinal, "GET", "/v1/leader", None)?;
             ensure!(leader["Status"] == 1, "server {ordinal} knows no leader");
         }

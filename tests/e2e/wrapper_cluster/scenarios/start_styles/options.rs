@@ -50,6 +50,12 @@ impl Options {
         if combination.has(Setting::Encryption) {
             set("encrypt", GOSSIP_KEY);
         }
+        for setting in &combination.settings {
+            if let Setting::Other { name, value } = *setting {
+                scalars.retain(|option| option.name != name);
+                scalars.push(DkronOption { name, value: value.to_owned() });
+            }
+        }
         Self { scalars, tags: combination.tags() }
     }
 

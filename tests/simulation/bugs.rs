@@ -203,6 +203,8 @@ fn hide_raft_state(state: &mut WrapperState) {
 /// Returns the state of a peer that has an empty disk and is waiting for the bootstrap.
 fn fake_empty_peer(world: &World, slot: Slot, pod: &Name) -> WrapperState {
     WrapperState {
+        advertised: None,
+        can_dispatch: None,
         protocol: PROTOCOL_VERSION,
         version: "0".into(),
         namespace: world.names.namespaces[set_of(slot)].clone(),

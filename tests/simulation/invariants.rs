@@ -34,6 +34,8 @@ pub enum ViolationKind {
     Diverged,
     /// The cluster needs manual recovery, but no wrapper reports a `DKHA-` code.
     SilentFailure,
+    /// A wrapper has waited for over ten seconds without saying for what.
+    SilentWait,
     /// A wrapper has processed so many inputs that it must be in an endless loop.
     EndlessLoop,
 }
@@ -45,6 +47,7 @@ impl fmt::Display for ViolationKind {
             Self::EntriesLost => "committed entries lost",
             Self::Diverged => "a server has applied other entries than the committed ones",
             Self::SilentFailure => "manual recovery is needed, but no wrapper reports a DKHA code",
+            Self::SilentWait => "a long wait has no explanation",
             Self::EndlessLoop => "endless loop",
         })
     }
@@ -220,10 +223,7 @@ impl World {
         let reports: Vec<String> = (0..SLOT_COUNT).filter_map(describe).collect();
         self.trace(|| reports.join("\n          "));
         let has_code = reports.iter().any(|report| report.contains("DKHA-"));
-        // A run with a wrapper of dkron-ha's first release need not show a `DKHA-` code, because that release reports
-        // problems only in its log.
-        let runs_first_release = self.pods.iter().flatten().any(|pod| pod.kind == PodKind::FirstRelease);
-        if !has_code && !runs_first_release {
+        if !has_code {
             self.record_violation(ViolationKind::SilentFailure, || reports.join("; "));
         }
     }

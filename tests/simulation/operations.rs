@@ -57,6 +57,10 @@ impl World {
                 self.sets[MAIN_SET].node_down_until[slot] = self.now + duration;
                 self.force_delete_pod(slot, false);
             }
+            Operation::Drain(slot) => {
+                self.sets[MAIN_SET].node_down_until[slot] = u64::MAX;
+                self.delete_pod(slot);
+            }
             Operation::RunJob { slot, duration } => {
                 self.coverage.count(Counter::LongJob);
                 if let Some(process) = self.dkron[slot].as_mut() {

@@ -59,7 +59,9 @@ impl World {
             Reply::Answer(state) => state.pod == pod,
             _ => matches!(result.dkron, Reply::Answer(_)),
         };
+        let mut dns_delay = 0;
         if !results.iter().any(reached_peer) {
+            dns_delay = self.params.dns_delay;
             let dns_ip = self.resolve_peer(set_of(slot), ordinal).filter(|ip| Some(*ip) != known_ip);
             results.extend(dns_ip.map(|ip| self.poll_address(slot, ip, true)));
         }
@@ -68,7 +70,7 @@ impl World {
             !wrapper_answered && (result.dkron == Reply::NoResponse || result.wrapper == Reply::NoResponse)
         };
         let timeout_count = results.iter().filter(timed_out).count() as u64;
-        let latency = self.random.between(2, 25) + timeout_count * POLL_TIMEOUT;
+        let latency = self.random.between(2, 25) + timeout_count * POLL_TIMEOUT + dns_delay;
         let results = if results.is_empty() { Err(self.names.error.clone()) } else { Ok(results) };
         let started_at = node_clock(slot, self.now).at;
         self.send_input(slot, latency, Input::PeerPolled { pod, started_at, results });
@@ -101,8 +103,8 @@ impl World {
                 state.protocol += u32::from(uses_other_protocol(target) != uses_other_protocol(from));
                 let is_incompatible = state.protocol != PROTOCOL_VERSION;
                 // Tell the polled wrapper which peer polled it. That only matters to a wrapper that is waiting to start
-                // dkron. dkron-ha's first release does not identify itself in its polls.
-                if state.phase == Phase::Waiting && is_same_set && !self.is_pod_kind(from, PodKind::FirstRelease) {
+                // dkron.
+                if state.phase == Phase::Waiting && is_same_set {
                     self.send_input(target, 1, Input::PolledBy(self.names.nodes[ordinal_of(from)].clone()));
                 }
                 let dkron_view = self.query_dkron(target).filter(|_| is_incompatible);

@@ -22,6 +22,8 @@ pub struct RunResult {
     pub simulated_time: u64,
     /// How long the StatefulSet under test had no leader after its first election.
     pub leaderless_time: u64,
+    /// See [`crate::timing::Gaps`].
+    pub longest_gap: u64,
 }
 
 /// Runs `schedule` until the cluster has recovered, an invariant is violated, or time runs out.
@@ -46,6 +48,7 @@ pub fn run(schedule: &Schedule, record_timeline: bool) -> RunResult {
         timeline: world.timeline.unwrap_or_default(),
         simulated_time: world.now,
         leaderless_time: world.leaderless_time,
+        longest_gap: world.gaps.longest,
     }
 }
 

@@ -26,7 +26,7 @@ const MAX_LEADERLESS_SECONDS_DKRON_4: f64 = 12.1;
 const MAX_LEADERLESS_SECONDS_DKRON_3: f64 = 19.3;
 
 /// How many fault schedules may end in a split brain, in lost log entries, or in a cluster that needs manual recovery.
-/// The violations `Diverged`, `SilentFailure` and `EndlessLoop` are never allowed.
+/// The violations `Diverged`, `SilentFailure`, `SilentWait` and `EndlessLoop` are never allowed.
 struct Limits {
     /// How many fault schedules may end in a split brain, out of every [`SAMPLE_SIZE`] schedules.
     split_brain: u64,
@@ -65,7 +65,7 @@ pub fn run_extreme() -> Result<(), String> {
     run_schedules(Profile::Extreme, &EXTREME_LIMITS)
 }
 
-/// Runs fault schedules with the failures of `run_ordinary`, while wrappers of dkron-ha's first release and current
+/// Runs fault schedules with the failures of `run_ordinary`, while wrappers of dkron-ha's previous release and current
 /// wrappers share a cluster.
 #[cfg(feature = "released")]
 pub fn run_mixed() -> Result<(), String> {
@@ -127,7 +127,10 @@ fn check_violations(statistics: &Statistics, limits: &Limits) -> Result<(), Stri
         let per_sample = match violation.kind {
             ViolationKind::SplitBrain => limits.split_brain,
             ViolationKind::EntriesLost => limits.entries_lost,
-            ViolationKind::Diverged | ViolationKind::SilentFailure | ViolationKind::EndlessLoop => 0,
+            ViolationKind::Diverged
+            | ViolationKind::SilentFailure
+            | ViolationKind::SilentWait
+            | ViolationKind::EndlessLoop => 0,
         };
         let earlier = statistics.violations[..position].iter().filter(|(_, other)| other.kind == violation.kind);
         if earlier.count() as u64 >= per_sample * statistics.schedule_count / SAMPLE_SIZE {

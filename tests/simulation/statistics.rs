@@ -21,9 +21,17 @@ pub struct Statistics {
     pub manual_recovery_seeds: Vec<u64>,
     pub leaderless_dkron_4: LeaderlessTimes,
     pub leaderless_dkron_3: LeaderlessTimes,
+    /// The longest gap (see [`crate::timing::Gaps`]) of each schedule, the longest first.
+    pub gaps: Vec<Gap>,
     pub coverage: Coverage,
     /// The simulated time of all schedules together.
     pub simulated_time: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Gap {
+    pub duration: u64,
+    pub seed: u64,
 }
 
 /// For each simulation run, the milliseconds that the cluster had no leader. [`Statistics::collect`] sorts the values.
@@ -64,6 +72,7 @@ impl Statistics {
         let mut total = total.into_inner().expect("no worker thread has panicked");
         total.violations.sort_by_key(|(schedule, _)| schedule.seed);
         total.manual_recovery_seeds.sort_unstable();
+        total.gaps.sort_unstable_by(|a, b| b.cmp(a));
         total.leaderless_dkron_4.0.sort_unstable();
         total.leaderless_dkron_3.0.sort_unstable();
         total
@@ -76,6 +85,7 @@ impl Statistics {
         self.simulated_time += result.simulated_time;
         let times = if schedule.params.dkron_3 { &mut self.leaderless_dkron_3 } else { &mut self.leaderless_dkron_4 };
         times.0.push(result.leaderless_time);
+        self.gaps.push(Gap { duration: result.longest_gap, seed: schedule.seed });
         if result.needs_manual_recovery {
             self.manual_recovery_seeds.push(schedule.seed);
         }
@@ -88,6 +98,7 @@ impl Statistics {
         self.manual_recovery_seeds.extend(other.manual_recovery_seeds);
         self.leaderless_dkron_4.0.extend(other.leaderless_dkron_4.0);
         self.leaderless_dkron_3.0.extend(other.leaderless_dkron_3.0);
+        self.gaps.extend(other.gaps);
         self.coverage.merge(&other.coverage);
         self.simulated_time += other.simulated_time;
     }
@@ -104,6 +115,10 @@ impl fmt::Display for Statistics {
                 times.percentile_seconds(99)
             )?;
         }
+        let longest: Vec<_> =
+            self.gaps.iter().take(10).map(|gap| format!("{} s (seed {})", gap.duration / 1_000, gap.seed)).collect();
+        let long_count = self.gaps.partition_point(|gap| gap.duration > 30_000);
+        writeln!(f, "gaps after the failures have ended: {long_count} over 30 s; the longest: {}", longest.join(", "))?;
         write!(
             f,
             "{} of {} schedules need manual recovery; invariant violations: {}",

@@ -1,4 +1,4 @@
-//! A common interface to the current state machine and to that of dkron-ha's first release.
+//! A common interface to the current state machine and to that of dkron-ha's previous release.
 
 use std::net::IpAddr;
 
@@ -12,7 +12,7 @@ use crate::released::Released;
 #[derive(Debug)]
 pub enum VersionedStateMachine {
     Current(Box<StateMachine>),
-    /// The state machine of dkron-ha's first release.
+    /// The state machine of dkron-ha's previous release.
     #[cfg(feature = "released")]
     Released(Box<Released>),
 }
@@ -29,24 +29,20 @@ macro_rules! dispatch {
 }
 
 impl VersionedStateMachine {
-    /// Creates the current state machine, or that of dkron-ha's first release if `use_first_release` is set. Without
+    /// Creates the current state machine, or that of dkron-ha's previous release if `use_previous_release` is set. Without
     /// the Cargo feature `released`, it always creates the current one.
-    pub fn new(local: LocalServer, use_first_release: bool) -> Self {
+    pub fn new(local: LocalServer, use_previous_release: bool) -> Self {
         #[cfg(feature = "released")]
-        if use_first_release {
+        if use_previous_release {
             return Self::Released(Box::new(Released::new(local)));
         }
-        let _ = use_first_release;
+        let _ = use_previous_release;
         Self::Current(Box::new(StateMachine::new(local)))
     }
 
     /// The Raft configuration that replaces the `stored` one in the start that the last step has requested.
-    pub fn take_new_configuration(&mut self, stored: &[RaftServer]) -> Option<Vec<RaftServer>> {
-        match self {
-            Self::Current(machine) => machine.must_check_addresses().then(|| machine.with_trusted_addresses(stored)),
-            #[cfg(feature = "released")]
-            Self::Released(machine) => machine.peers_json.take(),
-        }
+    pub fn new_configuration(&self, stored: &[RaftServer]) -> Option<Vec<RaftServer>> {
+        dispatch!(self, machine => machine.must_check_addresses().then(|| machine.with_trusted_addresses(stored)))
     }
 
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
@@ -54,19 +50,11 @@ impl VersionedStateMachine {
     }
 
     pub fn next_tick(&self, now: Now) -> Moment {
-        match self {
-            Self::Current(machine) => machine.next_tick(now),
-            #[cfg(feature = "released")]
-            Self::Released(machine) => machine.next_tick(now),
-        }
+        dispatch!(self, machine => machine.next_tick(now))
     }
 
     pub fn poll_intervals(&self) -> PollIntervals {
-        match self {
-            Self::Current(machine) => machine.poll_intervals(),
-            #[cfg(feature = "released")]
-            Self::Released(machine) => machine.poll_intervals(),
-        }
+        dispatch!(self, machine => machine.poll_intervals())
     }
 
     /// Returns the peers to poll, each with its IP address if the state machine knows one.

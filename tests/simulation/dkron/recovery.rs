@@ -4,7 +4,6 @@ use dkron_ha::common::protocol::state::RaftServer;
 
 use crate::bugs::Bug;
 use crate::coverage::Counter;
-use crate::kubernetes::PodKind;
 use crate::names::{Slot, pod_ip, rpc_addr};
 use crate::world::World;
 
@@ -15,7 +14,7 @@ impl World {
     pub fn prepare_configuration(&mut self, slot: Slot) {
         let stored = self.stored_configuration(slot);
         let Some(wrapper) = self.wrappers[slot].as_mut() else { return };
-        let servers = wrapper.machine.take_new_configuration(&stored);
+        let servers = wrapper.machine.new_configuration(&stored);
         if let Some(servers) = servers.filter(|_| self.params.bug != Bug::TrustsStoredAddresses) {
             self.replace_configuration(slot, &servers);
         }
@@ -31,7 +30,7 @@ impl World {
         voters.ordinals().map(describe).collect()
     }
 
-    /// The current wrapper edits the entry that holds the configuration. Earlier ones wrote `peers.json`, with which
+    /// The wrapper edits the entry that holds the configuration. A deliberate bug writes `peers.json`, with which
     /// `raft.RecoverCluster` also turns the whole log into a snapshot, whether its end is committed or not.
     fn replace_configuration(&mut self, slot: Slot, servers: &[RaftServer]) {
         if self.volumes[slot].log.is_empty() || servers.is_empty() {
@@ -45,13 +44,11 @@ impl World {
             }
         }
         self.coverage.count(Counter::ConfigurationReplaced);
-        let is_first_release = self.is_pod_kind(slot, PodKind::FirstRelease);
         let volume = &mut self.volumes[slot];
         volume.log.voters = voters;
-        if is_first_release || self.params.bug == Bug::WritesPeersJson {
+        if self.params.bug == Bug::WritesPeersJson {
             volume.log.configured_by = volume.log.last_entry();
-            // The first release is known to make its own server diverge, which no later wrapper can prevent.
-            volume.snapshot = (!is_first_release).then(|| volume.log.last_entry());
+            volume.snapshot = Some(volume.log.last_entry());
         }
     }
 }

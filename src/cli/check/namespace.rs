@@ -273,7 +273,9 @@ impl NamespaceSnapshot<'_> {
         let sets = self.stateful_sets.as_ref()?.iter().filter(|set| !set.metadata.is_injected()).filter_map(fault);
         let misplaced_servers = |workload: &Value| {
             let verdict = engine.decide_creation(Kind::OtherWorkload, self.name, &workload.to_string())?;
-            let Warning { code, text } = verdict.warnings.first()?;
+            // These settings do not prevent injection. The wrappers report them if they do harm.
+            let settings = [diagnostics::NODE_NAME_SHARED, diagnostics::PROXY_IN_THE_WAY];
+            let Warning { code, text } = verdict.warnings.iter().find(|warning| !settings.contains(&warning.code))?;
             let fix = format!("use a StatefulSet, or label the pod template {}=false to opt it out", label::INJECT);
             Some(Fault::new(*code, format!("{}: {text}", workload["metadata"]["name"].as_str()?), fix))
         };

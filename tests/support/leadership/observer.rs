@@ -58,7 +58,14 @@ impl Observer {
 
     /// Polls a Service, which can lead to another server at any time.
     pub fn start_polling_service(&self, address: IpAddr) {
-        self.spawn_poller(&address.to_string(), address, move || pod_client::leader(address, REQUEST_TIMEOUT));
+        // A leader that advertises another address than its own does not answer `/v1/leader`.
+        let own_name = move || {
+            let index = http::get((address, DKRON_HTTP), "/v1", REQUEST_TIMEOUT).ok()?.json().ok()?;
+            index["agent"]["name"].as_str().filter(|_| is_leader(address)).map(str::to_owned)
+        };
+        self.spawn_poller(&address.to_string(), address, move || {
+            pod_client::leader(address, REQUEST_TIMEOUT).or_else(own_name)
+        });
     }
 
     /// `identify` names the leader that has just answered at `address`. If it cannot, that is the previous one.

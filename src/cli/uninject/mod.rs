@@ -2,6 +2,7 @@
 
 mod agents;
 mod policies;
+mod rollback;
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -20,6 +21,7 @@ use super::kubernetes::ClusterFlags;
 use crate::cli::api_client::collections::{Collection, Collections};
 use crate::cli::api_client::{self, labelled, list};
 use crate::common::k8s::manifest;
+use crate::common::names::label;
 use crate::injection::KnownCluster;
 use crate::injection::uninject::{has_join_configuration, is_injected, uninject, uninject_live};
 
@@ -99,19 +101,47 @@ impl Uninject {
         warnings.extend(check_live_policies(client).await);
         warnings.extend(check_live_agents(client, &original).await);
 
-        // Make the patch fail if the spec has changed since it was read, by testing `metadata.generation`. Testing
-        // `resourceVersion` would be too strict, because that also changes with every status update.
-        let generation = &original["metadata"]["generation"];
-        let mut patch = vec![json!({"op": "test", "path": "/metadata/generation", "value": generation})];
-        patch.extend(json_patch::diff(&original, &set).iter().map(|operation| json!(operation)));
-        let path = format!("{path}?fieldManager=dkron-ha{}", if self.dry_run { "&dryRun=All" } else { "" });
-        let mut stored: Value = api_client::send(client, Method::PATCH, &path, &Value::Array(patch)).await?;
+        if let Some(template) = read_template_before_opt_in(client, &path, &original, &set).await {
+            set["spec"]["template"] = template;
+            set["metadata"]["labels"][label::INJECT] = "false".into();
+            warnings.push(format!(
+                "the opt-in had not finished, so the previous pod template is restored and its pods keep running; the label \
+                 {}=false is on the StatefulSet instead",
+                label::INJECT
+            ));
+        } else {
+            warnings.extend(rollback::restart_warning(&original));
+        }
+
+        let mut stored = patch(client, &path, &original, &set, self.dry_run).await?;
         if !self.dry_run {
             return Ok(Output { stdout: format!("statefulset.apps/{name} uninjected\n"), warnings });
         }
         json_patch::merge(&mut stored, &json!({"metadata": {"managedFields": null}, "status": null}));
         Ok(Output { stdout: manifest::to_yaml(&stored.to_string())?, warnings })
     }
+}
+
+/// Changes the StatefulSet at `path` from `original` to `set`, and returns it as the API server stores it.
+async fn patch(client: &Client, path: &str, original: &Value, set: &Value, dry_run: bool) -> anyhow::Result<Value> {
+    // Make the patch fail if the spec has changed since it was read, by testing `metadata.generation`. Testing
+    // `resourceVersion` would be too strict, because that also changes with every status update.
+    let generation = &original["metadata"]["generation"];
+    let mut patch = vec![json!({"op": "test", "path": "/metadata/generation", "value": generation})];
+    patch.extend(json_patch::diff(original, set).iter().map(|operation| json!(operation)));
+    let path = format!("{path}?fieldManager=dkron-ha{}", if dry_run { "&dryRun=All" } else { "" });
+    Ok(api_client::send(client, Method::PATCH, &path, &Value::Array(patch)).await?)
+}
+
+/// The template of the pods that an opt-in has not replaced yet, if the uninjected `set` can return to it. A user who may
+/// not read ControllerRevisions can still opt out.
+async fn read_template_before_opt_in(client: &Client, path: &str, original: &Value, set: &Value) -> Option<Value> {
+    let status = &original["status"];
+    let name = status["currentRevision"].as_str().filter(|name| status["updateRevision"] != *name)?;
+    let revision_path = format!("/apis/apps/v1/namespaces/{}/controllerrevisions/{name}", client.default_namespace());
+    let revision = api_client::get(client, &revision_path).await.ok()?;
+    // A dry run fills in the defaults that the revision has.
+    rollback::equivalent_template(&patch(client, path, original, set, true).await.ok()?, &revision)
 }
 
 /// Returns warnings about the network policies of the namespace. A user who may not list them can still opt out.

@@ -1,7 +1,5 @@
 //! An opt-in stalls on a quota, and the team backs out.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use test_support::wait::wait_until;
 
@@ -11,11 +9,6 @@ use crate::scenarios::job_recovery::run_cli;
 use crate::servers::Servers;
 
 use super::{FINDING_TIMEOUT, wait_for_event, wait_for_output};
-
-/// Serf reserves the name of a failed member for up to a minute.
-const NAME_RELEASE_TIME: Duration = Duration::from_secs(70);
-
-const MAX_STALLS: usize = 3;
 
 /// Returns two plain servers, and a StatefulSet whose injected third pod exceeds the quota.
 fn stall_opt_in(cluster: &Cluster) -> Result<Servers<'_>> {
@@ -35,27 +28,16 @@ pub fn undone_opt_in(cluster: &Cluster) -> Result<()> {
     servers.run_kubectl(&["label", "namespace", &servers.namespace, "dkron-ha.io/injection-"])?;
     let warnings = servers.run_kubectl(&["rollout", "undo", "statefulset/dkron"])?.stderr;
     ensure!(warnings.contains("DKHA-129") && warnings.contains("dkron-ha uninject"), "the undo printed: {warnings}");
+    let healthy =
+        || servers.run_kubectl(&["get", "pod/dkron-0", "pod/dkron-1", "-o=jsonpath={.items[*].metadata.uid}"]);
+    let before = healthy()?.stdout;
+    let plan = run_cli(&servers, &["uninject", "dkron", "--dry-run"])?.stderr;
+    ensure!(plan.contains("its pods keep running"), "the dry run printed: {plan}");
     run_cli(&servers, &["uninject", "dkron"])?.ok()?;
     wait_until("the third server", FINDING_TIMEOUT, || Ok((servers.list()?.len() == 3).then_some(())))?;
     servers.wait_for_rollout(ROLLOUT_LIMIT)?;
-    finish_plain_rollout(&servers)?;
+    ensure!(healthy()?.stdout == before, "a healthy server was replaced");
     wait_for_output(&servers, "status dkron", 0, &["is the leader, and is not injected"]).map(drop)
-}
-
-/// Waits for a leader. A restart of plain dkron can stall, and `docs/operations.md` then says to delete each server that
-/// has lost a conflict over its name.
-fn finish_plain_rollout(servers: &Servers<'_>) -> Result<()> {
-    for _ in 0..MAX_STALLS {
-        if wait_for_leader(servers, NAME_RELEASE_TIME).is_ok() {
-            return Ok(());
-        }
-        for server in servers.list()? {
-            if servers.run_kubectl(&["logs", &server.name])?.stdout.contains("Serf shutdown detected") {
-                servers.delete_and_wait(&[&server.name])?;
-            }
-        }
-    }
-    wait_for_leader(servers, ROLLOUT_LIMIT).map(drop)
 }
 
 pub fn only_plain_servers(cluster: &Cluster) -> Result<()> {

@@ -69,7 +69,7 @@ pub fn run_extreme() -> Result<(), String> {
 /// wrappers share a cluster.
 #[cfg(feature = "released")]
 pub fn run_mixed() -> Result<(), String> {
-    run_schedules(Profile::Mixed, &Limits { split_brain: 0, entries_lost: 1, manual_recovery_percent: 4 })
+    run_schedules(Profile::Mixed, &Limits { entries_lost: 1, ..INTACT_DISK_LIMITS })
 }
 
 /// Every cluster heals from a stray follower by itself, within 90 s.
@@ -105,6 +105,10 @@ fn run_schedules(profile: Profile, limits: &Limits) -> Result<(), String> {
     println!("first seeds that need manual recovery: {:?}", &manual_seeds[..manual_seeds.len().min(20)]);
 
     check_violations(&statistics, limits)?;
+    // The bound does not apply to servers that have lost their disks.
+    if let Some(gap) = statistics.gaps.iter().find(|gap| gap.duration > gap.limit && profile != Profile::Extreme) {
+        return Err(format!("there was no leader for too long after the failures had ended: {gap:?}"));
+    }
     let manual_count = manual_seeds.len() as u64;
     let manual_limit = (limits.manual_recovery_percent * count).div_ceil(100) + 2;
     if manual_count > manual_limit {

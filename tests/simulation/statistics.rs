@@ -10,6 +10,7 @@ use crate::coverage::Coverage;
 use crate::invariants::Violation;
 use crate::runner::run;
 use crate::schedule::Schedule;
+use crate::timing::MAX_GAP;
 
 /// The aggregated results of many simulation runs. They are the same however many threads the runs were spread over.
 #[derive(Debug, Default)]
@@ -32,6 +33,7 @@ pub struct Statistics {
 pub struct Gap {
     pub duration: u64,
     pub seed: u64,
+    pub limit: u64,
 }
 
 /// For each simulation run, the milliseconds that the cluster had no leader. [`Statistics::collect`] sorts the values.
@@ -85,7 +87,8 @@ impl Statistics {
         self.simulated_time += result.simulated_time;
         let times = if schedule.params.dkron_3 { &mut self.leaderless_dkron_3 } else { &mut self.leaderless_dkron_4 };
         times.0.push(result.leaderless_time);
-        self.gaps.push(Gap { duration: result.longest_gap, seed: schedule.seed });
+        let limit = MAX_GAP + if schedule.params.ephemeral { schedule.params.grace_seconds * 1_000 } else { 0 };
+        self.gaps.push(Gap { duration: result.longest_gap, seed: schedule.seed, limit });
         if result.needs_manual_recovery {
             self.manual_recovery_seeds.push(schedule.seed);
         }

@@ -12,6 +12,11 @@ use crate::schedule::{Operation, Profile, Schedule, TimedOperation};
 use crate::schedule_tests::env_number;
 use crate::world::{Params, World};
 
+/// The longest gap in a StatefulSet with volumes. A server that was removed from Raft delays its start by 60 s, and a
+/// start, a restart for new addresses and an election can follow. Without volumes, the grace period is added, for which
+/// a stopping server keeps what may be the last copy of the jobs.
+pub const MAX_GAP: u64 = 100_000;
+
 /// A wrapper must say what it is waiting for within this time.
 const MAX_SILENCE: u64 = 10_000;
 

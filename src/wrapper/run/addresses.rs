@@ -1,7 +1,12 @@
-//! Replaces the untrusted addresses in the stored Raft configuration, before dkron starts.
+//! Corrects outdated addresses before dkron starts: in the stored Raft configuration, and in the peers' Serf.
+
+use std::net::IpAddr;
 
 use crate::common::protocol::state::RaftServer;
+use crate::wrapper::command::EffectiveConfig;
 use crate::wrapper::disk::DataDir;
+use crate::wrapper::dkron::gossip::Gossip;
+use crate::wrapper::log::{info, warn};
 use crate::wrapper::polling::Poller;
 use crate::wrapper::state_machine::{Reason, StateMachine};
 
@@ -20,5 +25,16 @@ pub fn replace(data_dir: &DataDir, machine: &StateMachine, poller: &Poller) -> O
     match polls.iter().find(|poll| members.iter().any(|member| machine.is_address_taken(member, poll))) {
         Some(poll) => Some(Reason::AddressTaken { ip: poll.ip, error }),
         None => (!members.is_empty()).then_some(Reason::AddressesKept(error)),
+    }
+}
+
+/// Carries out `Action::ReleaseName`. After a failure, that peer's Serf releases the name by itself.
+pub fn release_name(dkron: &EffectiveConfig, node: &str, previous_ip: IpAddr, peers: &[IpAddr]) {
+    info(format_args!("telling the other servers that this server is no longer at {previous_ip}"));
+    let gossip = Gossip::new(dkron.gossip_key.as_deref());
+    for peer in peers {
+        if let Err(error) = gossip.release_name(node, previous_ip, (*peer, dkron.serf_port).into()) {
+            warn(format_args!("telling {peer} failed: {error}"));
+        }
     }
 }

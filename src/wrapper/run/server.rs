@@ -243,6 +243,9 @@ impl<'a> Supervisor<'a> {
     fn execute(&mut self, action: Action) -> Result<(), FatalError> {
         match action {
             Action::Start(launch) => return self.start_dkron(&launch),
+            Action::ReleaseName { node, previous_ip, peers } => {
+                addresses::release_name(&self.context.dkron, &node, previous_ip, &peers)
+            }
             Action::Terminate => self.command.stop_dkron(Signal::TERM),
             Action::Kill => self.command.stop_dkron(Signal::KILL),
             Action::CheckRestart => return self.step(Input::RestartChecked(self.command.restartable())),

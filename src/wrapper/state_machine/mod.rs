@@ -381,6 +381,16 @@ impl StateMachine {
         }
     }
 
+    /// Says what a wait is for that is normally too short to mention, once it has lasted. A more specific message stays.
+    fn explain_wait(&mut self, awaited: &'static str) {
+        let CurrentReason { reason, logged_at, .. } = &self.current_reason;
+        let since = self.view.wrapper_started.unwrap_or_default().max(*logged_at);
+        let is_vague = matches!(reason, Reason::DiscoveringPeers | Reason::Stopping | Reason::StillWaiting(_));
+        if is_vague && self.view.now.at.since(since) >= times::SILENT_WAIT_LIMIT {
+            self.set_reason(Reason::StillWaiting(awaited));
+        }
+    }
+
     /// Logs a message without changing the explanation that the readiness probe and `/v1/state` show.
     fn log(&mut self, reason: Reason) {
         self.actions.push(Action::Log(reason));

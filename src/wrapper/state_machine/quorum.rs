@@ -5,6 +5,7 @@
 //! that decide at the same time break ties by ordinal.
 
 use super::cluster_view::{ClusterView, Peer, majority, ordinal, set_name};
+use super::input::Storage;
 use super::times;
 use crate::common::protocol::desired::ScaleUp;
 use crate::common::protocol::state::{Phase, RaftServer, contains_server};
@@ -170,6 +171,14 @@ impl ClusterView {
                 .any(|configuration| self.lacks_our_vote(configuration))
     }
 
+    /// Whether all Raft state is on stopping servers that will lose it, and the others wait because it exists.
+    pub fn blocks_bootstrap(&self) -> bool {
+        self.local.storage == Storage::Ephemeral
+            && self.leader().is_none()
+            && self.peers().any(Peer::is_waiting_with_empty_disk)
+            && self.peers().all(|peer| peer.is_waiting_with_empty_disk() || peer.phase() == Some(Phase::Holding))
+    }
+
     /// Whether this server is one of the voters with empty disks that `configuration` needs for a quorum.
     fn lacks_our_vote(&self, configuration: &[RaftServer]) -> bool {
         let members = || self.peers().filter(|peer| contains_server(configuration, peer.node()));
@@ -179,10 +188,14 @@ impl ClusterView {
         let started = members().filter(|peer| has_started_dkron(peer)).count();
         let empty_before_us =
             members().filter(|peer| peer.is_waiting_with_empty_disk() && self.has_lower_ordinal(peer)).count();
-        // A member that was scaled away may still have its volume.
-        let all_are_present = members().filter(|peer| peer.is_reachable()).count() + 1 == configuration.len();
+        // A member that was scaled away may still have its volume, unless the StatefulSet has none.
+        let is_lost =
+            |member: &&RaftServer| self.local.storage == Storage::Ephemeral && self.is_scaled_away(&member.id);
+        let present = members().filter(|peer| peer.is_reachable()).count() + 1;
+        let all_are_present = present + configuration.iter().filter(is_lost).count() == configuration.len();
         all_with_state_have_started
             && all_are_present
+            && present >= majority(configuration.len())
             && contains_server(configuration, &self.local.node)
             && started + empty_before_us < majority(configuration.len())
     }

@@ -22,6 +22,8 @@ use crate::common::text::list_names;
 pub enum Reason {
     /// The wrapper has just started, and is polling its peers.
     DiscoveringPeers,
+    /// A wait for this has become unusually long.
+    StillWaiting(&'static str),
     /// The local disk is empty, and this server cannot bootstrap a cluster because of the peers that these texts
     /// describe.
     WaitingForServers(Vec<Name>),
@@ -227,12 +229,14 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DiscoveringPeers => f.write_str("looking for the other servers"),
+Self::StillWaiting(awaited) => write!(f, "still waiting for {awaited}"),
             Self::WaitingForServers(peers) => write!(
                 f,
                 "waiting for a leader, or for all servers to be up with empty disks so that the cluster can \
                  bootstrap: {}",
                 peers.join(", ")
             ),
+Self::WaitingForMembers(peers) if peers.is_empty() => f.write_str("waiting for the other members to elect a leader"),
             Self::WaitingForMembers(peers) => {
                 write!(f, "waiting for other members with existing Raft state: {}", peers.join(", "))
             }

@@ -9,7 +9,7 @@ use super::cluster_view::{ClusterView, Peer};
 use super::reason::RestartCause;
 use super::times;
 use crate::common::moment::Moment;
-use crate::common::protocol::state::contains_server;
+use crate::common::protocol::state::{Phase, contains_server};
 
 /// The restarts with which the wrapper has tried to fix faults.
 #[derive(Debug, Default)]
@@ -43,7 +43,6 @@ impl Restarts {
 
 impl ClusterView {
     /// How this server is cut off, if it is.
-    ///
     pub fn cut_off(&self) -> Option<RestartCause> {
         if self.is_unseen() {
             return Some(RestartCause::UnseenByPeers);
@@ -55,6 +54,8 @@ impl ClusterView {
     /// nothing. A server that is not listed needs neither, because the leader adds it at its next reconcile.
     pub fn is_spare_voter(&self) -> bool {
         let configuration = self.leader().and_then(|leader| self.peer(&leader.name)).and_then(Peer::raft_configuration);
-        configuration.is_some_and(|servers| contains_server(servers, &self.local.node)) && self.has_quorum_elsewhere()
+        // A peer that delays its shutdown may be waiting for this very server to follow the leader.
+        let stays = |peer: &Peer| !self.is_stopping(peer) || peer.phase() == Some(Phase::Holding);
+        configuration.is_some_and(|servers| contains_server(servers, &self.local.node)) && self.has_quorum_among(stays)
     }
 }

@@ -72,10 +72,15 @@ impl ClusterView {
 
     /// Whether another server leads, and the peers that follow it are a majority of its Raft configuration.
     pub fn has_quorum_elsewhere(&self) -> bool {
+        self.has_quorum_among(|peer| !self.is_stopping(peer))
+    }
+
+    /// The same, counting only the peers that `counts` accepts.
+    pub fn has_quorum_among(&self, counts: impl Fn(&Peer) -> bool) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(configuration) = self.peer(&leader.name).and_then(Peer::raft_configuration) else { return false };
         let follows = |peer: &&Peer| peer.dkron().is_some_and(|dkron| dkron.leader.as_ref() == Some(leader));
-        let followers = self.peers().filter(follows).filter(|peer| !self.is_stopping(peer));
+        let followers = self.peers().filter(follows).filter(|peer| counts(peer));
         followers.filter(|peer| contains_server(configuration, peer.node())).count() >= majority(configuration.len())
     }
 }

@@ -26,7 +26,7 @@ use crate::common::protocol::state::{DiskState, Name, Phase, RaftServer, contain
 enum StartupDecision {
     /// Keep waiting, and report this reason.
     Wait(Reason),
-    /// Keep waiting for a short time, without changing the explanation in the log and the readiness probe.
+    /// Keep waiting for what is normally too short a time to explain.
     WaitSilently,
     /// Ask the leader at this address to remove this server's old Raft entry.
     RemoveOldEntry(SocketAddr),
@@ -38,7 +38,7 @@ impl StateMachine {
     pub(super) fn advance_startup(&mut self) {
         let Stage::Waiting(wait) = &mut self.stage else { return };
         match self.view.decide_startup(wait) {
-            StartupDecision::WaitSilently => {}
+            StartupDecision::WaitSilently => self.explain_wait("the other servers' addresses and answers"),
             StartupDecision::Wait(reason) => self.set_reason(reason),
             StartupDecision::RemoveOldEntry(address) => {
                 wait.removal_requested = Some(self.view.now.at);
@@ -104,6 +104,12 @@ impl StateMachine {
         }
         self.actions.extend(fault.map(|fault| Action::Log(Reason::StateReset(fault))));
         self.set_reason(Reason::Starting(mode));
+        // With a leader, this server has waited for Serf to release its name. Without one, the jobs would wait too: a
+        // peer with a longer log must win the election, and would dial the previous address for about 40 s.
+        if let Some(previous_ip) = self.view.name_conflict() {
+            let peers = self.view.serving_peers().filter_map(Peer::ip).collect();
+            self.actions.push(Action::ReleaseName { node: self.view.local.node.clone(), previous_ip, peers });
+        }
         self.actions.push(Action::Start(launch));
         self.stage = Stage::Running;
     }

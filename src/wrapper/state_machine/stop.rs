@@ -75,6 +75,8 @@ pub struct Shutdown {
     leave_deadline: Moment,
     /// Since when there has been no leader.
     leaderless: ConditionTimer,
+    /// Since when this server has only been [blocking a new cluster](ClusterView::blocks_bootstrap).
+    blocking: ConditionTimer,
     /// Since when dkron's API has not answered.
     api_unreachable: ConditionTimer,
     /// The progress of a shutdown in which no server keeps running. `None` until it is clear that this is such a
@@ -134,6 +136,8 @@ impl StateMachine {
             ShutdownStep::RemoveFromRaft if step_elapsed >= times::REQUEST_TIMEOUT => {
                 self.enter_step(ShutdownStep::WaitUntilSafe);
             }
+            ShutdownStep::RemoveFromRaft => self.explain_wait("the leader to remove this server from Raft"),
+            ShutdownStep::Terminate => self.explain_wait("dkron to finish its jobs and exit"),
             ShutdownStep::AwaitReconcile if view.is_voter() => {
                 shutdown.has_seen_reconcile = true;
                 self.enter_step(ShutdownStep::RemoveFromRaft);
@@ -231,7 +235,8 @@ impl StateMachine {
         // after SIGTERM shows whether this pod is being restarted or removed by a scale-down.
         let desired_wait_is_over =
             view.has_desired_newer_than(shutdown.since) || elapsed >= times::DESIRED_STATE_TIMEOUT;
-        if peers_are_current && view.is_full_stop(desired_wait_is_over, leaderless_for) {
+        let is_deadlocked = shutdown.blocking.track(view.blocks_bootstrap(), now) >= Some(times::DEADLOCK_TIMEOUT);
+        if is_deadlocked || (peers_are_current && view.is_full_stop(desired_wait_is_over, leaderless_for)) {
             shutdown.full_stop.get_or_insert_with(|| FullStop::new(now));
         }
 
@@ -248,7 +253,7 @@ impl StateMachine {
             if unreachable_for >= times::STARTUP_TIMEOUT {
                 self.terminate_without_leave(Reason::CannotLeave);
             }
-            return;
+            return self.explain_wait("dkron's API");
         }
 
         self.retry_lost_election();
@@ -258,6 +263,8 @@ impl StateMachine {
         let all_wrappers_answer = self.view.peers().all(|peer| peer.state().is_some());
         if peers_are_current && (desired_wait_is_over || all_wrappers_answer) {
             self.leave_if_safe(elapsed);
+        } else {
+            self.explain_wait("answers from the other servers");
         }
     }
 
@@ -269,7 +276,10 @@ impl StateMachine {
         let Stage::Stopping(shutdown) = &self.stage else { return };
         let impact = self.view.leave_impact(shutdown.was_readded);
         match impact {
-            LeaveImpact::Unknown => return self.refresh_raft(times::RAFT_POLL_INTERVAL),
+            LeaveImpact::Unknown => {
+                self.explain_wait("the Raft configuration");
+                return self.refresh_raft(times::RAFT_POLL_INTERVAL);
+            }
             LeaveImpact::BreaksQuorum { .. } if elapsed >= self.wait_limit() => return self.force_stop(),
             LeaveImpact::BreaksQuorum { remaining, required } => {
                 // Do not report at once that the shutdown is delayed to preserve quorum (DKHA-304), because a peer that
@@ -285,7 +295,7 @@ impl StateMachine {
             LeaveImpact::SafeAfterRemoval | LeaveImpact::Safe => {}
         }
         if !self.drain(elapsed) {
-            return;
+            return self.explain_wait("a pause between job runs");
         }
 
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
@@ -411,7 +421,7 @@ impl ClusterView {
         is_outdated && self.local_dkron.is_some() && self.now.at.since(sigterm_at) < times::PROPAGATION_DELAY
     }
 
-    /// Whether every peer has been polled recently, and late enough to show whether it received SIGTERM too.
+    /// Whether every peer has been polled late enough to show whether it received SIGTERM too, and the answers are recent.
     ///
     /// Pods that are deleted together get the signal at slightly different times, so the poll that begins right after
     /// SIGTERM is too early.
@@ -419,9 +429,10 @@ impl ClusterView {
         let now = self.now.at;
         self.peers().all(|peer| {
             let Some(polled_at) = peer.polled_at else { return false };
-            let is_recent = now.since(polled_at) < times::PROPAGATION_DELAY;
+            // Nothing relies on a peer that does not answer, and its polls are the slow ones.
+            let is_recent = !peer.is_reachable() || now.since(peer.poll_ended_at) < times::PROPAGATION_DELAY;
             let is_late_enough = polled_at >= sigterm_at + times::FAST_POLL_INTERVAL
-                || now.since(sigterm_at) >= times::PROPAGATION_DELAY;
+                || (polled_at >= sigterm_at && now.since(sigterm_at) >= times::PROPAGATION_DELAY);
             is_recent && is_late_enough
         })
     }
@@ -446,6 +457,9 @@ impl ClusterView {
         let election_is_hopeless =
             leaderless_for.is_some_and(|elapsed| !self.has_serving_peer() || elapsed >= times::ELECTION_WAIT_TIMEOUT);
         let keeps_disk = self.local.storage == Storage::Persistent;
-        will_be_recreated && (all_peers_stop || (election_is_hopeless && keeps_disk))
+        // A server that is being scaled away needs this one's vote to leave Raft. If it stayed a voter, the smaller
+        // StatefulSet could lack a quorum.
+        let is_shrinking = !election_is_hopeless && self.serving_peers().any(|peer| !self.is_desired(&peer.name.pod));
+        will_be_recreated && ((all_peers_stop && !is_shrinking) || (election_is_hopeless && keeps_disk))
     }
 }

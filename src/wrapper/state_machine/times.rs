@@ -88,6 +88,9 @@ pub const REMOVED_SERVER_START_DELAY: Duration = Duration::from_secs(60);
 /// message that says why it is waiting.
 pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// How long a start or a shutdown may wait without saying for what. Ordinary ones wait for up to 4 s.
+pub const SILENT_WAIT_LIMIT: Duration = Duration::from_secs(6);
+
 /// The interval at which a problem that needs an operator is logged again.
 pub const PROBLEM_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -184,6 +187,10 @@ pub const TRANSFER_ROUND_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// happen because the leader reconciles Raft with Serf every 1 or 2 s, and adds every server that is still alive in
 /// Serf.
 pub const LEADER_RECONCILE_TIMEOUT: Duration = Duration::from_millis(2_250);
+
+/// How long a stopping server waits for servers with empty disks that in turn wait for it. If their votes can elect a
+/// leader, they start after [`ELECTION_WAIT_TIMEOUT`].
+pub const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// When all servers stop together, each waits up to this long for the servers with higher ordinals to exit first. Those
 /// servers normally need 1 to 2 s.

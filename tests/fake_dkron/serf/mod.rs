@@ -238,7 +238,10 @@ impl Serf {
             self.gossip_to_all();
             thread::sleep(LEAVE_INTENT_DELAY);
         }
-        let event = lock(&self.table).update_local(Instant::now(), |local| local.liveness = Liveness::Left);
+        let event = lock(&self.table).update_local(Instant::now(), |local| {
+            local.is_leaving = true;
+            local.liveness = Liveness::Left;
+        });
         self.handle_outcome(MergeOutcome::from_events(vec![event]));
         self.gossip_to_all();
         thread::sleep(LEAVE_PROPAGATION_DELAY);

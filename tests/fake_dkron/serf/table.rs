@@ -48,8 +48,8 @@ impl MemberRecord {
         let status = match self.liveness {
             Liveness::Alive | Liveness::Suspect if self.is_leaving => Status::Leaving,
             Liveness::Alive | Liveness::Suspect => Status::Alive,
-            Liveness::Dead => Status::Failed,
-            Liveness::Left => Status::Left,
+            Liveness::Left if self.is_leaving => Status::Left,
+            Liveness::Dead | Liveness::Left => Status::Failed,
         };
         Member { name: self.name.clone(), ip: self.ip, port: self.port, tags: self.tags.clone(), status }
     }
@@ -204,9 +204,9 @@ impl MemberTable {
         let new = record.liveness;
         let event_kind = match (old, new) {
             (Liveness::Dead | Liveness::Left, Liveness::Alive) => Some(EventKind::Join),
-            (_, Liveness::Left) if old != Liveness::Left => Some(EventKind::Leave),
+            (_, Liveness::Left) if old != Liveness::Left && record.is_leaving => Some(EventKind::Leave),
             (_, Liveness::Dead) if old < Liveness::Dead && entry.record.is_leaving => Some(EventKind::Leave),
-            (_, Liveness::Dead) if old < Liveness::Dead => Some(EventKind::Failed),
+            (_, Liveness::Dead | Liveness::Left) if old < Liveness::Dead => Some(EventKind::Failed),
             (_, Liveness::Alive) if entry.record.tags != record.tags => Some(EventKind::Update),
             _ => None,
         };

@@ -4,9 +4,11 @@
 //! during that time, the members vote on which address owns the name. A server that loses this vote becomes a
 //! *zombie*: its Serf shuts down, but the dkron process keeps running.
 
+use std::net::IpAddr;
+
 use crate::coverage::Counter;
 use crate::invariants::ViolationKind;
-use crate::names::{Ip, MAX_REPLICAS, Slot, ordinal_of, set_of, slot_of};
+use crate::names::{Ip, MAX_REPLICAS, Slot, ip_addr, ordinal_of, pod_ip, set_of, slot_of};
 use crate::world::World;
 
 use super::{DkronEvent, Process, Stage};
@@ -151,6 +153,19 @@ impl World {
             format!("server {slot} joins server {peer}, which belongs to another StatefulSet")
         });
         true
+    }
+
+    /// Tells `peers` that the server `slot` is no longer at `previous_ip`.
+    pub fn release_name(&mut self, slot: Slot, previous_ip: IpAddr, peers: &[IpAddr]) {
+        for ip in peers.iter().copied().filter_map(pod_ip) {
+            let peer = self.reachable_slot_at(slot, ip).and_then(|peer| self.dkron[peer].as_mut());
+            let Some(serf) = peer.map(|peer| &mut peer.serf).filter(|serf| serf.running) else { continue };
+            let entry = &mut serf.members[ordinal_of(slot)];
+            if ip_addr(entry.ip) == previous_ip && !entry.is_name_free(self.now) {
+                entry.status = if entry.status == SerfStatus::Leaving { SerfStatus::Left } else { SerfStatus::Failed };
+                entry.name_free_at = self.now;
+            }
+        }
     }
 
     /// Exchanges the member lists of two servers.

@@ -13,8 +13,8 @@ use aes_gcm::aes::Aes192;
 use aes_gcm::{Aes128Gcm, Aes256Gcm, AesGcm};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use weezl::BitOrder;
 
@@ -54,7 +54,7 @@ pub struct Member {
     pub encoded: Vec<u8>,
 }
 
-/// A member's state in the failure detector.
+/// A member's state in the failure detector, in the order of memberlist's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
     Alive,
@@ -82,14 +82,17 @@ struct Header {
     nodes: usize,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct RawMember {
     name: String,
     addr: ByteBuf,
     port: u16,
     meta: Option<ByteBuf>,
+    incarnation: u32,
     state: u8,
+    /// The member's protocol versions.
+    vsn: Option<ByteBuf>,
 }
 
 #[derive(Deserialize)]
@@ -99,9 +102,28 @@ struct Tags {
 
 /// Encodes a list with one member or none. Sending an empty list changes nothing on the receiver.
 pub fn encode(member: Option<&Member>) -> Vec<u8> {
-    let count = [u8::from(member.is_some())];
-    let header = [b"\x83\xa5Nodes".as_slice(), &count, b"\xacUserStateLen\x00\xa4Join\xc2"].concat();
-    [&[PUSH_PULL], header.as_slice(), member.map(|member| member.encoded.as_slice()).unwrap_or_default()].concat()
+    [&encode_header(member.is_some().into()), member.map(|member| member.encoded.as_slice()).unwrap_or_default()]
+        .concat()
+}
+
+/// Encodes a list that says that `member` has left. memberlist ignores that about a dead member, so the same list first
+/// says that it is alive.
+///
+/// # Errors
+/// `InvalidData` if `member` is not from a decoded list.
+pub fn encode_departure(member: &Member) -> io::Result<Vec<u8>> {
+    let mut raw: RawMember = read_value(&mut member.encoded.as_slice())?;
+    raw.incarnation = raw.incarnation.saturating_add(1);
+    let mut message = encode_header(2);
+    for state in [Liveness::Alive, Liveness::Left] {
+        raw.state = state as u8;
+        rmp_serde::encode::write_named(&mut message, &raw).map_err(|_| invalid())?;
+    }
+    Ok(message)
+}
+
+fn encode_header(members: u8) -> Vec<u8> {
+    [&[PUSH_PULL], b"\x83\xa5Nodes".as_slice(), &[members], b"\xacUserStateLen\x00\xa4Join\xc2"].concat()
 }
 
 /// Decodes a message that is not encrypted.

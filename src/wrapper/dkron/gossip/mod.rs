@@ -1,4 +1,4 @@
-//! Reads a node's Serf members, and introduces an agent to a server.
+//! Reads a node's Serf members, introduces an agent to a server, and releases a server's previous name.
 //!
 //! dkron joins a cluster only when it starts, and an agent has no API that shows its members. But any client of a node's
 //! Serf port can exchange member lists with it, as the members do among themselves. The wrapper uses that to read an
@@ -7,7 +7,7 @@
 pub mod message;
 
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use self::message::{Key, Liveness, MAX_MESSAGE_SIZE, Member, MemberList};
@@ -52,6 +52,23 @@ impl Gossip {
         // Read the agent's entry only now. If the server lists it as failed, the agent has just refuted that.
         let own_entry = self.read_members(agent)?.members.into_iter().find(|member| member.name == name);
         self.exchange(server, &message::encode(Some(&own_entry.ok_or(ErrorKind::InvalidData)?))).map(drop)
+    }
+
+    /// Makes `node` accept a new address for the member `name`, if it has that member at `previous_ip`.
+    ///
+    /// Serf has seen no intent to leave, and so lists the member as failed: no leader removes it from Raft. A member that
+    /// is still running refutes the message.
+    ///
+    /// # Errors
+    /// An exchange failed.
+    pub fn release_name(&self, name: &str, previous_ip: IpAddr, node: SocketAddr) -> io::Result<()> {
+        let is_reserved = |member: &&Member| {
+            member.name == name && member.address.ip() == previous_ip && member.liveness != Liveness::Left
+        };
+        match self.read_members(node)?.members.iter().find(is_reserved) {
+            Some(member) => self.exchange(node, &message::encode_departure(member)?).map(drop),
+            None => Ok(()),
+        }
     }
 
     /// Sends a member list, and returns the node's own. The node closes the connection once it has merged the two.

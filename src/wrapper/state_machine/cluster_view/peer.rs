@@ -16,6 +16,8 @@ pub struct Peer {
     response: Option<PeerResponse>,
     /// When the latest finished poll began, whether or not it was answered.
     pub polled_at: Option<Moment>,
+    /// When that poll ended. A slow DNS lookup or a dead address can make this seconds later.
+    pub poll_ended_at: Moment,
     /// The peer was stopping when it last answered. This value is kept while the peer is unreachable.
     pub announced_shutdown: bool,
     /// The Raft configuration of an uninjected peer (one without a wrapper), which is read from its dkron directly.
@@ -43,6 +45,7 @@ impl Peer {
             name,
             response: None,
             polled_at: None,
+            poll_ended_at: Moment::default(),
             announced_shutdown: false,
             uninjected_raft: None,
             our_serf_entry: None,
@@ -193,6 +196,7 @@ impl ClusterView {
         }
         peer.response = response;
         peer.polled_at = Some(started);
+        peer.poll_ended_at = self.now.at;
         peer.track_our_serf_entry(&self.local.node, self.now.at);
         if peer.uninjected_ip().is_none() {
             peer.uninjected_raft = None;

@@ -35,6 +35,12 @@ impl Cluster {
         jobs::send(leader, &job)
     }
 
+    /// Creates a job that appends to `job_file(0)` every second, on every server.
+    pub fn create_tick_job(&self) -> Result<()> {
+        let command = format!("echo >> '{}'", self.job_file(0).display());
+        jobs::create(self.leader_address()?, "tick", "* * * * * *", &command, &json!({}))
+    }
+
     pub fn delete_job(&self, name: &str) -> Result<()> {
         let leader = (self.leader_address()?, HTTP_PORT);
         let response = http::request(leader, "DELETE", &format!("/v1/jobs/{name}"), None, REQUEST_TIMEOUT);

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
 use test_support::report::{Row, Times};
-use test_support::wait::pause;
+use test_support::wait::{pause, wait_until};
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron};
 use crate::report::RowExt as _;
@@ -74,5 +75,40 @@ pub fn with_a_new_address() -> Result<()> {
         .measure("zombies", zombies)
         .at_most(recovery_times.longest(), seconds(75), "the slowest recovery")
         .check(zombies == 0, "the live Serf members differ from the running pods")
+        .finish()
+}
+
+/// The follower of two servers returns at a new address. The survivor has the longer log, and is running a job.
+pub fn of_a_needed_voter() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let mut recovery_times = Times::default();
+    // Serf suspects the follower after the first absence, and has declared it dead after the second.
+    let absences = [seconds(3), seconds(10)];
+    Cluster::with(ClusterSpec::new(&dkron, 2), "kill-needed", |cluster| {
+        let servers = form_cluster(cluster, 2)?;
+        for absence in absences {
+            let survivor = cluster.leader().context("no leader")?;
+            let (name, mark) = (format!("long-{}", absence.as_secs()), cluster.job_file(survivor));
+            let command = format!("touch '{0}'; while [ -e '{0}' ]; do sleep 0.2; done", mark.display());
+            cluster.run_on_server(survivor, &name, &command)?;
+            wait_until("the job to start", seconds(60), || Ok(mark.exists().then_some(())))?;
+            cluster.kill(1 - survivor)?;
+            // This write cannot be committed, but lengthens the survivor's log.
+            let job = json!({"name": "uncommitted", "schedule": "@manually", "executor": "shell"});
+            drop(cluster.call_api(survivor, "POST", "/v1/jobs", Some(&job)));
+            pause(absence)?;
+            let start = cluster.now();
+            cluster.start(1 - survivor)?;
+            // Serf alone would reserve the name for longer than this.
+            recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(25))?);
+            std::fs::remove_file(mark)?;
+            wait_until("the job's result", seconds(60), || Ok(cluster.is_recorded_as_success(&name)?.then_some(())))?;
+            ensure!(cluster.dkron_starts(survivor)? == 1, "the survivor's dkron was restarted");
+        }
+        Ok(())
+    })?;
+    Row::new("SIGKILL of one of two, new address", &dkron, absences.len(), "recovered <= 12 s after its return")
+        .measure("both voters after", &recovery_times)
+        .at_most(recovery_times.longest(), seconds(12), "the slowest recovery")
         .finish()
 }

@@ -3,6 +3,7 @@
 mod agents;
 mod all_at_once;
 mod damaged_storage;
+mod events;
 mod first_start;
 mod full_restart;
 mod ipv6;
@@ -33,7 +34,7 @@ use fastrand::Rng;
 use libtest_mimic::{Completion, Failed, Trial};
 use test_support::scenario::Need::{self, Alone, Shared};
 use test_support::scenario::Run;
-use test_support::scenario::Tier::{Default, Extended, Release};
+use test_support::scenario::Tier::{Default, Extended, Measurement, Release};
 use test_support::skip::NotApplicable;
 
 use crate::cluster::{Cluster, IpStack, Ordinal, log_dirs};
@@ -89,6 +90,7 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Shared, "full_restart_no_volumes_v3", full_restart::scaled_below_quorum_without_volumes_v3)
         .timed(),
     Scenario::new(Default, Shared, "kill_same_address", kill::with_the_same_address).timed(),
+    Scenario::new(Default, Shared, "kill_needed_voter", kill::of_a_needed_voter).timed(),
     Scenario::new(Release, Shared, "kill_new_address", kill::with_a_new_address).timed(),
     Scenario::new(Release, Shared, "frozen_leader", job_runs::frozen_leader).timed(),
     Scenario::new(Release, Shared, "frozen_follower", job_runs::frozen_follower).timed(),
@@ -125,6 +127,7 @@ const REAL_DKRON_SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Alone, "stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader).timed(),
     Scenario::new(Extended, Alone, "incidents_every_layout", start_styles::incidents::every_layout),
     Scenario::new(Release, Shared, "every_setting", start_styles::every_setting),
+    Scenario::new(Measurement, Alone, "events_beside_plain_dkron", events::beside_plain_dkron),
     Scenario::new(Extended, Alone, "many_full_restarts", stray_follower::many_full_restarts),
     Scenario::new(Release, Shared, "moved_leader", moved_leader::logs_its_address),
     Scenario::new(Release, Shared, "storage_corrupt_truncated", damaged_storage::truncated),

@@ -87,7 +87,7 @@ impl Workload<'_> {
         let name = self.container.setting(flag::NODE_NAME).value?;
         // Any other character may be a part of something that a shell or Kubernetes replaces.
         let is_literal = !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it));
-        let text = "all pods get the same --node-name, so only one can be a member at a time; use the pod's name";
+        let text = "all pods get the same --node-name, so only one can be a member; see dkron-ha explain DKHA-131";
         is_literal.then(|| Warning::new(diagnostics::NODE_NAME_SHARED, text))
     }
 

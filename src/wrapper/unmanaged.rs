@@ -57,7 +57,7 @@ impl fmt::Display for UnmanagedServer {
                 "its start script sets {setting} and does not look up dkron in the wrapper's PATH; \
                  run `dkron` without a directory, or remove the join and bootstrap settings from the script"
             ),
-Self::Unsupported(setting) => f.write_str(setting),
+            Self::Unsupported(setting) => f.write_str(setting),
             Self::ScriptClearsEnvironment => {
                 f.write_str("its start script clears the environment; pass PATH and the DKRON_ variables on to dkron")
             }

@@ -21,11 +21,14 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The proxy may only be down.
 const RETRY_INTERVAL: Duration = Duration::from_secs(20);
 
+/// A leader that cannot be reached at all may be behind a Service that does not route yet. With TLS, no call ever succeeds.
+const MAX_INCONCLUSIVE: u8 = 15;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProxyState {
     Unchecked,
     Blocks(Fault),
-    /// There is no proxy, or a call has succeeded.
+    /// There is no proxy, or nothing shows that it is in the way.
     Harmless,
 }
 
@@ -65,7 +68,8 @@ struct Caller {
 
 impl Caller {
     fn run(&self, status: &SharedStatus, result: &Mutex<ProxyState>) {
-        loop {
+        let mut inconclusive = 0;
+        while inconclusive < MAX_INCONCLUSIVE {
             sleep(LEADER_POLL_INTERVAL);
             let leader = || Some(status.snapshot().state.as_ref()?.leader.as_ref()?.rpc_addr.clone());
             let Some(address) = leader() else { continue };
@@ -75,16 +79,18 @@ impl Caller {
                 output.is_ok_and(|output| output.exit.code() == 0)
             };
             // Only a call that succeeds without the proxy shows that the proxy is at fault.
-            let is_blocked = !call(&self.variables) && call(&BTreeMap::new());
+            let has_succeeded = call(&self.variables);
+            let is_blocked = !has_succeeded && call(&BTreeMap::new());
             if leader().as_ref() != Some(&address) {
                 continue;
             }
             let fault = Fault::ProxyBlocks { proxy: self.proxy, exemption: self.exemption, address };
             *result.lock().unwrap_or_else(PoisonError::into_inner) =
                 if is_blocked { ProxyState::Blocks(fault) } else { ProxyState::Harmless };
-            if !is_blocked {
+            if has_succeeded {
                 return;
             }
+            inconclusive += u8::from(!is_blocked);
             sleep(RETRY_INTERVAL);
         }
     }

@@ -233,7 +233,9 @@ fn check_audit(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
         &audit.unrecognized_logs,
         RUNS_NOT_CHECKED,
         |nodes| {
-            format!("the wrapper of {nodes} does not find dkron's log lines about runs, so more runs will be unknown")
+            format!(
+                "the wrapper of {nodes} does not find dkron's log lines about runs, or gets them through another process, so more runs will be unknown"
+            )
         },
         &explain(RUNS_NOT_CHECKED),
     );

@@ -7,7 +7,7 @@ use super::history::History;
 use super::logs::{Dispatch, Logs};
 use super::report::{Cause, Doubt, Miss, NodeHistory, Outcome, Trigger};
 use super::schedule::Schedule;
-use super::trace::{CONNECT_TIMEOUT, Tracer};
+use super::trace::{CONNECT_TIMEOUT, Trace, Tracer};
 use super::zones::Zones;
 use crate::common::config::options::parse_catch_up_seconds;
 use crate::dkron::types::{Execution, Job};
@@ -134,10 +134,7 @@ impl CatchUp<'_> {
         let dispatched = || self.dispatched.iter().filter(|execution| *execution.job_name == *job.name);
         let Self { logs, dispatch_limit, scheduler_start, now, .. } = *self;
         let logged = Tracer { logs, dispatch_limit, scheduler_start, now }.since(&job.name, due, history);
-        let started_at = first_start_since(executions.iter().chain(dispatched()), due)
-            .or(history.erased_results(job).find(|end| *end >= due))
-            .or(logged.received_at)
-            .or(logged.sent_at.filter(|_| logged.dispatch == Some(Dispatch::Delivered)));
+        let started_at = find_start(Some(job), history, &logged, due).or(first_start_since(dispatched(), due));
         if let Some(outcome) = started_at.map(|at| Outcome::Superseded { at }).or_else(|| self.find_objection(job)) {
             return Some(Decision::Finish(outcome));
         }
@@ -219,6 +216,14 @@ impl Claim<'_> {
             None => Confirmation::Open,
         }
     }
+}
+
+/// When the job has started at or after `time`, according to its executions, its results or the logs.
+pub fn find_start(job: Option<&Job>, history: &History, logged: &Trace, time: Timestamp) -> Option<Timestamp> {
+    first_start_since(history.own.iter(), time)
+        .or(job.and_then(|job| history.erased_results(job).find(|end| *end >= time)))
+        .or(logged.received_at)
+        .or(logged.sent_at.filter(|_| logged.dispatch == Some(Dispatch::Delivered)))
 }
 
 /// When the first of these executions started that was dispatched at or after `time`, or is a retry that began then.

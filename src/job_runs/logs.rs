@@ -200,7 +200,7 @@ impl Logs {
             Dispatch::Interrupted
         } else if now < deadline {
             Dispatch::InProgress
-        } else if self.node(&sent.node).is_some_and(|log| log.reaches(deadline)) {
+        } else if self.node(&sent.node).is_some_and(|log| log.reaches(deadline) && !log.recognized.is_empty()) {
             Dispatch::Delivered
         } else {
             Dispatch::Interrupted

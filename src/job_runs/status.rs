@@ -99,6 +99,7 @@ pub struct AuditStatus {
     pub repaired_at: Option<Timestamp>,
     /// The replies to the requests of `dkron-ha jobs run`. `None` from a sidecar that takes no requests.
     pub replies: Option<Vec<Reply>>,
+    pub takes_dismissals: bool,
     /// The nodes whose wrapper does not find dkron's log lines about runs.
     pub unrecognized_logs: Vec<String>,
     /// The enabled jobs whose schedule cannot be evaluated.

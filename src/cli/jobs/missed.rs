@@ -15,7 +15,7 @@ use crate::cli::text_wrap::{printable, wrap};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
-use crate::job_runs::report::{GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, Outcome, Report, Stored, Trigger};
+use crate::job_runs::report::{GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger};
 
 /// A heartbeat may be this late before the scheduler counts as not seen. That covers a transfer of leadership.
 const HEARTBEAT_TOLERANCE: SignedDuration = SignedDuration::from_secs(10);
@@ -95,7 +95,9 @@ impl Missed {
 
     /// Whether the job has a run that is lost or unknown, or is still a reason for the alert.
     pub fn has_open_run_of(&self, job: &str) -> bool {
-        self.misses.iter().any(|miss| miss.job == job && miss.is_open())
+        self.misses
+            .iter()
+            .any(|miss| miss.job == job && (miss.state().needs_a_person() || miss.state() == MissState::RanSince))
     }
 
     pub fn format(&self) -> Result<String, fmt::Error> {
@@ -121,20 +123,17 @@ impl Missed {
             (None, None) => checked,
         };
         text.extend(state.lines().map(|line| wrap(line, "")));
-        if self.misses.iter().any(|miss| miss.outcome.is_certainly_lost() && miss.repair.is_none()) {
+        if self.misses.iter().any(|miss| miss.state() == MissState::Lost) {
             writeln!(text, "To start the jobs that have lost a run: dkron-ha jobs run --missed {}", self.place)?;
         }
-        if let Some(miss) = self
-            .misses
-            .iter()
-            .rfind(|miss| miss.outcome.is_in_doubt() && (miss.lost_at.is_some() || miss.repair.is_none()))
-        {
+        if let Some(miss) = self.misses.iter().rfind(|miss| miss.state() == MissState::InDoubt) {
             writeln!(
                 text,
                 "To start a job that has not run after all: dkron-ha jobs run {} {}",
                 printable(&miss.job),
                 self.place
             )?;
+            writeln!(text, "If it has run: {}", super::dismiss_command(&printable(&miss.job), &self.place))?;
         }
         Ok(text)
     }
@@ -157,8 +156,16 @@ impl Missed {
                 Trigger::Parent => " (after its parent)",
                 Trigger::Retry => " (retry)",
             };
+            let later = if miss.ran_since && miss.outcome.is_in_doubt() { " (ran since)" } else { "" };
             let [first, last] = [miss.first_due, miss.last_due].map(|time| format!("{time:.0}"));
-            row([&runs, &first, &last, miss.cause.text(), miss.outcome_text(), &(printable(&miss.job) + trigger)])?;
+            row([
+                &runs,
+                &first,
+                &last,
+                miss.cause.text(),
+                miss.outcome_text(),
+                &(printable(&miss.job) + trigger + later),
+            ])?;
         }
         writeln!(text)?;
         for (reason, jobs) in reasons {
@@ -199,6 +206,7 @@ Unknown for odd: why.
 Runs have been checked up to 2026-06-01T11:59:00Z.
 To start the jobs that have lost a run: dkron-ha jobs run --missed -n billing
 To start a job that has not run after all: dkron-ha jobs run odd -n billing
+If it has run: dkron-ha jobs dismiss odd -n billing
 ";
         let report = Report { misses, checked_until: at("11:59:00"), ..Report::default() };
         let missed = Missed { place: "-n billing".into(), ..Missed::new(report, None, at("12:00:00")) };

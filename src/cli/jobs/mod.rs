@@ -2,6 +2,7 @@
 
 mod backup;
 mod control;
+mod dismiss;
 mod list;
 mod missed;
 mod request;
@@ -23,7 +24,7 @@ use run_missed::RunMissed;
 
 const DEFAULT_SINCE: SignedDuration = SignedDuration::from_hours(24);
 
-/// List, export, restore, start or unblock the jobs of a dkron cluster, or list missed runs
+/// List, export, restore, start or unblock the jobs of a dkron cluster, or list or dismiss missed runs
 ///
 /// Reaches dkron through the Kubernetes API server. Exports are in dkron's own JSON format, without executions.
 #[derive(Debug, Args)]
@@ -81,7 +82,7 @@ enum Command {
     /// Respects `concurrency: forbid`, and returns once the runs have started. Child jobs run afterwards, as usual.
     ///
     /// --missed leaves out the jobs that have run since or were changed, and the runs that may have started. It is safe to
-    /// repeat. It exits with 1 if a start has failed.
+    /// repeat. It exits with 1 if a start has failed. It also starts jobs that have opted out of catch-up, so read the plan of --dry-run first.
     #[command(
         override_usage = "dkron-ha jobs run [OPTIONS] <JOB> [SET]\n       dkron-ha jobs run [OPTIONS] --missed [SET]"
     )]
@@ -101,6 +102,20 @@ enum Command {
         /// Show what --missed would do, and change nothing
         #[arg(long, requires = "missed")]
         dry_run: bool,
+    },
+    /// Close the misses of jobs that must not run late, or whose unknown run you have checked
+    ///
+    /// Starts nothing, and is safe to repeat. Neither `jobs run --missed` nor catch-up starts a job for a dismissed miss. A later miss counts again.
+    Dismiss {
+        /// Names of the jobs
+        #[arg(value_name = "JOB", required_unless_present = "all")]
+        jobs: Vec<String>,
+        /// Dismiss every open miss, including those that wait for catch-up
+        #[arg(long, conflicts_with = "jobs")]
+        all: bool,
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        #[arg(long, value_name = "NAME")]
+        set: Option<String>,
     },
     /// Record a blocked job's unfinished executions as failed, so that the job runs again
     ///
@@ -149,6 +164,9 @@ impl Jobs {
                 let job = job.as_deref().unwrap_or_default();
                 self.print_outcome("Starting the job", async |client| control::run(client, set.as_deref(), job).await)?;
             }
+            Command::Dismiss { jobs, set, .. } => {
+                self.cluster.with_client(async |client| dismiss::run(&client, set.as_deref(), jobs).await)?;
+            }
             Command::Unblock { job, set, force } => {
                 let unblock = async |client: &Client| control::unblock(client, set.as_deref(), job, *force).await;
                 self.print_outcome("Unblocking the job", unblock)?;
@@ -175,4 +193,9 @@ fn parse_since(text: &str) -> Result<SignedDuration, &'static str> {
 /// The arguments with which a command in a hint selects the same cluster.
 fn place(client: &Client, set: Option<&str>) -> String {
     format!("{}-n {}", set.map(|set| format!("{set} ")).unwrap_or_default(), client.default_namespace())
+}
+
+/// `jobs dismiss` takes several jobs, so it needs a flag for the set in [`place`].
+fn dismiss_command(job: &str, place: &str) -> String {
+    format!("dkron-ha jobs dismiss {job} {}{place}", if place.starts_with("-n ") { "" } else { "--set " })
 }

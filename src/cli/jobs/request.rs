@@ -1,13 +1,14 @@
 //! Puts a [request](crate::job_runs::repair) on the leader's pod, and follows the sidecar's reply.
 
+use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
 use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use crate::cli::api_client::find_leader_pod;
@@ -15,16 +16,23 @@ use crate::cli::cluster_health::fetch_jobs_status;
 use crate::common::diagnostics::RUNS_NOT_CHECKED;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::job_runs::repair::{Reply, Request};
+use crate::job_runs::repair::{Answer, JobAnswer, Reply, Request};
+use crate::job_runs::status::AuditStatus;
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait for a new leader's first check of the runs.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started, and returns the time
-/// up to which it has checked them. Fails if that sidecar takes no requests.
-pub async fn wait_until_checked(client: &Client, set: Option<&str>) -> anyhow::Result<Timestamp> {
+/// How long the command waits without any progress. That covers an election, and a claim that stays unconfirmed.
+const STALL_TIMEOUT: Duration = Duration::from_secs(150);
+
+/// The command ends before its request [expires](crate::job_runs::repair::LIFETIME).
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started.
+/// Fails if that sidecar takes no requests.
+pub async fn wait_until_checked(client: &Client, set: Option<&str>) -> anyhow::Result<AuditStatus> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     loop {
         let pod = find_leader_pod(client, set).await?;
@@ -34,7 +42,7 @@ pub async fn wait_until_checked(client: &Client, set: Option<&str>) -> anyhow::R
             Some(audit) if audit.replies.is_none() => {
                 format!("the sidecar of {name} is too old for this; restart the servers to upgrade it")
             }
-            Some(audit) if Some(audit.checked_until) >= status.running_since => return Ok(audit.checked_until),
+            Some(audit) if Some(audit.checked_until) >= status.running_since => return Ok(audit),
             _ if Instant::now() >= deadline => format!(
                 "the sidecar of {name} has not checked the runs, or is too old to; see `dkron-ha status -n {namespace}`"
             ),
@@ -61,6 +69,21 @@ impl<'a> Posted<'a> {
         Self { client, set, request, pods: Vec::new() }
     }
 
+    /// Keeps `answers` up to date until all are final, or a signal ends the command, and then withdraws the request.
+    pub async fn complete(mut self, answers: &mut Option<Vec<JobAnswer>>) -> anyhow::Result<()> {
+        let [interrupt, terminate, hangup] =
+            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
+        let (mut interrupt, mut terminate, mut hangup) = (interrupt?, terminate?, hangup?);
+        let result = tokio::select! {
+            result = follow(&mut self, answers) => result,
+            _ = interrupt.recv() => Err(anyhow!("interrupted")),
+            _ = terminate.recv() => Err(anyhow!("terminated")),
+            _ = hangup.recv() => Err(anyhow!("the terminal was closed")),
+        };
+        self.withdraw().await;
+        result.map_err(|error| anyhow!("{error:#}; it is safe to repeat the command"))
+    }
+
     /// Makes sure that the leader has the request, and returns its reply if it has one yet.
     pub async fn poll(&mut self) -> anyhow::Result<Option<Reply>> {
         let pod = find_leader_pod(self.client, self.set).await?;
@@ -80,6 +103,40 @@ impl<'a> Posted<'a> {
         for pod in &self.pods {
             let _ = annotate(self.client, pod, &self.request.annotation(), None).await;
         }
+    }
+}
+
+/// Keeps `answers` up to date until all are final. Prints each start on stderr.
+async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -> anyhow::Result<()> {
+    let began = Instant::now();
+    let mut progressed = began;
+    // A failure of the first poll is not due to a change of leader, but usually to a missing permission.
+    let mut result = Ok(posted.poll().await?);
+    loop {
+        match result {
+            Ok(Some(reply)) if answers.as_ref() != Some(&reply.jobs) => {
+                progressed = Instant::now();
+                let before = answers.iter().flatten().filter(|job| job.answer == Answer::Started).count();
+                let count =
+                    |is_counted: fn(Answer) -> bool| reply.jobs.iter().filter(|job| is_counted(job.answer)).count();
+                let (started, open) = (count(|answer| answer == Answer::Started), count(|answer| !answer.is_final()));
+                if started > before && open > 0 {
+                    _ = writeln!(io::stderr(), "{started} started, {open} to go");
+                }
+                *answers = Some(reply.jobs);
+                if open == 0 {
+                    return Ok(());
+                }
+            }
+            Err(error) if progressed.elapsed() > STALL_TIMEOUT => return Err(error),
+            _ if progressed.elapsed() > STALL_TIMEOUT => bail!("the leader's sidecar makes no progress"),
+            _ => {}
+        }
+        if began.elapsed() > TOTAL_TIMEOUT {
+            bail!("not finished after {} minutes", TOTAL_TIMEOUT.as_secs() / 60);
+        }
+        sleep(POLL_INTERVAL).await;
+        result = posted.poll().await;
     }
 }
 

@@ -3,26 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::io::{self, Write as _};
-use std::time::{Duration, Instant};
 
-use anyhow::bail;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
-use tokio::signal::ctrl_c;
-use tokio::time::sleep;
 
-use super::request::{POLL_INTERVAL, Posted, wait_until_checked};
+use super::request::{Posted, wait_until_checked};
 use crate::cli::exit::Exit;
 use crate::cli::progress::with_progress;
 use crate::cli::text_wrap::{printable, wrap};
 use crate::common::text::count_of;
-use crate::job_runs::repair::{Action, Answer, JobAnswer, Request};
-
-/// How long the command waits without any progress. That covers an election, and a claim that stays unconfirmed.
-const STALL_TIMEOUT: Duration = Duration::from_secs(150);
-
-/// The command ends before its request [expires](crate::job_runs::repair::LIFETIME).
-const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
+use crate::job_runs::repair::{Action, Answer, Caution, JobAnswer, Request};
 
 pub struct RunMissed<'a> {
     pub set: Option<&'a str>,
@@ -32,97 +22,88 @@ pub struct RunMissed<'a> {
 
 impl RunMissed<'_> {
     pub async fn run(&self, client: &Client) -> anyhow::Result<Exit> {
-        let until = with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set)).await?;
+        let until = with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set))
+            .await?
+            .checked_until;
         let since = until.checked_sub(self.since).unwrap_or(Timestamp::UNIX_EPOCH);
         let action = if self.is_dry_run { Action::Plan { since } } else { Action::RunMissed { since } };
-        let mut posted = Posted::new(client, self.set, Request { id: fastrand::u32(..), until, action });
+        let posted = Posted::new(client, self.set, Request { id: fastrand::u32(..), until, action });
         let mut answers = None;
-        let result = tokio::select! {
-            result = follow(&mut posted, &mut answers) => result,
-            _ = ctrl_c() => Err(anyhow::anyhow!("interrupted")),
-        };
-        posted.withdraw().await;
+        let result = posted.complete(&mut answers).await;
 
         let place = super::place(client, self.set);
         if let Some(answers) = &answers {
-            write!(io::stdout(), "{}", Summary { answers, since, place: &place }.format()?)?;
+            write!(io::stdout(), "{}", Summary { answers, since, now: Timestamp::now(), place: &place }.format()?)?;
         }
-        if let Err(error) = result {
-            bail!("{error:#}; it is safe to repeat the command");
-        }
+        result?;
         let has_failed = |job: &JobAnswer| matches!(job.answer, Answer::Failed | Answer::Unconfirmed | Answer::NoNode);
         Ok(if !self.is_dry_run && answers.iter().flatten().any(has_failed) { Exit::Failure } else { Exit::Success })
-    }
-}
-
-/// Keeps `answers` up to date until all are final. Prints each start on stderr.
-async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -> anyhow::Result<()> {
-    let began = Instant::now();
-    let mut progressed = began;
-    // A failure of the first poll is not due to a change of leader, but usually to a missing permission.
-    let mut result = Ok(posted.poll().await?);
-    loop {
-        match result {
-            Ok(Some(reply)) if answers.as_ref() != Some(&reply.jobs) => {
-                progressed = Instant::now();
-                let before = answers.iter().flatten().filter(|job| job.answer == Answer::Started).count();
-                let count =
-                    |is_counted: fn(Answer) -> bool| reply.jobs.iter().filter(|job| is_counted(job.answer)).count();
-                let (started, open) = (count(|answer| answer == Answer::Started), count(|answer| !answer.is_final()));
-                if started > before && open > 0 {
-                    _ = writeln!(io::stderr(), "{started} started, {open} to go");
-                }
-                *answers = Some(reply.jobs);
-                if open == 0 {
-                    return Ok(());
-                }
-            }
-            Err(error) if progressed.elapsed() > STALL_TIMEOUT => return Err(error),
-            _ if progressed.elapsed() > STALL_TIMEOUT => bail!("the leader's sidecar makes no progress"),
-            _ => {}
-        }
-        if began.elapsed() > TOTAL_TIMEOUT {
-            bail!("not finished after {} minutes", TOTAL_TIMEOUT.as_secs() / 60);
-        }
-        sleep(POLL_INTERVAL).await;
-        result = posted.poll().await;
     }
 }
 
 struct Summary<'a> {
     answers: &'a [JobAnswer],
     since: Timestamp,
+    now: Timestamp,
     /// The arguments that select the cluster in a hint.
     place: &'a str,
 }
 
 impl Summary<'_> {
     fn format(&self) -> Result<String, fmt::Error> {
-        let mut groups = BTreeMap::<_, Vec<_>>::new();
-        for JobAnswer { job, answer, .. } in self.answers {
-            groups.entry(*answer).or_default().push(printable(job));
+        let mut text = format_groups(self.answers, self.now)?;
+        if self.answers.is_empty() {
+            writeln!(text, "No job has an open miss since {:.0}.", self.since)?;
         }
-        let mut text = String::new();
-        if groups.is_empty() {
-            writeln!(text, "No job has lost a run since {:.0}.", self.since)?;
+        let first =
+            |is_meant: fn(&JobAnswer) -> bool| self.answers.iter().find(|it| is_meant(it)).map(|it| printable(&it.job));
+        if let Some(job) = first(|it| it.caution.is_some()) {
+            writeln!(
+                text,
+                "\nThe marked jobs would be started too. To leave one out:\n  {}",
+                super::dismiss_command(&job, self.place)
+            )?;
         }
-        for (answer, jobs) in &groups {
-            let heading = heading(*answer, &count_of(jobs.len(), "job"));
-            // On a repeat, those names would bury the jobs that are still open.
-            if *answer == Answer::AlreadyStarted {
-                writeln!(text, "{heading}.")?;
-            } else {
-                write!(text, "{heading}:\n{}", wrap(&jobs.join(", "), "  "))?;
-            }
-        }
-        let mut undecided =
-            [Answer::InDoubt, Answer::Unconfirmed].iter().filter_map(|answer| groups.get(answer)).flatten();
-        if let Some(job) = undecided.next() {
-            writeln!(text, "\nCheck whether the jobs in doubt have run. For the reasons, and to start one:")?;
+        if let Some(job) = first(|it| matches!(it.answer, Answer::InDoubt | Answer::Unconfirmed)) {
+            writeln!(
+                text,
+                "\nCheck whether the jobs in doubt have run. For the reasons, to start one, or to dismiss it:"
+            )?;
             writeln!(text, "  dkron-ha jobs missed {0}\n  dkron-ha jobs run {job} {0}", self.place)?;
+            writeln!(text, "  {}", super::dismiss_command(&job, self.place))?;
         }
         Ok(text)
     }
+}
+
+/// Lists the jobs under a heading for each answer.
+pub fn format_groups(answers: &[JobAnswer], now: Timestamp) -> Result<String, fmt::Error> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for job in answers {
+        groups.entry(job.answer).or_default().push(job);
+    }
+    let mut text = String::new();
+    for (answer, jobs) in groups {
+        let heading = heading(answer, &count_of(jobs.len(), "job"));
+        let names: Vec<_> = jobs.iter().map(|it| printable(&it.job)).collect();
+        match answer {
+            // On a repeat, those names would bury the jobs that are still open.
+            Answer::AlreadyStarted => writeln!(text, "{heading}.")?,
+            Answer::WouldStart => {
+                writeln!(text, "{heading}:")?;
+                for (job, name) in jobs.iter().zip(names) {
+                    let late = SignedDuration::from_secs(now.duration_since(job.due).as_secs().max(0));
+                    let mark = job.caution.map_or("", |caution| match caution {
+                        Caution::OptedOut => " (has opted out of catch-up)",
+                        Caution::PastDeadline => " (is past its catch-up deadline)",
+                    });
+                    writeln!(text, "  {name}, {late:#} late{mark}")?;
+                }
+            }
+            _ => write!(text, "{heading}:\n{}", wrap(&names.join(", "), "  "))?,
+        }
+    }
+    Ok(text)
 }
 
 fn heading(answer: Answer, jobs: &str) -> String {
@@ -135,6 +116,8 @@ fn heading(answer: Answer, jobs: &str) -> String {
         Answer::Failed => return format!("Failed to start {jobs} (dkron did not deliver the run to a node)"),
         Answer::Unconfirmed => return format!("In doubt about {jobs} (dkron has recorded no execution for the start)"),
         Answer::InDoubt => return format!("In doubt about {jobs} (the run may have started, so it is left to you)"),
+        Answer::Dismissed => return format!("Dismissed the misses of {jobs}"),
+        Answer::AlreadyClosed => "no miss is open",
         Answer::AlreadyStarted => "already started by hand",
         Answer::RanSince => "ran since",
         Answer::Deleted => "deleted",
@@ -153,6 +136,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_plan_says_how_late_each_run_is_and_marks_those_that_may_be_unwanted() {
+        let due = Timestamp::UNIX_EPOCH;
+        let answers =
+            &[JobAnswer { job: "night".into(), due, answer: Answer::WouldStart, caution: Some(Caution::OptedOut) }];
+        let plan = Summary { answers, since: due, now: due + SignedDuration::from_mins(425), place: "cron -n a" }
+            .format()
+            .unwrap();
+        assert!(plan.contains("  night, 7h 5m late (has opted out of catch-up)\n"), "{plan}");
+        assert!(plan.ends_with("dkron-ha jobs dismiss night --set cron -n a\n"), "{plan}");
+    }
+
+    #[test]
     fn the_summary_names_every_job_under_its_reason_and_gives_commands_for_those_in_doubt() {
         let due = Timestamp::UNIX_EPOCH;
         let answers = [
@@ -161,8 +156,8 @@ mod tests {
             ("tick", Answer::RanSince),
             ("a\u{1b}", Answer::Started),
         ]
-        .map(|(job, answer)| JobAnswer { job: job.into(), due, answer });
-        let format = |answers| Summary { answers, since: due, place: "-n billing" }.format().unwrap();
+        .map(|(job, answer)| JobAnswer { job: job.into(), due, answer, caution: None });
+        let format = |answers| Summary { answers, since: due, now: due, place: "-n billing" }.format().unwrap();
         let expected = "\
 Started 2 jobs:
   b, a
@@ -171,11 +166,12 @@ Left out 1 job (ran since):
 In doubt about 1 job (the run may have started, so it is left to you):
   odd
 
-Check whether the jobs in doubt have run. For the reasons, and to start one:
+Check whether the jobs in doubt have run. For the reasons, to start one, or to dismiss it:
   dkron-ha jobs missed -n billing
   dkron-ha jobs run odd -n billing
+  dkron-ha jobs dismiss odd -n billing
 ";
         assert_eq!(format(&answers), expected);
-        assert_eq!(format(&[]), "No job has lost a run since 1970-01-01T00:00:00Z.\n");
+        assert_eq!(format(&[]), "No job has an open miss since 1970-01-01T00:00:00Z.\n");
     }
 }

@@ -26,7 +26,8 @@ pub struct RunLog {
     pub until: i64,
     /// When dkron last began to start its scheduler.
     pub scheduler_started_at: Option<i64>,
-    /// The kinds of lines that the wrapper has ever recognized.
+    /// The kinds of lines that the wrapper has ever recognized. Empty unless dkron writes straight to the wrapper, so that
+    /// no reader takes a missing line for a proof.
     pub recognized: Vec<LineKind>,
     pub lines: Vec<LogLine>,
 }

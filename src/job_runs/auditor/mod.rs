@@ -9,10 +9,12 @@
 //! | --- | --- |
 //! | `read_logs` | reads what the nodes have logged about runs, and leaves it for the next leader |
 //! | `round` | checks every job of a new job list |
+//! | `later_runs` | records that a job has run since its miss |
 //! | `starts` | claims, starts and confirms catch-ups |
 //! | `requests` | selects the jobs that `dkron-ha jobs run --missed` starts |
 //! | `news` | what still has to be announced in Events |
 
+mod later_runs;
 mod news;
 mod read_logs;
 mod requests;
@@ -33,7 +35,7 @@ use super::budget::Budget;
 use super::catch_up::{RunAnswer, Window};
 use super::logs::Logs;
 use super::repair::{Reply, Request};
-use super::report::{Heartbeat, Progress, Report, SchedulerStart, Stored};
+use super::report::{Heartbeat, MissState, Progress, Report, SchedulerStart, Stored, Transition};
 use super::status::AuditStatus;
 use crate::common::protocol::run_log::{RunLog, RunLogQuery};
 use crate::dkron::types::Nodes;
@@ -134,6 +136,7 @@ pub struct Auditor {
     retries_broken_streams: bool,
     logs: Logs,
     rounds: round::Rounds,
+    later_runs: later_runs::LaterRuns,
     starts: starts::Starts,
     examined: requests::Examined,
     /// The replies as of the last step whose findings were stored.
@@ -169,6 +172,7 @@ impl Auditor {
             stored: stored.report,
             attempted: None,
             retries_broken_streams: true,
+            later_runs: later_runs::LaterRuns::default(),
             starts: starts::Starts::default(),
             examined: requests::Examined::new(),
             replies: Vec::new(),
@@ -182,13 +186,13 @@ impl Auditor {
     /// Fails if a request fails. Findings that could not be stored are kept for the next step.
     pub async fn step(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), AuditError> {
         let audited = self.audit(env, observed).await;
-        self.accept_requests(observed, env.now());
+        self.accept_requests(&observed.requests, env.now());
         self.store(env).await?;
         audited?;
         self.catch_up(env, observed).await?;
         // Without a job list, the requests have not been examined.
         if observed.jobs.is_some() && self.rounds.has_begun {
-            self.replies = observed.requests.iter().map(|request| self.reply(request)).collect();
+            self.replies = observed.requests.iter().map(|request| self.reply(request, observed, env.now())).collect();
         }
         Ok(())
     }
@@ -216,10 +220,20 @@ impl Auditor {
             self.read_logs(env, observed.dispatch_limit, Scope::Leader).await;
         }
         self.report_lost_results(observed, env.now());
-        match new_list {
-            Some(jobs) => self.check_jobs(env, jobs, observed, has_read_logs).await,
+        if let Some(jobs) = new_list {
+            self.check_jobs(env, jobs, observed, has_read_logs).await?;
+        }
+        match observed.jobs.filter(|_| self.rounds.has_begun) {
+            Some(jobs) => self.follow_later_runs(env, jobs, observed.dispatch_limit).await,
             None => Ok(()),
         }
+    }
+
+    /// Applies `transition` to the job's misses. Returns whether any has changed.
+    fn change(&mut self, job: &str, transition: &Transition, now: Timestamp) -> bool {
+        let is_changed = self.report.apply(job, transition, now);
+        self.is_changed |= is_changed;
+        is_changed
     }
 
     fn record_nodes(&mut self, nodes: &Nodes, at: Timestamp) {
@@ -282,6 +296,7 @@ impl Auditor {
             last_lost_at,
             repaired_at: repaired_at.filter(|_| last_lost_at.is_none_or(|at| now.duration_since(at) >= ALERT_PERIOD)),
             replies: Some(self.replies.clone()),
+            takes_dismissals: true,
             unchecked_jobs: self.rounds.unchecked_jobs.clone(),
             invalid_catch_up: self.rounds.invalid_catch_up.clone(),
             undelivered: self.starts.undelivered().map(str::to_owned).collect(),
@@ -291,9 +306,9 @@ impl Auditor {
             status.never_run.entry(reason).or_default().push(job.clone());
         }
         let is_recent = |time: Timestamp| now.duration_since(time) < STATUS_PERIOD;
-        for misses in self.report.misses.chunk_by(|a, b| a.job == b.job) {
+        for misses in self.report.by_job() {
             let recent = || misses.iter().filter(|miss| is_recent(miss.lost_at.unwrap_or(miss.last_due)));
-            let unknown = || recent().filter(|miss| miss.is_unknown() && miss.repair.is_none());
+            let unknown = || recent().filter(|miss| miss.is_unknown() && miss.state() != MissState::Closed);
             status.lost_jobs += usize::from(recent().any(|miss| miss.lost_at.is_some() && !miss.is_unknown()));
             status.unknown_jobs += usize::from(unknown().count() > 0);
             status.edited_jobs +=

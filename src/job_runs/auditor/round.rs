@@ -301,7 +301,7 @@ impl Auditor {
                     let has_doubt = matches!(miss.outcome, Outcome::Unknown { doubt: Doubt::ResultLost, .. });
                     (has_doubt || miss.repair.is_some()) && (miss.first_due..=miss.last_due).contains(&at)
                 };
-                if !self.report.misses_of(job).iter().any(lists_it) {
+                if !self.report.listed(job).any(lists_it) {
                     misses.push(Miss { outcome: outcome.clone(), ..Miss::new(job, at, Cause::Unknown) });
                 }
             }

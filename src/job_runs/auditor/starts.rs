@@ -18,7 +18,7 @@ use crate::job_runs::Jobs;
 use crate::job_runs::catch_up::{CatchUp, Claim, Confirmation, Decision, RunAnswer};
 use crate::job_runs::history::History;
 use crate::job_runs::repair::Answer;
-use crate::job_runs::report::{Miss, Outcome, Repair};
+use crate::job_runs::report::{Miss, Outcome, Transition};
 use crate::job_runs::trace::would_receivers_have_logged;
 
 /// The number of jobs that one step examines closely, and so at most starts. Steps are at least a second apart.
@@ -87,10 +87,7 @@ impl Current {
 /// A job to start for a request.
 pub(super) struct Wanted {
     pub job: Job,
-    /// The due time of the miss to claim.
-    pub due: Timestamp,
-    pub request: u32,
-    pub deadline: Timestamp,
+    pub claim: Transition,
 }
 
 impl Auditor {
@@ -116,21 +113,14 @@ impl Auditor {
 
         let at = env.now();
         let spacing = if wanted.is_empty() { Duration::ZERO } else { REQUESTED_SPACING };
-        for job in &batch {
-            self.change(&job.name, at, |outcome| Some(Outcome::Claimed { at, deadline: outcome.deadline()? }));
-        }
-        for Wanted { job, due, request, deadline } in wanted {
-            if let Some(miss) = self.report.misses_of(&job.name).iter_mut().rfind(|miss| miss.last_due == due) {
-                miss.set_outcome(Outcome::Claimed { at, deadline }, at);
-                miss.repair = Some(Repair { request, at });
-                self.is_changed = true;
-                batch.push(job);
-            }
+        batch.retain(|job| self.change(&job.name, &Transition::Claim, at));
+        for Wanted { job, claim } in wanted {
+            batch.extend(self.change(&job.name, &claim, at).then_some(job));
         }
         if let Err(error) = self.store(env).await {
             // Nothing has been started. If the claims were stored after all, the next write withdraws them.
             for job in &batch {
-                self.release(&job.name, at);
+                self.change(&job.name, &Transition::Release, at);
             }
             return Err(error);
         }
@@ -149,7 +139,7 @@ impl Auditor {
 
     /// Lists each job with an unfinished catch-up once. A claim comes before any miss that was found after it.
     fn pending(&self) -> impl Iterator<Item = Pending> {
-        self.report.misses.chunk_by(|a, b| a.job == b.job).filter_map(|misses| {
+        self.report.by_job().filter_map(|misses| {
             let unfinished = misses.iter().filter_map(|miss| Some((miss, miss.outcome.deadline()?)));
             let claimed_at =
                 |outcome: &Outcome| if let Outcome::Claimed { at, .. } = outcome { Some(*at) } else { None };
@@ -200,9 +190,9 @@ impl Auditor {
             Confirmation::Finish(outcome) => outcome,
         };
         self.starts.requests.remove(job);
-        self.change(job, now, |old| matches!(old, Outcome::Claimed { .. }).then(|| outcome.clone()));
-        if let (Outcome::CaughtUp { at }, Some(repair)) = (&outcome, claim.miss.repair) {
-            self.report.record_start(job, *at, Repair { at: now, ..repair });
+        self.change(job, &Transition::Confirm(outcome.clone()), now);
+        if let (&Outcome::CaughtUp { at }, Some(request)) = (&outcome, claim.miss.request()) {
+            self.change(job, &Transition::StartedByHand { request, at }, now);
         }
         self.news.add_outcome(job, *last_due, &outcome);
         Ok(true)
@@ -219,15 +209,14 @@ impl Auditor {
             self.examined.entry(repair.request).or_default().insert(job.to_owned(), Answer::Failed);
         }
         self.starts.postponed.insert(job.to_owned(), env.now() + RETRY_DELAY);
-        self.release(job, env.now());
+        self.change(job, &Transition::Release, env.now());
         let failures = self.starts.failures.entry(job.to_owned()).or_default();
         *failures += 1;
         if *failures == ALARMING_FAILURES {
             self.news.add_undelivered(job);
         }
         if *failures >= ALARMING_FAILURES {
-            let waiting = self.report.misses_of(job).iter_mut().filter(|miss| miss.outcome.deadline().is_some());
-            waiting.for_each(|miss| miss.lost_at = Some(env.now()));
+            self.change(job, &Transition::Undelivered, env.now());
         }
         Ok(())
     }
@@ -265,13 +254,11 @@ impl Auditor {
                 None => self.starts.has_backlog = true,
                 Some(Decision::Wait) => {}
                 Some(Decision::Extend(deadline)) => {
-                    self.change(&pending.miss.job, facts.now, |old| {
-                        old.deadline().map(|_| Outcome::Waiting { deadline })
-                    });
+                    self.change(&pending.miss.job, &Transition::Decide(Outcome::Waiting { deadline }), facts.now);
                 }
                 Some(Decision::Start) => batch.extend(job),
                 Some(Decision::Finish(outcome)) => {
-                    self.change(&pending.miss.job, facts.now, |old| old.deadline().map(|_| outcome.clone()));
+                    self.change(&pending.miss.job, &Transition::Decide(outcome.clone()), facts.now);
                     self.news.add_outcome(&pending.miss.job, pending.miss.last_due, &outcome);
                 }
             }
@@ -280,7 +267,6 @@ impl Auditor {
     }
 
     pub(super) fn describe<'a>(&'a self, pending: &'a Pending, job: Option<&'a Job>, facts: &Facts<'a>) -> CatchUp<'a> {
-        let logged_start = self.logs.node(&self.logs.leader).and_then(|log| log.scheduler_started_at);
         CatchUp {
             job,
             miss: &pending.miss,
@@ -292,31 +278,15 @@ impl Auditor {
             nodes: &self.report.nodes,
             logs: &self.logs,
             dispatch_limit: facts.observed.dispatch_limit,
-            scheduler_start: logged_start.or(self.report.gaps.last().map(|gap| gap.end)),
+            scheduler_start: self.scheduler_start(),
             zones: &facts.jobs.zones,
             now: facts.now,
         }
     }
 
-    /// Gives up a claim. One that was made for a request does not wait, because only a request can make it again.
-    fn release(&mut self, job: &str, now: Timestamp) {
-        for miss in self.report.misses_of(job).iter_mut().filter(|miss| miss.outcome.deadline().is_some()) {
-            if miss.repair.take().is_some() {
-                miss.set_outcome(Outcome::Lost, now);
-                self.is_changed = true;
-            }
-        }
-        self.change(job, now, |outcome| Some(Outcome::Waiting { deadline: outcome.deadline()? }));
-    }
-
-    /// Replaces the outcome of each of the job's misses for which `change` returns one.
-    fn change(&mut self, job: &str, now: Timestamp, change: impl Fn(&Outcome) -> Option<Outcome>) {
-        for miss in self.report.misses_of(job) {
-            if let Some(outcome) = change(&miss.outcome) {
-                miss.set_outcome(outcome, now);
-                self.is_changed = true;
-            }
-        }
+    pub(super) fn scheduler_start(&self) -> Option<Timestamp> {
+        let logged = self.logs.node(&self.logs.leader).and_then(|log| log.scheduler_started_at);
+        logged.or(self.report.gaps.last().map(|gap| gap.end))
     }
 }
 

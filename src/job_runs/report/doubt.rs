@@ -9,6 +9,7 @@ pub enum Doubt {
     DisksLost,
     Restored,
     HistoryErased,
+    ErasedSince,
     HistoryNotRead,
     ResultLost,
     LogMissing,
@@ -56,6 +57,9 @@ impl Doubt {
             }
             Self::Restored => "the cluster's records come from a backup, and do not show what has run since",
             Self::HistoryErased => "the job's executions were erased, which may have included this run",
+            Self::ErasedSince => {
+                "the run was lost, but the job's history has been erased since, so it may have been made up"
+            }
             Self::HistoryNotRead => "too many jobs were due to read the executions of each",
             Self::JobWasNew => "the job was created, enabled or rescheduled at about that time",
             Self::ResultLost => "a node received the run or its parent's run, but dkron has no result for it",

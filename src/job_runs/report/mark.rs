@@ -146,4 +146,10 @@ impl JobStamp {
     pub fn of(job: &Job) -> Self {
         Self { fingerprint: job.fingerprint(), results: job.results() }
     }
+
+    /// Whether `job`, which is `None` if it is deleted, has lost results since this stamp. A cleared job keeps only a status.
+    pub fn is_erased_from(self, job: Option<&Job>) -> bool {
+        let results = job.map_or(0, Job::results);
+        results < self.results || (results > self.results && job.and_then(Job::last_result).is_none())
+    }
 }

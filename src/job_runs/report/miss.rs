@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Doubt, JobStamp};
+use super::{Doubt, JobStamp, MissState};
 
 /// A job's misses with the same cause share an entry if they are at most this far apart.
 const MERGE_DISTANCE: SignedDuration = SignedDuration::from_hours(1);
@@ -29,10 +29,12 @@ pub struct Miss {
     pub stamp: Option<JobStamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repair: Option<Repair>,
+    /// Whether the job has run since a run in doubt. A lost run gets the outcome `Superseded` instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ran_since: bool,
 }
 
-/// The `dkron-ha jobs run` that has started a miss's job, is starting it, has left it to dkron, or has found that it needs
-/// no start.
+/// The command that has last changed the [state](MissState) of a miss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repair {
     /// See [`crate::job_runs::repair::Request::id`].
@@ -105,6 +107,8 @@ pub enum Outcome {
     Unconfirmed {
         at: Timestamp,
     },
+    /// A person wants no late run, or has checked a run in doubt.
+    Dismissed,
     /// The job does not ask for catch-up, or starting it would repeat the run on other nodes.
     #[serde(other)]
     Lost,
@@ -146,6 +150,7 @@ impl Outcome {
             Self::Expired => "too late",
             Self::Cancelled => "cancelled",
             Self::Unconfirmed { .. } => "unconfirmed",
+            Self::Dismissed => "dismissed",
             Self::Lost => "lost",
         }
     }
@@ -194,6 +199,7 @@ impl Miss {
             lost_at: None,
             stamp: None,
             repair: None,
+            ran_since: false,
         }
     }
 
@@ -201,28 +207,25 @@ impl Miss {
         matches!(self.outcome, Outcome::Unknown { .. })
     }
 
-    /// Whether the run is left to a person.
-    pub fn is_open(&self) -> bool {
-        self.outcome.is_lost() || self.is_unknown() || (self.lost_at.is_some() && self.outcome.deadline().is_none())
-    }
-
     /// Whether the job has started since, without anyone having been alerted or having had to act.
     pub fn was_made_up_unaided(&self) -> bool {
-        let has_started = matches!(self.outcome, Outcome::CaughtUp { .. } | Outcome::Superseded { .. });
-        has_started && self.lost_at.is_none() && self.repair.is_none()
+        self.state() == MissState::Closed && self.repair.is_none()
+    }
+
+    pub fn has_run_since(&self) -> bool {
+        self.ran_since || matches!(self.outcome, Outcome::CaughtUp { .. } | Outcome::Superseded { .. })
+    }
+
+    pub fn was_run_by_hand(&self) -> bool {
+        matches!(self.outcome, Outcome::CaughtUp { .. }) && self.repair.is_some()
+    }
+
+    pub fn request(&self) -> Option<u32> {
+        self.repair.map(|repair| repair.request)
     }
 
     pub fn outcome_text(&self) -> &'static str {
-        match self.outcome {
-            Outcome::CaughtUp { .. } if self.repair.is_some() => "run by hand",
-            _ => self.outcome.text(),
-        }
-    }
-
-    /// Records that a person has dealt with the miss, which ends its alert.
-    pub(super) fn close(&mut self, outcome: Outcome, repair: Repair) {
-        self.set_outcome(outcome, repair.at);
-        (self.lost_at, self.repair) = (None, Some(repair));
+        if self.was_run_by_hand() { "run by hand" } else { self.outcome.text() }
     }
 
     /// Until when catch-up may have been trying to start the job for this entry.
@@ -231,10 +234,12 @@ impl Miss {
             Outcome::Waiting { .. } | Outcome::Claimed { .. } => Some(Timestamp::MAX),
             Outcome::CaughtUp { at } | Outcome::Superseded { at } => Some(at),
             Outcome::Expired | Outcome::Cancelled | Outcome::Unconfirmed { .. } => self.lost_at,
+            Outcome::Dismissed => self.repair.map(|repair| repair.at),
             Outcome::Unknown { .. } | Outcome::Lost => None,
         }
     }
 
+    /// Gives a new miss its outcome. One that is in the report changes through [`Self::apply`].
     pub fn set_outcome(&mut self, outcome: Outcome, now: Timestamp) {
         let is_alarming =
             outcome.is_lost() || (matches!(outcome, Outcome::Unknown { .. }) && !outcome.follows_an_edit());
@@ -248,10 +253,14 @@ impl Miss {
     /// Whether `later`, a miss of the same job, belongs into this entry.
     pub(super) fn is_continued_by(&self, later: &Self) -> bool {
         let is_waiting = |miss: &Self| matches!(miss.outcome, Outcome::Waiting { .. });
+        // A frequent job that loses every other run would otherwise fill the report.
+        let loses_again = matches!(self.outcome, Outcome::Superseded { .. })
+            && self.lost_at.is_some()
+            && later.outcome == Outcome::Lost;
         self.trigger == later.trigger
             && self.cause == later.cause
             && self.repair.is_none()
-            && (self.outcome == later.outcome || (is_waiting(self) && is_waiting(later)))
+            && (self.outcome == later.outcome || loses_again || (is_waiting(self) && is_waiting(later)))
             && later.first_due.duration_since(self.last_due).abs() <= MERGE_DISTANCE
     }
 
@@ -266,5 +275,6 @@ impl Miss {
         self.at_least |= later.at_least;
         self.outcome = later.outcome;
         self.stamp = later.stamp;
+        self.ran_since = false;
     }
 }

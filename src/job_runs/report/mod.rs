@@ -4,6 +4,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | `miss` | an entry, with its cause and outcome |
+//! | `handling` | the state of an entry, and its transitions |
 //! | `doubt` | the reasons for the outcome `unknown` |
 //! | `mark`, `known` | what the audit remembers about the jobs |
 //! | `nodes` | what it remembers about the nodes |
@@ -14,6 +15,7 @@
 mod doubt;
 mod gap;
 mod gap_log;
+mod handling;
 mod known;
 mod mark;
 mod miss;
@@ -32,6 +34,7 @@ use super::logs::Line;
 pub use doubt::Doubt;
 pub use gap::{DISPATCH_DELAY, Gap, Heartbeat, Progress, SchedulerStart};
 pub use gap_log::{GapLog, GapSummary};
+pub use handling::{MissState, Transition};
 pub use known::{Change, KnownJobs};
 pub use mark::{HeldBack, JobMark, JobStamp, LateResult, NeverRuns, ResultBeforeGap};
 pub use miss::{Cause, Miss, Outcome, Repair, Trigger};
@@ -114,8 +117,8 @@ impl Report {
     /// A catch-up that was waiting at the time of a backup may have been started since.
     fn distrust_until(&mut self, time: Timestamp) {
         self.restored_at = Some(time);
-        for miss in self.misses.iter_mut().filter(|miss| miss.outcome.deadline().is_some()) {
-            miss.set_outcome(Doubt::Restored.into(), time);
+        for miss in &mut self.misses {
+            miss.apply(&Transition::Distrust(Doubt::Restored), time);
         }
     }
 
@@ -126,9 +129,9 @@ impl Report {
         let Some(gap) = self.gaps.iter_mut().find(|gap| gap.unwatched().contains(&time)) else { return false };
         let Range { start, end } = gap.unwatched();
         (gap.stopped_by, gap.was_stop_seen) = (end, false);
-        let is_waiting = |miss: &&mut Miss| matches!(miss.outcome, Outcome::Waiting { .. });
+        let is_waiting = |miss: &&mut Miss| miss.state() == MissState::Waiting;
         for miss in self.misses.iter_mut().filter(is_waiting).filter(|miss| (start..=end).contains(&miss.last_due)) {
-            miss.set_outcome(Doubt::LogMissing.into(), now);
+            miss.apply(&Transition::Distrust(Doubt::LogMissing), now);
         }
         true
     }
@@ -160,52 +163,10 @@ impl Report {
         self.sort_misses();
     }
 
-    /// Records that `dkron-ha jobs run` has started a job at `at`. Returns whether that has changed the report.
-    pub fn record_start(&mut self, job: &str, at: Timestamp, repair: Repair) -> bool {
-        let made_up = self.misses_of(job).iter_mut().filter(|miss| miss.is_open() && miss.last_due <= at);
-        made_up.map(|miss| miss.close(Outcome::CaughtUp { at }, repair)).count() > 0
-    }
-
-    /// Ends the alert about a job's lost runs, because `outcome` makes a start needless. Runs in doubt stay as they are.
-    /// Returns whether that has changed the report.
-    pub fn set_aside(&mut self, job: &str, outcome: &Outcome, repair: Repair) -> bool {
-        let mut is_changed = false;
-        for miss in self.misses_of(job).iter_mut().filter(|miss| !miss.outcome.is_in_doubt()) {
-            if miss.outcome.is_lost() && (miss.outcome != *outcome || miss.lost_at.is_some()) {
-                miss.close(outcome.clone(), repair);
-                is_changed = true;
-            } else if miss.outcome.deadline().is_none() && miss.lost_at.is_some() {
-                // Catch-up has made up for only one of several runs.
-                miss.close(Outcome::Superseded { at: repair.at }, repair);
-                is_changed = true;
-            }
-        }
-        is_changed
-    }
-
-    /// Ends the alert about a job's runs in doubt. Returns whether that has changed the report.
-    pub fn close_doubts(&mut self, job: &str, repair: Repair) -> bool {
-        let doubts = self.misses_of(job).iter_mut().filter(|miss| miss.outcome.is_in_doubt() && miss.lost_at.is_some());
-        doubts.map(|miss| miss.close(miss.outcome.clone(), repair)).count() > 0
-    }
-
-    /// Records that a person has left a job to dkron, which is about to run it. The alert lasts until it has.
-    pub fn await_run(&mut self, job: &str, repair: Repair) {
-        let lost = self.misses_of(job).iter_mut().filter(|miss| miss.outcome.is_certainly_lost());
-        lost.for_each(|miss| miss.repair = Some(repair));
-    }
-
-    /// Ends the alert about each [awaited](Self::await_run) job that has run. Returns whether there was one.
-    pub fn close_awaited(&mut self, last_result: impl Fn(&str) -> Option<Timestamp>, now: Timestamp) -> bool {
-        let mut is_changed = false;
-        for miss in self.misses.iter_mut().filter(|miss| miss.lost_at.is_some() && miss.outcome.is_certainly_lost()) {
-            let Some(repair) = miss.repair else { continue };
-            if let Some(at) = last_result(&miss.job).filter(|at| *at > repair.at) {
-                miss.close(Outcome::Superseded { at }, Repair { at: now, ..repair });
-                is_changed = true;
-            }
-        }
-        is_changed
+    /// Applies `transition` to each of the job's misses. Returns whether any has changed.
+    pub fn apply(&mut self, job: &str, transition: &Transition, now: Timestamp) -> bool {
+        let range = self.range_of(job);
+        self.misses[range].iter_mut().fold(false, |is_changed, miss| miss.apply(transition, now) || is_changed)
     }
 
     /// Whether executions from after `due` may have been lost, so that dkron cannot show that a job has not run since.
@@ -217,10 +178,9 @@ impl Report {
         self.misses.sort_unstable_by(|a, b| a.job.cmp(&b.job).then(a.first_due.cmp(&b.first_due)));
     }
 
-    /// The entries of one job.
-    pub fn misses_of(&mut self, job: &str) -> &mut [Miss] {
-        let range = self.range_of(job);
-        &mut self.misses[range]
+    /// The entries of each job.
+    pub fn by_job(&self) -> impl Iterator<Item = &[Miss]> {
+        self.misses.chunk_by(|a, b| a.job == b.job)
     }
 
     pub fn listed(&self, job: &str) -> std::slice::Iter<'_, Miss> {

@@ -22,6 +22,7 @@ struct Record {
     clock: i64,
     scheduler_started_at: Option<i64>,
     recognized: Vec<LineKind>,
+    is_log_indirect: bool,
     /// The times since which a stream may have output that has not been read.
     backlogs: Vec<i64>,
 }
@@ -68,6 +69,11 @@ impl RunRecorder {
         }
     }
 
+    /// Takes note that dkron does not write straight to the wrapper. A filter in between can drop lines or hold them back.
+    pub fn mark_log_as_indirect(&self) {
+        self.lock().is_log_indirect = true;
+    }
+
     pub fn record_exit(&self) {
         self.record(RunLine { kind: LineKind::Exited, job: NO_JOB });
     }
@@ -98,7 +104,7 @@ impl RunRecorder {
             since,
             until: lines.get(PAGE_SIZE - 1).map_or(complete_until, |last| last.at),
             scheduler_started_at: record.scheduler_started_at,
-            recognized: record.recognized.clone(),
+            recognized: if record.is_log_indirect { Vec::new() } else { record.recognized.clone() },
             lines,
             ..RunLog::default()
         }

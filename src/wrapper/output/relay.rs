@@ -92,7 +92,16 @@ impl OutputRelay {
 
 /// Identifies a pipe, so that another process can tell whether it writes to it.
 pub fn pipe_id(pipe: impl AsFd) -> Option<String> {
-    rustix::fs::fstat(pipe).ok().map(|file| format!("{}:{}", file.st_dev, file.st_ino))
+    rustix::fs::fstat(pipe).ok().as_ref().map(file_id)
+}
+
+/// The [`pipe_id`] of a process's standard error. That of another user's process cannot be read.
+pub fn stderr_id(pid: rustix::process::Pid) -> Option<String> {
+    rustix::fs::stat(format!("/proc/{}/fd/2", pid.as_raw_nonzero())).ok().as_ref().map(file_id)
+}
+
+fn file_id(file: &rustix::fs::Stat) -> String {
+    format!("{}:{}", file.st_dev, file.st_ino)
 }
 
 struct Stream<'a> {

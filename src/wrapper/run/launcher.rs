@@ -12,7 +12,7 @@ use crate::wrapper::command::{OverrideMethod, find_uncontrolled_setting};
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log::info;
-use crate::wrapper::output::relay::pipe_id;
+use crate::wrapper::output::relay::{pipe_id, stderr_id};
 use crate::wrapper::process::dkron_start::{Changes, DkronStart};
 use crate::wrapper::process::proc_fs::{LAUNCH_ENV_VAR, RunningDkron};
 use crate::wrapper::process::{child, find};
@@ -66,7 +66,7 @@ impl<'a> Launcher<'a> {
         if config.is_server == Some(false) && container.start.command().override_method() != OverrideMethod::Arguments {
             config.node_name = None;
         }
-        let dkron = Report { executable, config, unwritable: None };
+        let dkron = Report { executable, config, unwritable: None, log: stderr_id(pid) };
         let route = Route::Bypass { start, first_dkron: pid, runs_as_wrapper_user };
         Self { container, dkron, route }
     }
@@ -145,8 +145,17 @@ pub fn spawn_with_shim(container: &Container, command: &mut Command, setup: &Shi
     }
     child.set_env.extend(setup.search_path.as_ref().and_then(|path| Some(("PATH".into(), path.to_str()?.into()))));
     child.set_env.push((LAUNCH_ENV_VAR.into(), serde_json::to_string(&setup.address).unwrap_or_default()));
-    let streams = container.crashes.streams();
-    let pipes = streams.iter().flat_map(|streams| [&streams.stdout, &streams.stderr]).filter_map(pipe_id);
-    child.set_env.push((PIPES_ENV_VAR.into(), pipes.collect::<Vec<_>>().join(" ")));
-    Ok(command.spawn(&container.program, &child, streams, false)?)
+    child.set_env.push((PIPES_ENV_VAR.into(), relayed_pipes(container).join(" ")));
+    Ok(command.spawn(&container.program, &child, container.crashes.streams(), false)?)
+}
+
+/// The IDs of the pipes that the wrapper reads.
+pub fn relayed_pipes(container: &Container) -> Vec<String> {
+    container
+        .crashes
+        .streams()
+        .iter()
+        .flat_map(|streams| [&streams.stdout, &streams.stderr])
+        .filter_map(pipe_id)
+        .collect()
 }

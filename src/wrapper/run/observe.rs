@@ -10,7 +10,7 @@ use super::command::Command;
 use super::container::{Container, WAITING_FOR_DKRON};
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
-use super::launcher::{Launcher, ShimSetup, spawn_with_shim};
+use super::launcher::{Launcher, ShimSetup, relayed_pipes, spawn_with_shim};
 use crate::common::clock;
 use crate::common::dkron_args::DKRON_BINARY;
 use crate::common::protocol::state::{DiskState, WrapperState};
@@ -87,6 +87,9 @@ pub fn wait_for_dkron<'a>(
         command.exit_with(exit.code());
         return Ok(Break(exit));
     };
+    if launcher.dkron.log.as_ref().is_none_or(|log| !relayed_pipes(container).contains(log)) {
+        container.status.output.runs.mark_log_as_indirect();
+    }
     // The main loop has to stop dkron, or keep it from starting.
     if let Some(signal) = stop_signal {
         _ = events.sender().send(Event::Signal(CaughtSignal::ForDkron(signal)));

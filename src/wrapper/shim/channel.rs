@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::wrapper::command::EffectiveConfig;
 use crate::wrapper::disk::permissions::describe_unwritable;
+use crate::wrapper::output::relay::pipe_id;
 use crate::wrapper::process::dkron_start::Changes;
 use crate::wrapper::sys::{random, threads};
 
@@ -39,12 +40,19 @@ pub struct Report {
     pub config: EffectiveConfig,
     /// Describes the Raft files that dkron's user may not write.
     pub unwritable: Option<String>,
+    /// The [ID](pipe_id) of dkron's standard error, to which it logs.
+    pub log: Option<String>,
 }
 
 impl Report {
     /// For a dkron that will run as the same user as this process.
     pub fn new(executable: Option<PathBuf>, config: EffectiveConfig) -> Self {
-        Self { executable, unwritable: config.data_dir.as_deref().and_then(describe_unwritable), config }
+        Self {
+            executable,
+            unwritable: config.data_dir.as_deref().and_then(describe_unwritable),
+            config,
+            log: pipe_id(io::stderr()),
+        }
     }
 }
 

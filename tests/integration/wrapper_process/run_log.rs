@@ -115,6 +115,16 @@ fn leaves_the_level_alone_if_a_script_redirects_the_log() {
 }
 
 #[test]
+fn a_log_that_passes_through_another_process_shows_runs_but_not_their_absence() {
+    for (script, is_complete) in [("dkron agent --server 2>&1 | cat", false), ("dkron agent --server 2>&1", true)] {
+        let pod = TestPod::standalone(&[]).with_script(script);
+        let _wrapper = log_at_each_level(&pod).spawn();
+        eventually("the run to be recorded", || count_starts(&read(&pod, 0)) == 1);
+        assert_eq!(read(&pod, 0).recognized.contains(&LineKind::Received), is_complete, "{script}");
+    }
+}
+
+#[test]
 fn a_log_reader_that_hangs_holds_dkron_back_and_loses_nothing() {
     let pod = TestPod::standalone(&["--server"]).with_data_dir();
     let reader = r#""$0" "$@" | { until [ -e go ]; do sleep 0.05; done; head -n 5000 | wc -l; }"#;

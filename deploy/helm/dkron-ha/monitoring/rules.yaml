@@ -145,7 +145,7 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has lost runs within the last hour, or may have.
-        description: Run "dkron-ha jobs missed -n {{ $labels.namespace }} {{ $labels.dkron_cluster }}" to list them, and then "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }}" to start each job that has lost a run. For the next steps, run "dkron-ha explain DkronRunsMissed".
+        description: Run "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }} --dry-run" to see which jobs have lost a run, and then "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }}" to start them. For the next steps, run "dkron-ha explain DkronRunsMissed".
     - alert: DkronJobsNotCopied
       expr: dkron_ha_label_jobs_copy_problem == 1
       for: 10m

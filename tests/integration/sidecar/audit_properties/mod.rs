@@ -115,6 +115,24 @@ async fn two_people_who_run_the_missed_jobs_start_none_twice() {
 }
 
 #[tokio::test]
+async fn no_job_is_started_for_a_miss_that_was_made_up_or_closed() {
+    let first = number_from_env("DKRON_HA_FIRST", 0);
+    let cases = number_from_env("DKRON_HA_AUDITS", DEFAULT_CASES);
+    let mut outcomes = BTreeSet::new();
+    for seed in first..first + cases {
+        let mut world = World::new(seed, None);
+        (world.has_people, world.has_owners) = (true, true);
+        let world = tokio::task::unconstrained(async { run_to_end(world) }).await;
+        let wrong =
+            world.jobs.iter().find(|job| job.was_started_wrongly || job.scheduled_starts + job.requested_starts > 1);
+        assert!(wrong.is_none(), "{wrong:?}; replay it with DKRON_HA_FIRST={seed} DKRON_HA_AUDITS=1");
+        outcomes.extend(world.config_map.decode().expect("a valid report").misses.iter().map(Miss::outcome_text));
+    }
+    let expected = ["cancelled", "dismissed", "ran since", "run by hand"].into();
+    assert!(cases < DEFAULT_CASES || outcomes.is_superset(&expected), "the cases only reach {outcomes:?}");
+}
+
+#[tokio::test]
 async fn the_test_detects_a_broken_assumption() {
     for defect in [Defect::FormerLeaderCanWrite, Defect::AnswerComesBeforeTheStart, Defect::LogLacksRuns] {
         let detect = async { (0..200).any(|seed| find_violation(&mut run(seed, Some(defect))).is_some()) };

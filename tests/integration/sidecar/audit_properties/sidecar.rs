@@ -14,7 +14,7 @@ use dkron_ha::job_runs::Jobs;
 use dkron_ha::job_runs::audit::Unfinished;
 use dkron_ha::job_runs::auditor::{AuditError, Auditor, Environment, LogAnswer, Observed, Versioned};
 use dkron_ha::job_runs::catch_up::RunAnswer;
-use dkron_ha::job_runs::repair::{Action, Request};
+use dkron_ha::job_runs::repair::{Action, Request, Selection};
 use dkron_ha::job_runs::report::{Heartbeat, SchedulerStart};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -98,7 +98,10 @@ impl<'a> Sidecar<'a> {
             until: world.now,
             action: Action::RunMissed { since: Timestamp::UNIX_EPOCH },
         };
-        [40, 70].into_iter().filter(|_| world.has_people).map(request).collect()
+        let is_acting = world.has_people && (!world.has_owners || world.second() % 350 > 310);
+        let jobs = Selection::Named([format!("job-{}", world.second() / 13 % 24)].into());
+        let dismissal = world.has_owners.then(|| Request { action: Action::Dismiss { jobs }, ..request(13) });
+        [40, 70].into_iter().filter(|_| is_acting).map(request).chain(dismissal).collect()
     }
 
     async fn write_heartbeat(&self, auditor: Option<&Auditor>, running_at: Timestamp) {
@@ -127,6 +130,7 @@ impl<'a> Sidecar<'a> {
             "name": job.name,
             "schedule": format!("@at {}", job.due),
             "next": job.due,
+            "disabled": job.is_disabled,
             "status": self.executions(job, Remains::Status).next().map(|_| "success"),
             "success_count": self.executions(job, Remains::Counters).count(),
             "last_success": self.executions(job, Remains::Counters).map(|execution| execution.stored_at).max(),
@@ -245,6 +249,9 @@ impl Environment for Sidecar<'_> {
         let mut world = lock(self.world);
         let (answer, receiver) = oneshot::channel();
         let job = world.jobs.iter().position(|job| job.name == name).expect("a known job");
+        // A run by hand can always come between a sidecar's last look and its request.
+        let has_run = world.jobs[job].run_by_hand_at.is_some_and(|at| at + LIST_INTERVAL < world.now);
+        world.jobs[job].was_started_wrongly |= has_run || world.jobs[job].was_closed;
         if world.is_scheduling() && !world.fails(10) {
             world.dispatch(job, Some(answer));
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use dkron_ha::common::protocol::run_log::{LineKind, LogLine, NO_JOB, job_key};
 use dkron_ha::job_runs::catch_up::RunAnswer;
-use dkron_ha::job_runs::report::{Heartbeat, SchedulerStart, Stored};
+use dkron_ha::job_runs::report::{Heartbeat, Miss, MissState, SchedulerStart, Stored};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
 
@@ -70,6 +70,13 @@ pub struct Job {
     pub scheduled_starts: usize,
     /// How often a sidecar has started it.
     pub requested_starts: usize,
+    pub is_disabled: bool,
+    /// When its owner has made up for its lost run.
+    pub run_by_hand_at: Option<Timestamp>,
+    /// Whether the stored report has shown its miss as closed.
+    pub was_closed: bool,
+    /// Whether a sidecar has asked for a start after one of those.
+    pub was_started_wrongly: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -108,6 +115,8 @@ pub struct World {
     pub defect: Option<Defect>,
     /// Whether two people keep running `dkron-ha jobs run --missed`.
     pub has_people: bool,
+    /// Whether the jobs' owners run, disable and dismiss them. The two people then only act from time to time.
+    pub has_owners: bool,
     pub situations: BTreeSet<Situation>,
     pub now: Timestamp,
     pub jobs: Vec<Job>,
@@ -138,12 +147,17 @@ impl World {
             executions: Vec::new(),
             scheduled_starts: 0,
             requested_starts: 0,
+            is_disabled: false,
+            run_by_hand_at: None,
+            was_closed: false,
+            was_started_wrongly: false,
         };
         Self {
             jobs: (0..24).map(job).collect(),
             random,
             defect,
             has_people: false,
+            has_owners: false,
             situations: BTreeSet::new(),
             now: BEGINNING,
             dispatches: Vec::new(),
@@ -192,6 +206,9 @@ impl World {
         if self.fails(6) {
             self.erase_history();
         }
+        if self.has_owners && self.random.u32(..8) == 0 {
+            self.act_as_an_owner();
+        }
         // Another cluster in the namespace writes its own keys.
         self.version += u64::from(self.fails(10));
 
@@ -226,6 +243,28 @@ impl World {
         let log = if kind == LineKind::Received { &mut self.node_log } else { &mut self.leader_logs[self.term] };
         if kind != LineKind::Received || self.defect != Some(Defect::LogLacksRuns) {
             log.push(LogLine { at: self.now.as_microsecond(), kind, job });
+        }
+    }
+
+    /// An owner looks at the list, and may run a lost job by hand, or disable or enable it.
+    fn act_as_an_owner(&mut self) {
+        let report = self.config_map.decode().expect("a valid report");
+        let state = |job: &Job| report.listed(&job.name).next().map(Miss::state);
+        for job in &mut self.jobs {
+            job.was_closed |= state(job) == Some(MissState::Closed);
+        }
+        let (index, can_run) =
+            (self.random.usize(..self.jobs.len()), self.is_scheduling() && self.now >= self.no_node_until);
+        let job = &mut self.jobs[index];
+        let is_lost = state(job) == Some(MissState::Lost);
+        if job.is_disabled || (is_lost && self.random.u32(..3) == 0) {
+            job.is_disabled = !job.is_disabled;
+        } else if is_lost && can_run && job.run_by_hand_at.is_none() {
+            job.run_by_hand_at = Some(self.now);
+            let remains = if self.random.bool() { Remains::Nothing } else { Remains::Everything };
+            job.executions.push(Execution { dispatched_at: self.now, stored_at: self.now, term: self.term, remains });
+            self.log(LineKind::Sent, Some(index));
+            self.log(LineKind::Received, Some(index));
         }
     }
 

@@ -1,8 +1,8 @@
 //! The leader's sidecar carries out the requests of `dkron-ha jobs run`.
 
 use dkron_ha::dkron::types;
-use dkron_ha::job_runs::repair::{Action, Answer, Request};
-use dkron_ha::job_runs::report::{Cause, JobStamp, Miss, Report, Trigger};
+use dkron_ha::job_runs::repair::{Action, Answer, Request, Selection};
+use dkron_ha::job_runs::report::{Cause, JobStamp, Miss, Outcome, Report, Trigger};
 use dkron_ha::job_runs::status::{AuditStatus, JobsStatus};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -17,6 +17,18 @@ impl Fixture {
         fixture.dkron().api.jobs = parse_jobs(jobs);
         fixture.dkron().scheduler = Scheduler::Started;
         fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.lost_jobs == count)).await;
+        fixture
+    }
+
+    /// Starts with the misses that an earlier leader has stored.
+    async fn with_stored(misses: Vec<Miss>, jobs: Vec<Value>) -> Self {
+        let fixture = Self::after_an_outage().await;
+        let mut report = Report { checked_until: hours_ago(3), misses, ..Report::default() };
+        let keys = report.encode(Timestamp::now()).expect("a small report").into_keys("dkron");
+        let config_map = json!({"metadata": {"resourceVersion": "1"}, "binaryData": keys});
+        fixture.kubernetes.state().applied.insert(super::CONFIG_MAP.into(), config_map);
+        fixture.dkron().api.jobs = parse_jobs(jobs);
+        fixture.dkron().scheduler = Scheduler::Started;
         fixture
     }
 
@@ -64,7 +76,7 @@ async fn starts_each_lost_job_once_in_the_order_of_the_due_times_and_ends_the_al
     assert!(fixture.dkron().started.is_empty());
 
     assert_eq!(fixture.ask(2, run_missed()).await, expected(Answer::Started));
-    assert_eq!(fixture.ask(3, run_missed()).await, expected(Answer::AlreadyStarted));
+    assert_eq!(fixture.ask(3, run_missed()).await, expected(Answer::AlreadyStarted)[..2]);
     assert_eq!(fixture.dkron().started, ["export", "bill"]);
     let audit = fixture.audit().await;
     assert_eq!((audit.lost_jobs, audit.last_lost_at, audit.repaired_at.is_some()), (0, None, true));
@@ -81,13 +93,7 @@ async fn leaves_a_child_to_its_parent_and_an_older_run_to_a_longer_period() {
         Miss { trigger: Trigger::Parent, stamp: Some(stamp), lost_at: Some(hours_ago(3)), ..earlier },
         Miss { lost_at: Some(hours_ago(0)), ..Miss::new("old", hours_ago(30), Cause::NoNode) },
     ];
-    let fixture = Fixture::after_an_outage().await;
-    let mut report = Report { checked_until: hours_ago(3), misses, ..Report::default() };
-    let keys = report.encode(Timestamp::now()).expect("a small report").into_keys("dkron");
-    let config_map = json!({"metadata": {"resourceVersion": "1"}, "binaryData": keys});
-    fixture.kubernetes.state().applied.insert(super::CONFIG_MAP.into(), config_map);
-    fixture.dkron().api.jobs = parse_jobs([parent, child, due_job("old", 30)]);
-    fixture.dkron().scheduler = Scheduler::Started;
+    let fixture = Fixture::with_stored(misses, vec![parent, child, due_job("old", 30)]).await;
     fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.lost_jobs == 3)).await;
 
     let expected = answers([("old", Answer::TooOld), ("child", Answer::LeftToParent), ("parent", Answer::Started)]);
@@ -138,4 +144,68 @@ async fn ignores_a_request_that_was_left_behind() {
     fixture.ask(2, Action::Plan { since: hours_ago(24) }).await;
     tokio::time::sleep(SEVERAL_POLLS).await;
     assert!(fixture.dkron().started.is_empty());
+}
+
+#[tokio::test]
+async fn remembers_a_run_by_hand_after_the_job_is_recreated() {
+    let job = due_job("bill", 2);
+    let fixture = Fixture::with_lost_runs(vec![job.clone()]).await;
+    fixture.dkron().job("bill").other_fields.insert("last_success".into(), json!(Timestamp::now()));
+    fixture.wait_for_status(|_| fixture.report().misses[0].outcome_text() == "ran since").await;
+    fixture.dkron().api.jobs = parse_jobs([job]);
+    assert_eq!(fixture.ask(1, run_missed()).await, answers([("bill", Answer::RanSince)]));
+    assert!(fixture.dkron().started.is_empty());
+}
+
+#[tokio::test]
+async fn a_job_that_was_recreated_unobserved_is_in_doubt() {
+    let job = due_job("bill", 4);
+    let stamp = JobStamp { results: 5, ..JobStamp::of(&types::Job::from_definition(&job.to_string()).expect("a job")) };
+    let miss =
+        Miss { stamp: Some(stamp), lost_at: Some(hours_ago(3)), ..Miss::new("bill", hours_ago(4), Cause::NoNode) };
+    let fixture = Fixture::with_stored(vec![miss], vec![job]).await;
+    assert_eq!(fixture.ask(1, run_missed()).await, answers([("bill", Answer::InDoubt)]));
+}
+
+#[tokio::test]
+async fn a_closed_miss_stays_closed_when_its_job_is_enabled_again() {
+    let job = due_job("bill", 2);
+    let fixture = Fixture::with_lost_runs(vec![job.clone()]).await;
+    fixture.dkron().job("bill").disabled = true;
+    assert_eq!(fixture.ask(1, run_missed()).await, answers([("bill", Answer::Disabled)]));
+    fixture.dkron().api.jobs = parse_jobs([job]);
+    assert_eq!(fixture.ask(2, run_missed()).await, []);
+    assert!(fixture.dkron().started.is_empty());
+}
+
+#[tokio::test]
+async fn does_not_take_an_unconfirmed_catch_up_for_its_own_start() {
+    let miss = |job| Miss {
+        outcome: Outcome::Unconfirmed { at: hours_ago(4) },
+        lost_at: Some(hours_ago(3)),
+        ..Miss::new(job, hours_ago(5), Cause::NoNode)
+    };
+    let job = json!({"name": "ran", "schedule": "@manually", "last_success": hours_ago(1)});
+    let fixture = Fixture::with_stored(vec![miss("gone"), miss("ran")], vec![job]).await;
+    assert_eq!(fixture.ask(1, run_missed()).await, answers([("gone", Answer::Deleted), ("ran", Answer::RanSince)]));
+    assert_eq!(fixture.audit().await.last_lost_at, None);
+}
+
+#[tokio::test]
+async fn a_dismissed_job_is_left_out() {
+    let fixture = Fixture::with_lost_runs(vec![due_job("bill", 1), due_job("night", 2)]).await;
+    let dismiss = || Action::Dismiss { jobs: Selection::Named(["night".into(), "typo".into()].into()) };
+    assert_eq!(fixture.ask(1, dismiss()).await, answers([("night", Answer::Dismissed)]));
+    assert_eq!(fixture.ask(2, dismiss()).await, answers([("night", Answer::AlreadyClosed)]));
+    assert_eq!(fixture.ask(3, run_missed()).await, answers([("bill", Answer::Started)]));
+    assert_eq!(fixture.dkron().started, ["bill"]);
+    assert_eq!(fixture.audit().await.last_lost_at, None);
+}
+
+#[tokio::test]
+async fn dismissing_an_unknown_run_ends_its_alert() {
+    let fixture = with_unknown_run().await;
+    assert_eq!(fixture.ask(1, Action::Dismiss { jobs: Selection::All }).await, answers([("bill", Answer::Dismissed)]));
+    assert_eq!(fixture.report().misses[0].outcome_text(), "dismissed");
+    assert_eq!((fixture.audit().await.unknown_jobs, fixture.audit().await.last_lost_at), (0, None));
 }

@@ -93,13 +93,26 @@ impl<'c> Incident<'c> {
         })
     }
 
-    /// Presses Ctrl-C once the command has started a job.
-    fn interrupt_the_command(&self) -> Result<()> {
+    /// Sends `signal` to the command once that has started a job.
+    fn interrupt_the_command(&self, signal: Signal) -> Result<()> {
         let mut command = self.command().stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let has_started = self.wait_for_runs(self.ledger.runs().len() + 1);
-        send_signal(&command.id().to_string(), Signal::SIGINT)?;
+        // The runs of an earlier command may still be arriving.
+        let has_request = || Ok(self.has_request()?.then_some(()));
+        let runs = self.ledger.runs().len();
+        let has_started =
+            wait_until("the request", seconds(60), has_request).and_then(|()| self.wait_for_runs(runs + 1));
+        send_signal(&command.id().to_string(), signal)?;
         ensure!(command.wait()?.code() == Some(1), "the interrupted command did not exit with 1");
+        ensure!(!self.has_request()?, "{signal} has left the request behind");
         has_started
+    }
+
+    fn has_request(&self) -> Result<bool> {
+        Ok(self
+            .servers
+            .run_kubectl(&["get", "pods", "-o=jsonpath={..annotations}"])?
+            .stdout
+            .contains("request.dkron-ha.io"))
     }
 }
 
@@ -120,7 +133,7 @@ pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
     run_cli(servers, &["jobs", "run", &incident.jobs[0]])?.ok()?;
     ensure!(incident.listed_as("caughtUp")? == [incident.jobs[0].clone()].into(), "the start was not recorded");
     incident.wait_for_runs(1)?;
-    incident.interrupt_the_command()?;
+    incident.interrupt_the_command(Signal::SIGINT)?;
     incident.run_missed_while(|| run_cli(servers, &RUN_MISSED)?.ok().map(drop))?;
     let repaired_at = Instant::now();
     wait_until("the end of the alert", seconds(120), || Ok((is_firing() == Some(false)).then_some(())))?;
@@ -129,7 +142,6 @@ pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
     let repeat = run_cli(servers, &RUN_MISSED)?.ok()?.stdout;
     incident.wait_for_runs(40)?;
     let (wrong, status) = (incident.jobs_with_runs(|runs| runs != 1), run_cli(servers, &["status"])?.stdout);
-    let requests = servers.run_kubectl(&["get", "pods", "-o=jsonpath={..annotations}"])?.stdout;
     Row::new(
         cluster,
         "40 lost jobs; `jobs run --missed` with Ctrl-C, and twice at once",
@@ -139,16 +151,21 @@ pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
     .check(wrong.is_empty(), &format!("did not run exactly once: {wrong:?}"))
     .check(repeat.starts_with("Left out 40 jobs (already started"), &repeat)
     .check(!status.contains("lost a run"), &status)
-    .check(!requests.contains("request.dkron-ha.io"), "a request was left behind")
+    .check(!incident.has_request()?, "a request was left behind")
     .finish()
 }
 
-/// The leader's container is killed while the command is starting jobs.
+/// One job is dismissed, and two commands are ended by signals. The leader's container is killed while a third is starting jobs.
 pub fn change_of_leader(cluster: &Cluster) -> Result<()> {
-    let incident = Incident::cause(cluster, 40)?;
+    let mut incident = Incident::cause(cluster, 100)?;
+    let dismissed = incident.jobs.remove(0);
+    run_cli(&incident.servers, &["jobs", "dismiss", &dismissed])?.ok()?;
+    ensure!(incident.listed_as("dismissed")? == [dismissed.clone()].into(), "the dismissal was not recorded");
+    [Signal::SIGTERM, Signal::SIGHUP].into_iter().try_for_each(|signal| incident.interrupt_the_command(signal))?;
     let leader = incident.servers.leader()?;
     let summary = incident.run_missed_while(|| {
-        incident.wait_for_runs(5)?;
+        incident.wait_for_runs(incident.ledger.runs().len() + 12)?;
+        ensure!(incident.ledger.runs().len() < incident.jobs.len(), "all jobs had started before the kill");
         incident.servers.kill(&[&leader.name])
     })?;
     let is_in_doubt = |job: &String| summary.split_once("In doubt").is_some_and(|(_, doubts)| doubts.contains(job));
@@ -158,11 +175,12 @@ pub fn change_of_leader(cluster: &Cluster) -> Result<()> {
     let repeated = incident.jobs_with_runs(|runs| runs > 1);
     Row::new(
         cluster,
-        "40 lost jobs; the leader is killed during `jobs run --missed`",
+        "100 lost jobs; the leader is killed during `jobs run --missed`",
         "none runs twice; doubts are listed",
     )
     .measure("in doubt", incident.jobs.iter().filter(|job| is_in_doubt(job)).count())
     .check(result.is_ok(), &summary)
+    .check(runs_of(&incident.ledger, &dismissed).is_empty(), "the dismissed job was started")
     .check(repeated.is_empty(), &format!("ran twice: {repeated:?}"))
     .finish()
 }

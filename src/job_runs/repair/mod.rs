@@ -1,14 +1,15 @@
-//! What `dkron-ha jobs run` asks of the leader's sidecar, and what the sidecar answers. Does no I/O.
+//! What `dkron-ha jobs run` and `jobs dismiss` ask of the leader's sidecar, and what the sidecar answers. Does no I/O.
 //!
 //! A request is an annotation on the leader's pod, and only counts while it is there. Nothing in the stored report can
 //! start a job that does not ask for catch-up, so write access to the ConfigMap gives no one a way to start jobs.
 
-use std::collections::BTreeMap;
+pub mod decide;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::report::{Miss, Outcome, Report};
 use crate::common::names::annotation;
 
 /// A request is ignored this long after its `until`, in case its command was killed before it could remove it.
@@ -33,6 +34,25 @@ pub enum Action {
     Plan { since: Timestamp },
     /// Record that the command has started this job at `until`.
     Record { job: String },
+    /// Close the misses of these jobs, and start none.
+    Dismiss { jobs: Selection },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Selection {
+    All,
+    Named(BTreeSet<String>),
+}
+
+impl Selection {
+    pub fn names(&self, job: &str) -> bool {
+        matches!(self, Self::Named(names) if names.contains(job))
+    }
+
+    pub fn includes(&self, job: &str) -> bool {
+        *self == Self::All || self.names(job)
+    }
 }
 
 impl Request {
@@ -69,6 +89,17 @@ pub struct JobAnswer {
     /// The due time of the job's latest miss. The answers are sorted by it.
     pub due: Timestamp,
     pub answer: Answer,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caution: Option<Caution>,
+}
+
+/// Why catch-up would not start a job that a plan includes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Caution {
+    PastDeadline,
+    #[serde(other)]
+    OptedOut,
 }
 
 /// What has become of one job.
@@ -80,6 +111,9 @@ pub enum Answer {
     Starting,
     Started,
     WouldStart,
+    /// Only a dismissal gets this answer or the next. The CLI of 0.7.0 would read them as `InDoubt`.
+    Dismissed,
+    AlreadyClosed,
     /// Another command has started the job.
     AlreadyStarted,
     RanSince,
@@ -104,59 +138,5 @@ pub enum Answer {
 impl Answer {
     pub fn is_final(self) -> bool {
         !matches!(self, Self::Pending | Self::Starting)
-    }
-}
-
-/// The misses of one job, as a request sees them.
-pub struct Losses<'a> {
-    /// Not empty.
-    misses: &'a [Miss],
-    pub latest: &'a Miss,
-    is_in_range: bool,
-}
-
-impl<'a> Losses<'a> {
-    /// Lists the jobs that a request has to answer for, in the order of their due times.
-    pub fn list(report: &'a Report, since: Timestamp, until: Timestamp) -> Vec<Self> {
-        let of_job = |misses: &'a [Miss]| {
-            let open = || misses.iter().filter(|miss| miss.first_due <= until && !miss.was_made_up_unaided());
-            let is_in_range = open().any(|miss| miss.last_due >= since);
-            // After a long outage, a run can be older than `since`, and still be the reason for the alert.
-            let is_alerting = open().any(|miss| miss.lost_at >= Some(since));
-            let latest = misses.iter().max_by_key(|miss| (miss.last_due, miss.outcome.is_in_doubt()))?;
-            (is_in_range || is_alerting).then_some(Self { misses, latest, is_in_range })
-        };
-        let mut all: Vec<_> = report.misses.chunk_by(|a, b| a.job == b.job).filter_map(of_job).collect();
-        all.sort_by_key(|losses| losses.latest.last_due);
-        all
-    }
-
-    /// The answer that follows from the report alone. Without one, catch-up's rules decide about the latest miss.
-    pub fn answer(&self, report: &Report, request: u32) -> Option<Answer> {
-        let latest = self.latest;
-        let own = self.misses.iter().filter(|miss| miss.repair.is_some_and(|repair| repair.request == request));
-        // A request starts a job only once, even if the job loses another run in the meantime.
-        let own_start = own.rev().find_map(|miss| match miss.outcome {
-            Outcome::CaughtUp { .. } => Some(Answer::Started),
-            Outcome::Unconfirmed { .. } => Some(Answer::Unconfirmed),
-            _ => None,
-        });
-        let unfinished = self.misses.iter().find(|miss| miss.outcome.deadline().is_some());
-        match latest.outcome {
-            _ if own_start.is_some() => own_start,
-            _ if !self.is_in_range => Some(Answer::TooOld),
-            _ if unfinished.is_some_and(|miss| miss.repair.is_some()) => Some(Answer::Starting),
-            _ if unfinished.is_some() => Some(Answer::LeftToCatchUp),
-            Outcome::CaughtUp { .. } if latest.repair.is_some() => Some(Answer::AlreadyStarted),
-            Outcome::CaughtUp { .. } | Outcome::Superseded { .. } => Some(Answer::RanSince),
-            _ => {
-                (latest.outcome.is_in_doubt() || report.may_lack_runs_after(latest.last_due)).then_some(Answer::InDoubt)
-            }
-        }
-    }
-
-    /// Whether a run that may have started keeps the alert firing.
-    pub fn has_open_doubt(&self) -> bool {
-        self.misses.iter().any(|miss| miss.outcome.is_in_doubt() && miss.lost_at.is_some())
     }
 }

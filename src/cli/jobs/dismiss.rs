@@ -1,0 +1,40 @@
+//! `dkron-ha jobs dismiss`: has the leader's sidecar close misses without starting their jobs.
+
+use std::io::{self, Write as _};
+
+use anyhow::ensure;
+use kube::Client;
+
+use super::request::{Posted, wait_until_checked};
+use super::run_missed::format_groups;
+use crate::cli::progress::with_progress;
+use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUNS_NOT_CHECKED};
+use crate::common::job_error::JobError;
+use crate::common::text::list_names;
+use crate::job_runs::repair::{Action, Request, Selection};
+
+/// Dismisses the open misses of the jobs with these `names`, or of all jobs if there is no name.
+pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow::Result<()> {
+    let audit = with_progress("Waiting for the check of the runs", wait_until_checked(client, set)).await?;
+    let too_old = "the leader's sidecar is too old for this; restart the servers to upgrade it";
+    ensure!(audit.takes_dismissals, JobError::new(RUNS_NOT_CHECKED, too_old));
+    let jobs = if names.is_empty() { Selection::All } else { Selection::Named(names.iter().cloned().collect()) };
+    let request = Request { id: fastrand::u32(..), until: audit.checked_until, action: Action::Dismiss { jobs } };
+    let mut answers = None;
+    let result = Posted::new(client, set, request).complete(&mut answers).await;
+    let answers = answers.unwrap_or_default();
+    write!(io::stdout(), "{}", format_groups(&answers, audit.checked_until)?)?;
+    result?;
+
+    let unknown: Vec<_> =
+        names.iter().map(String::as_str).filter(|name| answers.iter().all(|it| it.job != *name)).collect();
+    let list = format!("dkron-ha jobs missed {}", super::place(client, set));
+    ensure!(
+        unknown.is_empty(),
+        JobError::new(JOB_NOT_AVAILABLE, format!("no miss is recorded for {}; see `{list}`", list_names(unknown)))
+    );
+    if answers.is_empty() {
+        writeln!(io::stdout(), "No miss is open.")?;
+    }
+    Ok(())
+}

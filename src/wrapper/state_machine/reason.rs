@@ -229,14 +229,14 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DiscoveringPeers => f.write_str("looking for the other servers"),
-Self::StillWaiting(awaited) => write!(f, "still waiting for {awaited}"),
+            Self::StillWaiting(awaited) => write!(f, "still waiting for {awaited}"),
             Self::WaitingForServers(peers) => write!(
                 f,
                 "waiting for a leader, or for all servers to be up with empty disks so that the cluster can \
                  bootstrap: {}",
                 peers.join(", ")
             ),
-Self::WaitingForMembers(peers) if peers.is_empty() => f.write_str("waiting for the other members to elect a leader"),
+            Self::WaitingForMembers(peers) if peers.is_empty() => f.write_str("waiting for the other members to elect a leader"),
             Self::WaitingForMembers(peers) => {
                 write!(f, "waiting for other members with existing Raft state: {}", peers.join(", "))
             }

@@ -292,6 +292,13 @@ impl StateMachine {
                 self.remove_surplus_server();
                 return self.refresh_raft(times::RAFT_POLL_INTERVAL);
             }
+            // The servers that return stop together, and so stay voters, once the others have left.
+            _ if self.view.is_local_desired()
+                && self.view.are_all_peers_stopping()
+                && self.view.has_serving_surplus_peer() =>
+            {
+                return self.explain_wait("the servers that are scaled away to leave");
+            }
             LeaveImpact::SafeAfterRemoval | LeaveImpact::Safe => {}
         }
         if !self.drain(elapsed) {
@@ -437,6 +444,18 @@ impl ClusterView {
         })
     }
 
+    fn are_all_peers_stopping(&self) -> bool {
+        // A peer that has announced a restart of its dkron to fix a fault does not count as stopping. Its pod is not
+        // terminating, and it will be back shortly. A peer with this server's node name can never take over.
+        self.peers()
+            .filter(|peer| !self.is_namesake(peer))
+            .all(|peer| self.is_stopping(peer) && peer.phase() != Some(Phase::AboutToRestart))
+    }
+
+    fn has_serving_surplus_peer(&self) -> bool {
+        self.serving_peers().any(|peer| !self.is_desired(&peer.name.pod))
+    }
+
     /// Whether there is no working cluster to preserve, so that this server should stop without being removed from the
     /// Raft configuration.
     ///
@@ -448,18 +467,12 @@ impl ClusterView {
             return true;
         }
         let will_be_recreated = desired_wait_is_over && self.is_local_desired();
-        // A peer that has announced a restart of its dkron to fix a fault does not count as stopping. Its pod is not
-        // terminating, and it will be back shortly. A peer with this server's node name can never take over.
-        let all_peers_stop = self
-            .peers()
-            .filter(|peer| !self.is_namesake(peer))
-            .all(|peer| self.is_stopping(peer) && peer.phase() != Some(Phase::AboutToRestart));
         let election_is_hopeless =
             leaderless_for.is_some_and(|elapsed| !self.has_serving_peer() || elapsed >= times::ELECTION_WAIT_TIMEOUT);
         let keeps_disk = self.local.storage == Storage::Persistent;
         // A server that is being scaled away needs this one's vote to leave Raft. If it stayed a voter, the smaller
         // StatefulSet could lack a quorum.
-        let is_shrinking = !election_is_hopeless && self.serving_peers().any(|peer| !self.is_desired(&peer.name.pod));
-        will_be_recreated && ((all_peers_stop && !is_shrinking) || (election_is_hopeless && keeps_disk))
+        let is_shrinking = !election_is_hopeless && self.has_serving_surplus_peer();
+        will_be_recreated && ((self.are_all_peers_stopping() && !is_shrinking) || (election_is_hopeless && keeps_disk))
     }
 }

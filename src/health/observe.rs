@@ -68,7 +68,7 @@ pub async fn observe_agents(
         let mut questions = Vec::new();
         for member in agents.iter_mut().take(MAX_ASKED_MEMBERS) {
             questions.push(async {
-                member.diagnosis = get(wrappers, &member.pod, path::DIAGNOSIS).await.unwrap_or_default()
+                member.diagnosis = get(wrappers, &member.pod, path::DIAGNOSIS).await.unwrap_or_default();
             });
         }
         join_all(questions).await;

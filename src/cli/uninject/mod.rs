@@ -134,7 +134,7 @@ async fn patch(client: &Client, path: &str, original: &Value, set: &Value, dry_r
 }
 
 /// The template of the pods that an opt-in has not replaced yet, if the uninjected `set` can return to it. A user who may
-/// not read ControllerRevisions can still opt out.
+/// not read `ControllerRevisions` can still opt out.
 async fn read_template_before_opt_in(client: &Client, path: &str, original: &Value, set: &Value) -> Option<Value> {
     let status = &original["status"];
     let name = status["currentRevision"].as_str().filter(|name| status["updateRevision"] != *name)?;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::common::names::label;
 
-/// Returns the pod template of `revision`, a ControllerRevision, if it differs from that of the uninjected `set` only in
+/// Returns the pod template of `revision`, a `ControllerRevision`, if it differs from that of the uninjected `set` only in
 /// what `uninject` and `kubectl rollout restart` add. Kubernetes replaces no pod of a revision that a set returns to.
 pub fn equivalent_template(set: &Value, revision: &Value) -> Option<Value> {
     let essence = |template: &Value| {

@@ -119,7 +119,7 @@ impl Miss {
                 None => self.set_outcome(Outcome::Waiting { deadline }, now),
             },
             (Starting, Transition::Confirm(outcome)) | (Waiting, Transition::Decide(outcome)) => {
-                self.set_outcome(outcome, now)
+                self.set_outcome(outcome, now);
             }
             (Waiting, Transition::Undelivered) => self.lost_at = Some(now),
             (Waiting | Starting, Transition::Distrust(doubt)) => self.set_outcome(doubt.into(), now),

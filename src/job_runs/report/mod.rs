@@ -166,7 +166,7 @@ impl Report {
     /// Applies `transition` to each of the job's misses. Returns whether any has changed.
     pub fn apply(&mut self, job: &str, transition: &Transition, now: Timestamp) -> bool {
         let range = self.range_of(job);
-        self.misses[range].iter_mut().fold(false, |is_changed, miss| miss.apply(transition, now) || is_changed)
+        self.misses[range].iter_mut().map(|miss| usize::from(miss.apply(transition, now))).sum::<usize>() > 0
     }
 
     /// Whether executions from after `due` may have been lost, so that dkron cannot show that a job has not run since.

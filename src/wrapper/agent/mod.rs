@@ -218,7 +218,7 @@ impl Agent {
             }
             (Input::Polled(membership), Stage::Running | Stage::AwaitingName) => self.on_polled(now, membership),
             (Input::Tick, Stage::NotStarted) if self.local.may_share_name => {
-                (self.stage, self.started_at) = (Stage::AwaitingName, now)
+                (self.stage, self.started_at) = (Stage::AwaitingName, now);
             }
             (Input::Stop, Stage::AwaitingName) => self.actions.push(Action::Exit(SIGTERM_EXIT_CODE)),
             (Input::Announced(announcement), _) => {

@@ -14,6 +14,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns the addresses of `host`, which is a DNS name or an IP address.
 ///
 /// The system resolver cannot be cancelled, so it runs on a thread that is abandoned after the timeout.
+///
+/// # Errors
+/// Fails if the name cannot be resolved.
 pub fn resolve(host: &Name) -> Outcome<Vec<IpAddr>> {
     if let Ok(address) = host.parse() {
         return Ok(vec![address]);

@@ -244,7 +244,7 @@ impl<'a> Supervisor<'a> {
         match action {
             Action::Start(launch) => return self.start_dkron(&launch),
             Action::ReleaseName { node, previous_ip, peers } => {
-                addresses::release_name(&self.context.dkron, &node, previous_ip, &peers)
+                addresses::release_name(&self.context.dkron, &node, previous_ip, &peers);
             }
             Action::Terminate => self.command.stop_dkron(Signal::TERM),
             Action::Kill => self.command.stop_dkron(Signal::KILL),

@@ -83,7 +83,7 @@ fn tells_plugins_and_jobs_from_an_application() {
     let plugins: Vec<_> = table.children(pid(2)).filter_map(|child| table.plugin_name(child)).collect();
     assert_eq!(plugins, ["shell", "dkron-executor-nats"]);
     assert_eq!(table.count_jobs(dkron(2)), 1);
-    assert_eq!(Vec::from_iter(table.orphaned_plugins()), [pid(7)]);
+    assert_eq!(table.orphaned_plugins().collect::<Vec<_>>(), [pid(7)]);
     let application = JobTree { job: None, started_after_boot: id(3).started_after_boot, is_orphaned: true };
     let job = JobTree { job: Some("bill".into()), started_after_boot: id(6).started_after_boot, is_orphaned: false };
     assert_eq!(table.job_trees(), [application, job]);

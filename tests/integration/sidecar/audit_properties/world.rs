@@ -61,6 +61,7 @@ impl Situation {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "these are independent facts")]
 pub struct Job {
     pub name: String,
     pub due: Timestamp,

@@ -46,13 +46,14 @@ pub fn with_fault(code: Code) -> Option<Cluster> {
         }
         codes::START_NOT_CONTROLLED => diagnosis.unmanaged = Some(UnmanagedServer::CannotSignal.to_string()),
         codes::PLUGIN_EXITED => {
-            diagnosis.fault = Some(Fault::PluginsExited { plugins: vec!["http".into()], can_restart: true }.to_string())
+            diagnosis.fault =
+                Some(Fault::PluginsExited { plugins: vec!["http".into()], can_restart: true }.to_string());
         }
         codes::RESTART_NEEDED => diagnosis.fault = Some(Fault::NotRunning.to_string()),
         codes::ALL_CUT_OFF => diagnosis.fault = Some(Fault::AllCutOff.to_string()),
         codes::NODE_NAME_SHARED => diagnosis.fault = Some(Fault::NameTaken("cron-0".into()).to_string()),
         codes::PROXY_IN_THE_WAY => {
-            diagnosis.fault = Some(Fault::ProxyBlocks { proxy: "A", exemption: "B", address: "c".into() }.to_string())
+            diagnosis.fault = Some(Fault::ProxyBlocks { proxy: "A", exemption: "B", address: "c".into() }.to_string());
         }
         codes::SETTING_UNSUPPORTED => diagnosis.unmanaged = Some(UnmanagedServer::Unsupported("devmode").to_string()),
         codes::API_ON_LOOPBACK => diagnosis.settings.api_on_loopback = true,

@@ -61,17 +61,19 @@ impl World {
                 self.sets[MAIN_SET].node_down_until[slot] = u64::MAX;
                 self.delete_pod(slot);
             }
-            Operation::RunJob { slot, duration } => {
-                self.coverage.count(Counter::LongJob);
-                if let Some(process) = self.dkron[slot].as_mut() {
-                    process.busy_until = self.now + duration;
-                }
-            }
+            Operation::RunJob { slot, duration } => self.run_job(slot, duration),
             Operation::LoseAddress { slot, outlasts_restart } => self.lose_address(slot, outlasts_restart),
             Operation::ReplayLeave(slots) => slots_in(slots).for_each(|slot| self.replay_leave(slot)),
             Operation::SetPodKind(slots, kind) => {
                 slots_in(slots).for_each(|slot| self.sets[MAIN_SET].pod_kinds[slot] = kind);
             }
+        }
+    }
+
+    fn run_job(&mut self, slot: Slot, duration: u64) {
+        self.coverage.count(Counter::LongJob);
+        if let Some(process) = self.dkron[slot].as_mut() {
+            process.busy_until = self.now + duration;
         }
     }
 

@@ -20,7 +20,7 @@ use super::{leader_last, seconds};
 const ALLOWANCE: Duration = seconds(10);
 
 /// How long after the event a job must start, or the cluster counts as stopped.
-const PATIENCE: Duration = seconds(60);
+const RESUME_TIMEOUT: Duration = seconds(60);
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
@@ -128,7 +128,7 @@ fn form(cluster: &Cluster, servers: &[Ordinal], launch_mode: LaunchMode) -> Resu
 fn watch(cluster: &Cluster, has_ended: &AtomicBool) -> Result<Measurement> {
     let mut result = Measurement { gap: Duration::ZERO, has_resumed: false, has_lost_job: false };
     let (mut length, mut last_run, mut ended) = (0, Instant::now(), Instant::now());
-    while !result.has_resumed && ended.elapsed() < PATIENCE {
+    while !result.has_resumed && ended.elapsed() < RESUME_TIMEOUT {
         pause(Duration::from_millis(200))?;
         if !has_ended.load(Ordering::Relaxed) {
             ended = Instant::now();
@@ -156,7 +156,9 @@ fn apply(cluster: &Cluster, event: Event, servers: &[Ordinal], launch_mode: Laun
     let leader = *order.last().context("no server")?;
     let kill = |server| cluster.kill(server).and_then(|()| pause(seconds(3))).and_then(|()| cluster.start(server));
     let wait_until_ready = |server| match launch_mode {
-        LaunchMode::Plain => wait_until("dkron's API", PATIENCE, || Ok(cluster.is_listening(server).then_some(()))),
+        LaunchMode::Plain => {
+            wait_until("dkron's API", RESUME_TIMEOUT, || Ok(cluster.is_listening(server).then_some(())))
+        }
         _ => cluster.wait_until_ready(server, seconds(180)).map(drop),
     };
     let roll = |servers: &[Ordinal]| {

@@ -107,7 +107,7 @@ impl<'a> Launcher<'a> {
         let observed = match &self.route {
             _ if command.is_running() => return Ok(()),
             Route::Direct => given,
-            Route::Shim(setup) => return spawn_with_shim(self.container, command, setup),
+            Route::Shim(setup) => return spawn_with_shim(self.container, command, setup).map(drop),
             Route::Bypass { start, runs_as_wrapper_user, .. } => {
                 // The copy of the configuration file needs the flag `--config`, and another user could not read it.
                 let can_use_copy =
@@ -135,8 +135,12 @@ impl<'a> Launcher<'a> {
     }
 }
 
-/// Runs the user's command so that it executes the shim in place of dkron.
-pub fn spawn_with_shim(container: &Container, command: &mut Command, setup: &ShimSetup) -> Result<(), FatalError> {
+/// Runs the user's command so that it executes the shim in place of dkron. Returns the IDs of its output pipes.
+pub fn spawn_with_shim(
+    container: &Container,
+    command: &mut Command,
+    setup: &ShimSetup,
+) -> Result<Vec<String>, FatalError> {
     let given = container.start.command();
     let mut child = container.start.apply(&Changes::None, &given);
     let wrapper = std::env::current_exe().ok();
@@ -145,17 +149,10 @@ pub fn spawn_with_shim(container: &Container, command: &mut Command, setup: &Shi
     }
     child.set_env.extend(setup.search_path.as_ref().and_then(|path| Some(("PATH".into(), path.to_str()?.into()))));
     child.set_env.push((LAUNCH_ENV_VAR.into(), serde_json::to_string(&setup.address).unwrap_or_default()));
-    child.set_env.push((PIPES_ENV_VAR.into(), relayed_pipes(container).join(" ")));
-    Ok(command.spawn(&container.program, &child, container.crashes.streams(), false)?)
-}
-
-/// The IDs of the pipes that the wrapper reads.
-pub fn relayed_pipes(container: &Container) -> Vec<String> {
-    container
-        .crashes
-        .streams()
-        .iter()
-        .flat_map(|streams| [&streams.stdout, &streams.stderr])
-        .filter_map(pipe_id)
-        .collect()
+    let streams = container.crashes.streams();
+    let pipes: Vec<_> =
+        streams.iter().flat_map(|streams| [&streams.stdout, &streams.stderr]).filter_map(pipe_id).collect();
+    child.set_env.push((PIPES_ENV_VAR.into(), pipes.join(" ")));
+    command.spawn(&container.program, &child, streams, false)?;
+    Ok(pipes)
 }

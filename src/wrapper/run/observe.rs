@@ -10,7 +10,7 @@ use super::command::Command;
 use super::container::{Container, WAITING_FOR_DKRON};
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
-use super::launcher::{Launcher, ShimSetup, relayed_pipes, spawn_with_shim};
+use super::launcher::{Launcher, ShimSetup, spawn_with_shim};
 use crate::common::clock;
 use crate::common::dkron_args::DKRON_BINARY;
 use crate::common::protocol::state::{DiskState, WrapperState};
@@ -49,7 +49,7 @@ pub fn wait_for_dkron<'a>(
     let setup = ShimSetup { address: address.ok(), search_path: link_shim(container) };
     info("starting the command, and waiting for it to execute dkron");
     container.status.runs.record_dkron_start();
-    spawn_with_shim(container, command, &setup)?;
+    let pipes = spawn_with_shim(container, command, &setup)?;
     let mut waiting = Waiting { container, state: None };
     // A request to stop, which the script may survive.
     let mut stop_signal = None;
@@ -87,7 +87,7 @@ pub fn wait_for_dkron<'a>(
         command.exit_with(exit.code());
         return Ok(Break(exit));
     };
-    if launcher.dkron.log.as_ref().is_none_or(|log| !relayed_pipes(container).contains(log)) {
+    if launcher.dkron.log.as_ref().is_none_or(|log| !pipes.contains(log)) {
         container.status.output.runs.mark_log_as_indirect();
     }
     // The main loop has to stop dkron, or keep it from starting.

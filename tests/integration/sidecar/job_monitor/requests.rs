@@ -6,17 +6,20 @@ use dkron_ha::job_runs::report::{Cause, JobStamp, Miss, Outcome, Report, Trigger
 use dkron_ha::job_runs::status::{AuditStatus, JobsStatus};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
+use test_support::wait::asynchronous::wait_until;
 
 use super::{Fixture, SEVERAL_POLLS, hours_ago};
 use crate::fake_dkron::{Scheduler, parse_jobs};
 
 impl Fixture {
-    /// Starts after an outage that has cost these jobs a run, and waits until they are reported.
+    /// Starts after an outage that has cost these jobs a run, and waits until they are reported. The status can show a
+    /// miss before the report is stored.
     async fn with_lost_runs(jobs: Vec<Value>) -> Self {
         let (fixture, count) = (Self::after_an_outage().await, jobs.len());
         fixture.dkron().api.jobs = parse_jobs(jobs);
         fixture.dkron().scheduler = Scheduler::Started;
         fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.lost_jobs == count)).await;
+        wait_until("the misses to be stored", || fixture.report().by_job().count() == count).await;
         fixture
     }
 

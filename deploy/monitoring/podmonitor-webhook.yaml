@@ -12,5 +12,7 @@ spec:
       app.kubernetes.io/name: dkron-ha
   podMetricsEndpoints:
   - port: admin
+    # The controller's series about a dkron cluster have that cluster's namespace.
+    honorLabels: true
     relabelings:
     - {targetLabel: job, replacement: dkron-ha-webhook}

@@ -11,13 +11,38 @@ spec:
   groups:
   - name: dkron-ha
     rules:
+    # One alert covers every way of having no leader, so that an outage pages once even if it gets worse. Its cases are:
+    # 1. Servers are running, and the cluster is over two minutes old.
+    # 2. The controller has seen no running server for two minutes. That allows for an image pull or a volume's move.
+    # 3. The alert is already firing. This bridges a change of the case, or of the controller's leader.
     - alert: DkronNoLeader
-      expr: max by (namespace, dkron_cluster) (dkron_ha_wrapper_leader_known or up{job="dkron-ha-wrapper"} * 0) == 0
+      expr: |-
+        group by (namespace, dkron_cluster) (
+          (
+            (up{job="dkron-ha-wrapper"} unless on (namespace, dkron_cluster) dkron_ha_cluster_without_servers)
+            and on (namespace, dkron_cluster)
+            (max_over_time(up{job="dkron-ha-wrapper"}[1m] offset 2m) or dkron_ha_cluster_without_servers offset 2m)
+          ) or (
+            dkron_ha_cluster_without_servers
+            and on (namespace, dkron_cluster) max_over_time(dkron_ha_cluster_without_servers[2m] offset 2m)
+          ) or (
+            (max_over_time(up{job="dkron-ha-wrapper"}[3m]) or max_over_time(dkron_ha_cluster_without_servers[3m]))
+            and on (namespace, dkron_cluster) ALERTS{alertname="DkronNoLeader", alertstate="firing"}
+          )
+        ) unless on (namespace, dkron_cluster) (dkron_ha_wrapper_leader_known == 1 or dkron_ha_cluster_scaled_to_zero)
       for: 1m
       labels: {severity: critical}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has no leader, so no jobs are running.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see what each server is waiting for. For the next steps, run "dkron-ha explain DkronNoLeader".
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see which servers are missing, and what the others are waiting for. For the next steps, run "dkron-ha explain DkronNoLeader".
+    # max_over_time keeps the hour running through a change of the controller's leader.
+    - alert: DkronScaledToZero
+      expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_cluster_scaled_to_zero[3m])) unless on (namespace, dkron_cluster) dkron_ha_wrapper_leader_known == 1
+      for: 1h
+      labels: {severity: info}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} is scaled to 0, so no jobs are running.
+        description: If that is not intended, run "kubectl scale -n {{ $labels.namespace }} statefulset/{{ $labels.dkron_cluster }} --replicas=3". For the next steps, run "dkron-ha explain DkronScaledToZero".
     - alert: DkronTwoLeaders
       expr: sum by (namespace, dkron_cluster) (dkron_ha_wrapper_leads) > 1
       for: 2m
@@ -136,15 +161,33 @@ spec:
       annotations:
         summary: The sidecar of dkron server {{ $labels.namespace }}/{{ $labels.pod }} is not being scraped, so no alert about jobs can fire while it is the leader.
         description: Run "kubectl describe pod -n {{ $labels.namespace }} {{ $labels.pod }}" to see whether the sidecar is running. For the next steps, run "dkron-ha explain DkronSidecarNotScraped".
-    # A timestamp also works for a new pod, whose series has no earlier sample to compare with. max_over_time keeps the
-    # alert firing if the leader that reported the loss is replaced. `or` takes the second metric only from the sidecars of
-    # earlier releases, which lack the first.
+    - alert: DkronServersNotScraped
+      expr: max by (namespace) (dkron_ha_running_clusters) > 0 unless on () up{job="dkron-ha-wrapper"}
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron servers are running, but Prometheus has no target for any of them, so most alerts cannot fire.
+        description: Run "dkron-ha check" to see whether Prometheus loads the PodMonitor dkron-ha-servers. For the next steps, run "dkron-ha explain DkronServersNotScraped".
+    # Its cases are:
+    # 1. A miss is open: its job has not run since, and was not dismissed.
+    # 2. The alert is already firing, and no leader says whether a miss is open. This bridges a change of leader.
+    # 3. A run was lost within the last hour, and no person has dealt with all losses since. A timestamp also works for a new
+    #    pod, and max_over_time for one that is gone. missed_runs is only taken from old sidecars, which lack lost_runs.
     - alert: DkronRunsMissed
-      expr: time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) or max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600 unless max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_repaired_runs_timestamp_seconds[1h])) >= max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) > 0)
+      expr: |-
+        max by (namespace, dkron_cluster) (dkron_ha_label_jobs_with_open_misses) > 0
+        or (
+          max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_jobs_with_open_misses[15m])) > 0
+          and on (namespace, dkron_cluster) ALERTS{alertname="DkronRunsMissed", alertstate="firing"}
+          unless on (namespace, dkron_cluster) dkron_ha_label_jobs_with_open_misses
+        ) or (
+          time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) or max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600
+          unless max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_repaired_runs_timestamp_seconds[1h])) >= max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) > 0)
+        )
       for: 0m
       labels: {severity: warning}
       annotations:
-        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has lost runs within the last hour, or may have.
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has lost runs, or may have.
         description: Run "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }} --dry-run" to see which jobs have lost a run, and then "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }}" to start them. For the next steps, run "dkron-ha explain DkronRunsMissed".
     - alert: DkronJobsNotCopied
       expr: dkron_ha_label_jobs_copy_problem == 1
@@ -156,7 +199,8 @@ spec:
     - alert: DkronHaWebhookDown
       expr: absent(up{job="dkron-ha-webhook"} == 1 unless on (pod) dkron_ha_not_ready == 1)
       for: 5m
-      labels: {severity: critical}
+      # absent() has no namespace. If you install dkron-ha elsewhere, change this label too; the chart does.
+      labels: {severity: critical, namespace: dkron-ha}
       annotations:
         summary: No replica of the dkron-ha webhook is ready, so dkron pods cannot be created.
         description: Run "dkron-ha check" to diagnose the installation. For the next steps, run "dkron-ha explain DkronHaWebhookDown".

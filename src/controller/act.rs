@@ -188,7 +188,7 @@ impl Executor {
     }
 
     /// Publishes an Event, unless an identical one was published recently.
-    async fn publish(&self, planned: &PlannedEvent) -> Result<(), Failure> {
+    pub async fn publish(&self, planned: &PlannedEvent) -> Result<(), Failure> {
         let key = event_key(planned);
         if !self.limiter().is_due(&key, Instant::now()) {
             return Ok(());

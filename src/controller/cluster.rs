@@ -74,7 +74,7 @@ impl ServerPorts {
     }
 }
 
-fn servers<'a>(observed: &'a ObservedState, cluster: &'a str) -> impl Iterator<Item = &'a Pod> {
+pub(super) fn servers<'a>(observed: &'a ObservedState, cluster: &'a str) -> impl Iterator<Item = &'a Pod> {
     observed.pods.iter().filter(move |pod| pod.metadata.server_of() == Some(cluster))
 }
 

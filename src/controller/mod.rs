@@ -8,7 +8,8 @@
 //! 2. [`plan`] decides what to apply, delete and report. It does no I/O.
 //! 3. `act` sends those changes to the API server.
 //!
-//! No decision depends on an earlier reconcile, so a new controller continues where the previous one stopped.
+//! No change depends on an earlier reconcile, so a new controller continues where the previous one stopped. It only
+//! remembers since when a cluster has been without a server, to delay the Event about that.
 //!
 //! The controller labels what it manages with `app.kubernetes.io/managed-by`. If a user has created an object with the
 //! same name and without that label, the controller leaves it alone. It also gives up a Service or a budget that a user
@@ -25,6 +26,7 @@
 //! | `account_cache` | tells the webhook whether a ServiceAccount exists yet | yes |
 //! | `observed` | the observed state of a namespace | no |
 //! | [`cluster`] | finds the dkron clusters in a namespace | no |
+//! | [`outage`] | which clusters have no running server | no |
 //! | [`accounts`] | `ServiceAccount`s and `RoleBinding`s | no |
 //! | `own_rights` | whether a user's own ServiceAccount may patch pods without dkron-ha | no |
 //! | [`services`] | a cluster's Services, and checks of a user's own headless Service | no |
@@ -41,6 +43,7 @@ pub mod budget;
 pub mod cluster;
 pub mod diff;
 pub mod observed;
+pub mod outage;
 pub mod plan;
 pub mod rollout;
 pub mod services;

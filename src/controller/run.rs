@@ -1,5 +1,7 @@
 //! The controller's main loop. It reconciles a namespace whenever a watched object in it changes, and periodically.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
@@ -12,7 +14,9 @@ use tokio::time::{sleep, timeout};
 use super::act::Executor;
 use super::failure::Failure;
 use super::metrics::Metrics;
-use super::plan::plan;
+use super::observed::ObservedState;
+use super::outage::{self, ClusterState};
+use super::plan::{PlannedEvent, plan};
 use super::queue::{Backlog, HealthChange, Outcome};
 use super::reader::ReadError;
 use super::uninjected::explain_uninjected;
@@ -59,11 +63,16 @@ struct Controller {
     config: ControllerConfig,
     engine: Engine,
     watches: Watches,
+    /// The clusters of each namespace, as its last reconcile has found them.
+    clusters: Mutex<BTreeMap<String, Vec<ClusterState>>>,
 }
 
 impl Drop for Controller {
-    /// A replica that has lost the Lease has no backlog.
+    /// A replica that has lost the Lease has no backlog, and watches no cluster.
     fn drop(&mut self) {
+        for (namespace, states) in self.clusters().iter() {
+            self.config.metrics.update_clusters(namespace, states, &[]);
+        }
         self.config.metrics.set_backlog(Backlog::default());
     }
 }
@@ -71,7 +80,8 @@ impl Drop for Controller {
 async fn watch_and_reconcile(client: Client, config: ControllerConfig) {
     let executor = Executor::new(client.clone(), &config.identity);
     let engine = Engine::new(config.settings.clone(), Box::new(NoClusters));
-    let controller = Controller { client, executor, config, engine, watches: Watches::default() };
+    let controller =
+        Controller { client, executor, config, engine, watches: Watches::default(), clusters: Mutex::default() };
     tokio::join!(controller.watches.run(&controller.client), controller.work_through_queue());
 }
 
@@ -101,10 +111,13 @@ impl Controller {
         let mut queue = self.watches.queue();
         loop {
             let name = queue.start_next(clock::now().at)?;
-            match self.watches.namespace_to_reconcile(&name).filter(|_| name != self.config.namespace) {
-                Some(namespace) => return Some(namespace),
-                None => queue.skip(&name),
+            let namespace = self.watches.namespace_to_reconcile(&name).filter(|_| name != self.config.namespace);
+            if namespace.is_some() {
+                return namespace;
             }
+            queue.skip(&name);
+            let states = self.clusters().remove(&name).unwrap_or_default();
+            self.config.metrics.update_clusters(&name, &states, &[]);
         }
     }
 
@@ -127,13 +140,35 @@ impl Controller {
         }
     }
 
+    fn clusters(&self) -> MutexGuard<'_, BTreeMap<String, Vec<ClusterState>>> {
+        self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Updates the metrics of the namespace's clusters, and returns the Events about those without a server.
+    fn record_clusters(&self, observed: &ObservedState) -> Vec<PlannedEvent> {
+        let mut clusters = self.clusters();
+        let states = clusters.entry(observed.namespace.clone()).or_default();
+        let before = std::mem::take(states);
+        *states = outage::find_states(observed, &before);
+        self.config.metrics.update_clusters(&observed.namespace, &before, states);
+        states.iter().filter_map(|state| state.event(observed.now)).collect()
+    }
+
     /// Reads one namespace, plans the changes that it needs, and makes them. Fails if the namespace cannot be read.
     async fn reconcile(&self, namespace: &ActiveNamespace) -> Result<Outcome, Failure> {
         let ActiveNamespace { name, opted_in, .. } = namespace;
         let explain = |set: &StatefulSet| explain_uninjected(&self.engine, name, set);
         let default_rollout = self.config.settings.options.rollout;
         match read::observe(&self.client, name, *opted_in, default_rollout, explain).await {
-            Ok(observed) => Ok(self.executor.execute(name, &plan(&observed)).await),
+            Ok(observed) => {
+                let events = self.record_clusters(&observed);
+                let mut outcome = self.executor.execute(name, &plan(&observed)).await;
+                // These are published even if a write has failed. The quota that stops the pods can stop those too.
+                for event in &events {
+                    outcome.failure = outcome.failure.or(self.executor.publish(event).await.err());
+                }
+                Ok(outcome)
+            }
             Err(ReadError::Failed(failure)) => Err(failure),
             Err(ReadError::TooLarge(detail)) => {
                 let cause = JobError::new(diagnostics::NAMESPACE_TOO_LARGE, detail).to_string();

@@ -12,6 +12,7 @@ use crate::common::diagnostics::{
 };
 use crate::common::text::{Names, as_argument, count_of, excerpt, list_names};
 use crate::job_runs::long_runs::LongRun;
+use crate::job_runs::repair::{hours_covering, since_flag};
 use crate::job_runs::report::NeverRuns;
 use crate::job_runs::status::{BlockCause, BlockedJob, JobsStatus};
 use crate::job_runs::survey::{FailingJob, Survey, TagGroup};
@@ -108,7 +109,7 @@ fn check_long_runs(cluster: &Cluster, runs: &[LongRun]) -> Vec<Finding> {
         let effect = if *has_caused_skip { ", so dkron skips the job" } else { "" };
         let problem = format!("the run of {subject} on {node} has not finished after {age:#}{effect}");
         let fix = format!(
-            "to end it, kill its process on {node} and that process's children; if it is healthy, raise \
+            "to end it, kill its process on {node} and that process's children, or the child job that it waits for; if it is healthy, raise \
              dkron-ha.io/expected-duration in the job's metadata; if it no longer exists, see `{}`",
             explain(RUN_TOO_LONG)
         );
@@ -194,9 +195,11 @@ fn check_audit(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
     let unexplained = audit.unknown_jobs.saturating_sub(audit.edited_jobs);
     let Cluster { namespace, name, .. } = cluster;
     let list = format!("list the runs with `dkron-ha jobs missed -n {namespace} {name}`");
-    let start = format!("{list}, then start their jobs with `dkron-ha jobs run --missed {name} -n {namespace}`");
+    let (hours, since) =
+        (hours_covering(audit.oldest_open_run, cluster.now), since_flag(audit.oldest_open_run, cluster.now));
+    let start = format!("{list}, then start their jobs with `dkron-ha jobs run --missed {name} -n {namespace}{since}`");
     for (count, what, fix) in [(audit.lost_jobs, "lost", start), (unexplained, "may have lost", list)] {
-        let problem = format!("{} {what} a run in the last 24h", count_of(count, "job"));
+        let problem = format!("{} {what} a run in the last {hours}h", count_of(count, "job"));
         let finding = Finding::new(Warning, RUNS_MISSED, problem, fix).about(Names { count, first: Vec::new() });
         findings.extend((count > 0).then_some(finding));
     }

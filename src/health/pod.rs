@@ -17,9 +17,6 @@ const MAX_MESSAGE_BYTES: usize = 300;
 /// A server's wrapper gives up on a dkron that cannot start within this time.
 const EARLY_CRASH: SignedDuration = SignedDuration::from_secs(90);
 
-/// The reasons for which a container waits during every start.
-const ORDINARY_WAITS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
-
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts about the pod")]
 pub struct PodSummary {
@@ -66,22 +63,15 @@ impl PodSummary {
             created_at: metadata.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
             is_terminating: metadata.is_terminating(),
             not_ready_since: (!pod.is_ready()).then(|| pod.readiness_changed_at().unwrap_or_default()),
-            obstacle: pod.obstacles().find_map(describe_if_unusual).map(|text| excerpt(&text, MAX_MESSAGE_BYTES)),
+            obstacle: pod
+                .obstacles()
+                .find_map(Obstacle::describe_if_unusual)
+                .map(|text| excerpt(&text, MAX_MESSAGE_BYTES)),
             running_since: running.map(|time| time.0),
             last_crash: crash.map(|exit| to_crash(exit, dkron)),
             has_crashed_early: crash.and_then(run_time).is_some_and(|time| time < EARLY_CRASH),
             persistent_mounts: if is_storage_declared { Vec::new() } else { persistent_mounts(spec, dkron) },
         })
-    }
-}
-
-fn describe_if_unusual(obstacle: Obstacle<'_>) -> Option<String> {
-    match obstacle {
-        Obstacle::Unscheduled { message } => Some(message.into()),
-        Obstacle::Waiting { reason, .. } if ORDINARY_WAITS.contains(&reason) => None,
-        Obstacle::Waiting { container, reason, message } => {
-            Some(format!("{reason}: {}", message.unwrap_or(&container.name)))
-        }
     }
 }
 

@@ -50,16 +50,18 @@ fn check(jobs: &Jobs, execution: &Execution) -> Option<LongRun> {
         Some(Ok(limit)) => limit,
         Some(Err(_)) | None => None,
     };
-    if jobs.read_at.duration_since(execution.started_at) <= own_limit.unwrap_or(DEFAULT_LIMIT) {
+    // The retries and children of a `forbid` job are a part of its run, because dkron skips the job until they end.
+    let is_retry = job.forbids_overlap() && execution.attempt > 1;
+    let started_at = if is_retry { execution.dispatched_at() } else { execution.started_at };
+    if jobs.read_at.duration_since(started_at) <= own_limit.unwrap_or(DEFAULT_LIMIT) {
         return None;
     }
     let has_caused_skip = job.forbids_overlap() && was_due_since(job, jobs, execution.dispatched_at());
-    // A server stays busy with a run that has ended while its retries and children run. That only matters if it blocks.
-    let exceeds_own_limit = own_limit.is_some() && execution.ended_at().is_none();
+    let exceeds_own_limit = own_limit.is_some() && (job.forbids_overlap() || execution.ended_at().is_none());
     (has_caused_skip || exceeds_own_limit).then(|| LongRun {
         job: execution.job_name.clone(),
         node: execution.node_name.clone(),
-        started_at: execution.started_at,
+        started_at,
         has_caused_skip,
     })
 }
@@ -141,6 +143,19 @@ mod tests {
     fn a_run_that_has_ended_only_counts_while_it_blocks_its_job() {
         let is_long = |concurrency| !find_at(200, &limit("90s", concurrency), &[run(0, Some(5))]).is_empty();
         assert!(is_long("forbid") && !is_long("allow"));
+    }
+
+    #[test]
+    fn the_children_and_retries_of_a_forbid_job_count_before_any_skip() {
+        let retry = Execution { attempt: 3, started_at: at(180), ..run(0, Some(170)) };
+        for execution in [run(0, Some(5)), retry] {
+            let is_long = |concurrency| {
+                let mut daily = limit("90s", concurrency);
+                daily["schedule"] = "@every 24h".into();
+                !find_at(200, &daily, std::slice::from_ref(&execution)).is_empty()
+            };
+            assert!(is_long("forbid") && !is_long("allow"), "{execution:?}");
+        }
     }
 
     #[test]

@@ -92,9 +92,13 @@ impl JobState {
 
 /// When dkron will next start the job by its schedule. Only dkron knows the phase of an `@every` job, and the times in a
 /// zone that is not among `zones`.
-pub fn next_run(job: &Job, zones: &Zones, now: Timestamp) -> Option<Timestamp> {
+pub fn next_run(job: &Job, zones: &Zones, scheduler_start: Option<Timestamp>, now: Timestamp) -> Option<Timestamp> {
     let next = match Schedule::of(job, zones) {
-        Ok(Schedule::Every(_)) | Err(_) => job.next.filter(|next| *next >= now),
+        // A new scheduler restarts the period, but leaves `next` as it is until it first runs the job.
+        Ok(Schedule::Every(period)) => {
+            job.next.max(scheduler_start.and_then(|start| start.checked_add(period).ok())).filter(|next| *next >= now)
+        }
+        Err(_) => job.next.filter(|next| *next >= now),
         Ok(schedule) => schedule.next_after(job.starts_at.map_or(now, |start| start.max(now))),
     };
     next.filter(|next| job.is_scheduled() && job.is_active_at(*next))
@@ -128,6 +132,14 @@ mod tests {
         for job in [child("on"), job("@manually"), job("@every 1h"), job("unknown syntax")] {
             assert_eq!([state(&job, true), state(&job, false)], [JobState::Ok, JobState::NoNode], "{job:?}");
         }
+    }
+
+    #[test]
+    fn a_new_scheduler_moves_the_next_run_of_an_every_job() {
+        let next =
+            |next, start| next_run(&Job { next: Some(at(next)), ..job("@every 1h") }, &Zones::UTC, start, at(900));
+        assert_eq!([next(3600, None), next(3600, Some(at(600)))], [Some(at(3600)), Some(at(4200))]);
+        assert_eq!(next(4400, Some(at(600))), Some(at(4400)), "the job was saved after that start");
     }
 
     #[test]

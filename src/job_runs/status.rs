@@ -64,6 +64,10 @@ pub struct OtherBackup {
 }
 
 impl JobsStatus {
+    pub fn scheduler_started_at(&self) -> Option<Timestamp> {
+        self.audit.as_ref()?.scheduler_started_at
+    }
+
     pub fn backup_problems(&self) -> impl Iterator<Item = &JobError> {
         let failure = if let BackupStatus::Failed { error, .. } = &self.backup { Some(error) } else { None };
         // A transfer of leadership loses no data, so a job that has vanished in one was deleted just before it.
@@ -83,12 +87,23 @@ pub struct AuditStatus {
     pub checked_until: Timestamp,
     /// The number of jobs with such a run that has not started, and is not decided yet.
     pub undecided_jobs: usize,
-    /// The number of jobs that have lost a run in the last 24 hours.
+    /// The number of jobs that have lost a run in the last 24 hours, or have an [open](super::report::Report::is_open)
+    /// miss.
     pub lost_jobs: usize,
     /// The number of jobs that may have lost one.
     pub unknown_jobs: usize,
     /// The number of those whose owner changed them at about the due time.
     pub edited_jobs: usize,
+    /// The number of jobs with an open miss whose run is certainly lost.
+    pub open_lost_jobs: usize,
+    /// The number of jobs with an open miss whose run may have started.
+    pub open_unknown_jobs: usize,
+    /// The earliest of the last due times of the open misses.
+    pub oldest_open_run: Option<Timestamp>,
+    /// When the latest run was due that was lost or unknown, even if it has been dealt with.
+    pub last_lost_run: Option<Timestamp>,
+    /// When dkron started the timers of the `@every` jobs, which can be long before the sidecar started.
+    pub scheduler_started_at: Option<Timestamp>,
     /// The number of jobs that are waiting for catch-up.
     pub waiting_jobs: usize,
     /// Those of them that dkron keeps failing to deliver to a node.

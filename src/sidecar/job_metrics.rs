@@ -50,7 +50,7 @@ impl JobMetrics {
 
     /// Replaces all series. The jobs with our metadata come first, and then the others, each in the order of their names.
     /// So every leader chooses the same.
-    pub fn set(&self, jobs: &Jobs) {
+    pub fn set(&self, jobs: &Jobs, scheduler_start: Option<Timestamp>) {
         self.clear();
         let recurring =
             || jobs.all().iter().filter(|job| !job.disabled && !job.ephemeral && !is_one_off(&job.schedule));
@@ -61,7 +61,7 @@ impl JobMetrics {
             let labels = [("job_name", job.name.to_string())];
             self.last_success.get_or_create(&labels).set(job.last_success.map_or(0, Timestamp::as_second));
             self.last_failure.get_or_create(&labels).set(job.last_error.map_or(0, Timestamp::as_second));
-            if let Some(time) = next_run(job, &jobs.zones, jobs.read_at) {
+            if let Some(time) = next_run(job, &jobs.zones, scheduler_start, jobs.read_at) {
                 self.next_run.get_or_create(&labels).set(time.as_second());
             }
             omitted -= 1;
@@ -89,7 +89,7 @@ mod tests {
         let metrics = Metrics::default();
         metrics
             .jobs_by_name
-            .set(&Jobs::new(jobs, Timestamp::from_second(9000).unwrap()).observed_with(Zones::UTC, None));
+            .set(&Jobs::new(jobs, Timestamp::from_second(9000).unwrap()).observed_with(Zones::UTC, None), None);
         let page = metrics.render().unwrap();
         let lines = page.lines().filter_map(|line| line.strip_prefix("dkron_ha_label_"));
         let mut lines: Vec<_> = lines

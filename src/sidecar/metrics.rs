@@ -36,6 +36,8 @@ pub struct Metrics {
     missed_runs_time: Gauge,
     lost_runs_time: Gauge,
     repaired_runs_time: Gauge,
+    last_lost_run_time: Gauge,
+    open_misses: Family<[(&'static str, &'static str); 1], Gauge>,
     waiting_jobs: Gauge,
     catch_ups: LabeledCounter,
     findings: Family<[(&'static str, String); 2], Gauge>,
@@ -86,6 +88,16 @@ impl Default for Metrics {
                 &mut registry,
                 "repaired_runs_timestamp_seconds",
                 "When a person last dealt with a lost run, if none of the last hour is left",
+            ),
+            last_lost_run_time: register(
+                &mut registry,
+                "last_lost_run_timestamp_seconds",
+                "When the latest run was due that was lost or unknown, even if it has been dealt with",
+            ),
+            open_misses: register(
+                &mut registry,
+                "jobs_with_open_misses",
+                "Jobs that have not run since they lost a run, and were not dismissed",
             ),
             waiting_jobs: register(&mut registry, "jobs_awaiting_catch_up", "Jobs that are waiting for catch-up"),
             catch_ups: register(&mut registry, "catch_ups", "Finished catch-ups, by outcome"),
@@ -177,6 +189,15 @@ impl Metrics {
         let audit = status.audit.as_ref();
         self.lost_runs_time.set(audit.and_then(|audit| audit.last_lost_at).map_or(0, Timestamp::as_second));
         self.repaired_runs_time.set(audit.and_then(|audit| audit.repaired_at).map_or(0, Timestamp::as_second));
+        self.last_lost_run_time.set(audit.and_then(|audit| audit.last_lost_run).map_or(0, Timestamp::as_second));
+        // Only a sidecar that has read the report has these series, so that a 0 can end the alert.
+        match audit {
+            Some(audit) => {
+                self.open_misses.get_or_create(&[("state", "lost")]).set(value(audit.open_lost_jobs));
+                self.open_misses.get_or_create(&[("state", "unknown")]).set(value(audit.open_unknown_jobs));
+            }
+            None => self.open_misses.clear(),
+        }
         self.waiting_jobs.set(value(audit.map_or(0, |audit| audit.waiting_jobs)));
         self.backup_problem.clear();
         for problem in status.backup_problems() {

@@ -83,6 +83,7 @@ const PURE: &[&str] = &[
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
     "common::json_array",
+    "controller::outage",
     "controller::own_rights",
     "controller::queue",
     "dkron::types",

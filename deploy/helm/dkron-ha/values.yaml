@@ -25,7 +25,8 @@ guard: deny
 
 # Whether the controller runs: auto or never. It creates the ServiceAccounts, Services and PodDisruptionBudgets for
 # dkron pods. With never, its permissions are omitted too, and you must apply the output of
-# `dkron-ha manifests --for-namespace NAME` in each opted-in namespace.
+# `dkron-ha manifests --for-namespace NAME` in each opted-in namespace. You also need an alert rule of your own
+# for a cluster whose servers are all gone; see docs/monitoring.md.
 controller: auto
 
 # The number of webhook replicas. With 2, one serves requests while the other is replaced. With 1, the chart creates no

@@ -110,7 +110,7 @@ impl List {
                 state,
                 schedule: job.schedule.to_string(),
                 parent: Some(job.parent_job.to_string()).filter(|parent| !parent.is_empty()),
-                next_run: next_run(job, &Zones::default(), jobs.read_at),
+                next_run: next_run(job, &Zones::default(), observed.status.scheduler_started_at(), jobs.read_at),
                 last_result: job.last_result().map(|at| LastResult { success: job.last_success == Some(at), at }),
                 nodes,
                 runs: nodes.min(job.max_nodes()) * starts,

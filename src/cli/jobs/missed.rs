@@ -15,6 +15,7 @@ use crate::cli::text_wrap::{printable, wrap};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
+use crate::job_runs::repair::since_flag;
 use crate::job_runs::report::{GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger};
 
 /// A heartbeat may be this late before the scheduler counts as not seen. That covers a transfer of leadership.
@@ -39,6 +40,9 @@ pub struct Missed {
     /// The arguments that select the cluster in a hint.
     #[serde(skip)]
     place: String,
+    /// The flag that `--missed` needs for the open misses.
+    #[serde(skip)]
+    since_flag: String,
 }
 
 /// Reads the report of `set`, or of the only cluster in the namespace. This works while no server is running.
@@ -80,6 +84,7 @@ impl Missed {
     fn new(mut report: Report, heartbeat: Option<&Heartbeat>, now: Timestamp) -> Self {
         let gaps = report.gap_log();
         report.misses.sort_by_key(|miss| miss.last_due);
+        let oldest_open = report.misses.iter().find(|miss| report.is_open(miss)).map(|miss| miss.last_due);
         let stored_mark = Some(report.checked_until).filter(|mark| *mark > Timestamp::UNIX_EPOCH);
         let is_overdue = |heartbeat: &&Heartbeat| now.duration_since(heartbeat.stopped_by) > HEARTBEAT_TOLERANCE;
         Self {
@@ -90,6 +95,7 @@ impl Missed {
             scheduler_error: None,
             gaps,
             place: String::new(),
+            since_flag: since_flag(oldest_open, now),
         }
     }
 
@@ -124,7 +130,8 @@ impl Missed {
         };
         text.extend(state.lines().map(|line| wrap(line, "")));
         if self.misses.iter().any(|miss| miss.state() == MissState::Lost) {
-            writeln!(text, "To start the jobs that have lost a run: dkron-ha jobs run --missed {}", self.place)?;
+            let Self { place, since_flag, .. } = self;
+            writeln!(text, "To start the jobs that have lost a run: dkron-ha jobs run --missed {place}{since_flag}")?;
         }
         if let Some(miss) = self.misses.iter().rfind(|miss| miss.state() == MissState::InDoubt) {
             writeln!(

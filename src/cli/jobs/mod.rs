@@ -20,9 +20,8 @@ use super::kubernetes::ClusterFlags;
 use super::output::OutputFormat;
 use super::progress::with_progress;
 use crate::job_backup::store::Version;
+use crate::job_runs::repair::DEFAULT_PERIOD;
 use run_missed::RunMissed;
-
-const DEFAULT_SINCE: SignedDuration = SignedDuration::from_hours(24);
 
 /// List, export, restore, start or unblock the jobs of a dkron cluster, or list or dismiss missed runs
 ///
@@ -157,7 +156,7 @@ impl Jobs {
             // With --missed, the only argument names the cluster.
             Command::Run { job: set, missed: true, since, dry_run, .. } => {
                 let command =
-                    RunMissed { set: set.as_deref(), since: since.unwrap_or(DEFAULT_SINCE), is_dry_run: *dry_run };
+                    RunMissed { set: set.as_deref(), since: since.unwrap_or(DEFAULT_PERIOD), is_dry_run: *dry_run };
                 return self.cluster.with_client(async |client| command.run(&client).await);
             }
             Command::Run { job, set, .. } => {

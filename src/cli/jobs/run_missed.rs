@@ -12,7 +12,7 @@ use crate::cli::exit::Exit;
 use crate::cli::progress::with_progress;
 use crate::cli::text_wrap::{printable, wrap};
 use crate::common::text::count_of;
-use crate::job_runs::repair::{Action, Answer, Caution, JobAnswer, Request};
+use crate::job_runs::repair::{Action, Answer, Caution, JobAnswer, Request, since_flag};
 
 pub struct RunMissed<'a> {
     pub set: Option<&'a str>,
@@ -63,6 +63,11 @@ impl Summary<'_> {
                 "\nThe marked jobs would be started too. To leave one out:\n  {}",
                 super::dismiss_command(&job, self.place)
             )?;
+        }
+        if let Some(oldest) = self.answers.iter().find(|it| it.answer == Answer::TooOld) {
+            let command =
+                format!("dkron-ha jobs run --missed {}{}", self.place, since_flag(Some(oldest.due), self.now));
+            writeln!(text, "\nTo see a plan that includes the older runs:\n  {command} --dry-run")?;
         }
         if let Some(job) = first(|it| matches!(it.answer, Answer::InDoubt | Answer::Unconfirmed)) {
             writeln!(
@@ -145,6 +150,14 @@ mod tests {
             .unwrap();
         assert!(plan.contains("  night, 7h 5m late (has opted out of catch-up)\n"), "{plan}");
         assert!(plan.ends_with("dkron-ha jobs dismiss night --set cron -n a\n"), "{plan}");
+    }
+
+    #[test]
+    fn the_summary_says_how_to_include_an_older_run() {
+        let (due, place) = (Timestamp::UNIX_EPOCH, "-n a");
+        let answers = &[JobAnswer { job: "monthly".into(), due, answer: Answer::TooOld, caution: None }];
+        let text = Summary { answers, since: due, now: due + SignedDuration::from_hours(70), place }.format().unwrap();
+        assert!(text.ends_with("dkron-ha jobs run --missed -n a --since 72h --dry-run\n"), "{text}");
     }
 
     #[test]

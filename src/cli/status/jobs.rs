@@ -5,6 +5,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use crate::cli::text_wrap::wrap;
 use crate::common::text::{count_of, list_names};
 use crate::dkron::types::Execution;
+use crate::job_runs::repair::hours_covering;
 use crate::job_runs::report::GapSummary;
 use crate::job_runs::status::{AuditStatus, BackupStatus, JobsStatus, MAX_AUDIT_DELAY, SchedulerState};
 
@@ -66,10 +67,11 @@ fn format_inactive(status: &JobsStatus, arguments: &str) -> String {
 }
 
 fn describe_audit(audit: &AuditStatus, status: &JobsStatus, arguments: &str, now: Timestamp) -> String {
+    let hours = hours_covering(audit.oldest_open_run, now);
     let findings = [
-        (audit.lost_jobs, "LOST a run in the last 24h"),
-        (audit.unknown_jobs, "may have lost a run in the last 24h"),
-        (audit.waiting_jobs, "waiting for catch-up"),
+        (audit.lost_jobs, format!("LOST a run in the last {hours}h")),
+        (audit.unknown_jobs, format!("may have lost a run in the last {hours}h")),
+        (audit.waiting_jobs, "waiting for catch-up".into()),
     ];
     let findings = findings.iter().filter(|(jobs, _)| *jobs > 0);
     let findings: Vec<_> = findings.map(|(jobs, finding)| format!("{} {finding}", count_of(*jobs, "job"))).collect();

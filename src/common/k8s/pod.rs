@@ -15,6 +15,19 @@ pub enum Obstacle<'a> {
     Waiting { container: &'a ContainerStatus, reason: &'a str, message: Option<&'a str> },
 }
 
+impl Obstacle<'_> {
+    /// Returns Kubernetes' own words, unless every start has this wait.
+    pub fn describe_if_unusual(self) -> Option<String> {
+        match self {
+            Self::Unscheduled { message } => Some(message.into()),
+            Self::Waiting { reason: "ContainerCreating" | "PodInitializing", .. } => None,
+            Self::Waiting { container, reason, message } => {
+                Some(format!("{reason}: {}", message.unwrap_or(&container.name)))
+            }
+        }
+    }
+}
+
 /// A pod's name, split as a StatefulSet composes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NumberedName<'a> {

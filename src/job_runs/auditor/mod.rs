@@ -34,8 +34,8 @@ use super::audit::Unfinished;
 use super::budget::Budget;
 use super::catch_up::{RunAnswer, Window};
 use super::logs::Logs;
-use super::repair::{Reply, Request};
-use super::report::{Heartbeat, MissState, Progress, Report, SchedulerStart, Stored, Transition};
+use super::repair::{DEFAULT_PERIOD, Reply, Request};
+use super::report::{ALERT_PERIOD, Heartbeat, Miss, MissState, Progress, Report, SchedulerStart, Stored, Transition};
 use super::status::AuditStatus;
 use crate::common::protocol::run_log::{RunLog, RunLogQuery};
 use crate::dkron::types::Nodes;
@@ -47,12 +47,6 @@ const BUDGET_SHARE: f64 = 0.015;
 
 /// The members are read from this long before a due time, so that no node that can receive the run is overlooked.
 const NODE_LOOKAHEAD: SignedDuration = SignedDuration::from_secs(10);
-
-/// The status counts the misses of this period.
-const STATUS_PERIOD: SignedDuration = SignedDuration::from_hours(24);
-
-/// How long the alert `DkronRunsMissed` lasts, unless a person deals with the misses.
-const ALERT_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 
 /// The leader's access to its dkron, to the ConfigMap and to the time.
 pub trait Environment: DkronTransport {
@@ -288,12 +282,17 @@ impl Auditor {
     pub fn status(&self, now: Timestamp) -> AuditStatus {
         let last_lost_at = self.report.misses.iter().filter_map(|miss| miss.lost_at).max();
         let repaired_at = self.report.misses.iter().filter_map(|miss| Some(miss.repair?.at)).max();
+        let has_alerted = |miss: &&Miss| miss.lost_at.is_some() || miss.repair.is_some();
+        let is_open = |miss: &&Miss| self.report.is_open(miss);
         let mut status = AuditStatus {
             checked_since: self.report.checked_since,
             checked_until: self.report.checked_until,
             undecided_jobs: self.report.marks.values().filter(|mark| mark.checked_until.is_some()).count(),
             unrecognized_logs: self.logs.unrecognized().map(str::to_owned).collect(),
             last_lost_at,
+            last_lost_run: self.report.misses.iter().filter(has_alerted).map(|miss| miss.last_due).max(),
+            oldest_open_run: self.report.misses.iter().filter(is_open).map(|miss| miss.last_due).min(),
+            scheduler_started_at: self.scheduler_start(),
             repaired_at: repaired_at.filter(|_| last_lost_at.is_none_or(|at| now.duration_since(at) >= ALERT_PERIOD)),
             replies: Some(self.replies.clone()),
             takes_dismissals: true,
@@ -305,14 +304,18 @@ impl Auditor {
         for (job, reason) in self.report.marks.iter().filter_map(|(job, mark)| Some((job, mark.never_runs?))) {
             status.never_run.entry(reason).or_default().push(job.clone());
         }
-        let is_recent = |time: Timestamp| now.duration_since(time) < STATUS_PERIOD;
+        let is_recent = |time: Timestamp| now.duration_since(time) < DEFAULT_PERIOD;
         for misses in self.report.by_job() {
-            let recent = || misses.iter().filter(|miss| is_recent(miss.lost_at.unwrap_or(miss.last_due)));
+            let recent =
+                || misses.iter().filter(|miss| is_open(miss) || is_recent(miss.lost_at.unwrap_or(miss.last_due)));
             let unknown = || recent().filter(|miss| miss.is_unknown() && miss.state() != MissState::Closed);
             status.lost_jobs += usize::from(recent().any(|miss| miss.lost_at.is_some() && !miss.is_unknown()));
             status.unknown_jobs += usize::from(unknown().count() > 0);
             status.edited_jobs +=
                 usize::from(unknown().count() > 0 && unknown().all(|miss| miss.outcome.follows_an_edit()));
+            let open = || misses.iter().filter(is_open);
+            status.open_lost_jobs += usize::from(open().any(|miss| !miss.outcome.is_in_doubt()));
+            status.open_unknown_jobs += usize::from(open().any(|miss| miss.outcome.is_in_doubt()));
             status.waiting_jobs += usize::from(misses.iter().any(|miss| miss.outcome.deadline().is_some()));
         }
         status

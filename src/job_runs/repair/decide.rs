@@ -22,8 +22,8 @@ impl<'a> Losses<'a> {
         let of_job = |misses: &'a [Miss]| {
             let open = || misses.iter().filter(|miss| miss.first_due <= until && !miss.was_made_up_unaided());
             let is_in_range = open().any(|miss| miss.last_due >= since);
-            // After a long outage, a run can be older than `since`, and still be the reason for the alert.
-            let is_alerting = open().any(|miss| miss.lost_at >= Some(since));
+            // A run can be older than `since`, and still be the reason for the alert.
+            let is_alerting = open().any(|miss| miss.lost_at >= Some(since) || report.is_open(miss));
             let latest = misses.iter().max_by_key(|miss| (miss.last_due, miss.outcome.is_in_doubt()))?;
             (is_in_range || is_alerting).then_some(Self { misses, latest, is_in_range })
         };

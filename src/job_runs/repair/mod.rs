@@ -15,6 +15,21 @@ use crate::common::names::annotation;
 /// A request is ignored this long after its `until`, in case its command was killed before it could remove it.
 pub const LIFETIME: SignedDuration = SignedDuration::from_mins(15);
 
+/// The default of `--since`.
+pub const DEFAULT_PERIOD: SignedDuration = SignedDuration::from_hours(24);
+
+/// The number of hours that reach back to the run that was due at `due`, and at least those of the default. It stays
+/// sufficient for an hour after it was printed.
+pub fn hours_covering(due: Option<Timestamp>, now: Timestamp) -> i64 {
+    due.map_or(0, |due| now.duration_since(due).as_hours() + 2).max(DEFAULT_PERIOD.as_hours())
+}
+
+/// The flag, with a space before it, that a hint needs so that `--missed` includes that run.
+pub fn since_flag(due: Option<Timestamp>, now: Timestamp) -> String {
+    let hours = hours_covering(due, now);
+    if hours > DEFAULT_PERIOD.as_hours() { format!(" --since {hours}h") } else { String::new() }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     /// A random number that tells the commands apart.

@@ -44,7 +44,10 @@ pub use stored::{GAP_LOG_SUFFIX, Stored};
 /// The number of gaps whose misses are kept however old they are.
 const MAX_NOTABLE_GAPS: usize = 10;
 
-/// How long other misses are kept.
+/// How long the alert `DkronRunsMissed` lasts at least, unless a person deals with the misses.
+pub const ALERT_PERIOD: SignedDuration = SignedDuration::from_hours(1);
+
+/// How long other misses are kept, unless they are [open](Report::is_open).
 pub const RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// How long a gap without misses is kept after the end of the next one. It may still be the cause of an undecided run.
@@ -71,6 +74,10 @@ pub struct Report {
     /// Until this time, a scheduler may have started runs that neither dkron nor this report knows about.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Timestamp>,
+    /// Losses from before this time are not [open](Self::is_open). Up to 0.7.0, their alert ended after an hour, and an
+    /// upgrade must not raise it again. Those releases store no such time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alerts_from: Option<Timestamp>,
     /// The log lines that a leader has left for the next one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lines: Vec<Line>,
@@ -79,6 +86,7 @@ pub struct Report {
 impl Report {
     /// Prepares a stored or empty report for a new scheduler. `heartbeat` is the last one that was written.
     pub fn resume(&mut self, start: SchedulerStart, heartbeat: Option<&Heartbeat>) {
+        self.alerts_from.get_or_insert(start.started_by - ALERT_PERIOD);
         let is_stored = self.checked_until > Timestamp::UNIX_EPOCH;
         let no_jobs = || KnownJobs::new([].iter());
         // Without the Lease, the report's own mark is the last sign of a scheduler, and nothing shows that it is recent.
@@ -169,6 +177,11 @@ impl Report {
         self.misses[range].iter_mut().map(|miss| usize::from(miss.apply(transition, now))).sum::<usize>() > 0
     }
 
+    /// Whether the miss has fired the alert, its job has not run since, and no person has dealt with it.
+    pub fn is_open(&self, miss: &Miss) -> bool {
+        is_open_since(miss, self.alerts_from)
+    }
+
     /// Whether executions from after `due` may have been lost, so that dkron cannot show that a job has not run since.
     pub fn may_lack_runs_after(&self, due: Timestamp) -> bool {
         self.restored_at > Some(due) || self.gaps.iter().any(|gap| gap.is_history_lost && gap.start > due)
@@ -223,6 +236,7 @@ impl Report {
         }
         self.misses.retain(|miss| {
             now.duration_since(miss.lost_at.unwrap_or(miss.last_due)) < RETENTION
+                || is_open_since(miss, self.alerts_from)
                 || miss.outcome.deadline().is_some()
                 || kept.iter().any(|gap| is_caused_by(miss, gap))
         });
@@ -234,6 +248,10 @@ impl Report {
     pub fn decided_until(&self) -> Timestamp {
         self.marks.values().filter_map(|mark| mark.checked_until).fold(self.checked_until, Timestamp::min)
     }
+}
+
+fn is_open_since(miss: &Miss, time: Option<Timestamp>) -> bool {
+    time.is_some() && miss.lost_at >= time && !matches!(miss.state(), MissState::RanSince | MissState::Closed)
 }
 
 fn is_caused_by(miss: &Miss, gap: &Gap) -> bool {

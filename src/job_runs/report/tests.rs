@@ -191,3 +191,12 @@ fn rejects_truncated_data() {
     let decode = |length| Stored { report: Some(stored[..length].to_vec()), gap_log: None }.decode();
     assert!((0..stored.len()).all(|length| decode(length).is_err()));
 }
+
+#[test]
+fn an_open_miss_is_kept_beyond_the_retention() {
+    let lost = |job, outcome| Miss { lost_at: Some(at(10)), outcome, ..miss(job, 10, Cause::NoNode) };
+    let misses = vec![lost("hourly", Outcome::Superseded { at: at(3600) }), lost("yearly", Outcome::Lost)];
+    let mut report = Report { misses, alerts_from: Some(at(0)), ..Report::default() };
+    report.prune(at(20) + RETENTION);
+    assert_eq!(report.misses.iter().map(|miss| &*miss.job).collect::<Vec<_>>(), ["yearly"]);
+}

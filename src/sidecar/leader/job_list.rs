@@ -183,7 +183,7 @@ impl<'a> JobReader<'a> {
                 && !catch_up::is_requested(job, default_window)
         };
         let invalid = jobs.all().iter().filter(|job| !job.disabled && long_runs::has_invalid_limit(job));
-        self.context.metrics.jobs_by_name.set(jobs);
+        self.context.metrics.jobs_by_name.set(jobs, self.context.shown().scheduler_started_at());
         self.context.show(|status| {
             status.invalid_expected_duration = invalid.map(|job| job.name.to_string()).collect();
             status.count = Some(jobs.all().len());

@@ -64,6 +64,11 @@ impl Replica {
         Ok(value.unwrap_or_default())
     }
 
+    /// The number of series of a metric that has labels.
+    pub fn count_series(&self, name: &str) -> Result<usize> {
+        Ok(http::get(self.ports.admin, METRICS)?.body.matches(&format!("\n{name}{{")).count())
+    }
+
     /// Everything that the process has logged so far.
     pub fn log(&self) -> Result<String> {
         fs::read_to_string(&self.log_file).with_context(|| format!("reading {}", self.log_file.display()))

@@ -128,6 +128,10 @@ impl Webhook {
         Ok(self.current_process_counts()?.plus(&lock(&self.earlier_counts)))
     }
 
+    pub fn metrics(&self) -> Result<String> {
+        Ok(http::get(self.ports.admin, METRICS)?.body)
+    }
+
     /// Runs `scenario`, and returns its result with the admission requests that the webhook handled meanwhile.
     pub fn count_during<T>(&self, scenario: impl FnOnce() -> Result<T>) -> Result<(T, AdmissionCounts)> {
         let before = self.counts()?;

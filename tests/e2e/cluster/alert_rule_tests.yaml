@@ -1,8 +1,9 @@
-# Unit tests of deploy/monitoring/rules.yaml, with the rules' real durations. The scenario on_call::alerts_fire runs
-# them with `promtool test rules`, next to a file `rules` that holds the `spec` of rules.yaml.
+# Unit tests of deploy/monitoring/rules.yaml, with the rules' real durations. The scenario on_call::alert_rules runs
+# them with `promtool test rules`, next to a file `rules` that holds the `spec` of rules.yaml,
+# and a file `own-rules` with the manual's rule for a cluster that the controller does not watch.
 #
 # Each case is a dkron cluster, named after its situation. Series have one sample per minute, and time starts at 0.
-rule_files: [rules]
+rule_files: [rules, own-rules]
 evaluation_interval: 1m
 tests:
 - name: fewer voters than replicas
@@ -32,9 +33,98 @@ tests:
   - {series: 'dkron_ha_label_desired_replicas{namespace="a", dkron_cluster="bare-pods"}', values: 0x30}
   - {series: 'dkron_ha_wrapper_raft_servers{voter="true", namespace="a", dkron_cluster="old-sidecars"}', values: 2x30}
   promql_expr_test:
-  - {eval_time: 9m, expr: &firing 'count by (alertname, dkron_cluster) (ALERTS{alertstate="firing"})', exp_samples: []}
+  - {eval_time: 9m, expr: &firing 'count by (alertname, dkron_cluster) (ALERTS{alertstate="firing", namespace!="billing"})', exp_samples: []}
   - {eval_time: 10m, expr: *firing, exp_samples: &pending [{labels: '{alertname="DkronTooFewVoters", dkron_cluster="pending"}', value: 1}]}
   - {eval_time: 30m, expr: *firing, exp_samples: *pending}
+
+- name: no running server
+  interval: 1m
+  input_series:
+  - *webhook
+  # Prometheus has never seen a server of this cluster. In minutes 6 and 7, no controller is running.
+  - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="never-seen", pod="webhook-0"}', values: 1x5 stale}
+  - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="never-seen", pod="webhook-1"}', values: _x8 1x22}
+  # The controller's leader changes before the alert has fired.
+  - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="early-change", pod="webhook-0"}', values: 1x2 stale}
+  - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="early-change", pod="webhook-1"}', values: _x4 1x26}
+  # A server keeps crashing, so it is a scrape target too.
+  - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="crashing", pod="webhook-0"}', values: 1x30}
+  - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="crashing", pod="crashing-0"}', values: 0x30}
+  promql_expr_test:
+  - {eval_time: 2m, expr: &pages 'count by (alertname, namespace, dkron_cluster) (ALERTS{alertstate="firing", severity="critical", namespace="a"})', exp_samples: []}
+  - eval_time: 5m
+    expr: *pages
+    exp_samples: &down
+    - {labels: '{alertname="DkronNoLeader", namespace="a", dkron_cluster="never-seen"}', value: 1}
+    - {labels: '{alertname="DkronNoLeader", namespace="a", dkron_cluster="early-change"}', value: 1}
+    - {labels: '{alertname="DkronNoLeader", namespace="a", dkron_cluster="crashing"}', value: 1}
+  - {eval_time: 7m, expr: *pages, exp_samples: *down}
+  - {eval_time: 8m, expr: *pages, exp_samples: *down}
+  - {eval_time: 30m, expr: *pages, exp_samples: *down}
+
+- name: an outage that gets worse pages once
+  interval: 1m
+  input_series:
+  - *webhook
+  # The quorum is lost in minute 5, and the last server in minute 8. The servers return in minute 20, and elect in minute 21.
+  - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="worse", pod="worse-0"}', values: 1x7 stale _x11 1x10}
+  - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="worse", pod="worse-0"}', values: 1x4 0x2 stale _x11 0 1x9}
+  - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="worse", pod="webhook-0"}', values: _x9 1x10 stale}
+  promql_expr_test:
+  - {eval_time: 5m, expr: *pages, exp_samples: []}
+  - {eval_time: 6m, expr: *pages, exp_samples: [&worse {labels: '{alertname="DkronNoLeader", namespace="a", dkron_cluster="worse"}', value: 1}]}
+  - {eval_time: 21m, expr: *pages, exp_samples: []}
+  - {eval_time: 30m, expr: &minutes 'sum by (alertname, dkron_cluster) (count_over_time(ALERTS{alertstate="firing", severity="critical", namespace="a"}[1d]))', exp_samples: [{labels: '{alertname="DkronNoLeader", dkron_cluster="worse"}', value: 15}]}
+
+- name: ordinary times without a server
+  interval: 1m
+  input_series:
+  - *webhook
+  # A first installation pulls its images for two minutes.
+  - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="new"}', values: 1x2 stale}
+  - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="new", pod="new-0"}', values: 0x2 1x17}
+  - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="new", pod="new-0"}', values: _x3 1x17}
+  # One of its servers starts at once, and waits for the others.
+  - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="staggered", pod="staggered-0"}', values: 1x20}
+  - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="staggered", pod="staggered-0"}', values: 0x2 1x17}
+  # The only server is replaced, and its volume takes two minutes to move.
+  - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="rollout"}', values: _x10 1x2 stale}
+  - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="rollout", pod="rollout-0"}', values: 1x9 stale _x2 1x7}
+  - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="rollout", pod="rollout-0"}', values: 1x9 stale _x2 1x7}
+  - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="deleted", pod="deleted-0"}', values: 1x9 0 stale}
+  - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="deleted", pod="deleted-0"}', values: 1x9 stale}
+  promql_expr_test:
+  - {eval_time: 20m, expr: *minutes, exp_samples: []}
+
+- name: the manual's rule for bare pods
+  interval: 1m
+  input_series:
+  - *webhook
+  - {series: 'dkron_ha_wrapper_leader_known{namespace="billing", dkron_cluster="dkron", pod="dkron-0"}', values: 1x9 stale}
+  promql_expr_test:
+  - {eval_time: 12m, expr: &own 'count by (namespace, dkron_cluster) (ALERTS{alertstate="firing", severity="critical"})', exp_samples: []}
+  - {eval_time: 13m, expr: *own, exp_samples: [{labels: '{namespace="billing", dkron_cluster="dkron"}', value: 1}]}
+
+- name: scaled to 0
+  interval: 1m
+  input_series:
+  - *webhook
+  - {series: 'dkron_ha_cluster_scaled_to_zero{namespace="a", dkron_cluster="off", pod="webhook-0"}', values: 1x30 stale}
+  - {series: 'dkron_ha_cluster_scaled_to_zero{namespace="a", dkron_cluster="off", pod="webhook-1"}', values: _x33 1x40 stale}
+  promql_expr_test:
+  - {eval_time: 59m, expr: *firing, exp_samples: []}
+  - {eval_time: 60m, expr: 'count by (alertname, severity) (ALERTS{alertstate="firing", namespace="a"})', exp_samples: [{labels: '{alertname="DkronScaledToZero", severity="info"}', value: 1}]}
+  - {eval_time: 78m, expr: *firing, exp_samples: []}
+
+- name: servers without a scrape target, and no webhook
+  interval: 1m
+  input_series:
+  - {series: 'up{job="dkron-ha-webhook", namespace="dkron-ha", pod="webhook"}', values: 1x14 0x10}
+  - {series: 'dkron_ha_running_clusters{namespace="dkron-ha", pod="webhook"}', values: 2x14 stale}
+  promql_expr_test:
+  - {eval_time: 9m, expr: &routed 'count by (alertname, namespace) (ALERTS{alertstate="firing", namespace!="billing"})', exp_samples: []}
+  - {eval_time: 10m, expr: *routed, exp_samples: [{labels: '{alertname="DkronServersNotScraped", namespace="dkron-ha"}', value: 1}]}
+  - {eval_time: 20m, expr: *routed, exp_samples: [{labels: '{alertname="DkronHaWebhookDown", namespace="dkron-ha"}', value: 1}]}
 
 - name: blocked jobs
   interval: 1m
@@ -92,6 +182,37 @@ tests:
     - {labels: '{alertname="DkronRunsMissed", dkron_cluster="repaired"}', value: 1}
   - {eval_time: 20m, expr: *firing, exp_samples: []}
   - {eval_time: 30m, expr: *firing, exp_samples: *open}
+
+- name: open misses
+  interval: 1m
+  input_series:
+  - {series: 'up{job="dkron-ha-webhook", pod="webhook"}', values: 1x600}
+  # Each cluster loses a run at 02:00. This job is daily, and at 05:00 its cluster has no leader for five minutes.
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="daily", pod="daily-0"}', values: 0x119 7200x179 stale}
+  - {series: 'dkron_ha_label_jobs_with_open_misses{state="lost", namespace="a", dkron_cluster="daily", pod="daily-0"}', values: 0x119 1x179 stale}
+  - {series: 'dkron_ha_label_jobs_with_open_misses{state="lost", namespace="a", dkron_cluster="daily", pod="daily-1"}', values: _x305 1x295}
+  # This one runs again at 02:05.
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="frequent", pod="frequent-0"}', values: 0x119 7200x480}
+  - {series: 'dkron_ha_label_jobs_with_open_misses{state="lost", namespace="a", dkron_cluster="frequent", pod="frequent-0"}', values: 0x119 1x4 0x475}
+  # This one is dismissed at 07:00, and its leader changes at 07:03.
+  - {series: 'dkron_ha_label_jobs_with_open_misses{state="unknown", namespace="a", dkron_cluster="dismissed", pod="dismissed-0"}', values: 0x119 1x299 0x2 stale}
+  - {series: 'dkron_ha_label_jobs_with_open_misses{state="unknown", namespace="a", dkron_cluster="dismissed", pod="dismissed-1"}', values: _x426 0x174}
+  # This cluster is deleted at 04:00.
+  - {series: 'dkron_ha_label_jobs_with_open_misses{state="lost", namespace="a", dkron_cluster="deleted", pod="deleted-0"}', values: 0x119 1x119 stale}
+  promql_expr_test:
+  - {eval_time: 119m, expr: *firing, exp_samples: []}
+  - eval_time: 179m
+    expr: *firing
+    exp_samples:
+    - &daily {labels: '{alertname="DkronRunsMissed", dkron_cluster="daily"}', value: 1}
+    - &dismissed {labels: '{alertname="DkronRunsMissed", dkron_cluster="dismissed"}', value: 1}
+    - &deleted {labels: '{alertname="DkronRunsMissed", dkron_cluster="deleted"}', value: 1}
+    - {labels: '{alertname="DkronRunsMissed", dkron_cluster="frequent"}', value: 1}
+  - {eval_time: 180m, expr: *firing, exp_samples: [*daily, *dismissed, *deleted]}
+  - {eval_time: 303m, expr: *firing, exp_samples: [*daily, *dismissed]}
+  - {eval_time: 420m, expr: *firing, exp_samples: [*daily]}
+  - {eval_time: 424m, expr: *firing, exp_samples: [*daily]}
+  - {eval_time: 9h, expr: *firing, exp_samples: [*daily]}
 
 - name: stopped scheduler
   interval: 1m

@@ -159,9 +159,10 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let certificates = cert_manager::skip_reason(assets).map(|reason| Skip { name_prefix: "certificates::", reason });
     let alerts = [
         "on_call::alerts",
+        "layers::",
         "findings::faults::",
         "job_recovery::repair::alert_to_end",
-        "job_recovery::audit::stalls::long_run",
+        "job_recovery::audit::stalls::long_run_outlasts",
         "job_recovery::audit::stalls::overdue_job",
     ]
     .map(|name_prefix| {

@@ -17,11 +17,15 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::http;
 use test_support::kubernetes::process::Process;
+use test_support::markdown;
 use test_support::skip::NotApplicable;
+use test_support::wait::wait_until_with;
 
 use crate::cluster::Cluster;
 use crate::control_plane::log_dir;
 use crate::json::{array_items, str_or_empty};
+
+const SERIES_TIMEOUT: Duration = Duration::from_secs(240);
 
 static NEXT_PORT: AtomicU16 = AtomicU16::new(19_090);
 
@@ -41,6 +45,8 @@ pub fn read_monitoring_file(file: &str) -> Result<Value> {
 pub fn run_rule_tests() -> Result<()> {
     let directory = tempfile::tempdir()?;
     fs::write(directory.path().join("rules"), read_monitoring_file("rules.yaml")?["spec"].to_string())?;
+    let own_rule = markdown::code_block(include_str!("../../../docs/monitoring.md"), "no-server-alert")?;
+    fs::write(directory.path().join("own-rules"), rule_file(&own_rule))?;
     fs::write(directory.path().join("tests"), include_str!("alert_rule_tests.yaml"))?;
     let output = match Command::new("promtool").args(["test", "rules", "tests"]).current_dir(&directory).output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -53,7 +59,22 @@ pub fn run_rule_tests() -> Result<()> {
     Ok(())
 }
 
-/// A running Prometheus. To keep the test short, it scrapes every second and fires alerts after two seconds.
+/// Puts a YAML list of rules into a group.
+fn rule_file(rules: &str) -> String {
+    format!("groups:\n- name: own\n  rules:\n  {}", rules.replace('\n', "\n  "))
+}
+
+/// How a Prometheus differs from the usual one.
+#[derive(Clone, Copy, Default)]
+pub struct Setup<'a> {
+    /// A user's own rules, as a YAML list. Their durations are not shortened.
+    pub own_rules: &'a str,
+    pub has_real_durations: bool,
+    /// Whether it lacks the `PodMonitor` of the servers.
+    pub omits_servers: bool,
+}
+
+/// A running Prometheus. To keep the test short, it scrapes every second and usually fires alerts after two seconds.
 pub struct Prometheus {
     _process: Process,
     _directory: TempDir,
@@ -64,20 +85,21 @@ impl Prometheus {
     /// Scrapes the webhook and the servers in `namespace`. Other namespaces are left out, because servers of earlier
     /// scenarios may still be terminating there.
     pub fn start(cluster: &Cluster, namespace: &str) -> Result<Self> {
-        Self::start_with_rules(cluster, namespace, "")
+        Self::start_with(cluster, namespace, Setup::default())
     }
 
-    /// Like [`Self::start`], with a user's own rules as a YAML list. Their durations are not shortened.
-    pub fn start_with_rules(cluster: &Cluster, namespace: &str, own_rules: &str) -> Result<Self> {
+    pub fn start_with(cluster: &Cluster, namespace: &str, setup: Setup<'_>) -> Result<Self> {
         let directory = tempfile::tempdir()?;
-        let scrape_configs = scrape_configs(cluster, namespace)?;
+        let scrape_configs = scrape_configs(cluster, namespace, setup)?;
         let mut rules = read_monitoring_file("rules.yaml")?["spec"].take();
         for rule in rules["groups"][0]["rules"].as_array_mut().context("rules.yaml has no rules")? {
-            rule["for"] = "2s".into();
+            if !setup.has_real_durations {
+                rule["for"] = "2s".into();
+                rule["expr"] = str_or_empty(&rule["expr"]).replace("offset 2m", "offset 5s").into();
+            }
         }
         fs::write(directory.path().join("rules"), rules.to_string())?;
-        let own_group = format!("groups:\n- name: own\n  rules:\n  {}", own_rules.replace('\n', "\n  "));
-        fs::write(directory.path().join("own-rules"), own_group)?;
+        fs::write(directory.path().join("own-rules"), rule_file(setup.own_rules))?;
         let config = json!({
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
             "rule_files": ["rules", "own-rules"],
@@ -107,6 +129,13 @@ impl Prometheus {
             .collect())
     }
 
+    /// Waits until the query returns a series. A query fails until Prometheus has started.
+    pub fn wait_for(&self, query: &str) -> Result<()> {
+        wait_until_with(query, SERIES_TIMEOUT, Duration::from_secs(1), || {
+            Ok(self.query(query).unwrap_or_default().pop().map(drop))
+        })
+    }
+
     /// Returns the names of the alerts whose state matches a regular expression.
     pub fn alerts(&self, state_regex: &str) -> Result<BTreeSet<String>> {
         let alerts = self.query(&format!("ALERTS{{alertstate=~'{state_regex}'}}"))?;
@@ -115,13 +144,16 @@ impl Prometheus {
 }
 
 /// Returns one scrape configuration per endpoint of each `PodMonitor`. A monitor that selects all namespaces is limited
-/// to `dkron_namespace`.
-fn scrape_configs(cluster: &Cluster, dkron_namespace: &str) -> Result<Vec<Value>> {
+/// to `dkron_namespace`, and so are the controller's series about clusters.
+fn scrape_configs(cluster: &Cluster, dkron_namespace: &str, setup: Setup<'_>) -> Result<Vec<Value>> {
     let mut configs = Vec::new();
     for monitor in [read_monitoring_file("podmonitor-webhook.yaml")?, read_monitoring_file("podmonitor-servers.yaml")?]
     {
         let spec = &monitor["spec"];
         let selects_all_namespaces = spec["namespaceSelector"]["any"] == true;
+        if selects_all_namespaces && setup.omits_servers {
+            continue;
+        }
         let namespace =
             if selects_all_namespaces { dkron_namespace } else { str_or_empty(&monitor["metadata"]["namespace"]) };
         let discovery = json!([{
@@ -132,7 +164,12 @@ fn scrape_configs(cluster: &Cluster, dkron_namespace: &str) -> Result<Vec<Value>
         for endpoint in array_items(&spec["podMetricsEndpoints"]) {
             let name = configs.len().to_string();
             let rules = relabel_configs(&spec["selector"], endpoint)?;
-            configs.push(json!({"job_name": name, "kubernetes_sd_configs": discovery, "relabel_configs": rules}));
+            configs.push(json!({
+                "job_name": name, "kubernetes_sd_configs": discovery, "relabel_configs": rules,
+                "honor_labels": endpoint["honorLabels"] == true,
+                "metric_relabel_configs":
+                    [{"action": "keep", "source_labels": ["namespace"], "regex": format!("{namespace}|{dkron_namespace}")}],
+            }));
         }
     }
     Ok(configs)

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use dkron_ha::common::diagnostics;
 use dkron_ha::common::job_error::JobError;
+use dkron_ha::controller::observed::ObservedState;
+use dkron_ha::controller::outage;
 use dkron_ha::dkron::types::Job;
 use dkron_ha::job_runs::Jobs;
-use dkron_ha::job_runs::status::JobsStatus;
+use dkron_ha::job_runs::status::{AuditStatus, JobsStatus};
 use dkron_ha::pki::ca::ReconcileMetrics as _;
 use dkron_ha::sidecar;
 use dkron_ha::webhook::admission::{Outcome, ReviewLabels};
@@ -18,7 +20,13 @@ use serde_json::json;
 
 pub fn webhook() -> String {
     let mut registry = server::new_registry();
-    dkron_ha::controller::Metrics::register(&mut registry);
+    let set = |name: &str, replicas: u32| {
+        let template = json!({"metadata": {"labels": {"dkron-ha.io/server-of": name}}});
+        json!({"metadata": {"name": name}, "spec": {"replicas": replicas, "selector": {}, "template": template}})
+    };
+    let sets = serde_json::from_value(json!([set("down", 3), set("off", 0)])).expect("StatefulSets");
+    let clusters = outage::find_states(&ObservedState { sets, ..ObservedState::default() }, &[]);
+    dkron_ha::controller::Metrics::register(&mut registry).update_clusters("billing", &[], &clusters);
     let metrics = server::Metrics::new(registry);
     metrics.record_review(
         &ReviewLabels { kind: "Pod", operation: "CREATE", outcome: Outcome::Patched, code: None },
@@ -41,9 +49,13 @@ pub fn sidecar() -> String {
     metrics.record_catch_ups("started", 1);
     metrics.set_findings(&dkron_ha::health::findings(&dkron_ha::health::Cluster::default()));
     let job = Job::from_definition(r#"{"name": "bill", "schedule": "0 0 9 * * *", "timezone": "UTC"}"#).expect("a job");
-    metrics.jobs_by_name.set(&Jobs::new(vec![job], Timestamp::UNIX_EPOCH));
+    metrics.jobs_by_name.set(&Jobs::new(vec![job], Timestamp::UNIX_EPOCH), None);
     let recent_losses = vec![JobError::new(diagnostics::JOBS_REJECTED, "bill")];
-    metrics.set_jobs_status(&JobsStatus { recent_losses, ..JobsStatus::default() });
+    metrics.set_jobs_status(&JobsStatus {
+        recent_losses,
+        audit: Some(AuditStatus::default()),
+        ..JobsStatus::default()
+    });
     metrics.render().expect("a text")
 }
 

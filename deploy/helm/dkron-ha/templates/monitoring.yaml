@@ -7,11 +7,14 @@
 {{- $object := $.Files.Get (printf "monitoring/%s.yaml" $file) | replace ":8948" ":LABEL" | replace ":8947" $wrapperPort | replace ":LABEL" $sidecarPort | fromYaml }}
 {{- $_ := set $object.metadata "namespace" $.Release.Namespace }}
 {{- $_ := merge $object.metadata.labels ($monitoring.labels | default dict) }}
+{{- range $object.spec.groups }}
+{{- range $rule := .rules }}
+{{- if hasKey $rule.labels "namespace" }}
+{{- $_ := set $rule.labels "namespace" $.Release.Namespace }}
+{{- end }}
 {{- /* Only a released chart knows the address of the manual. */}}
 {{- with $docsUrl := index $.Chart.Annotations "docsUrl" }}
-{{- range $object.spec.groups }}
-{{- range .rules }}
-{{- $_ := set .annotations "runbook_url" (printf "%s/monitoring.md#alerts" $docsUrl) }}
+{{- $_ := set $rule.annotations "runbook_url" (printf "%s/monitoring.md#alerts" $docsUrl) }}
 {{- end }}
 {{- end }}
 {{- end }}

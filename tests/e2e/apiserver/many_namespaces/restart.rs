@@ -29,7 +29,7 @@ const RESYNC_TIMEOUT: Duration = Duration::from_secs(900);
 /// The pause between two new namespaces. It keeps their reconciles a small part of the controller's work.
 const NEW_NAMESPACE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Covers the time from the start of the new replica until the resync has ended and the old replica has exited.
+/// Covers the time from the start of the new replica until the old one has exited, and each outage is reported.
 pub struct Measurements {
     pub uptime: Duration,
     pub peak_resident_kib: u32,
@@ -67,6 +67,13 @@ pub fn measure(
         let open_files = scope.spawn(move || usage::peak_open_files(pid, keep_going));
         cluster.add_when_ready(&mut new)?;
         let Handover { resync, first_pods } = hand_over(cluster, old, &mut new, population)?;
+        // No pod runs here, so each cluster has a series, and later an Event.
+        wait_until("a series and an Event for each cluster", RESYNC_TIMEOUT, || {
+            thread::sleep(NEW_NAMESPACE_PAUSE);
+            let series = new.count_series("dkron_ha_cluster_without_servers")?;
+            let events = new.log()?.matches("NoServerRunning").count();
+            Ok((series.min(events) >= population.namespaces).then_some(()))
+        })?;
         drop(running);
         let measurements = Measurements {
             uptime: started.elapsed(),

@@ -267,3 +267,23 @@ fn wait_for_managed(namespace: &Namespace, kind: &str, name: &str) -> Result<()>
 fn lease_holder(cluster: &Cluster) -> Result<Value> {
     Ok(cluster.kubectl().get_json("lease", INSTALLATION, INSTALLATION)?["spec"]["holderIdentity"].clone())
 }
+
+/// No kubelet runs here, so a cluster has no running server unless it is scaled to 0 or gone.
+pub fn exports_a_series_while_a_cluster_has_no_server(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.new_opted_in_namespace("outage")?;
+    let labels = format!("{{namespace=\"{}\",dkron_cluster=\"dkron\"}} 1", namespace.name);
+    let wait_for_series = |expected: &[&str]| {
+        wait_until(&format!("the series {expected:?}"), 10 * CONTROLLER_TIMEOUT, || {
+            let metrics = cluster.webhook().metrics()?;
+            Ok(metrics.lines().filter_map(|line| line.strip_suffix(&labels)).eq(expected.iter().copied()).then_some(()))
+        })
+    };
+    namespace.apply(SERVERS)?;
+    wait_for_series(&["dkron_ha_cluster_without_servers"])?;
+    namespace.run(&["scale", "statefulset/dkron", "--replicas=0"])?;
+    wait_for_series(&["dkron_ha_cluster_scaled_to_zero"])?;
+    namespace.run(&["scale", "statefulset/dkron", "--replicas=1"])?;
+    wait_for_series(&["dkron_ha_cluster_without_servers"])?;
+    namespace.run(&["delete", "namespace", &namespace.name, "--wait=false"])?;
+    wait_for_series(&[])
+}

@@ -98,6 +98,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, controller::keeps_the_pull_secrets_of_its_service_accounts),
     scenario!(Default, controller::does_not_modify_user_objects),
     scenario!(Default, controller::cleans_up_after_opt_out),
+    scenario!(Default, controller::exports_a_series_while_a_cluster_has_no_server),
     scenario!(Default, controller::only_one_replica_holds_the_lease),
     scenario!(Default, controller::warns_once_about_a_set_created_before_opt_in),
     scenario!(Default, own_objects::win_with_client_side_apply),

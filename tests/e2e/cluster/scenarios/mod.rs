@@ -13,6 +13,7 @@ mod idle;
 mod job_recovery;
 mod job_runs;
 mod jobs;
+mod layers;
 mod loaded_cluster;
 mod neighbours;
 mod nodes;
@@ -67,6 +68,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, job_recovery::audit::stalls::overdue_job),
     scenario!(Release, Shared, job_recovery::audit::stalls::plain_agent_is_drained),
     scenario!(Release, Shared, job_recovery::audit::stalls::long_run_outlasts_a_leader),
+    scenario!(Release, Shared, job_recovery::audit::stalls::long_run_with_children_or_retries),
     scenario!(Release, Shared, job_recovery::audit::stalls::far_agent_outlasts_a_leader),
     scenario!(Release, Shared, job_recovery::audit::leader_replaced_in_a_period),
     scenario!(Release, Shared, job_recovery::audit::one_offs_without_a_volume),
@@ -77,6 +79,8 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, job_recovery::audit::saved_during_an_election),
     scenario!(Release, Shared, job_recovery::audit::lost_result),
     scenario!(Release, Shared, job_recovery::audit::created_before_a_power_loss),
+    scenario!(Release, Shared, layers::ordinary_operations_fire_nothing),
+    scenario!(Release, Shared, on_call::alert_rules),
     scenario!(Release, Shared, findings::faults::refused_label),
     scenario!(Release, Shared, findings::faults::full_volumes),
     scenario!(Release, Shared, findings::faults::renamed_set),
@@ -228,6 +232,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Alone, outage::webhook_down).timed(),
     scenario!(Extended, Alone, check::reports_each_fault),
     scenario!(Extended, Alone, on_call::alerts_fire),
+    scenario!(Release, Alone, layers::each_loss_fires_an_alert),
     scenario!(Extended, Alone, certificates::cert_manager_and_back).timed(),
     scenario!(Extended, Alone, upgrade::two_releases_in_one_set).timed(),
     scenario!(Extended, Alone, upgrade::from_the_first_release).timed(),

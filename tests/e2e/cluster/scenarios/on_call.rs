@@ -25,15 +25,17 @@ const STATUS_SCRIPT: &str = concat!(
 );
 
 /// The alerts that [`alerts_fire`] does not trigger in the cluster. They fire in the unit tests of the rules, and some
-/// also in the scenarios of `findings::faults` and `job_recovery::audit::stalls`.
-const UNIT_TESTED_ALERTS: [&str; 10] = [
+/// also in the scenarios of `layers`, `findings::faults` and `job_recovery::audit::stalls`.
+const UNIT_TESTED_ALERTS: [&str; 12] = [
     "DkronAgentsNotJoined",
     "DkronJobBlocked",
     "DkronJobsFailing",
     "DkronJobsMisconfigured",
     "DkronRunTooLong",
     "DkronRunsNotChecked",
+    "DkronScaledToZero",
     "DkronSchedulerStopped",
+    "DkronServersNotScraped",
     "DkronSidecarNotScraped",
     "DkronUnhealthy",
     "DkronVolumeFillingUp",
@@ -101,10 +103,13 @@ fn break_quorum(servers: &Servers<'_>) -> Result<()> {
     servers.kill(&["dkron-1", "dkron-2"])
 }
 
+pub fn alert_rules(_: &Cluster) -> Result<()> {
+    run_rule_tests()
+}
+
 /// In a healthy cluster, every dashboard query must return data and no alert may be active. Each alert must then fire
 /// when its condition is caused, in the cluster or in the unit tests of the rules.
 pub fn alerts_fire(cluster: &Cluster) -> Result<()> {
-    run_rule_tests()?;
     let servers = Servers::apply(cluster, "alerts", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let prometheus = Prometheus::start(cluster, &servers.namespace)?;

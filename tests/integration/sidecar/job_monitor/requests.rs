@@ -6,10 +6,11 @@ use dkron_ha::job_runs::report::{Cause, JobStamp, Miss, Outcome, Report, Trigger
 use dkron_ha::job_runs::status::{AuditStatus, JobsStatus};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
-use test_support::wait::asynchronous::wait_until;
+use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};
 
 use super::{Fixture, SEVERAL_POLLS, hours_ago};
 use crate::fake_dkron::{Scheduler, parse_jobs};
+use crate::net::get;
 
 impl Fixture {
     /// Starts after an outage that has cost these jobs a run, and waits until they are reported. The status can show a
@@ -25,8 +26,12 @@ impl Fixture {
 
     /// Starts with the misses that an earlier leader has stored.
     async fn with_stored(misses: Vec<Miss>, jobs: Vec<Value>) -> Self {
+        Self::with_report(Report { misses, ..Report::default() }, jobs).await
+    }
+
+    async fn with_report(report: Report, jobs: Vec<Value>) -> Self {
         let fixture = Self::after_an_outage().await;
-        let mut report = Report { checked_until: hours_ago(3), misses, ..Report::default() };
+        let mut report = Report { checked_until: hours_ago(3), ..report };
         let keys = report.encode(Timestamp::now()).expect("a small report").into_keys("dkron");
         let config_map = json!({"metadata": {"resourceVersion": "1"}, "binaryData": keys});
         fixture.kubernetes.state().applied.insert(super::CONFIG_MAP.into(), config_map);
@@ -211,4 +216,46 @@ async fn dismissing_an_unknown_run_ends_its_alert() {
     assert_eq!(fixture.ask(1, Action::Dismiss { jobs: Selection::All }).await, answers([("bill", Answer::Dismissed)]));
     assert_eq!(fixture.report().misses[0].outcome_text(), "dismissed");
     assert_eq!((fixture.audit().await.unknown_jobs, fixture.audit().await.last_lost_at), (0, None));
+}
+
+/// Starts with a run of `monthly` that was lost three days ago. A report of 0.7.0 has no `alerts_from`.
+async fn with_old_loss(alerts_from: Option<Timestamp>) -> Fixture {
+    let miss = Miss { lost_at: Some(hours_ago(72)), ..Miss::new("monthly", hours_ago(72), Cause::NoNode) };
+    let report = Report { misses: vec![miss], alerts_from, ..Report::default() };
+    let fixture = Fixture::with_report(report, vec![due_job("monthly", 72)]).await;
+    fixture.wait_for_status(|status| status.audit.is_some()).await;
+    fixture
+}
+
+async fn wait_for_open_misses(fixture: &Fixture, count: usize) {
+    let series = format!("dkron_ha_label_jobs_with_open_misses{{state=\"lost\"}} {count}\n");
+    let is_exported = async || get(fixture.sidecar.port, "/metrics").await.body.contains(&series);
+    assert!(poll_until(DEFAULT_TIMEOUT, SEVERAL_POLLS / 10, is_exported).await, "{:?}", fixture.audit().await);
+}
+
+#[tokio::test]
+async fn an_old_loss_alerts_until_it_is_dismissed_and_stays_on_the_dashboard() {
+    let fixture = with_old_loss(Some(hours_ago(100))).await;
+    wait_for_open_misses(&fixture, 1).await;
+    assert_eq!(fixture.audit().await.lost_jobs, 1);
+    assert_eq!(fixture.ask(1, run_missed()).await, answers([("monthly", Answer::TooOld)]));
+    fixture.ask(2, Action::Dismiss { jobs: Selection::All }).await;
+    wait_for_open_misses(&fixture, 0).await;
+    let audit = fixture.audit().await;
+    assert_eq!((audit.lost_jobs, audit.last_lost_run), (0, Some(fixture.report().misses[0].last_due)));
+}
+
+#[tokio::test]
+async fn a_later_run_ends_the_alert_about_an_old_loss() {
+    let fixture = with_old_loss(Some(hours_ago(100))).await;
+    wait_for_open_misses(&fixture, 1).await;
+    fixture.dkron().job("monthly").other_fields.insert("last_success".into(), json!(Timestamp::now()));
+    wait_for_open_misses(&fixture, 0).await;
+}
+
+#[tokio::test]
+async fn an_upgrade_does_not_alert_about_an_old_loss() {
+    let fixture = with_old_loss(None).await;
+    let audit = fixture.audit().await;
+    assert_eq!((audit.open_lost_jobs, audit.lost_jobs, audit.last_lost_run.is_some()), (0, 0, true));
 }

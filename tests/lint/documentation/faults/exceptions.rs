@@ -6,8 +6,8 @@ use dkron_ha::common::diagnostics::{self as codes, Code};
 pub enum Coverage {
     /// A finding, and an alert on the metrics of the leader's sidecar.
     Complete,
-    /// A finding, and this alert on the wrappers' metrics, which needs no leader.
-    WrapperAlert(&'static str),
+    /// A finding, and this alert on the metrics of the wrappers or the controller, which needs no leader.
+    OutsideAlert(&'static str),
     /// If the fault lasts or does harm, it leads to this finding and its alert.
     ReportedAs(Code),
     NoAlert(&'static str),
@@ -16,7 +16,7 @@ pub enum Coverage {
 
 /// No range goes beyond the codes that exist, so a new code is `Complete` until it is listed here.
 pub fn of_code(code: Code) -> Coverage {
-    use Coverage::{Complete, NoAlert, NoFinding, ReportedAs, WrapperAlert};
+    use Coverage::{Complete, NoAlert, NoFinding, OutsideAlert, ReportedAs};
     match code.number() {
         1..=14 | 201 => NoFinding("the object is rejected, so it does not run; a missing server pod is DKHA-614"),
         101..=118 | 120..=125 | 129 | 130 => {
@@ -41,10 +41,10 @@ pub fn of_code(code: Code) -> Coverage {
         516 => NoAlert("the sidecar may not read budgets; the jobs run, and the drain that fails names the cause"),
         603 | 606 => NoFinding("it is the answer to a command"),
         604 => NoAlert("it is advice; a run that the restarted period costs is DKHA-602"),
-        610 => WrapperAlert("DkronNoLeader"),
-        611 => WrapperAlert("DkronTwoLeaders"),
-        612 => NoAlert("it is usually intended, and no pod is left to be scraped"),
-        614 => WrapperAlert("DkronServerNotReady"),
+        610 => OutsideAlert("DkronNoLeader"),
+        611 => OutsideAlert("DkronTwoLeaders"),
+        612 => OutsideAlert("DkronScaledToZero"),
+        614 => OutsideAlert("DkronServerNotReady"),
         618 => NoAlert("the owner has disabled the jobs or let them expire, so no run is due"),
         _ => Complete,
     }
@@ -101,6 +101,7 @@ pub fn of_event(reason: &str) -> Option<Event> {
         "CatchUpInvalid" => Reports(codes::CATCH_UP_INVALID),
         "AgentCrashed" | "DkronDied" | "DkronGivenUp" => Reports(codes::DKRON_CRASHED),
         "RolloutPaused" | "WaitingForName" | "WaitingForServers" => Reports(codes::SERVER_DOWN),
+        "NoServerRunning" => Reports(codes::NO_SCHEDULER),
         "SettingsDiffer" => Reports(codes::SETTINGS_DIFFER),
         "JobsWithoutNode" => Reports(codes::JOBS_WITHOUT_NODE),
         "LeaderServiceWrong" => Reports(codes::LEADER_SERVICE_WRONG),

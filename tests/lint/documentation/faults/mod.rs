@@ -86,7 +86,7 @@ fn every_code_has_a_finding_and_one_alert_or_a_reason() {
         assert_eq!(alerts.len(), usize::from(coverage == Coverage::Complete), "{code} fires {alerts:?}");
         match coverage {
             Coverage::Complete => {}
-            Coverage::WrapperAlert(alert) => {
+            Coverage::OutsideAlert(alert) => {
                 assert!(rules().iter().any(|rule| rule.alert == alert), "no alert {alert}");
             }
             Coverage::NoAlert(reason) => println!("{code} has no alert: {reason}"),

@@ -4,16 +4,15 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use test_support::pod_client::jobs;
-use test_support::wait::wait_until_with;
 
 use crate::cluster::{Cluster, collapse_whitespace};
 use crate::ledger::{MANIFEST_WITH_VOLUMES, manifest_without_volumes};
 use crate::prometheus::Prometheus;
+use crate::scenarios::IDLE_SCHEDULE;
 use crate::scenarios::jobs::{single_server, start_servers};
-use crate::scenarios::{IDLE_SCHEDULE, seconds};
 use crate::servers::{Servers, job_names};
 
-use super::{FINDING_TIMEOUT, wait_for_error, wait_for_event, wait_for_output};
+use super::{wait_for_error, wait_for_event, wait_for_output};
 
 /// One alert of one dkron cluster.
 struct Alert {
@@ -29,17 +28,11 @@ impl Alert {
     }
 
     fn wait_until_firing(&self) -> Result<()> {
-        self.wait_for_series(&self.query)
+        self.prometheus.wait_for(&self.query)
     }
 
     fn wait_until_resolved(&self) -> Result<()> {
-        self.wait_for_series(&format!("absent({})", self.query))
-    }
-
-    fn wait_for_series(&self, query: &str) -> Result<()> {
-        wait_until_with(query, FINDING_TIMEOUT, seconds(1), || {
-            Ok(self.prometheus.query(query).unwrap_or_default().pop().map(drop))
-        })
+        self.prometheus.wait_for(&format!("absent({})", self.query))
     }
 }
 

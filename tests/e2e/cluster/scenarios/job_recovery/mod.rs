@@ -61,7 +61,7 @@ impl Crash {
 }
 
 /// Signals a process of a pod at once, without the delay of starting a shell.
-fn send_signal(pid: &str, signal: Signal) -> Result<()> {
+pub fn send_signal(pid: &str, signal: Signal) -> Result<()> {
     signal::kill(Pid::from_raw(pid.parse()?), signal).with_context(|| format!("sending {signal} to {pid}"))
 }
 

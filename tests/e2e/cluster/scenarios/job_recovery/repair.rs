@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::json::{array_items, str_or_empty};
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
-use crate::prometheus::Prometheus;
+use crate::prometheus::{Prometheus, Setup};
 use crate::report::RowExt as _;
 use crate::scenarios::jobs::wait_for_leader;
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
@@ -120,7 +120,8 @@ impl<'c> Incident<'c> {
 pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
     let incident = Incident::cause(cluster, 40)?;
     let servers = &incident.servers;
-    let prometheus = Prometheus::start_with_rules(cluster, &servers.namespace, RELEASED_RULE)?;
+    let prometheus =
+        Prometheus::start_with(cluster, &servers.namespace, Setup { own_rules: RELEASED_RULE, ..Setup::default() })?;
     let is_firing = || prometheus.alerts("firing").map(|alerts| alerts.contains("DkronRunsMissed")).ok();
     wait_until("the alert", STARTUP_TIMEOUT, || Ok((is_firing() == Some(true)).then_some(())))?;
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 use test_support::markdown;
 use test_support::pod_client::jobs;
 use test_support::report::Row;
-use test_support::wait::wait_until_with;
 use test_support::workload::jobs::Tag;
 use test_support::workload::ledger::Ledger;
 use test_support::workload::unix_time;
@@ -15,10 +15,9 @@ use test_support::workload::unix_time;
 use crate::cluster::{Cluster, EXAMPLE_NAMESPACE};
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
-use crate::prometheus::Prometheus;
+use crate::prometheus::{Prometheus, Setup};
 use crate::report::RowExt as _;
 use crate::scenarios::job_recovery::audit::reports::JobList;
-use crate::scenarios::job_recovery::audit::single_server::POLL_INTERVAL;
 use crate::scenarios::job_recovery::{Crash, runs_of, wait_for_event};
 use crate::scenarios::job_runs::start_agents;
 use crate::scenarios::jobs::{start_servers, wait_for_leader};
@@ -34,27 +33,28 @@ const WINDOW_SECONDS: u64 = 75;
 /// The manual's rule for one job must fire for a job that has never succeeded, stay quiet while the leader is killed,
 /// and fire again when the job stops succeeding.
 pub fn overdue_job(cluster: &Cluster) -> Result<()> {
-    const FIRING: &str = "ALERTS{alertname='InvoicesOverdue', alertstate='firing'}";
+    const FIRING: &str = "ALERTS{alertname='InvoicesOverdue', alertstate='firing', namespace!=''}";
     const SUCCESS: &str = "dkron_ha_label_job_last_success_timestamp_seconds{job_name='invoices'}";
     let servers = start_servers(cluster, MANIFEST_WITH_VOLUMES)?;
-    let prometheus = Prometheus::start_with_rules(cluster, &servers.namespace, &shortened_rule(&servers.namespace)?)?;
+    let own_rules = &shortened_rule(&servers.namespace)?;
+    let prometheus = Prometheus::start_with(cluster, &servers.namespace, Setup { own_rules, ..Setup::default() })?;
     let save = |command| {
         jobs::create(wait_for_leader(&servers)?, "invoices", "*/3 * * * * *", command, &json!({"server": "true:1"}))
     };
     save("exit 1")?;
-    wait_for_series(&prometheus, "dkron_ha_label_job_last_failure_timestamp_seconds{job_name='invoices'} > 0")?;
-    wait_for_series(&prometheus, "dkron_ha_label_job_next_run_timestamp_seconds{job_name='invoices'} > 0")?;
-    wait_for_series(&prometheus, &format!("{SUCCESS} == 0 and on () {FIRING}"))?;
+    prometheus.wait_for("dkron_ha_label_job_last_failure_timestamp_seconds{job_name='invoices'} > 0")?;
+    prometheus.wait_for("dkron_ha_label_job_next_run_timestamp_seconds{job_name='invoices'} > 0")?;
+    prometheus.wait_for(&format!("{SUCCESS} == 0 and on () {FIRING}"))?;
     save("true")?;
-    wait_for_series(&prometheus, &format!("absent({FIRING})"))?;
+    prometheus.wait_for(&format!("absent({FIRING})"))?;
 
     let (quiet_since, old) = (unix_time(), servers.leader()?);
     let killed_at = Crash::Container.cause(&servers, &old)?;
-    wait_for_series(&prometheus, &format!("{SUCCESS} > {}", killed_at.as_secs() + 1))?;
+    prometheus.wait_for(&format!("{SUCCESS} > {}", killed_at.as_secs() + 1))?;
     let false_alerts = prometheus.query(&format!("count_over_time({FIRING}{})", range_since(quiet_since)))?;
     save("exit 1")?;
     let broken_at = unix_time();
-    wait_for_series(&prometheus, FIRING)?;
+    prometheus.wait_for(FIRING)?;
     let delay = unix_time().saturating_sub(broken_at);
     let recent_successes = prometheus.query(&format!("{SUCCESS} > time() - {WINDOW_SECONDS}"))?;
     let scenario = format!("the manual's alert on one job, with a window of {WINDOW_SECONDS} s");
@@ -79,6 +79,29 @@ fn shortened_rule(namespace: &str) -> Result<String> {
     Ok(rule)
 }
 
+/// Neither job is due again, so no skip shows that their runs are still going.
+pub fn long_run_with_children_or_retries(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster, MANIFEST_WITH_VOLUMES)?;
+    let leader = wait_for_leader(&servers)?;
+    let job = |name, command| {
+        expecting_30_seconds(json!({
+            "name": name, "schedule": format!("@at {:.0}", Timestamp::now() + seconds(10)), "concurrency": "forbid",
+            "tags": {"server": "true:1"}, "executor": "shell", "executor_config": {"shell": "true", "command": command},
+        }))
+    };
+    let mut all = [job("parent", "true"), job("child", "sleep 999"), job("retries", "sleep 15; false")];
+    json_patch::merge(&mut all[1], &json!({"parent_job": "parent", "schedule": "", "metadata": null}));
+    all[2]["retries"] = json!(50);
+    all.iter().try_for_each(|job| jobs::send(leader, job))?;
+    let found = time_until(unix_time(), || {
+        let jobs = JobList::read(&servers)?;
+        Ok(["parent", "retries"].iter().all(|name| jobs.state(name) == Some("tooLong")))
+    })?;
+    Row::new(cluster, "a child hangs, and another job keeps retrying", "both runs are reported before any skip")
+        .check(found.is_some(), "`jobs list` does not show both")
+        .finish()
+}
+
 /// A run that simply hangs must be reported by each leader, without a pause in the alert, and only until it ends.
 pub fn long_run_outlasts_a_leader(cluster: &Cluster) -> Result<()> {
     const FIRING: &str = "ALERTS{alertname='DkronRunTooLong', alertstate='firing'}";
@@ -87,14 +110,14 @@ pub fn long_run_outlasts_a_leader(cluster: &Cluster) -> Result<()> {
     let (prometheus, ledger) = (Prometheus::start(cluster, &servers.namespace)?, Ledger::start(CONTROL_PLANE_IP)?);
     let agent = start_run(&servers, &servers, &expecting_30_seconds(held_job(&ledger, &Tag::agent(), "")))?;
     let found = time_until(unix_time(), || runs_too_long(&servers))?;
-    wait_for_series(&prometheus, FIRING)?;
+    prometheus.wait_for(FIRING)?;
     let firing_since = unix_time();
     let event = wait_for_event(&servers, "RunTooLong", JOB)?;
     let jobs = JobList::read(&servers)?;
 
     let old = servers.leader()?;
     servers.replace(&old, &[], TIMEOUT)?;
-    wait_for_series(&prometheus, &format!("dkron_ha_label_findings{{code='DKHA-623', pod!='{}'}} > 0", old.name))?;
+    prometheus.wait_for(&format!("dkron_ha_label_findings{{code='DKHA-623', pod!='{}'}} > 0", old.name))?;
     let found_again = time_until(unix_time(), || runs_too_long(&servers))?;
     let range = range_since(firing_since).replace(']', ":1s]");
     let pauses = prometheus.query(&format!("count_over_time(absent({FIRING}){range})"))?;
@@ -102,7 +125,7 @@ pub fn long_run_outlasts_a_leader(cluster: &Cluster) -> Result<()> {
 
     end_runs(&servers, &agent)?;
     let ended_at = unix_time();
-    wait_for_series(&prometheus, "absent(dkron_ha_label_findings{code='DKHA-623'} > 0)")?;
+    prometheus.wait_for("absent(dkron_ha_label_findings{code='DKHA-623'} > 0)")?;
     let ended = time_until(ended_at, || Ok(!runs_too_long(&servers)?))?;
     let expected = "DKHA-623, its Event and its alert survive the restart; the finding ends with the run";
     Row::new(cluster, "a run exceeds its expected duration of 30 s, and the leader is restarted", expected)
@@ -115,11 +138,6 @@ pub fn long_run_outlasts_a_leader(cluster: &Cluster) -> Result<()> {
         .check(runs == 1, "two runs overlapped")
         .check(ended.is_some(), "the finding did not end")
         .finish()
-}
-
-fn wait_for_series(prometheus: &Prometheus, query: &str) -> Result<()> {
-    // A query fails until Prometheus has started.
-    wait_until_with(query, TIMEOUT, POLL_INTERVAL, || Ok(prometheus.query(query).unwrap_or_default().pop().map(drop)))
 }
 
 /// The range selector for the time since this Unix time.

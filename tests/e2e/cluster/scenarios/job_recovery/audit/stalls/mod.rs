@@ -23,7 +23,7 @@ use crate::servers::{Server, Servers};
 use super::reports::Status;
 use super::single_server::POLL_INTERVAL;
 
-pub use alerts::{long_run_outlasts_a_leader, overdue_job};
+pub use alerts::{long_run_outlasts_a_leader, long_run_with_children_or_retries, overdue_job};
 pub use causes::{
     daemon_left_behind, far_agent_loses_a_result, far_agent_outlasts_a_leader, plain_agent_is_drained, plugin_killed,
     vanished_in_a_drain,

@@ -1,0 +1,168 @@
+//! Finds the clusters that have no running server. No pod of such a cluster is left to report that. Does no I/O.
+
+use k8s_openapi::api::core::v1::{ObjectReference, Pod};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use super::cluster::{Cluster, find_clusters, servers};
+use super::observed::{ObservedState, find_by_name};
+use super::plan::PlannedEvent;
+use crate::common::diagnostics::NO_SCHEDULER;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::{Obstacle, PodExt as _};
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
+use crate::common::text::excerpt;
+
+/// A first installation, and each restart of a single server, has no running server for a moment.
+const EVENT_DELAY: SignedDuration = SignedDuration::from_secs(90);
+
+const MAX_CAUSE_BYTES: usize = 600;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClusterState {
+    pub name: String,
+    pub servers: Servers,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Servers {
+    /// At least one is running, although it may not be ready.
+    Running,
+    ScaledToZero,
+    Down(Box<Outage>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Outage {
+    /// When this controller first saw the outage.
+    since: Timestamp,
+    cause: String,
+    event_target: ObjectReference,
+}
+
+/// Returns the state of each cluster that is not being deleted. `previous` is the result of the last reconcile.
+pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<ClusterState> {
+    let state_of = |Cluster { name, event_target, .. }| {
+        let set = find_by_name(&observed.sets, &name);
+        let pods = || servers(observed, &name);
+        // Pods that are not injected, as during an opt-in, only show in the StatefulSet's status.
+        let has_ready_pod = set.and_then(|set| set.status.as_ref()?.ready_replicas).is_some_and(|count| count > 0);
+        let servers = match set {
+            Some(set) if set.metadata.is_terminating() => return None,
+            Some(set) if set.ordinals().is_empty() => Servers::ScaledToZero,
+            _ if has_ready_pod || pods().any(runs_dkron) => Servers::Running,
+            None if pods().all(|pod| pod.metadata.is_terminating()) => return None,
+            _ => {
+                let earlier = previous.iter().find(|state| state.name == name).and_then(ClusterState::outage);
+                let since = earlier.map_or(observed.now, |outage| outage.since);
+                let cause = match pods().next() {
+                    Some(_) => pods().find_map(describe_obstacle).unwrap_or("its pods are starting or stopping".into()),
+                    None => format!(
+                        "Kubernetes has not created its pods; the StatefulSet's Event FailedCreate says why, and so \
+                         does `dkron-ha check -n {}`",
+                        observed.namespace
+                    ),
+                };
+                Servers::Down(Box::new(Outage { since, cause, event_target }))
+            }
+        };
+        Some(ClusterState { name: name.clone(), servers })
+    };
+    find_clusters(observed).into_iter().filter_map(state_of).collect()
+}
+
+fn runs_dkron(pod: &Pod) -> bool {
+    pod.dkron_status().and_then(|status| status.state.as_ref()).is_some_and(|state| state.running.is_some())
+}
+
+fn describe_obstacle(pod: &Pod) -> Option<String> {
+    let obstacle = pod.obstacles().find_map(Obstacle::describe_if_unusual)?;
+    Some(format!("{}: {}", pod.metadata.name(), excerpt(&obstacle, MAX_CAUSE_BYTES)))
+}
+
+impl ClusterState {
+    fn outage(&self) -> Option<&Outage> {
+        if let Servers::Down(outage) = &self.servers { Some(outage) } else { None }
+    }
+
+    pub fn event(&self, now: Timestamp) -> Option<PlannedEvent> {
+        let outage = self.outage().filter(|outage| now.duration_since(outage.since) >= EVENT_DELAY)?;
+        let note = format!("{NO_SCHEDULER}: no server of {} is running, so no job starts: {}", self.name, outage.cause);
+        Some(PlannedEvent::warning(outage.event_target.clone(), "NoServerRunning", note))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+    use crate::common::names::{env, label};
+
+    fn pod(status: &Value) -> Pod {
+        let container = json!({"name": "dkron", "env": [{"name": env::ROLE, "value": "server"}]});
+        let metadata = json!({"name": "cron-0", "labels": {(label::SERVER_OF): "cron"}});
+        from_value(json!({"metadata": metadata, "spec": {"containers": [container]}, "status": status})).unwrap()
+    }
+
+    fn pod_in(state: &Value) -> Pod {
+        let status =
+            json!({"name": "dkron", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
+        pod(&json!({"containerStatuses": [status]}))
+    }
+
+    /// A namespace with a StatefulSet of three servers, unless `patch` changes that.
+    fn namespace(patch: &Value, pods: Vec<Pod>) -> ObservedState {
+        let template = json!({"metadata": {"labels": {(label::SERVER_OF): "cron"}}});
+        let mut set =
+            json!({"metadata": {"name": "cron"}, "spec": {"replicas": 3, "selector": {}, "template": template}});
+        json_patch::merge(&mut set, patch);
+        ObservedState { namespace: "billing".into(), sets: vec![from_value(set).unwrap()], pods, ..Default::default() }
+    }
+
+    fn state(observed: &ObservedState) -> Option<Servers> {
+        find_states(observed, &[]).pop().map(|state| state.servers)
+    }
+
+    fn cause(observed: &ObservedState) -> String {
+        find_states(observed, &[])[0].outage().expect("an outage").cause.clone()
+    }
+
+    #[test]
+    fn an_outage_has_the_reason_that_kubernetes_gives() {
+        let unscheduled = json!({"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"});
+        let waiting = |reason| pod_in(&json!({"waiting": {"reason": reason, "message": "not found"}}));
+        let cause = |pods| cause(&namespace(&json!({}), pods));
+        assert_eq!(cause(vec![pod(&json!({"conditions": [unscheduled]}))]), "cron-0: 0/3 nodes are available");
+        assert_eq!(cause(vec![waiting("PodInitializing"), waiting("ErrImagePull")]), "cron-0: ErrImagePull: not found");
+        assert!(cause(Vec::new()).contains("FailedCreate"));
+    }
+
+    #[test]
+    fn a_cluster_that_has_a_server_or_should_have_none_is_no_outage() {
+        let running = vec![pod(&json!({})), pod_in(&json!({"running": {}}))];
+        assert_eq!(state(&namespace(&json!({}), running)), Some(Servers::Running));
+        let without_pods = |patch| state(&namespace(&patch, Vec::new()));
+        assert_eq!(without_pods(json!({"status": {"replicas": 3, "readyReplicas": 3}})), Some(Servers::Running));
+        assert_eq!(without_pods(json!({"spec": {"replicas": 0}})), Some(Servers::ScaledToZero));
+        assert_eq!(without_pods(json!({"metadata": {"deletionTimestamp": "2026-06-01T09:00:00Z"}})), None);
+    }
+
+    #[test]
+    fn bare_pods_are_watched_for_as_long_as_one_exists() {
+        let bare = |pods| ObservedState { pods, ..Default::default() };
+        assert!(matches!(state(&bare(vec![pod(&json!({}))])), Some(Servers::Down(_))));
+        assert_eq!(state(&bare(Vec::new())), None);
+    }
+
+    #[test]
+    fn only_an_outage_that_lasts_has_an_event() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let mut states = Vec::new();
+        let mut has_event = |second, pods| {
+            states = find_states(&ObservedState { now: at(second), ..namespace(&json!({}), pods) }, &states);
+            states[0].event(at(second)).is_some()
+        };
+        assert_eq!([0, 89, 90].map(|second| has_event(second, Vec::new())), [false, false, true]);
+        assert!(!has_event(100, vec![pod_in(&json!({"running": {}}))]) && !has_event(200, Vec::new()));
+    }
+}

@@ -33,6 +33,7 @@ mod unexpected;
 mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::ops::Range;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -47,6 +48,7 @@ use super::report::{Cause, DISPATCH_DELAY, Gap, HeldBack, JobMark, JobStamp, Mis
 use super::schedule::Schedule;
 use crate::dkron::types::{Execution, Job};
 use due::Due;
+use evidence::Evidence;
 use explain::Explanation;
 use rule::Verdict;
 
@@ -94,12 +96,26 @@ pub enum Need {
     ConfirmsRun,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct Finding {
     pub mark: JobMark,
     /// One entry for each series of missed runs with the same cause. Its outcome is `Lost` or `Unknown`. It has a
     /// stamp if the job may be started for it.
     pub misses: Vec<Miss>,
+    pub judgements: Vec<Judgement>,
+}
+
+/// Why one due time is among the misses. It is only for the debug log, and holds no text of the job.
+#[derive(Debug)]
+pub struct Judgement {
+    verdict: Verdict,
+    evidence: Evidence,
+}
+
+impl fmt::Display for Judgement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}, from {:?}", self.verdict, self.evidence)
+    }
 }
 
 /// The audit of one enabled job.
@@ -156,6 +172,7 @@ impl<'a> JobAudit<'a> {
         let lines = if due_times.is_empty() { Vec::new() } else { self.unmatched_lines(history) };
         self.match_starts(&mut due_times, history, &lines);
         let mut misses = Vec::new();
+        let mut judgements = Vec::new();
         let mut undecided = None;
         let mut postponed = None;
         let mut held_back = None;
@@ -163,7 +180,8 @@ impl<'a> JobAudit<'a> {
             let evidence = self.gather(due, self.span_of(due, &due_times[index + 1..]), &lines, history);
             let miss =
                 || Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, explain::find_cause(&evidence)) };
-            let miss = match rule::judge(&evidence) {
+            let verdict = rule::judge(&evidence);
+            let miss = match verdict {
                 Verdict::Started | Verdict::NotDue => continue,
                 _ if wait::is_too_early(&evidence) => {
                     // The job list shows only the latest result, so earlier runs may have been due as well.
@@ -171,8 +189,9 @@ impl<'a> JobAudit<'a> {
                     undecided.get_or_insert(if is_exact { due.at } else { self.checked_until() });
                     continue;
                 }
-                Verdict::Missed(_) => {
-                    Miss { stamp: (!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job)), ..miss() }
+                Verdict::Missed(proof) => {
+                    let stamp = (!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job));
+                    Miss { stamp, proof: Some(proof), ..miss() }
                 }
                 Verdict::Unknown => match explain::explain(&evidence) {
                     Explanation::Doubt(doubt) => Miss { outcome: doubt.into(), ..miss() },
@@ -186,12 +205,13 @@ impl<'a> JobAudit<'a> {
             if undecided.is_some() {
                 hold_back(&mut held_back, &miss);
             } else {
+                judgements.push(Judgement { verdict, evidence });
                 self.add(&mut misses, Miss { at_least: due.follows_omitted, ..miss });
             }
         }
         let mark = self.next_mark(history, undecided, held_back);
         self.add_unexpected(&mut misses, &due_times, history, mark.checked_until.unwrap_or(self.audit.until));
-        Finding { mark: JobMark { never_runs: self.find_never_runs(postponed), ..mark }, misses }
+        Finding { mark: JobMark { never_runs: self.find_never_runs(postponed), ..mark }, misses, judgements }
     }
 
     /// Moves the mark to the end of this round, or to just before the first undecided due time.
@@ -246,6 +266,7 @@ impl<'a> JobAudit<'a> {
         };
         if let Some(last) = misses.last_mut().filter(is_same_series) {
             last.runs += 1;
+            last.proof = if miss.last_due >= last.last_due { miss.proof } else { last.proof };
             last.last_due = last.last_due.max(miss.last_due);
             last.first_due = last.first_due.min(miss.first_due);
             last.at_least |= miss.at_least;

@@ -9,6 +9,7 @@
 
 use super::evidence::{Evidence, Obstacle, StartSign};
 use crate::job_runs::logs::Dispatch;
+use crate::job_runs::report::Proof;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -18,22 +19,6 @@ pub(super) enum Verdict {
     /// Only this verdict allows a catch-up.
     Missed(Proof),
     Unknown,
-}
-
-/// What shows that a run did not start. The order follows a run's way from the scheduler to its node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Proof {
-    NoScheduler,
-    /// dkron has logged that it had no node, could not write to Raft, or skipped the run.
-    LoggedAsUnsent,
-    /// dkron commits a job's next run time to Raft before it sends a run, and that time has not moved.
-    NextUnmoved,
-    /// Every server that can have sent the run has a complete log without it.
-    NotSent,
-    /// The leader has logged that it could not connect to the node.
-    NotConnected,
-    /// Every node that can have received the run has a complete log without it.
-    NotReceived,
 }
 
 pub(super) fn judge(evidence: &Evidence) -> Verdict {

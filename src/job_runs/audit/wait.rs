@@ -4,7 +4,8 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::evidence::{Evidence, Obstacle, StartSign};
-use super::rule::{Proof, find_proof};
+use super::rule::find_proof;
+use crate::job_runs::report::Proof;
 
 /// How long later leaders together wait for the result of a run that an earlier one has sent, or for proof that it has
 /// ended.

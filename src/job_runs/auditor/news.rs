@@ -56,12 +56,17 @@ impl News {
         misses.has_catch_up |= outcome.deadline().is_some();
     }
 
-    pub(super) fn add_outcome(&mut self, job: &str, due: Timestamp, outcome: &Outcome) {
+    pub(super) fn add_outcome(&mut self, miss: &Miss, outcome: &Outcome) {
+        let Miss { job, last_due: due, .. } = miss;
         let (label, problem) = match outcome {
             Outcome::CaughtUp { at } => {
-                let late = at.duration_since(due).as_secs();
-                self.caught_up
-                    .push_back(format!("started {}, {late} s after it was due at {due:.0}", list_names([job])));
+                let (name, late) = (list_names([&**job]), at.duration_since(*due).as_secs());
+                let asker = if miss.request().is_some() { "a person asked for that" } else { "it asks for catch-up" };
+                let proof = miss.proof.map(|proof| format!("; that run did not start: {}", proof.text()));
+                self.caught_up.push_back(format!(
+                    "started {name}, {late} s after it was due at {due:.0}, because {asker}{}",
+                    proof.unwrap_or_default()
+                ));
                 ("started", None)
             }
             Outcome::Expired => ("expired", Some("the deadline passed before the job could be started")),
@@ -74,7 +79,7 @@ impl News {
         };
         *self.outcomes.entry(label).or_default() += 1;
         if let Some(problem) = problem {
-            self.failed.entry(problem).or_default().insert(job.to_owned());
+            self.failed.entry(problem).or_default().insert(job.clone());
         }
     }
 

@@ -87,7 +87,10 @@ struct Findings {
 }
 
 impl Findings {
-    fn add(&mut self, job: &Job, Finding { mark, misses }: Finding) {
+    fn add(&mut self, job: &Job, Finding { mark, misses, judgements }: Finding) {
+        for judgement in judgements {
+            tracing::debug!(job = &*job.name, %judgement, "found a run that did not start, or may not have");
+        }
         self.expect_run(mark.checked_until);
         self.marks.extend((mark != JobMark::default()).then(|| (job.name.to_string(), Box::new(mark))));
         self.misses.extend(misses);

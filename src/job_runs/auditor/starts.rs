@@ -12,13 +12,14 @@ use tokio::sync::oneshot;
 
 use super::round::read_executions;
 use super::{AuditError, Auditor, Environment, Observed};
+use crate::common::text::list_names;
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::Jobs;
 use crate::job_runs::catch_up::{CatchUp, Claim, Confirmation, Decision, RunAnswer};
 use crate::job_runs::history::History;
 use crate::job_runs::repair::Answer;
-use crate::job_runs::report::{Miss, Outcome, Transition};
+use crate::job_runs::report::{Miss, MissState, Outcome, Transition};
 use crate::job_runs::trace::would_receivers_have_logged;
 
 /// The number of jobs that one step examines closely, and so at most starts. Steps are at least a second apart.
@@ -45,6 +46,8 @@ pub(super) struct Starts {
     postponed: HashMap<String, Timestamp>,
     /// How often dkron has failed to deliver each unfinished catch-up.
     failures: BTreeMap<String, u32>,
+    /// What has become of the claims that have been resolved since that was last logged.
+    resolved: Vec<String>,
     pub has_backlog: bool,
 }
 
@@ -103,6 +106,10 @@ impl Auditor {
         for claim in &claimed {
             open_claims += usize::from(!self.confirm(env, claim, observed.dispatch_limit).await?);
         }
+        let resolved = std::mem::take(&mut self.starts.resolved);
+        if !resolved.is_empty() {
+            tracing::info!(jobs = resolved.join("; "), "resolved the claims of missed runs");
+        }
         let (mut batch, mut wanted) = (Vec::new(), Vec::new());
         if let Some(jobs) = observed.jobs.filter(|_| open_claims < MAX_OPEN_CLAIMS && !observed.is_terminating) {
             batch = self.select(env, jobs, observed, waiting).await?;
@@ -124,7 +131,12 @@ impl Auditor {
             }
             return Err(error);
         }
-        self.starts.has_backlog |= !batch.is_empty();
+        if !batch.is_empty() {
+            self.starts.has_backlog = true;
+            // One line for each batch, so that a large outage adds about one a second.
+            let jobs: Vec<_> = batch.iter().filter_map(|job| self.describe_claim(&job.name)).collect();
+            tracing::info!(jobs = jobs.join("; "), "claimed missed runs, and asked dkron to start their jobs");
+        }
         for (position, job) in (0..).zip(batch) {
             let request = Request {
                 receiver: env.request_run(&job.name, spacing * position),
@@ -135,6 +147,13 @@ impl Auditor {
             self.starts.requests.insert(job.name.into(), request);
         }
         Ok(())
+    }
+
+    fn describe_claim(&self, job: &str) -> Option<String> {
+        let miss = self.report.listed(job).rfind(|miss| miss.state() == MissState::Starting)?;
+        let asker = miss.request().map_or("catch-up".into(), |request| format!("request {request}"));
+        let proof = miss.proof.map_or("not recorded".into(), |proof| format!("{proof:?}"));
+        Some(format!("{}: due {:.0}, proof {proof}, for {asker}", list_names([job]), miss.last_due))
     }
 
     /// Lists each job with an unfinished catch-up once. A claim comes before any miss that was found after it.
@@ -155,7 +174,7 @@ impl Auditor {
         claim: &Pending,
         dispatch_limit: SignedDuration,
     ) -> Result<bool, DkronError> {
-        let Pending { miss: Miss { job, last_due, .. }, claimed_at: Some(at), .. } = claim else { return Ok(true) };
+        let Pending { miss: Miss { job, .. }, claimed_at: Some(at), .. } = claim else { return Ok(true) };
         let now = env.now();
         let answer = self.starts.requests.get_mut(job).and_then(|request| {
             request.answer = request.answer.or(request.receiver.try_recv().ok());
@@ -194,7 +213,8 @@ impl Auditor {
         if let (&Outcome::CaughtUp { at }, Some(request)) = (&outcome, claim.miss.request()) {
             self.change(job, &Transition::StartedByHand { request, at }, now);
         }
-        self.news.add_outcome(job, *last_due, &outcome);
+        self.starts.resolved.push(format!("{}: {}", list_names([&**job]), outcome.text()));
+        self.news.add_outcome(&claim.miss, &outcome);
         Ok(true)
     }
 
@@ -208,6 +228,7 @@ impl Auditor {
         {
             self.examined.entry(repair.request).or_default().insert(job.to_owned(), Answer::Failed);
         }
+        self.starts.resolved.push(format!("{}: withdrawn, because dkron did not deliver the run", list_names([job])));
         self.starts.postponed.insert(job.to_owned(), env.now() + RETRY_DELAY);
         self.change(job, &Transition::Release, env.now());
         let failures = self.starts.failures.entry(job.to_owned()).or_default();
@@ -250,6 +271,9 @@ impl Auditor {
                     self.starts.postponed.insert(pending.miss.job.clone(), facts.now + RETRY_DELAY);
                 }
             }
+            if let Some(decision) = decision.as_ref().filter(|decision| **decision != Decision::Wait) {
+                tracing::debug!(job = pending.miss.job, ?decision, "decided about a catch-up");
+            }
             match decision {
                 None => self.starts.has_backlog = true,
                 Some(Decision::Wait) => {}
@@ -259,7 +283,7 @@ impl Auditor {
                 Some(Decision::Start) => batch.extend(job),
                 Some(Decision::Finish(outcome)) => {
                     self.change(&pending.miss.job, &Transition::Decide(outcome.clone()), facts.now);
-                    self.news.add_outcome(&pending.miss.job, pending.miss.last_due, &outcome);
+                    self.news.add_outcome(&pending.miss, &outcome);
                 }
             }
         }

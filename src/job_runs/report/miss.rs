@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Doubt, JobStamp, MissState};
+use super::{Doubt, JobStamp, MissState, Proof};
 
 /// A job's misses with the same cause share an entry if they are at most this far apart.
 const MERGE_DISTANCE: SignedDuration = SignedDuration::from_hours(1);
@@ -20,6 +20,9 @@ pub struct Miss {
     /// Whether `runs` is a lower bound, because too many runs were due to count them all.
     pub at_least: bool,
     pub cause: Cause,
+    /// What has shown that the latest of these runs did not start. It explains a start, and no decision depends on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof: Option<Proof>,
     pub outcome: Outcome,
     /// When it last became clear that one of these runs stays lost or unknown, so that someone has to be alerted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -195,6 +198,7 @@ impl Miss {
             last_due: due,
             at_least: false,
             cause,
+            proof: None,
             outcome: Outcome::Lost,
             lost_at: None,
             stamp: None,
@@ -270,6 +274,7 @@ impl Miss {
         let is_overdue = window.is_some_and(|window| now.duration_since(self.first_due) > window);
         self.lost_at = later.lost_at.or(is_overdue.then_some(now)).or(self.lost_at);
         self.runs = self.runs.saturating_add(later.runs);
+        self.proof = if later.last_due >= self.last_due { later.proof } else { self.proof };
         self.first_due = self.first_due.min(later.first_due);
         self.last_due = self.last_due.max(later.last_due);
         self.at_least |= later.at_least;

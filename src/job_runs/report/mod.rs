@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | `miss` | an entry, with its cause and outcome |
 //! | `handling` | the state of an entry, and its transitions |
+//! | `proof` | what has shown that a run did not start |
 //! | `doubt` | the reasons for the outcome `unknown` |
 //! | `mark`, `known` | what the audit remembers about the jobs |
 //! | `nodes` | what it remembers about the nodes |
@@ -20,6 +21,7 @@ mod known;
 mod mark;
 mod miss;
 mod nodes;
+mod proof;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -39,6 +41,7 @@ pub use known::{Change, KnownJobs};
 pub use mark::{HeldBack, JobMark, JobStamp, LateResult, NeverRuns, ResultBeforeGap};
 pub use miss::{Cause, Miss, Outcome, Repair, Trigger};
 pub use nodes::{NodeHistory, Stay};
+pub use proof::Proof;
 pub use stored::{GAP_LOG_SUFFIX, Stored};
 
 /// The number of gaps whose misses are kept however old they are.

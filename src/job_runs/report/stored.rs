@@ -85,10 +85,16 @@ impl Report {
                 return Ok(Stored { report: Some(report), gap_log: Some(compress(&self.gap_log())?) });
             }
             let had_lines = !std::mem::take(&mut self.lines).is_empty();
-            if !had_lines && self.drop_misses(self.misses.len().div_ceil(4)) == 0 && !self.drop_observations() {
+            let has_shrunk = had_lines || self.drop_proofs() || self.drop_misses(self.misses.len().div_ceil(4)) > 0;
+            if !has_shrunk && !self.drop_observations() {
                 return Err(io::Error::other("too many jobs have undecided runs to store the report"));
             }
         }
+    }
+
+    /// A proof only explains a miss, so it must not take the place of another. Returns whether there was any.
+    fn drop_proofs(&mut self) -> bool {
+        self.misses.iter_mut().filter_map(|miss| miss.proof.take()).count() > 0
     }
 
     /// Forgets all but the undecided runs. Returns whether there was anything to forget.

@@ -200,3 +200,30 @@ fn an_open_miss_is_kept_beyond_the_retention() {
     report.prune(at(20) + RETENTION);
     assert_eq!(report.misses.iter().map(|miss| &*miss.job).collect::<Vec<_>>(), ["yearly"]);
 }
+
+#[test]
+fn an_entry_keeps_the_proof_of_its_latest_run() {
+    let mut report = Report::default();
+    for (second, proof) in [(10, Proof::NotSent), (30, Proof::NotReceived), (20, Proof::NextUnmoved)] {
+        report.add(vec![Miss { proof: Some(proof), ..miss("job", second, Cause::NoNode) }], at(40), |_, _| {});
+    }
+    let stored = report.encode(at(40)).unwrap().decode().unwrap();
+    assert_eq!(stored.misses.iter().map(|miss| miss.proof).collect::<Vec<_>>(), [Some(Proof::NotReceived)]);
+    assert_eq!(serde_json::from_str::<Proof>("\"fromALaterRelease\"").unwrap(), Proof::Other);
+}
+
+#[test]
+fn proofs_take_no_room_from_misses() {
+    let kept = |has_proofs: bool| {
+        let mut random = fastrand::Rng::with_seed(1);
+        let entry = |_| {
+            let proof = random.choice([Proof::NoScheduler, Proof::NotSent, Proof::NotReceived]);
+            Miss { proof: proof.filter(|_| has_proofs), ..miss(&format!("{:x}", random.u128(..)), 10, Cause::NoNode) }
+        };
+        let mut report = Report { misses: (0..15_500).map(entry).collect(), ..Report::default() };
+        report.encode(at(20)).unwrap();
+        assert!(report.misses.iter().all(|miss| miss.proof.is_none()), "the proofs fit, so this tests nothing");
+        report.misses.len()
+    };
+    assert_eq!(kept(true), kept(false));
+}

@@ -9,7 +9,7 @@ use super::*;
 use crate::common::protocol::run_log::LineKind::{
     Exited, Failed, NoNode, OverlapUnchecked, Received, Redialing, Sent, Skipped, Unreachable,
 };
-use crate::job_runs::report::{Cause, Change, Doubt, Outcome};
+use crate::job_runs::report::{Cause, Change, Doubt, Outcome, Proof};
 use crate::job_runs::test_data::{Logged, MIDNIGHT, at, finished, job, logs, nodes, running};
 use crate::job_runs::zones::Zones;
 
@@ -119,7 +119,7 @@ impl Case {
     /// unknown. An undecided due time is `SECOND?`.
     fn result(&self) -> String {
         let second = |time: Timestamp| time.as_second() - MIDNIGHT;
-        let Finding { misses, mark } = self.check();
+        let Finding { misses, mark, .. } = self.check();
         let describe = |miss: &Miss| {
             let doubt = DOUBTS.into_iter().find(|doubt| Outcome::from(*doubt) == miss.outcome);
             let reason = doubt.map_or_else(|| format!("{:?}", miss.cause), |doubt| format!("{doubt:?}"));
@@ -166,6 +166,14 @@ fn names_the_runs_that_were_due_and_have_no_execution() {
     assert_eq!(Case::new(job("0 0 5 * * *"), []).result(), "");
     let limited = Job { starts_at: Some(at(40)), expires_at: Some(at(70)), ..job("*/10 * * * * *") };
     assert_eq!(Case::new(limited, []).result(), "3 40-60 NoCause");
+}
+
+#[test]
+fn a_miss_keeps_its_proof_and_an_unknown_run_has_none() {
+    let proof = |case: Case| case.check().misses[0].proof;
+    assert_eq!(proof(Case { gaps: vec![gap(0, 90)], ..Case::new(at_50(), []) }), Some(Proof::NoScheduler));
+    assert_eq!(proof(Case::new(at_50(), []).logged("as", &[(50, NoNode)])), Some(Proof::LoggedAsUnsent));
+    assert_eq!(proof(Case::new(at_50(), [])), None);
 }
 
 #[test]

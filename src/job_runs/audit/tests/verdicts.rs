@@ -3,9 +3,10 @@
 use crate::common::protocol::run_log::LineKind;
 use crate::job_runs::audit::evidence::{Evidence, Obstacle, StartSign};
 use crate::job_runs::audit::rule::Verdict::{Missed, NotDue, Started, Unknown};
-use crate::job_runs::audit::rule::{Proof, Verdict, judge};
+use crate::job_runs::audit::rule::{Verdict, judge};
 use crate::job_runs::logs::Dispatch;
 use crate::job_runs::report::Doubt;
+use crate::job_runs::report::Proof;
 use crate::job_runs::test_data::at;
 
 type Fact = fn(&mut Evidence);

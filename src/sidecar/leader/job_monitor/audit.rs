@@ -251,7 +251,6 @@ impl Steps<'_> {
         while let Some(note) = news.caught_up_note()
             && context.publish_event(EventType::Normal, "CatchingUp", "RunCaughtUp", &note).await
         {
-            tracing::info!("{note}");
             news.clear_caught_up();
         }
         if let Some(note) = news.failed_note()

@@ -2,7 +2,7 @@
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::audit::Unfinished;
+use super::activity::Activity;
 use super::history::History;
 use super::logs::{Dispatch, Logs};
 use super::report::{Cause, Doubt, Miss, NodeHistory, Outcome, Trigger};
@@ -10,7 +10,7 @@ use super::schedule::Schedule;
 use super::trace::{CONNECT_TIMEOUT, Trace, Tracer};
 use super::zones::Zones;
 use crate::common::config::options::parse_catch_up_seconds;
-use crate::dkron::types::{Execution, Job};
+use crate::dkron::types::{Execution, Job, Tags};
 
 /// A job that its scheduler is going to start within this time is left to the scheduler.
 const SCHEDULER_MARGIN: SignedDuration = SignedDuration::from_secs(5);
@@ -75,9 +75,9 @@ pub struct CatchUp<'a> {
     pub default_window: Window,
     /// Whether a person has asked for the start, so that the job itself need not ask for catch-up.
     pub is_requested: bool,
-    /// The executions in dkron's `/v1/busy`.
-    pub dispatched: &'a [Execution],
-    pub unfinished: &'a Unfinished,
+    pub activity: Activity<'a>,
+    /// The leader's tags, which have dkron's version.
+    pub dkron: &'a Tags,
     pub nodes: &'a NodeHistory,
     pub logs: &'a Logs,
     pub dispatch_limit: SignedDuration,
@@ -130,11 +130,10 @@ impl CatchUp<'_> {
 
     fn find_obstacle(&self, job: &Job, history: &History) -> Option<Decision> {
         let due = self.miss.last_due;
-        let executions = &history.own;
-        let dispatched = || self.dispatched.iter().filter(|execution| *execution.job_name == *job.name);
+        let dispatched = self.activity.dispatched_of(&job.name);
         let Self { logs, dispatch_limit, scheduler_start, now, .. } = *self;
         let logged = Tracer { logs, dispatch_limit, scheduler_start, now }.since(&job.name, due, history);
-        let started_at = find_start(Some(job), history, &logged, due).or(first_start_since(dispatched(), due));
+        let started_at = find_start(Some(job), history, &logged, due).or(first_start_since(dispatched, due));
         if let Some(outcome) = started_at.map(|at| Outcome::Superseded { at }).or_else(|| self.find_objection(job)) {
             return Some(Decision::Finish(outcome));
         }
@@ -151,15 +150,10 @@ impl CatchUp<'_> {
             let is_later = deadline > self.deadline + SCHEDULER_MARGIN && self.nodes.has_node_for(job);
             return Some(if is_later { Decision::Extend(deadline) } else { Decision::Wait });
         }
-        // dkron's own route ignores `concurrency: forbid`. Before dkron 4.0.9 nothing closes a lost execution, so only
-        // the latest run counts.
-        let latest = executions.iter().map(|execution| execution.group).max();
-        let may_be_running = dispatched().next().is_some()
-            || [&self.unfinished.running, &self.unfinished.blocked].iter().any(|jobs| jobs.contains(&*job.name))
-            || executions.iter().any(|execution| Some(execution.group) == latest && execution.ended_at().is_none());
+        let may_overlap =
+            job.forbids_overlap() && self.activity.prevents_start(&job.name, &history.own, self.dkron).is_some();
         let is_being_sent = logged.dispatch == Some(Dispatch::InProgress);
-        (is_being_sent || (job.forbids_overlap() && may_be_running) || !self.nodes.has_node_for(job))
-            .then_some(Decision::Wait)
+        (is_being_sent || may_overlap || !self.nodes.has_node_for(job)).then_some(Decision::Wait)
     }
 }
 
@@ -236,6 +230,7 @@ fn first_start_since<'a>(executions: impl Iterator<Item = &'a Execution>, time: 
 mod tests {
     use super::*;
     use crate::common::protocol::run_log::LineKind::{Failed, Received, Sent, Unreachable};
+    use crate::job_runs::activity::Unfinished;
     use crate::job_runs::report::JobStamp;
     use crate::job_runs::test_data::{Logged, at, catch_up, finished, job, logs, nodes, running};
 
@@ -268,8 +263,8 @@ mod tests {
             deadline: at(5400),
             default_window: HALF_AN_HOUR,
             is_requested: false,
-            dispatched: &[],
-            unfinished: &Unfinished::default(),
+            activity: Activity { dispatched: &[], unfinished: &Unfinished::default() },
+            dkron: &Tags([("version".into(), "4.0.8".into())].into()),
             nodes: &nodes(&[(0, "a")]),
             logs: &logs("as", lines),
             dispatch_limit: SignedDuration::from_secs(55),

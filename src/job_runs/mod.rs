@@ -9,6 +9,7 @@
 //! | [`trace`] | what those lines say about one run | no |
 //! | [`audit`] | the due times, and the rule that decides whether a run was missed | no |
 //! | [`history`] | a job's executions, and whether some were erased | no |
+//! | [`activity`] | whether a job is running, and whether that prevents a start | no |
 //! | [`catch_up`] | whether to start a job for a missed run | no |
 //! | [`repair`] | the requests of `dkron-ha jobs run`, and their answers | no |
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
@@ -18,6 +19,7 @@
 //! | [`budget`] | how much of dkron's time the reads of executions may take | no |
 //! | [`auditor`] | reads from dkron, stores the report, and starts jobs | yes |
 
+pub mod activity;
 pub mod audit;
 pub mod auditor;
 pub mod budget;

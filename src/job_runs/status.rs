@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::activity::Unfinished;
 use super::long_runs::LongRun;
 use super::repair::Reply;
 use super::report::{GapSummary, NeverRuns};
@@ -64,6 +65,12 @@ pub struct OtherBackup {
 }
 
 impl JobsStatus {
+    /// The CLI's view of what the sidecar has found. It lacks the lost results.
+    pub fn unfinished(&self) -> Unfinished {
+        let blocked = self.blocked.iter().map(|blocked| blocked.job.clone()).collect();
+        Unfinished { running: self.running.iter().cloned().collect(), blocked, lost: BTreeMap::new() }
+    }
+
     pub fn scheduler_started_at(&self) -> Option<Timestamp> {
         self.audit.as_ref()?.scheduler_started_at
     }

@@ -3,7 +3,7 @@
 
 use dkron_ha::dkron::types::Member;
 use dkron_ha::job_runs::Jobs;
-use dkron_ha::job_runs::audit::Unfinished;
+use dkron_ha::job_runs::activity::Unfinished;
 use dkron_ha::job_runs::catch_up::{CatchUp, Decision};
 use dkron_ha::job_runs::history::History;
 use dkron_ha::job_runs::logs::Logs;

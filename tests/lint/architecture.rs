@@ -93,6 +93,7 @@ const WITHOUT_IO: &[&str] = &[
     "job_backup::order",
     "job_backup::pause",
     "job_backup::store",
+    "job_runs::activity",
     "job_runs::audit",
     "job_runs::auditor::news",
     "job_runs::budget",

@@ -22,6 +22,7 @@ use crate::common::names::{annotation, injected};
 use crate::common::text::count_of;
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
+use crate::job_runs::activity::{Activity, Overlap};
 use crate::job_runs::repair::{Action, Request};
 use crate::job_runs::status::{SchedulerState, UnblockRequest};
 
@@ -71,7 +72,8 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
 }
 
 async fn start(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<Start> {
-    let leader = PodProxy::to_leader(client, set).await?;
+    let pod = api_client::find_leader_pod(client, set).await?;
+    let leader = PodProxy::to_dkron(client, &pod);
     let dkron = Dkron(&leader);
     let job = read_job(client, &dkron, name).await?;
     ensure!(!job.disabled, JobError::new(JOB_NOT_AVAILABLE, format!("{name} is disabled; enable it first")));
@@ -79,16 +81,17 @@ async fn start(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result
     let status = format!("`dkron-ha status -n {}`", client.default_namespace());
     ensure!(!is_stopped, JobError::new(JOB_NOT_AVAILABLE, format!("the scheduler is not running; see {status}")));
     let before = dkron.executions(name).await?;
-    // dkron's own route ignores `concurrency: forbid`.
     if job.forbids_overlap() {
-        let is_stored_state_reliable = dkron.own_tags().await?.blocks_on_lost_results();
-        let stored = before.iter().filter(|execution| is_stored_state_reliable && execution.ended_at().is_none());
-        let dispatched = dkron.dispatched_executions().await?;
-        if let Some(other) = dispatched.iter().chain(stored).find(|execution| execution.job_name == name) {
-            let detail = format!(
-                "{name} forbids overlapping runs, and {} is unfinished; wait for it, or see {status}",
-                describe(other)
-            );
+        // The sidecar of an earlier release has no status, and dkron's own records must then do.
+        let unfinished = &fetch_jobs_status(client, &pod).await.unwrap_or_default().unfinished();
+        let activity = Activity { dispatched: &dkron.dispatched_executions().await?, unfinished };
+        if let Some(overlap) = activity.prevents_start(name, &before, &dkron.own_tags().await?) {
+            let reason = match overlap {
+                Overlap::Dispatched(run) | Overlap::WithoutResult(run) => format!("{} is unfinished", describe(run)),
+                Overlap::SeenRunning => "a run is still active in its container".into(),
+                Overlap::Blocked => "an unfinished execution blocks it".into(),
+            };
+            let detail = format!("{name} forbids overlapping runs, and {reason}; wait for it, or see {status}");
             bail!(JobError::new(RUN_IN_PROGRESS, detail));
         }
     }

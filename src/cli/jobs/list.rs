@@ -14,6 +14,7 @@ use crate::common::names::annotation;
 use crate::common::text::excerpt;
 use crate::dkron::Dkron;
 use crate::dkron::types::{Execution, Nodes};
+use crate::job_runs::activity::Activity;
 use crate::job_runs::state::{JobState, next_run};
 use crate::job_runs::status::JobsStatus;
 use crate::job_runs::survey::NodeCounter;
@@ -78,14 +79,9 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
 
 impl List {
     fn new(jobs: &Jobs, observed: &Observed<'_>) -> Self {
-        let blocked: BTreeSet<_> = observed.status.blocked.iter().map(|blocked| &*blocked.job).collect();
+        let unfinished = &observed.status.unfinished();
+        let activity = Activity { dispatched: observed.dispatched, unfinished };
         let too_long: BTreeSet<_> = observed.status.long_runs.iter().map(|run| &*run.job).collect();
-        let unfinished = observed.dispatched.iter().filter(|execution| execution.ended_at().is_none());
-        let running: BTreeSet<_> = unfinished
-            .map(|execution| &execution.job_name)
-            .chain(&observed.status.running)
-            .map(String::as_str)
-            .collect();
         let never_run = observed.status.audit.iter().flat_map(|audit| audit.never_run.values().flatten());
         let never_run: BTreeSet<_> = never_run.map(String::as_str).collect();
         let undelivered: BTreeSet<_> =
@@ -95,7 +91,7 @@ impl List {
         for job in jobs.all() {
             let nodes = counter.count(job);
             let own_state = JobState::of(job, jobs, nodes > 0, jobs.read_at);
-            let state = match (blocked.contains(&*job.name), running.contains(&*job.name)) {
+            let state = match (unfinished.blocked.contains(&*job.name), activity.is_running(&job.name)) {
                 (true, _) => JobState::Blocked,
                 _ if too_long.contains(&*job.name) => JobState::TooLong,
                 (false, true) => own_state.min(JobState::Running),

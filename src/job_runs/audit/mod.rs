@@ -32,7 +32,6 @@ mod tests;
 mod unexpected;
 mod wait;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
@@ -42,6 +41,7 @@ pub use changes::Previous;
 pub use dispatch_limit::dispatch_limit;
 
 use super::Jobs;
+use super::activity::{Activity, Unfinished};
 use super::history::History;
 use super::logs::Logs;
 use super::report::{Cause, DISPATCH_DELAY, Gap, HeldBack, JobMark, JobStamp, Miss, NodeHistory, Trigger};
@@ -74,16 +74,6 @@ pub struct Audit<'a> {
     pub logs: &'a Logs,
     /// See [`dispatch_limit`].
     pub dispatch_limit: SignedDuration,
-}
-
-/// What the search for unfinished executions has found out, by job name.
-#[derive(Clone, Debug, Default)]
-pub struct Unfinished {
-    /// The run is active, although no server is waiting for its result.
-    pub running: BTreeSet<String>,
-    pub blocked: BTreeSet<String>,
-    /// When the runs were dispatched whose result dkron will not record, as far as anyone can tell.
-    pub lost: BTreeMap<String, BTreeSet<Timestamp>>,
 }
 
 /// How much the check of a job depends on its executions. The greatest need sorts first.
@@ -285,8 +275,11 @@ impl<'a> JobAudit<'a> {
 
     /// Whether the job is not running, and has had no result since `time`.
     fn is_silent_since(&self, time: Timestamp) -> bool {
-        let is_running = self.audit.unfinished.running.contains(&*self.job.name);
-        self.job.last_result() < Some(time) && !is_running && self.dispatched(&self.job.name).next().is_none()
+        self.job.last_result() < Some(time) && !self.activity().is_busy(&self.job.name)
+    }
+
+    fn activity(&self) -> Activity<'a> {
+        Activity { dispatched: self.audit.dispatched, unfinished: self.audit.unfinished }
     }
 
     pub fn checked_until(&self) -> Timestamp {
@@ -307,7 +300,7 @@ impl<'a> JobAudit<'a> {
     }
 
     fn dispatched<'s>(&'s self, job: &'s str) -> impl Iterator<Item = &'s Execution> {
-        self.audit.dispatched.iter().filter(move |execution| execution.job_name == job)
+        self.activity().dispatched_of(job)
     }
 }
 

@@ -30,7 +30,7 @@ use tokio::sync::oneshot;
 pub use news::News;
 
 use super::Jobs;
-use super::audit::Unfinished;
+use super::activity::Unfinished;
 use super::budget::Budget;
 use super::catch_up::{RunAnswer, Window};
 use super::logs::Logs;
@@ -38,7 +38,7 @@ use super::repair::{DEFAULT_PERIOD, Reply, Request};
 use super::report::{ALERT_PERIOD, Heartbeat, Miss, MissState, Progress, Report, SchedulerStart, Stored, Transition};
 use super::status::AuditStatus;
 use crate::common::protocol::run_log::{RunLog, RunLogQuery};
-use crate::dkron::types::Nodes;
+use crate::dkron::types::{Nodes, Tags};
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 use read_logs::Scope;
 
@@ -126,8 +126,8 @@ pub struct Auditor {
     attempted: Option<Vec<u8>>,
     /// The mark up to which the stored report is complete.
     stored_mark: Option<Timestamp>,
-    /// See [`crate::dkron::types::Tags::retries_broken_streams`].
-    retries_broken_streams: bool,
+    /// The leader's tags, which have dkron's version.
+    dkron: Tags,
     logs: Logs,
     rounds: round::Rounds,
     later_runs: later_runs::LaterRuns,
@@ -165,7 +165,7 @@ impl Auditor {
             is_changed: true,
             stored: stored.report,
             attempted: None,
-            retries_broken_streams: true,
+            dkron: Tags::default(),
             later_runs: later_runs::LaterRuns::default(),
             starts: starts::Starts::default(),
             examined: requests::Examined::new(),
@@ -231,7 +231,7 @@ impl Auditor {
     }
 
     fn record_nodes(&mut self, nodes: &Nodes, at: Timestamp) {
-        self.retries_broken_streams = nodes.leader.retries_broken_streams();
+        self.dkron.clone_from(&nodes.leader);
         self.is_changed |= self.report.nodes.record(&nodes.local, at);
     }
 

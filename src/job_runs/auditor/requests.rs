@@ -9,6 +9,7 @@ use super::starts::{BATCH_SIZE, Current, Facts, Pending, Wanted};
 use super::{Auditor, Environment, Observed};
 use crate::dkron::{Dkron, DkronError};
 use crate::job_runs::Jobs;
+use crate::job_runs::activity::Activity;
 use crate::job_runs::catch_up::CatchUp;
 use crate::job_runs::repair::decide::{self, Examination, Losses, Ruling};
 use crate::job_runs::repair::{Action, Answer, JobAnswer, LIFETIME, Reply, Request};
@@ -51,7 +52,8 @@ impl Auditor {
                 continue;
             }
             let dispatched = Dkron(env).dispatched_executions().await?;
-            let facts = Facts { observed, jobs, dispatched: &dispatched, now: env.now() };
+            let activity = Activity { dispatched: &dispatched, unfinished: &observed.unfinished };
+            let facts = Facts { observed, jobs, activity, now: env.now() };
             let mut examined = 0;
             for JobAnswer { job: name, answer, .. } in &reply.jobs {
                 if self.examined(request, name).is_some() {
@@ -66,7 +68,7 @@ impl Auditor {
                     && wanted.iter().all(|other| *other.job.name != **name)
                     && let Some(miss) = self.report.listed(name).max_by_key(|miss| miss.last_due).cloned()
                     && let Some(is_left_to_parent) =
-                        decide::will_parent_start(&miss, &reply, &self.report, jobs, &dispatched)
+                        decide::will_parent_start(&miss, &reply, &self.report, jobs, activity)
                 {
                     examined += 1;
                     wanted.extend(self.examine(env, request, miss, is_left_to_parent, &facts).await?);

@@ -264,7 +264,7 @@ impl Auditor {
             let can_read =
                 if need == Need::Required { budget.is_available(started) } else { budget.has_spare(started) };
             if can_read {
-                history = read_history(env, jobs, job, self.retries_broken_streams).await?;
+                history = read_history(env, jobs, job, self.dkron.retries_broken_streams()).await?;
                 budget.charge(env.now().duration_since(started));
                 if history.is_none() {
                     // The job has just been deleted. The next round settles its mark.

@@ -13,9 +13,10 @@ use tokio::sync::oneshot;
 use super::round::read_executions;
 use super::{AuditError, Auditor, Environment, Observed};
 use crate::common::text::list_names;
-use crate::dkron::types::{Execution, Job};
+use crate::dkron::types::Job;
 use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::Jobs;
+use crate::job_runs::activity::Activity;
 use crate::job_runs::catch_up::{CatchUp, Claim, Confirmation, Decision, RunAnswer};
 use crate::job_runs::history::History;
 use crate::job_runs::repair::Answer;
@@ -256,10 +257,11 @@ impl Auditor {
         }
         waiting.sort_by_key(|pending| pending.deadline);
         let dispatched = Dkron(env).dispatched_executions().await?;
+        let activity = Activity { dispatched: &dispatched, unfinished: &observed.unfinished };
         let mut batch = Vec::new();
         let mut examined = 0;
         for pending in waiting {
-            let facts = Facts { observed, jobs, dispatched: &dispatched, now: env.now() };
+            let facts = Facts { observed, jobs, activity, now: env.now() };
             let mut decision = self.describe(&pending, jobs.get(&pending.miss.job), &facts).decide_without_history();
             let mut job = None;
             if decision.is_none() && examined < BATCH_SIZE {
@@ -297,8 +299,8 @@ impl Auditor {
             deadline: pending.deadline,
             default_window: facts.observed.default_window,
             is_requested: false,
-            dispatched: facts.dispatched,
-            unfinished: &facts.observed.unfinished,
+            activity: facts.activity,
+            dkron: &self.dkron,
             nodes: &self.report.nodes,
             logs: &self.logs,
             dispatch_limit: facts.observed.dispatch_limit,
@@ -318,6 +320,6 @@ impl Auditor {
 pub(super) struct Facts<'a> {
     pub observed: &'a Observed<'a>,
     pub jobs: &'a Jobs,
-    pub dispatched: &'a [Execution],
+    pub activity: Activity<'a>,
     pub now: Timestamp,
 }

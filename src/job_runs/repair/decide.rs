@@ -3,8 +3,9 @@
 use k8s_openapi::jiff::Timestamp;
 
 use super::{Answer, Caution, JobAnswer, Reply};
-use crate::dkron::types::{Execution, Job};
+use crate::dkron::types::Job;
 use crate::job_runs::Jobs;
+use crate::job_runs::activity::Activity;
 use crate::job_runs::catch_up::{self, Decision, Window};
 use crate::job_runs::report::{Miss, MissState, Outcome, Report, Transition};
 
@@ -141,7 +142,7 @@ pub fn will_parent_start(
     reply: &Reply,
     report: &Report,
     jobs: &Jobs,
-    dispatched: &[Execution],
+    activity: Activity<'_>,
 ) -> Option<bool> {
     let starters = jobs.starters_of(&miss.job);
     if starters.is_empty() {
@@ -161,7 +162,7 @@ pub fn will_parent_start(
     ancestors().all(|other| other.answer.is_final()).then(|| {
         ancestors().any(|JobAnswer { answer, .. }| matches!(answer, Answer::WouldStart | Answer::LeftToCatchUp))
             || report.misses.iter().any(may_be_running)
-            || dispatched.iter().any(|run| is_ancestor(&run.job_name))
+            || starters.iter().any(|ancestor| activity.is_busy(ancestor))
     })
 }
 

@@ -220,7 +220,7 @@ fn proofs_take_no_room_from_misses() {
             let proof = random.choice([Proof::NoScheduler, Proof::NotSent, Proof::NotReceived]);
             Miss { proof: proof.filter(|_| has_proofs), ..miss(&format!("{:x}", random.u128(..)), 10, Cause::NoNode) }
         };
-        let mut report = Report { misses: (0..15_500).map(entry).collect(), ..Report::default() };
+        let mut report = Report { misses: (0..18_000).map(entry).collect(), ..Report::default() };
         report.encode(at(20)).unwrap();
         assert!(report.misses.iter().all(|miss| miss.proof.is_none()), "the proofs fit, so this tests nothing");
         report.misses.len()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use k8s_openapi::jiff::Timestamp;
 use tokio::sync::watch;
 
-use crate::job_runs::audit::Unfinished;
+use crate::job_runs::activity::Unfinished;
 use crate::job_runs::report::SchedulerStart;
 use crate::sidecar::leader::job_list::LatestJobs;
 

@@ -21,7 +21,7 @@ use crate::dkron::types::{Execution, Job, Member};
 use crate::dkron::{DkronError, grpc, if_found};
 use crate::job_runs::budget::Budget;
 use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
-use crate::job_runs::{Jobs, audit, long_runs};
+use crate::job_runs::{Jobs, activity, long_runs};
 use crate::sidecar::leader::context::{Context, MONITORING};
 use crate::sidecar::leader::job_list::LatestJobs;
 use crate::sidecar::stateful_set::Snapshot;
@@ -65,7 +65,7 @@ pub struct Unblocker<'a> {
     budget: Budget,
     /// A run that was dispatched later can only lose its result together with its node.
     elected_by: Timestamp,
-    /// See [`audit::Unfinished::lost`].
+    /// See [`activity::Unfinished::lost`].
     lost: BTreeMap<String, BTreeSet<Timestamp>>,
     /// When each job's executions were last read.
     last_read: HashMap<Box<str>, Timestamp>,
@@ -93,7 +93,7 @@ impl<'a> Unblocker<'a> {
     }
 
     /// Runs forever, and searches each new job list. Sends what it has found to `found`.
-    pub async fn run(mut self, latest_jobs: &LatestJobs, found: &watch::Sender<audit::Unfinished>) {
+    pub async fn run(mut self, latest_jobs: &LatestJobs, found: &watch::Sender<activity::Unfinished>) {
         let timing = self.context.config.timing;
         let mut snapshots = self.context.snapshots.clone();
         let mut searched = Timestamp::MIN;
@@ -432,7 +432,7 @@ impl<'a> Unblocker<'a> {
     }
 
     /// Publishes the blocked jobs in the status, and in an Event if any has not been reported recently.
-    async fn report(&self, error: Option<DkronError>, found: &watch::Sender<audit::Unfinished>) {
+    async fn report(&self, error: Option<DkronError>, found: &watch::Sender<activity::Unfinished>) {
         let entries = || self.unfinished.values().flatten();
         // dkron takes a running retry for finished, so its lost result blocks the job only while a server waits for it.
         let is_overdue = |entry: &&Unfinished| {

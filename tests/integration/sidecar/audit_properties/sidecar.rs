@@ -11,7 +11,7 @@ use axum::http::{Method, Response};
 use dkron_ha::common::protocol::run_log::{LineKind, RunLog, RunLogQuery};
 use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_runs::Jobs;
-use dkron_ha::job_runs::audit::Unfinished;
+use dkron_ha::job_runs::activity::Unfinished;
 use dkron_ha::job_runs::auditor::{AuditError, Auditor, Environment, LogAnswer, Observed, Versioned};
 use dkron_ha::job_runs::catch_up::RunAnswer;
 use dkron_ha::job_runs::repair::{Action, Request, Selection};

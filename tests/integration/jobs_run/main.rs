@@ -1,0 +1,77 @@
+//! Runs the real `dkron-ha jobs run` against a mock API server, which also answers for the leader's dkron.
+
+use std::net::Ipv4Addr;
+use std::process::{Command, Output};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::Router;
+use axum::http::{StatusCode, Uri};
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+
+/// The `forbid` job `bill` has a run without a result, which no server is waiting for. A change of leader leaves that.
+fn answer(path: &str, version: &str, has_later_run: bool) -> Option<Value> {
+    let run = |group: i64, finished_at: &str| {
+        let started_at = format!("2026-06-01T09:00:0{group}Z");
+        json!({"job_name": "bill", "node_name": "a", "group": group, "attempt": 1, "success": false,
+               "started_at": started_at, "finished_at": finished_at})
+    };
+    let runs = [run(1, "0001-01-01T00:00:00Z"), run(2, "2026-06-01T09:00:03Z")];
+    let labels = json!({"dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": "true"});
+    Some(match path.rsplit('/').next()? {
+        "version" => json!({"major": "1", "minor": "34", "gitVersion": "v1.34.0"}),
+        "pods" => json!({"metadata": {}, "items": [{"metadata": {"name": "dkron-0", "labels": labels}}]}),
+        "bill" => json!({
+            "name": "bill", "schedule": "@daily", "timezone": "", "concurrency": "forbid", "executor": "shell", "retries": 0,
+            "disabled": false, "ephemeral": false, "parent_job": "", "dependent_jobs": null, "tags": null, "metadata": null,
+            "status": "", "success_count": 0, "error_count": 0, "last_success": null, "last_error": null,
+            "expires_at": null, "next": null,
+        }),
+        "executions" => json!(runs[..=usize::from(has_later_run)]),
+        "vars" => json!({"scheduler_started": 1}),
+        "busy" => json!([]),
+        "v1" => json!({"tags": {"version": version}}),
+        _ => return None,
+    })
+}
+
+/// Returns what the command has printed, and whether it has asked dkron to start the job.
+async fn run_job(version: &'static str, has_later_run: bool) -> (Output, bool) {
+    let was_started = Arc::new(AtomicBool::new(false));
+    let seen = Arc::clone(&was_started);
+    let router = Router::new().fallback(async move |uri: Uri| {
+        seen.fetch_or(uri.path().ends_with("/run"), Ordering::Relaxed);
+        answer(uri.path(), version, has_later_run).map(|body| body.to_string()).ok_or(StatusCode::NOT_FOUND)
+    });
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
+    let server = format!("http://{}", listener.local_addr().expect("an address"));
+    tokio::spawn(axum::serve(listener, router).into_future());
+
+    let kubeconfig = tempfile::NamedTempFile::new().expect("a file");
+    let config = json!({
+        "current-context": "test", "contexts": [{"name": "test", "context": {"cluster": "test"}}],
+        "clusters": [{"name": "test", "cluster": {"server": server}}],
+    });
+    std::fs::write(&kubeconfig, config.to_string()).expect("a kubeconfig");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
+    command.args(["jobs", "run", "bill"]).env("KUBECONFIG", kubeconfig.path());
+    let output = tokio::task::spawn_blocking(move || command.output()).await.expect("no panic").expect("an output");
+    (output, was_started.load(Ordering::Relaxed))
+}
+
+#[tokio::test]
+async fn refuses_a_forbid_job_whose_latest_run_has_no_result_with_any_dkron() {
+    for version in ["4.0.8", "4.1.2"] {
+        let (output, was_started) = run_job(version, false).await;
+        assert!(!was_started && String::from_utf8_lossy(&output.stderr).contains("DKHA-603"), "{version}: {output:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_earlier_lost_result_only_counts_if_it_blocks_dkron_too() {
+    for (version, is_allowed) in [("4.0.8", true), ("4.1.2", false)] {
+        let (output, was_started) = run_job(version, true).await;
+        assert_eq!(was_started, is_allowed, "{version}: {output:?}");
+    }
+}

@@ -11,6 +11,7 @@
 //! | [`history`] | a job's executions, and whether some were erased | no |
 //! | [`activity`] | whether a job is running, and whether that prevents a start | no |
 //! | [`catch_up`] | whether to start a job for a missed run | no |
+//! | [`unblock`] | which executions have lost their result, and whether to close them | no |
 //! | [`repair`] | the requests of `dkron-ha jobs run`, and their answers | no |
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
 //! | [`state`] | whether a job is going to run | no |
@@ -37,6 +38,7 @@ pub mod survey;
 #[cfg(test)]
 mod test_data;
 pub mod trace;
+pub mod unblock;
 pub mod zones;
 
 pub use jobs::Jobs;

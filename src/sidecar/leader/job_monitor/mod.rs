@@ -5,8 +5,6 @@
 //! | module | purpose | I/O |
 //! | --- | --- | --- |
 //! | `term` | what the loops of one scheduler's term pass to each other | no |
-//! | `proof` | whether the run behind an unfinished execution has ended | no |
-//! | `scan` | whose executions to read next | no |
 //! | `unblock` | finds and closes lost executions | yes |
 //! | `audit` | runs the audit, publishes its Events, and writes the scheduler's heartbeat | yes |
 //! | `pods` | watches the namespace's dkron pods | yes |
@@ -16,9 +14,7 @@
 mod audit;
 mod findings;
 mod pods;
-mod proof;
 mod records;
-mod scan;
 mod term;
 mod unblock;
 

@@ -7,11 +7,11 @@ use kube::api::ListParams;
 use kube::runtime::watcher::Event;
 use tokio::sync::watch;
 
-use super::proof::Terminations;
 use crate::common::k8s::cache::Cache;
 use crate::common::k8s::watch::watch_forever;
 use crate::common::names::label;
 use crate::health::PodSummary;
+use crate::job_runs::unblock::proof::Terminations;
 use crate::sidecar::leader::context::Context;
 
 #[derive(Default)]

@@ -1,27 +1,27 @@
-//! Finds the executions whose result was lost, and passes them to the audit. For a job with `concurrency: forbid`, it
-//! also closes those whose run has provably ended, and reports the jobs that stay blocked. Of all the
-//! unfinished executions that it sees, it reports those that [take too long](long_runs).
+//! Makes the requests for [`crate::job_runs::unblock`], and publishes what that finds.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::time::Instant;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::FutureExt as _;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
 use tokio::time::{sleep, timeout};
 
-use super::proof::{self, Evidence, FollowUp, Proof, Terminations, Verdict};
-use super::scan::{self, Priority};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
-use crate::common::text::{as_argument, list_names};
-use crate::dkron::types::{Execution, Job, Member};
+use crate::common::text::list_names;
+use crate::dkron::types::{Execution, Member};
 use crate::dkron::{DkronError, grpc, if_found};
+use crate::job_runs::Jobs;
+use crate::job_runs::activity::Unfinished;
 use crate::job_runs::budget::Budget;
-use crate::job_runs::status::{BlockCause, BlockedJob, UnblockRequest};
-use crate::job_runs::{Jobs, activity, long_runs};
+use crate::job_runs::status::{BlockedJob, UnblockRequest};
+use crate::job_runs::unblock::proof::{self, EndEvidence, FollowUp, RunState, Terminations};
+use crate::job_runs::unblock::scan;
+use crate::job_runs::unblock::watch::{Input, Policy, Step, WatchedRun};
+use crate::job_runs::unblock::watchlist::{self, Candidate, Watchlist};
 use crate::sidecar::leader::context::{Context, MONITORING};
 use crate::sidecar::leader::job_list::LatestJobs;
 use crate::sidecar::stateful_set::Snapshot;
@@ -29,50 +29,11 @@ use crate::sidecar::stateful_set::Snapshot;
 /// The start of the output of every execution that the sidecar closes.
 const CLOSED_OUTPUT: &str = "dkron-ha closed this execution because its result was lost";
 
-/// While a server is waiting for a run on a live member, its wrapper is asked about it only once the run is this old.
-const LONG_RUN: SignedDuration = SignedDuration::from_secs(60);
-
-/// A job's descendants beyond this number are ignored.
-const MAX_DESCENDANTS: usize = 1000;
-
-/// An unfinished execution that the sidecar follows until it is finished or closed.
-struct Unfinished {
-    execution: Execution,
-    is_shell_job: bool,
-    /// Whether dkron skips the job because of the execution. If not, it is only reported, and never closed.
-    is_blocking: bool,
-    /// The job and its descendants.
-    family: Vec<Box<str>>,
-    /// The result of the previous check.
-    verdict: Verdict,
-    /// Since when the execution has been neither closed nor seen running.
-    stuck_since: Option<Instant>,
-    /// Why the execution has not been closed.
-    obstacle: Option<Obstacle>,
-    /// Whether the execution has been stuck for long enough to report its job as blocked.
-    is_overdue: bool,
-}
-
-struct Obstacle {
-    cause: BlockCause,
-    /// The error of the call that failed, if there was one.
-    error: String,
-}
-
 pub struct Unblocker<'a> {
     context: &'a Context,
     terminations: &'a watch::Sender<Terminations>,
     budget: Budget,
-    /// A run that was dispatched later can only lose its result together with its node.
-    elected_by: Timestamp,
-    /// See [`activity::Unfinished::lost`].
-    lost: BTreeMap<String, BTreeSet<Timestamp>>,
-    /// When each job's executions were last read.
-    last_read: HashMap<Box<str>, Timestamp>,
-    /// The jobs with a limit whose executions this leader has read.
-    searched: HashSet<Box<str>>,
-    /// The unfinished executions, by job name.
-    unfinished: BTreeMap<String, Vec<Unfinished>>,
+    watchlist: Watchlist,
     /// The last request from `dkron-ha jobs unblock` that was carried out.
     handled_request: Option<UnblockRequest>,
 }
@@ -83,17 +44,13 @@ impl<'a> Unblocker<'a> {
             context,
             terminations,
             budget: Budget::new(scan::BUDGET_SHARE, Timestamp::now()),
-            elected_by,
-            lost: BTreeMap::new(),
-            last_read: HashMap::new(),
-            searched: HashSet::new(),
-            unfinished: BTreeMap::new(),
+            watchlist: Watchlist::new(elected_by),
             handled_request: None,
         }
     }
 
     /// Runs forever, and searches each new job list. Sends what it has found to `found`.
-    pub async fn run(mut self, latest_jobs: &LatestJobs, found: &watch::Sender<activity::Unfinished>) {
+    pub async fn run(mut self, latest_jobs: &LatestJobs, found: &watch::Sender<Unfinished>) {
         let timing = self.context.config.timing;
         let mut snapshots = self.context.snapshots.clone();
         let mut searched = Timestamp::MIN;
@@ -109,7 +66,7 @@ impl<'a> Unblocker<'a> {
             if !matches!(result, Err(DkronError::UnknownFormat { .. })) {
                 result = result.and(self.follow_up().await);
             }
-            let is_idle = self.unfinished.is_empty() && result.is_ok();
+            let is_idle = self.watchlist.is_empty() && result.is_ok();
             self.report(result.err(), found).await;
 
             let seen = self.request();
@@ -127,19 +84,12 @@ impl<'a> Unblocker<'a> {
     }
 
     /// Reads the executions of the jobs that are most likely to have an unfinished one, as far as the budget allows.
-    async fn search(&mut self, all_jobs: &Jobs) -> Result<(), DkronError> {
-        let is_enabled = |name: &str| all_jobs.get(name).is_some_and(|job| !job.disabled);
-        self.last_read.retain(|name, _| is_enabled(name));
-        self.searched.retain(|name| is_enabled(name));
-        self.unfinished.retain(|name, _| is_enabled(name));
-        let members = all_jobs.nodes.iter().flat_map(|nodes| &nodes.local);
-        let gone: BTreeSet<_> = members.filter(|member| !member.is_alive()).map(|member| &member.name).collect();
-        let is_followed = |job: &Job| job.can_be_blocked() || (!job.disabled && long_runs::has_limit(job));
+    async fn search(&mut self, jobs: &Jobs) -> Result<(), DkronError> {
+        self.watchlist.begin_search(jobs);
         let mut blocks_on_lost_results = false;
-        // A job that a server is waiting for needs no search: `/v1/busy` already shows its execution.
         let mut dispatched = BTreeMap::<_, Vec<_>>::new();
-        if all_jobs.all().iter().any(is_followed) || !gone.is_empty() {
-            blocks_on_lost_results = match &all_jobs.nodes {
+        if watchlist::needs_dispatched(jobs) {
+            blocks_on_lost_results = match &jobs.nodes {
                 Some(nodes) => nodes.leader.blocks_on_lost_results(),
                 None => self.context.dkron().own_tags().await?.blocks_on_lost_results(),
             };
@@ -147,78 +97,26 @@ impl<'a> Unblocker<'a> {
                 dispatched.entry(execution.job_name.clone()).or_default().push(execution);
             }
         }
-        let mut queue = Vec::new();
-        for job in all_jobs.all().iter().filter(|job| !job.disabled) {
+        let (mut queue, now) = (Vec::new(), Timestamp::now());
+        for job in jobs.all().iter().filter(|job| !job.disabled) {
             consume_budget().await;
-            let last_read = self.last_read.get(&job.name).copied();
+            let executions = dispatched.remove(&*job.name).unwrap_or_default();
             let is_blocking = job.can_be_blocked() && blocks_on_lost_results;
-            let mut executions = dispatched.remove(&*job.name).unwrap_or_default();
-            executions.retain(|execution| is_followed(job) || gone.contains(&execution.node_name));
-            let priority = self.prioritize(job, all_jobs, executions, is_blocking);
-            queue.extend(priority.map(|priority| Candidate { is_blocking, priority, last_read, job }));
+            queue.extend(self.watchlist.consider(job, jobs, executions, is_blocking, now));
         }
-        queue.sort_by_key(|candidate| {
-            (!candidate.is_blocking, !is_followed(candidate.job), candidate.priority, candidate.last_read)
-        });
-        for Candidate { job, is_blocking, .. } in queue {
+        queue.sort_by_key(Candidate::rank);
+        for candidate in queue {
             let read_at = Timestamp::now();
             if !self.budget.is_available(read_at) {
                 break;
             }
-            let mut executions = self.read_unfinished(&job.name).await?;
+            let unfinished = self.read_unfinished(&candidate.job.name).await?;
             self.budget.charge(Timestamp::now().duration_since(read_at));
-            self.searched.extend(long_runs::has_limit(job).then(|| job.name.clone()));
-            let is_inherited = |run: &Execution| run.dispatched_at() < self.elected_by && !self.is_lost(run);
-            let is_timed =
-                |run: &Execution| long_runs::has_limit(job) && self.followed(job).any(|other| other.is_same(run));
-            executions.retain(|run| is_blocking || is_inherited(run) || is_timed(run));
-            if executions.is_empty() || (is_blocking && self.unfinished.contains_key(&*job.name)) {
-                self.last_read.insert(job.name.clone(), read_at);
-            }
-            self.track(job, all_jobs, executions, is_blocking);
+            self.watchlist.record_read(&candidate, jobs, unfinished, read_at);
         }
-        let found = long_runs::find(all_jobs, self.unfinished.values().flatten().map(|entry| &entry.execution));
+        let found = self.watchlist.long_runs(jobs);
         self.context.show(|status| status.long_runs = found);
         Ok(())
-    }
-
-    /// Follows the job's `dispatched` executions, and returns why its stored ones should be read, if they should.
-    fn prioritize(
-        &mut self,
-        job: &Job,
-        jobs: &Jobs,
-        dispatched: Vec<Execution>,
-        is_blocking: bool,
-    ) -> Option<Priority> {
-        let last_read = self.last_read.get(&job.name).copied();
-        // A job that may overlap can be busy, and have newer results, while a run of an earlier leader hangs.
-        let may_hide_a_run = long_runs::has_limit(job) && !job.can_be_blocked();
-        let inherited = self.followed(job).filter(|run| may_hide_a_run && run.dispatched_at() < self.elected_by);
-        let inherited: Vec<_> =
-            inherited.filter(|run| !dispatched.iter().any(|busy| busy.is_same(run))).cloned().collect();
-        if may_hide_a_run && (!inherited.is_empty() || !self.searched.contains(&job.name)) {
-            self.track(job, jobs, [dispatched, inherited].concat(), false);
-            Some(Priority::ResultMissing)
-        } else if !dispatched.is_empty() {
-            self.track(job, jobs, dispatched, job.can_be_blocked());
-            // Once the run has left `/v1/busy`, the job is a suspect until it has a newer result.
-            self.last_read.remove(&job.name);
-            None
-        } else if self.unfinished.contains_key(&*job.name) {
-            Some(Priority::ResultMissing)
-        } else if is_blocking || last_read.is_none() {
-            scan::priority(job, last_read, Timestamp::now(), &jobs.zones)
-        } else {
-            None
-        }
-    }
-
-    fn followed(&self, job: &Job) -> impl Iterator<Item = &Execution> {
-        self.unfinished.get(&*job.name).into_iter().flatten().map(|entry| &entry.execution)
-    }
-
-    fn is_lost(&self, execution: &Execution) -> bool {
-        self.lost.get(&execution.job_name).is_some_and(|times| times.contains(&execution.dispatched_at()))
     }
 
     async fn read_unfinished(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
@@ -226,154 +124,96 @@ impl<'a> Unblocker<'a> {
         Ok(executions.into_iter().flatten().filter(|execution| execution.ended_at().is_none()).collect())
     }
 
-    /// Replaces the job's unfinished executions, and keeps what is known about those that were already followed.
-    fn track(&mut self, job: &Job, jobs: &Jobs, executions: Vec<Execution>, is_blocking: bool) {
-        let mut known = self.unfinished.remove(&*job.name).unwrap_or_default();
-        let is_shell_job = &*job.executor == "shell";
-        let follow = |execution: Execution| match known.iter().position(|other| other.execution.is_same(&execution)) {
-            Some(index) => Unfinished { is_blocking, ..known.swap_remove(index) },
-            None => Unfinished {
-                execution,
-                is_shell_job,
-                is_blocking,
-                family: jobs
-                    .descendants(&job.name, MAX_DESCENDANTS)
-                    .into_iter()
-                    .chain([job])
-                    .map(|job| job.name.clone())
-                    .collect(),
-                verdict: Verdict::Dispatched,
-                stuck_since: None,
-                obstacle: None,
-                is_overdue: false,
-            },
-        };
-        if !executions.is_empty() {
-            self.unfinished.insert(job.name.to_string(), executions.into_iter().map(follow).collect());
-        }
-    }
-
     /// Checks each unfinished execution, and closes those whose run has ended.
     async fn follow_up(&mut self) -> Result<(), DkronError> {
-        if self.unfinished.is_empty() {
+        if self.watchlist.is_empty() {
             return Ok(());
         }
         let dispatched = self.context.dkron().dispatched_executions().await?;
         let members = self.context.dkron().members().await?;
         let mut check = Check { dispatched, members, silent: BTreeMap::new() };
-        let mut unblocked = Vec::new();
-        for (job, entries) in std::mem::take(&mut self.unfinished) {
-            let mut remaining = Vec::new();
-            for mut entry in entries {
-                let progress = self.advance(&mut entry, &mut check).await;
-                let is_given_up = entry.is_overdue || matches!(progress, Progress::Closed | Progress::Lost);
-                // A stuck notification follows a result that has been stored.
-                if is_given_up
-                    && !self.is_lost(&entry.execution)
-                    && (progress == Progress::Closed || self.is_unfinished(&entry.execution).await == Ok(true))
-                {
-                    self.lost.entry(job.clone()).or_default().insert(entry.execution.dispatched_at());
-                }
-                match progress {
-                    Progress::Open if entry.is_blocking || !entry.is_overdue => remaining.push(entry),
-                    Progress::Closed => unblocked.push(job.clone()),
-                    _ => {}
-                }
+        let mut unblocked = BTreeMap::<_, BTreeSet<_>>::new();
+        for mut run in self.watchlist.take_runs() {
+            let state = self.assess(&run, &mut check).await;
+            let step = self.carry_out(&mut run, state).await;
+            if matches!(step, Step::Close(_) | Step::ReportLost) {
+                self.watchlist.record_lost(&run.execution);
             }
-            if !remaining.is_empty() {
-                self.unfinished.insert(job, remaining);
+            if let Step::Close(proof) = step {
+                unblocked.entry(proof.text()).or_default().insert(run.execution.job_name);
+            } else if step == Step::Keep || (step == Step::ReportLost && run.is_blocking) {
+                self.watchlist.keep(run);
             }
         }
-        unblocked.dedup();
         if !unblocked.is_empty() {
-            self.announce_unblocked(&unblocked, "its run had ended").await;
+            let proofs = unblocked.keys().copied().collect::<Vec<_>>().join(", or ");
+            let jobs = unblocked.values().flatten().map(String::as_str);
+            self.announce_unblocked(&list_names(jobs), &format!("its run had ended ({proofs})")).await;
         }
         Ok(())
     }
 
-    async fn advance(&self, entry: &mut Unfinished, check: &mut Check) -> Progress {
-        let verdict = self.assess(entry, check).await;
-        let previous = std::mem::replace(&mut entry.verdict, verdict);
-        let obstacle = |cause| Some(Obstacle { cause, error: String::new() });
-        entry.obstacle = match verdict {
-            // dkron will record the result. If it loses the result instead, a later search finds the execution again.
-            Verdict::Dispatched => return Progress::LeftToDkron,
-            Verdict::Running => None,
-            Verdict::Unproven(cause) => obstacle(cause),
-            // Act only on the second observation. A single one can miss a process that is just handing over to its
-            // child, or come just before the real result.
-            Verdict::Ended(_) if verdict != previous => entry.obstacle.take(),
-            Verdict::Ended(_) if !entry.is_blocking => return Progress::Lost,
-            Verdict::Ended(_) if self.is_manual() => obstacle(BlockCause::Manual),
-            Verdict::Ended(proof) => match self.close_if_unfinished(&entry.execution, proof).await {
-                Ok(progress) => return progress,
-                Err(error) => Some(Obstacle { cause: BlockCause::CloseFailed, error }),
-            },
-        };
-        entry.stuck_since = entry.obstacle.as_ref().map(|_| entry.stuck_since.unwrap_or_else(Instant::now));
-        let delay = self.context.config.timing.blocked_delay;
-        let is_overdue = entry.stuck_since.is_some_and(|since| since.elapsed() >= delay);
-        // The real result may have arrived since the last search.
-        let is_stored_as_unfinished = verdict != Verdict::Unproven(BlockCause::NotificationStuck);
-        if is_overdue
-            && !entry.is_overdue
-            && is_stored_as_unfinished
-            && self.is_unfinished(&entry.execution).await == Ok(false)
-        {
-            return Progress::LeftToDkron;
+    /// Makes the requests that the run's steps ask for. Returns the last step, which is `Close` only if that has succeeded.
+    async fn carry_out(&self, run: &mut WatchedRun, state: RunState) -> Step {
+        let mut input = Input::Assessed(state);
+        loop {
+            let policy =
+                Policy { is_manual: self.is_manual(), blocked_delay: self.context.config.timing.blocked_delay };
+            let step = run.advance(input, policy, Timestamp::now());
+            input = match step {
+                Step::Read => match self.read_unfinished(&run.execution.job_name).await {
+                    Ok(unfinished) if unfinished.iter().any(|it| it.is_same(&run.execution)) => Input::StillUnfinished,
+                    Ok(_) => Input::Finished,
+                    Err(error) => Input::ReadFailed(error.to_string()),
+                },
+                Step::Close(proof) => match self.close(&run.execution, proof.text()).await {
+                    Ok(()) => return step,
+                    Err(error) => Input::CloseFailed(error),
+                },
+                Step::Keep | Step::Forget | Step::ReportLost => return step,
+            };
         }
-        entry.is_overdue = is_overdue;
-        Progress::Open
     }
 
-    async fn is_unfinished(&self, execution: &Execution) -> Result<bool, DkronError> {
-        Ok(self.read_unfinished(&execution.job_name).await?.iter().any(|other| other.is_same(execution)))
-    }
-
-    async fn assess(&self, entry: &Unfinished, check: &mut Check) -> Verdict {
-        let execution = &entry.execution;
+    async fn assess(&self, run: &WatchedRun, check: &mut Check) -> RunState {
+        let (execution, now) = (&run.execution, Timestamp::now());
         let is_dispatched = check.dispatched.iter().any(|other| other.is_same(execution));
         let member = check.members.iter().find(|member| member.name == execution.node_name);
-        let has_left = member.is_some_and(Member::has_left);
-        let is_old = Timestamp::now().duration_since(execution.started_at) >= LONG_RUN;
         let mut activity = None;
         if let Some(member) = member
             && let Some(ip) = member.addr
-            && (!is_dispatched || is_old || has_left)
+            && proof::needs_wrapper(execution, is_dispatched, member, now)
             && !check.silent.contains_key(&member.name)
         {
             activity = self.context.run_activity(ip, &execution.job_name).await;
             if activity.is_none() {
-                check
-                    .silent
-                    .insert(member.name.clone(), Silent { is_listening: has_left && self.is_listening(member).await });
+                let is_listening = member.has_left() && self.is_listening(member).await;
+                check.silent.insert(member.name.clone(), Silent { is_listening });
             }
         }
-        let family = check.dispatched.iter().filter(|other| entry.family.iter().any(|job| **job == other.job_name));
-        let evidence = Evidence {
-            is_shell_job: entry.is_shell_job,
+        let family = check.dispatched.iter().filter(|other| run.family.iter().any(|job| **job == other.job_name));
+        let evidence = EndEvidence {
+            is_shell_job: run.is_shell_job,
             is_dispatched,
-            follow_up: FollowUp::of(execution, family, Timestamp::now()),
+            follow_up: FollowUp::of(execution, family, now),
             member,
             activity: activity.as_ref(),
             is_listening: check.silent.get(&execution.node_name).is_some_and(|node| node.is_listening),
             namespace: &self.context.config.namespace,
             terminations: &self.terminations.borrow(),
         };
-        proof::assess(execution, &evidence)
+        let state = proof::assess(execution, &evidence);
+        tracing::debug!(
+            job = execution.job_name, execution = execution.id(), ?state, is_dispatched, follow_up = ?evidence.follow_up, ?activity,
+            "assessed an unfinished execution"
+        );
+        state
     }
 
     /// Asks the port to which the servers send runs, because no network policy can close that one to them.
     async fn is_listening(&self, member: &Member) -> bool {
         let Some(address) = member.tags.rpc_address() else { return false };
         matches!(timeout(self.context.config.timing.api_timeout, TcpStream::connect(address)).await, Ok(Ok(_)))
-    }
-
-    async fn close_if_unfinished(&self, execution: &Execution, proof: Proof) -> Result<Progress, String> {
-        if !self.is_unfinished(execution).await.map_err(|error| error.to_string())? {
-            return Ok(Progress::LeftToDkron);
-        }
-        self.close(execution, proof.text()).await.map(|()| Progress::Closed)
     }
 
     async fn close(&self, execution: &Execution, reason: &str) -> Result<(), String> {
@@ -386,7 +226,7 @@ impl<'a> Unblocker<'a> {
         let output = format!("{CLOSED_OUTPUT}: {reason}. Whether the run succeeded is unknown.");
         grpc::close_execution(address, execution, &output).await.map_err(|error| error.to_string())?;
         self.context.metrics.record_unblock();
-        tracing::info!(job = ?execution.job_name, execution = ?execution.id(), reason, "closed a lost execution");
+        tracing::info!(job = execution.job_name, execution = execution.id(), reason, "closed a lost execution");
         Ok(())
     }
 
@@ -404,9 +244,11 @@ impl<'a> Unblocker<'a> {
                 }
             }
             if !requested.is_empty() {
-                self.lost.entry(job.clone()).or_default().extend(requested.iter().map(Execution::dispatched_at));
-                self.unfinished.remove(job);
-                self.announce_unblocked(std::slice::from_ref(job), "an operator asked for it").await;
+                for execution in &requested {
+                    self.watchlist.record_lost(execution);
+                }
+                self.watchlist.forget(job);
+                self.announce_unblocked(&list_names([&**job]), "an operator asked for it").await;
             }
         }
         self.handled_request = request;
@@ -422,39 +264,25 @@ impl<'a> Unblocker<'a> {
         !self.context.snapshots.borrow().as_ref().is_some_and(|snapshot| snapshot.unblocks_jobs)
     }
 
-    async fn announce_unblocked(&self, jobs: &[String], reason: &str) {
+    async fn announce_unblocked(&self, jobs: &str, reason: &str) {
         let note = format!(
-            "unblocked {}: an execution whose result was lost is now recorded as failed, because {reason}; \
-             check whether that run did its work",
-            list_names(jobs.iter().map(String::as_str))
+            "unblocked {jobs}: an execution whose result was lost is now recorded as failed, because {reason}; \
+             check whether that run did its work"
         );
         self.context.warn(MONITORING, "JobUnblocked", &note).await;
     }
 
     /// Publishes the blocked jobs in the status, and in an Event if any has not been reported recently.
-    async fn report(&self, error: Option<DkronError>, found: &watch::Sender<activity::Unfinished>) {
-        let entries = || self.unfinished.values().flatten();
-        // dkron takes a running retry for finished, so its lost result blocks the job only while a server waits for it.
-        let is_overdue = |entry: &&Unfinished| {
-            let is_dispatched =
-                matches!(entry.verdict, Verdict::Unproven(BlockCause::StillDispatched | BlockCause::NotificationStuck));
-            entry.is_blocking && entry.is_overdue && (entry.execution.finished_at.is_none() || is_dispatched)
-        };
+    async fn report(&self, error: Option<DkronError>, found: &watch::Sender<Unfinished>) {
         let namespace = &self.context.config.namespace;
-        let overdue = self.unfinished.values().filter_map(|entries| entries.iter().find(is_overdue));
-        let blocked: Vec<_> = overdue.filter_map(|entry| entry.to_blocked_job(namespace)).collect();
-        let running = entries().filter(|entry| entry.verdict == Verdict::Running);
-        let running: BTreeSet<_> = running.map(|entry| entry.execution.job_name.clone()).collect();
+        let blocked = self.watchlist.blocked_jobs(namespace);
+        let unfinished = self.watchlist.summarize(&blocked);
         self.context.show(|status| {
             status.blocked.clone_from(&blocked);
-            status.running = running.iter().cloned().collect();
+            status.running = unfinished.running.iter().cloned().collect();
             status.blocked_error = error.as_ref().map(DkronError::to_monitoring_error);
         });
-        found.send_modify(|found| {
-            found.running = running;
-            found.lost.clone_from(&self.lost);
-            found.blocked = blocked.iter().map(|job| job.job.clone()).collect();
-        });
+        found.send_replace(unfinished);
 
         let key = |job: &BlockedJob| format!("{}/{}", job.job, job.started_at);
         let due: Vec<_> = blocked.iter().filter(|job| !self.context.has_warned(&key(job))).collect();
@@ -472,13 +300,6 @@ impl<'a> Unblocker<'a> {
     }
 }
 
-struct Candidate<'a> {
-    is_blocking: bool,
-    priority: Priority,
-    last_read: Option<Timestamp>,
-    job: &'a Job,
-}
-
 /// What one round of checks has read from dkron and the wrappers.
 struct Check {
     dispatched: Vec<Execution>,
@@ -488,49 +309,6 @@ struct Check {
 }
 
 struct Silent {
-    /// See [`Evidence::is_listening`].
+    /// See [`EndEvidence::is_listening`].
     is_listening: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Progress {
-    Open,
-    /// dkron has recorded the run's real result, or is waiting for it.
-    LeftToDkron,
-    /// The run has ended, and its execution blocks nothing.
-    Lost,
-    Closed,
-}
-
-impl Unfinished {
-    fn to_blocked_job(&self, namespace: &str) -> Option<BlockedJob> {
-        let Execution { job_name, node_name: node, started_at, .. } = &self.execution;
-        let Obstacle { cause, error } = self.obstacle.as_ref()?;
-        let unblock = format!("run `dkron-ha jobs unblock {} -n {namespace}`", as_argument(job_name));
-        let verify = format!("make sure that the run has ended, then {unblock}");
-        let detail = match cause {
-            BlockCause::NodeUnreachable => format!("the wrapper of {node} cannot be asked about the run; {verify}"),
-            BlockCause::PodReplaced => {
-                format!("{node} was replaced, and Kubernetes did not confirm that its old container stopped; {verify}")
-            }
-            BlockCause::StillDispatched => format!(
-                "{node} has failed, vanished or restarted, but a server is still waiting for its result; make sure that the run has ended, \
-                 then restart the server that was the leader when the run started"
-            ),
-            BlockCause::NotificationStuck => "the run has ended, but dkron is waiting without a timeout for the answer to a \
-                 notification (--webhook-endpoint, --pre-webhook-endpoint or mail); restart that endpoint so that it closes \
-                 the connection, or restart the servers"
-                .into(),
-            BlockCause::Ambiguous => format!("a leftover process or socket on {node} may belong to the run; {verify}"),
-            BlockCause::UnsupportedVersion | BlockCause::Other => {
-                format!("with the dkron version on {node}, only shell jobs can be observed; {verify}")
-            }
-            BlockCause::Manual => format!("the run has ended, but automatic unblocking is off; {unblock}"),
-            BlockCause::CloseFailed => format!(
-                "the run has ended, but its execution cannot be closed ({error}); see `dkron-ha explain {}`",
-                diagnostics::JOB_BLOCKED
-            ),
-        };
-        Some(BlockedJob { job: job_name.clone(), node: node.clone(), started_at: *started_at, cause: *cause, detail })
-    }
 }

@@ -60,7 +60,7 @@ pub enum Event {
 const OTHER_WORDS: &str = "AddressesReplaced Created FoundingCluster JobsRestored OneOffJobsGone RaftStateReset \
     Replacing RolloutDone RunCaughtUp SurplusRemoved \
     CatchingUp CopyingJobs MonitoringJobs Reconciling Watching \
-    AlwaysAllow Apply ClusterRole ContainerStatusUnknown Failed Group None OnDelete OrderedReady Parallel Pending Pod \
+    AlwaysAllow Apply ClusterRole Failed Group None OnDelete OrderedReady Parallel Pending Pod \
     PodDisruptionBudget RoleBinding Running Service ServiceAccount StatefulSet Succeeded User";
 
 pub fn of_event(reason: &str) -> Option<Event> {

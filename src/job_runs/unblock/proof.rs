@@ -27,6 +27,9 @@ const EARLIER_RUN_MILLIS: i64 = 60_000;
 /// The longest time between the end of a run and the start of its retry or child. dkron tries to reach a node for 47 s.
 const MAX_FOLLOW_UP_PAUSE: SignedDuration = SignedDuration::from_secs(60);
 
+/// While a server is waiting for a run on a live member, its wrapper is asked about it only once the run is this old.
+const LONG_RUN: SignedDuration = SignedDuration::from_secs(60);
+
 /// Kubernetes truncates its timestamps to seconds.
 const KUBERNETES_RESOLUTION: SignedDuration = SignedDuration::from_secs(1);
 
@@ -34,22 +37,22 @@ const KUBERNETES_RESOLUTION: SignedDuration = SignedDuration::from_secs(1);
 const MAX_TERMINATIONS: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum RunState {
     /// A server is waiting for the result, so dkron will record it.
     Dispatched,
     /// Something that may be the run is still active in its container.
     Running,
-    Ended(Proof),
+    Ended(ProofOfEnd),
     Unproven(BlockCause),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proof {
+pub enum ProofOfEnd {
     NothingRunning,
     ContainerTerminated,
 }
 
-impl Proof {
+impl ProofOfEnd {
     pub fn text(self) -> &'static str {
         match self {
             Self::NothingRunning => "the run is no longer active in its container",
@@ -87,7 +90,7 @@ impl FollowUp {
 }
 
 /// What is known about an execution and its node.
-pub struct Evidence<'a> {
+pub struct EndEvidence<'a> {
     /// Whether the job uses the shell executor, whose runs are processes that name their job.
     pub is_shell_job: bool,
     /// Whether dkron's `/v1/busy` lists the execution.
@@ -102,7 +105,12 @@ pub struct Evidence<'a> {
     pub terminations: &'a Terminations,
 }
 
-pub fn assess(execution: &Execution, evidence: &Evidence<'_>) -> Verdict {
+/// Whether the wrapper of the execution's `member` has to be asked about the run.
+pub fn needs_wrapper(execution: &Execution, is_dispatched: bool, member: &Member, now: Timestamp) -> bool {
+    !is_dispatched || now.duration_since(execution.started_at) >= LONG_RUN || member.has_left()
+}
+
+pub fn assess(execution: &Execution, evidence: &EndEvidence<'_>) -> RunState {
     let is_alive = evidence.member.is_some_and(Member::is_alive);
     let is_server = evidence.member.is_none_or(Member::is_server);
     let activity = evidence.activity.filter(|activity| {
@@ -116,16 +124,16 @@ pub fn assess(execution: &Execution, evidence: &Evidence<'_>) -> Verdict {
         // dkron also sends a notification at the start of a run, and reads no result until that has been answered.
         let has_ended = || {
             same_container.is_some_and(|activity| {
-                matches!(assess_live_container(started_at, activity, evidence), Verdict::Ended(_))
+                matches!(assess_live_container(started_at, activity, evidence), RunState::Ended(_))
             })
         };
         if evidence.follow_up == FollowUp::Stalled || (evidence.follow_up == FollowUp::NotBegun && has_ended()) {
-            return Verdict::Unproven(BlockCause::NotificationStuck);
+            return RunState::Unproven(BlockCause::NotificationStuck);
         }
         // Serf no longer probes a member that has left, and so would not notice if its machine vanished.
         let seems_healthy = is_alive || evidence.is_listening;
         let may_deliver_result = if activity.is_some() { same_container.is_some() } else { seems_healthy };
-        return if may_deliver_result { Verdict::Dispatched } else { Verdict::Unproven(BlockCause::StillDispatched) };
+        return if may_deliver_result { RunState::Dispatched } else { RunState::Unproven(BlockCause::StillDispatched) };
     }
     if let Some(activity) = same_container {
         return assess_live_container(started_at, activity, evidence);
@@ -134,18 +142,18 @@ pub fn assess(execution: &Execution, evidence: &Evidence<'_>) -> Verdict {
     // The terminations are those of the servers' namespace, where another pod can have the same name.
     let is_local = activity.is_none_or(|activity| *activity.namespace == *evidence.namespace);
     if is_local && evidence.terminations.covers(pod, execution.started_at) {
-        return Verdict::Ended(Proof::ContainerTerminated);
+        return RunState::Ended(ProofOfEnd::ContainerTerminated);
     }
-    Verdict::Unproven(if activity.is_some() { BlockCause::PodReplaced } else { BlockCause::NodeUnreachable })
+    RunState::Unproven(if activity.is_some() { BlockCause::PodReplaced } else { BlockCause::NodeUnreachable })
 }
 
 /// Assesses a run that started at `started_at` in the container that reports `activity`.
-fn assess_live_container(started_at: i64, activity: &RunActivity, evidence: &Evidence<'_>) -> Verdict {
+fn assess_live_container(started_at: i64, activity: &RunActivity, evidence: &EndEvidence<'_>) -> RunState {
     let start_window = started_at - CLOCK_TOLERANCE_MILLIS..=started_at + START_WINDOW_MILLIS;
     let is_the_run =
         |process: &JobProcess| !process.orphaned && (process.identified || start_window.contains(&process.started_at));
     if activity.now <= *start_window.end() || activity.processes.iter().any(is_the_run) {
-        return Verdict::Running;
+        return RunState::Running;
     }
     // An orphan may be the run itself, or work that it has started. It may also be a daemon that never ends, even if it
     // names the job. So the job is reported while the sidecar waits for it.
@@ -158,18 +166,18 @@ fn assess_live_container(started_at: i64, activity: &RunActivity, evidence: &Evi
         // versions that are known to open it.
         let release = evidence.member.and_then(|member| member.tags.release());
         if !release.is_some_and(|release| ([4, 0, 9]..[4, 2, 0]).contains(&release)) {
-            return Verdict::Unproven(BlockCause::UnsupportedVersion);
+            return RunState::Unproven(BlockCause::UnsupportedVersion);
         }
         if activity.sockets.iter().filter_map(|socket| socket.created_at).any(|time| start_window.contains(&time)) {
-            return Verdict::Running;
+            return RunState::Running;
         }
         is_ambiguous |=
             activity.orphaned_plugins > 0 || activity.sockets.iter().any(|socket| socket.created_at.is_none());
     }
     if is_ambiguous {
-        return Verdict::Unproven(BlockCause::Ambiguous);
+        return RunState::Unproven(BlockCause::Ambiguous);
     }
-    Verdict::Ended(Proof::NothingRunning)
+    RunState::Ended(ProofOfEnd::NothingRunning)
 }
 
 /// The dkron containers that a kubelet has reported as terminated, by pod UID.
@@ -229,8 +237,8 @@ mod tests {
     /// When the run under test started, in Unix milliseconds.
     const START: i64 = 1_000_000_300;
 
-    const ENDED: Verdict = Verdict::Ended(Proof::NothingRunning);
-    const AMBIGUOUS: Verdict = Verdict::Unproven(BlockCause::Ambiguous);
+    const ENDED: RunState = RunState::Ended(ProofOfEnd::NothingRunning);
+    const AMBIGUOUS: RunState = RunState::Unproven(BlockCause::Ambiguous);
 
     /// A shell job on the live node `dkron-0`, whose container has been idle for a minute.
     struct Case {
@@ -243,7 +251,7 @@ mod tests {
         terminations: Terminations,
     }
 
-    fn assess_with(change: impl FnOnce(&mut Case)) -> Verdict {
+    fn assess_with(change: impl FnOnce(&mut Case)) -> RunState {
         let activity = RunActivity {
             namespace: "jobs".into(),
             pod: "dkron-0".into(),
@@ -265,7 +273,7 @@ mod tests {
         };
         change(&mut case);
         let started_at = Timestamp::from_millisecond(START).unwrap();
-        let evidence = Evidence {
+        let evidence = EndEvidence {
             is_shell_job: case.is_shell_job,
             is_dispatched: case.is_dispatched,
             follow_up: case.follow_up,
@@ -303,7 +311,7 @@ mod tests {
     #[test]
     fn an_idle_container_proves_the_end_once_the_run_had_time_to_start() {
         assert_eq!(assess_with(|_| {}), ENDED);
-        assert_eq!(assess_with(|case| case.activity().now = START + 9000), Verdict::Running);
+        assert_eq!(assess_with(|case| case.activity().now = START + 9000), RunState::Running);
     }
 
     #[test]
@@ -315,7 +323,7 @@ mod tests {
         for orphaned in [false, true] {
             assert_eq!(verdict(-5000, false, orphaned), ENDED);
         }
-        assert_eq!([verdict(10, true, false), verdict(10, false, false)], [Verdict::Running; 2]);
+        assert_eq!([verdict(10, true, false), verdict(10, false, false)], [RunState::Running; 2]);
         assert_eq!(verdict(10, true, true), AMBIGUOUS, "the run may have left a daemon behind");
         assert_eq!(verdict(50_000, false, true), AMBIGUOUS, "the run may have left a child behind");
         assert_eq!(verdict(50_000, false, false), ENDED, "a later run of a job that hides its name");
@@ -331,12 +339,12 @@ mod tests {
                 case.activity().sockets.push(PluginSocket { created_at });
             })
         };
-        assert_eq!(verdict("4.0.9", Some(START - 4)), Verdict::Running);
+        assert_eq!(verdict("4.0.9", Some(START - 4)), RunState::Running);
         assert_eq!(verdict("4.1.2", None), AMBIGUOUS);
         assert_eq!(verdict("4.1.2", Some(START - 5000)), ENDED);
         assert_eq!(verdict("4.1.2", Some(START + 30_000)), ENDED);
         for version in ["4.2.0", "devel"] {
-            assert_eq!(verdict(version, Some(0)), Verdict::Unproven(BlockCause::UnsupportedVersion));
+            assert_eq!(verdict(version, Some(0)), RunState::Unproven(BlockCause::UnsupportedVersion));
         }
     }
 
@@ -360,22 +368,22 @@ mod tests {
             })
         };
         let [alive, left, failed] = [1, 3, 4];
-        let stuck = Verdict::Unproven(BlockCause::StillDispatched);
-        assert_eq!(verdict(alive, None), Verdict::Dispatched);
-        assert_eq!(verdict(left, Some(-5000)), Verdict::Dispatched, "a stopping agent finishes its runs");
+        let stuck = RunState::Unproven(BlockCause::StillDispatched);
+        assert_eq!(verdict(alive, None), RunState::Dispatched);
+        assert_eq!(verdict(left, Some(-5000)), RunState::Dispatched, "a stopping agent finishes its runs");
         assert_eq!(verdict(left, None), stuck, "its machine has vanished meanwhile");
         let uninjected = assess_with(|case| {
             (case.is_dispatched, case.member.status, case.activity, case.is_listening) = (true, left, None, true);
         });
-        assert_eq!(uninjected, Verdict::Dispatched);
-        assert_eq!(verdict(failed, Some(-5000)), Verdict::Dispatched);
+        assert_eq!(uninjected, RunState::Dispatched);
+        assert_eq!(verdict(failed, Some(-5000)), RunState::Dispatched);
         assert_eq!(verdict(failed, None), stuck);
         assert_eq!(verdict(alive, Some(30_000)), stuck, "the replacement of a pod whose node lost power");
     }
 
     #[test]
     fn silence_or_the_answer_of_another_pod_is_no_proof() {
-        let unreachable = Verdict::Unproven(BlockCause::NodeUnreachable);
+        let unreachable = RunState::Unproven(BlockCause::NodeUnreachable);
         assert_eq!(assess_with(|case| case.activity = None), unreachable);
         assert_eq!(assess_with(|case| case.activity().node = Some("dkron-1".into())), unreachable);
         let server_of_another_cluster = assess_with(|case| {
@@ -402,13 +410,13 @@ mod tests {
         let running = far(|case| {
             case.activity().processes.push(JobProcess { started_at: START, identified: true, orphaned: false });
         });
-        assert_eq!(running, Verdict::Running);
-        assert_eq!(far(|case| case.activity().node = None), Verdict::Unproven(BlockCause::NodeUnreachable));
+        assert_eq!(running, RunState::Running);
+        assert_eq!(far(|case| case.activity().node = None), RunState::Unproven(BlockCause::NodeUnreachable));
         let with_a_namesake = far(|case| {
             case.activity().since = Some(START + 30_000);
             case.record_pod(-100, 20, "OOMKilled");
         });
-        assert_eq!(with_a_namesake, Verdict::Unproven(BlockCause::PodReplaced));
+        assert_eq!(with_a_namesake, RunState::Unproven(BlockCause::PodReplaced));
     }
 
     #[test]
@@ -419,9 +427,9 @@ mod tests {
                 case.record_pod(started, finished, reason);
             })
         };
-        let unproven = Verdict::Unproven(BlockCause::PodReplaced);
-        assert_eq!(verdict(-100, 20, "OOMKilled"), Verdict::Ended(Proof::ContainerTerminated));
-        assert_eq!(verdict(-100, 0, "Error"), Verdict::Ended(Proof::ContainerTerminated));
+        let unproven = RunState::Unproven(BlockCause::PodReplaced);
+        assert_eq!(verdict(-100, 20, "OOMKilled"), RunState::Ended(ProofOfEnd::ContainerTerminated));
+        assert_eq!(verdict(-100, 0, "Error"), RunState::Ended(ProofOfEnd::ContainerTerminated));
         assert_eq!(verdict(-100, -1, "Error"), unproven, "an earlier container");
         assert_eq!(verdict(0, 20, "Error"), unproven, "the replacement of a force-deleted pod");
         assert_eq!(verdict(-100, 20, "ContainerStatusUnknown"), unproven);
@@ -429,7 +437,7 @@ mod tests {
 
     #[test]
     fn a_dispatched_run_that_has_ended_is_stuck_in_a_notification() {
-        const STUCK: Verdict = Verdict::Unproven(BlockCause::NotificationStuck);
+        const STUCK: RunState = RunState::Unproven(BlockCause::NotificationStuck);
         let dispatched = |follow_up, is_active: bool| {
             assess_with(|case| {
                 (case.is_dispatched, case.follow_up) = (true, follow_up);
@@ -439,8 +447,8 @@ mod tests {
         };
         assert_eq!(dispatched(FollowUp::Stalled, false), STUCK);
         assert_eq!(dispatched(FollowUp::NotBegun, false), STUCK);
-        assert_eq!(dispatched(FollowUp::NotBegun, true), Verdict::Dispatched);
-        assert_eq!(dispatched(FollowUp::InProgress, false), Verdict::Dispatched);
+        assert_eq!(dispatched(FollowUp::NotBegun, true), RunState::Dispatched);
+        assert_eq!(dispatched(FollowUp::InProgress, false), RunState::Dispatched);
     }
 
     #[test]

@@ -10,6 +10,8 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Client;
 use tokio::time::{sleep, timeout};
+use tracing::field::Empty;
+use tracing::{Instrument as _, Span, error_span};
 
 use super::act::Executor;
 use super::failure::Failure;
@@ -24,6 +26,7 @@ use super::watches::{ActiveNamespace, Watches};
 use super::{lease, read};
 use crate::common::config::settings::Settings;
 use crate::common::job_error::JobError;
+use crate::common::text::list_names;
 use crate::common::{clock, diagnostics};
 use crate::injection::{Engine, NoClusters};
 
@@ -94,7 +97,8 @@ impl Controller {
         let mut running = FuturesUnordered::new();
         loop {
             while let Some(namespace) = self.start_next() {
-                running.push(self.reconcile_and_report(namespace));
+                let span = error_span!("reconcile", namespace = namespace.name, clusters = Empty);
+                running.push(self.reconcile_and_report(namespace).instrument(span));
             }
             let now = clock::now().at;
             self.config.metrics.set_backlog(self.watches.queue().backlog(now));
@@ -151,6 +155,7 @@ impl Controller {
         let before = std::mem::take(states);
         *states = outage::find_states(observed, &before);
         self.config.metrics.update_clusters(&observed.namespace, &before, states);
+        Span::current().record("clusters", list_names(states.iter().map(|state| &*state.name)));
         states.iter().filter_map(|state| state.event(observed.now)).collect()
     }
 

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use k8s_openapi::jiff::Timestamp;
+use tracing::{Instrument as _, error_span};
 
 use super::starts::{BATCH_SIZE, Current, Facts, Pending, Wanted};
 use super::{Auditor, Environment, Observed};
@@ -71,7 +72,8 @@ impl Auditor {
                         decide::will_parent_start(&miss, &reply, &self.report, jobs, activity)
                 {
                     examined += 1;
-                    wanted.extend(self.examine(env, request, miss, is_left_to_parent, &facts).await?);
+                    let examination = self.examine(env, request, miss, is_left_to_parent, &facts);
+                    wanted.extend(examination.instrument(error_span!("request", id = request.id)).await?);
                 }
             }
         }
@@ -93,6 +95,7 @@ impl Auditor {
         let decision = CatchUp { is_requested: true, ..self.describe(&pending, job.as_ref(), facts) }.decide(&history);
         let has_node = job.as_ref().is_some_and(|job| self.report.nodes.has_node_for(job));
         let miss = &pending.miss;
+        tracing::debug!(job = miss.job, ?decision, is_left_to_parent, has_node, "examined a job for a command");
         match (Examination { miss, job: job.as_ref(), decision, is_left_to_parent, has_node }).rule(request.id) {
             Some(Ruling { answer: Answer::WouldStart, .. }) if request.is_repair() => {
                 let claim = Transition::ClaimFor { request: request.id, due: miss.last_due, deadline };

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer, managed_fields};
 use crate::common::diagnostics::{self, INFORMATIONAL};
 use crate::common::k8s::account::ServiceAccountRef;
+use crate::common::names::{annotation, label};
 use crate::injection::json::{Patch, Pointer, Raw, Text, objects, to_raw, type_mismatch};
 use crate::injection::{Decision, Engine, Kind, Object, Rejection, Request, Verdict, Warning};
 
@@ -21,6 +22,9 @@ static BASE64: LazyLock<Simd> = LazyLock::new(|| Simd::standard(PAD));
 
 /// The longest `uid` that is echoed in a response. Kubernetes generates UIDs of 36 characters.
 const MAX_UID_BYTES: usize = 128;
+
+/// Kubernetes allows no longer name, but the webhook sees an object before it is validated.
+const MAX_LOGGED_NAME_BYTES: usize = 253;
 
 objects! {
     AdmissionReview {
@@ -77,8 +81,21 @@ impl Reviewer for Engine {
         if uid.is_empty() || uid.len() > MAX_UID_BYTES {
             return Err(malformed("request.uid is missing, empty, or too long"));
         }
+        describe_in_span(&review.request);
         handle_request(self, &review.request, text)
     }
+}
+
+/// Names the request in the server's span, and so in everything that is logged about it.
+fn describe_in_span(request: &AdmissionRequest<'_>) {
+    let cluster = request.object.as_deref().and_then(|object| {
+        let metadata = &object.metadata;
+        let own_name = (*request.kind.kind == *"StatefulSet").then_some(&*metadata.name);
+        metadata.labels.get(label::CLUSTER).or(metadata.annotations.get(annotation::CLUSTER)).or(own_name)
+    });
+    let is_short = |name: &&str| name.len() <= MAX_LOGGED_NAME_BYTES;
+    let (namespace, cluster) = (Some(&*request.namespace).filter(is_short), cluster.filter(is_short));
+    tracing::record_all!(tracing::Span::current(), uid = &*request.uid, namespace = namespace, cluster = cluster);
 }
 
 /// Handles an `AdmissionReview` that failed to parse. If a field of the submitted object has the wrong type, rejects

@@ -55,11 +55,11 @@ impl ReviewLimiter {
         if !is_large {
             return review_catching_panics(&*self.reviewer, &body);
         }
-        let reviewer = Arc::clone(&self.reviewer);
+        let (reviewer, span) = (Arc::clone(&self.reviewer), tracing::Span::current());
         // A blocking task cannot be cancelled. If it outlives its request, it keeps the body's memory reservation and
         // the concurrency permit until it finishes.
         let task = tokio::task::spawn_blocking(move || {
-            let result = review_catching_panics(&*reviewer, &body);
+            let result = span.in_scope(|| review_catching_panics(&*reviewer, &body));
             drop((body, body_permit, review_permit));
             result
         });

@@ -6,6 +6,8 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Response, header};
 use tokio::time::Instant;
+use tracing::field::Empty;
+use tracing::{Instrument as _, error_span};
 
 use super::app_state::AppState;
 use super::http_error::HttpError;
@@ -13,9 +15,14 @@ use super::{deadline, metrics};
 use crate::webhook::admission::{Outcome, ReviewResponse};
 
 pub async fn mutate(State(state): State<Arc<AppState>>, request: Request) -> Response<Body> {
+    // The reviewer records the fields once it has parsed the body.
+    respond(&state, request).instrument(error_span!("admission", uid = Empty, namespace = Empty, cluster = Empty)).await
+}
+
+async fn respond(state: &AppState, request: Request) -> Response<Body> {
     let started = Instant::now();
     let _gauge_guard = state.metrics.track_request();
-    match handle(&state, request, started).await {
+    match handle(state, request, started).await {
         Ok(review) => {
             let duration = started.elapsed();
             state.metrics.record_review(&review.labels, duration);

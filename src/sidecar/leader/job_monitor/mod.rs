@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use tracing::{Instrument as _, error_span};
 
 pub use pods::Pods;
 
@@ -49,16 +50,24 @@ const MAX_SIGHTING_DELAY: Duration = Duration::from_secs(10);
 /// Monitors the jobs whenever this server is the leader.
 pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<bool>) {
     while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
-        let mut audit = AuditLoop::new(context);
-        // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
-        let has_seen_stop = tokio::select! {
-            has_seen_stop = run_term(context, &mut audit, pods, is_leader.clone()) => has_seen_stop,
-            () = findings::run(context, pods) => false,
-            () = wait_for_lost_leadership(context, &mut is_leader) => false,
-        };
-        context.reset();
-        audit.record_stop(has_seen_stop || has_scheduler_stopped(context).await).await;
+        let (namespace, pod) = (&context.config.namespace, &context.config.pod);
+        // A server's name is that of its cluster and an ordinal.
+        let cluster = pod.rsplit_once('-').map_or(&**pod, |(cluster, _)| cluster);
+        let span = error_span!("term", namespace, cluster, began = %format_args!("{:.0}", Timestamp::now()));
+        monitor(context, pods, &mut is_leader).instrument(span).await;
     }
+}
+
+async fn monitor(context: &Context, pods: &Pods, is_leader: &mut watch::Receiver<bool>) {
+    let mut audit = AuditLoop::new(context);
+    // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
+    let has_seen_stop = tokio::select! {
+        has_seen_stop = run_term(context, &mut audit, pods, is_leader.clone()) => has_seen_stop,
+        () = findings::run(context, pods) => false,
+        () = wait_for_lost_leadership(context, is_leader) => false,
+    };
+    context.reset();
+    audit.record_stop(has_seen_stop || has_scheduler_stopped(context).await).await;
 }
 
 /// Whether dkron shows that its scheduler is not running. A term also ends if polls time out, or if the sidecar was frozen.

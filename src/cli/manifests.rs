@@ -37,7 +37,7 @@ pub struct Manifests {
     network_policies: Option<Direction>,
     /// Source of the webhook's serving certificate [default: files if --cert-dir is set, otherwise self]
     #[arg(long, value_name = "SOURCE")]
-    certificates: Option<CertificateMode>,
+    certificates: Option<ManifestCertificates>,
     /// Directory that contains ca.crt, tls.crt and tls.key, from which to generate the TLS Secret and the caBundle
     #[arg(long, value_name = "DIR")]
     cert_dir: Option<PathBuf>,
@@ -79,7 +79,7 @@ pub struct Manifests {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum CertificateMode {
+enum ManifestCertificates {
     /// Use the built-in CA, which the webhook stores in a Secret
     #[value(name = "self")]
     BuiltInCa,
@@ -117,13 +117,13 @@ impl Manifests {
             return print_objects(install::network_policies(namespace, &allowed));
         }
         let certificates = match (self.certificates, self.cert_dir.as_deref()) {
-            (Some(CertificateMode::BuiltInCa | CertificateMode::CertManager), Some(_)) => {
+            (Some(ManifestCertificates::BuiltInCa | ManifestCertificates::CertManager), Some(_)) => {
                 bail!("--cert-dir can only be used with --certificates=files; remove one of the two flags")
             }
-            (Some(CertificateMode::CertManager), None) => Certificates::CertManager,
-            (Some(CertificateMode::BuiltInCa) | None, None) => Certificates::BuiltInCa,
-            (Some(CertificateMode::Files), None) => Certificates::Files(None),
-            (Some(CertificateMode::Files) | None, Some(directory)) => {
+            (Some(ManifestCertificates::CertManager), None) => Certificates::CertManager,
+            (Some(ManifestCertificates::BuiltInCa) | None, None) => Certificates::BuiltInCa,
+            (Some(ManifestCertificates::Files), None) => Certificates::Files(None),
+            (Some(ManifestCertificates::Files) | None, Some(directory)) => {
                 Certificates::Files(Some(load_certificates(directory, &settings.namespace)?))
             }
         };

@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-use super::outage::{ClusterState, Servers};
+use super::outage::{Availability, ClusterState};
 use super::queue::Backlog;
 
 type GaugeByCluster = Family<[(&'static str, String); 2], Gauge>;
@@ -86,9 +86,9 @@ impl Metrics {
 
     fn family_of(&self, state: &ClusterState) -> Option<&GaugeByCluster> {
         match state.servers {
-            Servers::Running => None,
-            Servers::ScaledToZero => Some(&self.scaled_to_zero),
-            Servers::Down(_) => Some(&self.without_servers),
+            Availability::Running => None,
+            Availability::ScaledToZero => Some(&self.scaled_to_zero),
+            Availability::Down(_) => Some(&self.without_servers),
         }
     }
 

@@ -20,11 +20,11 @@ const MAX_CAUSE_BYTES: usize = 600;
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterState {
     pub name: String,
-    pub servers: Servers,
+    pub servers: Availability,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Servers {
+pub enum Availability {
     /// At least one is running, although it may not be ready.
     Running,
     ScaledToZero,
@@ -48,8 +48,8 @@ pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<C
         let has_ready_pod = set.and_then(|set| set.status.as_ref()?.ready_replicas).is_some_and(|count| count > 0);
         let servers = match set {
             Some(set) if set.metadata.is_terminating() => return None,
-            Some(set) if set.ordinals().is_empty() => Servers::ScaledToZero,
-            _ if has_ready_pod || pods().any(runs_dkron) => Servers::Running,
+            Some(set) if set.ordinals().is_empty() => Availability::ScaledToZero,
+            _ if has_ready_pod || pods().any(runs_dkron) => Availability::Running,
             None if pods().all(|pod| pod.metadata.is_terminating()) => return None,
             _ => {
                 let earlier = previous.iter().find(|state| state.name == name).and_then(ClusterState::outage);
@@ -62,7 +62,7 @@ pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<C
                         observed.namespace
                     ),
                 };
-                Servers::Down(Box::new(Outage { since, cause, event_target }))
+                Availability::Down(Box::new(Outage { since, cause, event_target }))
             }
         };
         Some(ClusterState { name: name.clone(), servers })
@@ -81,7 +81,7 @@ fn describe_obstacle(pod: &Pod) -> Option<String> {
 
 impl ClusterState {
     fn outage(&self) -> Option<&Outage> {
-        if let Servers::Down(outage) = &self.servers { Some(outage) } else { None }
+        if let Availability::Down(outage) = &self.servers { Some(outage) } else { None }
     }
 
     pub fn event(&self, now: Timestamp) -> Option<PlannedEvent> {
@@ -119,7 +119,7 @@ mod tests {
         ObservedState { namespace: "billing".into(), sets: vec![from_value(set).unwrap()], pods, ..Default::default() }
     }
 
-    fn state(observed: &ObservedState) -> Option<Servers> {
+    fn state(observed: &ObservedState) -> Option<Availability> {
         find_states(observed, &[]).pop().map(|state| state.servers)
     }
 
@@ -140,17 +140,17 @@ mod tests {
     #[test]
     fn a_cluster_that_has_a_server_or_should_have_none_is_no_outage() {
         let running = vec![pod(&json!({})), pod_in(&json!({"running": {}}))];
-        assert_eq!(state(&namespace(&json!({}), running)), Some(Servers::Running));
+        assert_eq!(state(&namespace(&json!({}), running)), Some(Availability::Running));
         let without_pods = |patch| state(&namespace(&patch, Vec::new()));
-        assert_eq!(without_pods(json!({"status": {"replicas": 3, "readyReplicas": 3}})), Some(Servers::Running));
-        assert_eq!(without_pods(json!({"spec": {"replicas": 0}})), Some(Servers::ScaledToZero));
+        assert_eq!(without_pods(json!({"status": {"replicas": 3, "readyReplicas": 3}})), Some(Availability::Running));
+        assert_eq!(without_pods(json!({"spec": {"replicas": 0}})), Some(Availability::ScaledToZero));
         assert_eq!(without_pods(json!({"metadata": {"deletionTimestamp": "2026-06-01T09:00:00Z"}})), None);
     }
 
     #[test]
     fn bare_pods_are_watched_for_as_long_as_one_exists() {
         let bare = |pods| ObservedState { pods, ..Default::default() };
-        assert!(matches!(state(&bare(vec![pod(&json!({}))])), Some(Servers::Down(_))));
+        assert!(matches!(state(&bare(vec![pod(&json!({}))])), Some(Availability::Down(_))));
         assert_eq!(state(&bare(Vec::new())), None);
     }
 

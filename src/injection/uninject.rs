@@ -25,7 +25,7 @@ const SERVICE_ACCOUNT_FIELDS: [&str; 3] = [SERVICE_ACCOUNT_NAME, DEPRECATED_SERV
 
 /// The contents of the annotation `dkron-ha.io/status`, which lists the changes that injection made.
 #[derive(Default, Deserialize)]
-struct Record {
+struct RecordedChanges {
     /// The name of the dkron container.
     container: String,
     /// The keys of everything that injection added, such as `container/env/POD_IP`.
@@ -48,7 +48,7 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
         return Vec::new();
     }
     let mut warnings = Vec::new();
-    let Record { container, added, originals } = match parse_annotation(object, annotation::STATUS) {
+    let RecordedChanges { container, added, originals } = match parse_annotation(object, annotation::STATUS) {
         Some(record) => record,
         None if is_set => reconstruct_record(object, &mut warnings),
         None => return vec![format!("{title} was not changed: it has no valid annotation {}", annotation::STATUS)],
@@ -150,7 +150,7 @@ fn resolve_originals(pod: &Value, mut originals: Map<String, Value>) -> Option<M
 ///
 /// Each field that injection may have set gets its value from kubectl's last applied configuration. A field that is not
 /// found there counts as added.
-fn reconstruct_record(set: &Value, warnings: &mut Vec<String>) -> Record {
+fn reconstruct_record(set: &Value, warnings: &mut Vec<String>) -> RecordedChanges {
     let last_applied = parse_annotation(set, annotation::LAST_APPLIED).filter(|applied| !is_injected(applied));
     let labels = [label::INJECT, label::INJECTED, label::CLUSTER, label::SERVER_OF].map(|key| format!("labels/{key}"));
     let pinned_annotations = [
@@ -172,7 +172,7 @@ fn reconstruct_record(set: &Value, warnings: &mut Vec<String>) -> Record {
             warnings.push(format!("removed {AUTOMOUNT_TOKEN} because its original value is unknown"));
         }
     }
-    let mut record = Record::default();
+    let mut record = RecordedChanges::default();
     for key in labels.into_iter().chain(pinned_annotations).chain(fields.into_iter().map(str::to_owned)) {
         let original =
             last_applied.as_ref().and_then(|applied| path_of(&key, "", true).into_iter().try_fold(applied, Value::get));

@@ -22,7 +22,7 @@ use crate::common::text::list_names;
 #[derive(Debug, PartialEq, Eq)]
 pub struct RestorePlan {
     /// The jobs, sorted by batch.
-    pub jobs: Vec<Job>,
+    pub jobs: Vec<OrderedJob>,
     list: EncodedList,
 }
 
@@ -43,7 +43,7 @@ impl EncodedList {
 
 /// A job to restore. Its definition stays in the list until [`Definitions::take`] reads it.
 #[derive(Debug, Deserialize, PartialEq, Eq)]
-pub struct Job {
+pub struct OrderedJob {
     pub name: Box<str>,
     /// The job's position in the restore order. Jobs with the same batch number may be created concurrently, once all
     /// jobs with lower numbers have been created.
@@ -64,7 +64,7 @@ pub struct Job {
     index: usize,
 }
 
-impl Job {
+impl OrderedJob {
     /// Turns the job's definition into the body of the request that creates the job in dkron.
     ///
     /// # Errors
@@ -123,18 +123,18 @@ impl RestorePlan {
     fn new(list: EncodedList) -> Result<Self, JobError> {
         let mut jobs = Vec::new();
         for (index, item) in list.items().enumerate() {
-            let job = serde_json::from_str::<Job>(item?.get()).ok().filter(|job| !job.name.is_empty());
+            let job = serde_json::from_str::<OrderedJob>(item?.get()).ok().filter(|job| !job.name.is_empty());
             let fields = "it needs a string in name, and parent_job and dependent_jobs can only hold names";
             let job =
                 job.ok_or_else(|| unreadable(format!("item {} of the job list is not a job: {fields}", index + 1)))?;
-            jobs.push(Job { index, ..job });
+            jobs.push(OrderedJob { index, ..job });
         }
         assign_batches(&mut jobs);
         jobs.sort_unstable_by_key(|job| (job.batch, job.index));
         Ok(Self { jobs, list })
     }
 
-    /// Sets [`Job::is_held`] for the one-off jobs that may have run.
+    /// Sets [`OrderedJob::is_held`] for the one-off jobs that may have run.
     pub fn hold_one_off_jobs(&mut self, unobserved: Unobserved) {
         let held =
             self.list.items().enumerate().filter(|(_, job)| job.as_ref().is_ok_and(|job| unobserved.may_have_run(job)));
@@ -160,7 +160,7 @@ impl Definitions<'_> {
     ///
     /// # Errors
     /// Fails if the job belongs to another plan, or if its definition has already been taken.
-    pub fn take(&mut self, job: &Job) -> Result<Box<RawValue>, JobError> {
+    pub fn take(&mut self, job: &OrderedJob) -> Result<Box<RawValue>, JobError> {
         loop {
             if let Some(definition) = self.skipped.remove(&job.index) {
                 return Ok(definition);
@@ -171,7 +171,7 @@ impl Definitions<'_> {
     }
 }
 
-fn assign_batches(jobs: &mut [Job]) {
+fn assign_batches(jobs: &mut [OrderedJob]) {
     let index_by_name: BTreeMap<&str, usize> =
         jobs.iter().enumerate().map(|(index, job)| (&*job.name, index)).collect();
     let mut children_by_parent = BTreeMap::<usize, Vec<usize>>::new();

@@ -16,7 +16,7 @@ use futures_util::stream::FuturesUnordered;
 use serde_json::value::RawValue;
 
 use super::list::{JobList, JobListBuilder};
-use super::order::{Job, RestorePlan};
+use super::order::{OrderedJob, RestorePlan};
 use super::pause::{self, Mark};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
@@ -162,7 +162,7 @@ pub async fn find_held(dkron: &impl DkronTransport, plan: &RestorePlan) -> Resul
 ///
 /// # Errors
 /// Fails if a request fails.
-pub async fn enable_paused(dkron: &impl DkronTransport, jobs: &[Job], mark: Mark) -> Result<usize, JobError> {
+pub async fn enable_paused(dkron: &impl DkronTransport, jobs: &[OrderedJob], mark: Mark) -> Result<usize, JobError> {
     let mut count = 0;
     let mut writes = Writes::new(|was_paused| count += usize::from(was_paused));
     for job in jobs.iter().rev() {
@@ -190,7 +190,7 @@ enum Creation {
 
 async fn create_if_missing(
     dkron: &impl DkronTransport,
-    job: &Job,
+    job: &OrderedJob,
     definition: Box<RawValue>,
     mark: Mark,
 ) -> Result<Creation, JobError> {

@@ -50,7 +50,7 @@ pub struct ClusterIdentity {
 
 /// What a round has done.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum SyncOutcome {
     /// No job has changed since an earlier round found the backup up to date.
     Unchanged,
     /// The backup, if there is one, matches the jobs.
@@ -111,7 +111,7 @@ impl Synchronizer {
         cluster: &ClusterIdentity,
         jobs: JobList,
         min_interval: Duration,
-    ) -> Result<Outcome, JobError> {
+    ) -> Result<SyncOutcome, JobError> {
         let last_sync = self.last_sync.take();
         self.job_count = jobs.names.len();
         self.compressed_bytes = jobs.compressed.len();
@@ -122,7 +122,7 @@ impl Synchronizer {
         let is_recent = |sync: LastSync| env.now().duration_since(sync.at).unsigned_abs() < SECRET_RESYNC_INTERVAL;
         if !has_paused_jobs && last_sync.is_some_and(|sync| sync.hash == hash && is_recent(sync)) {
             self.last_sync = last_sync;
-            return Ok(Outcome::Unchanged);
+            return Ok(SyncOutcome::Unchanged);
         }
 
         let mut secret = env.read_secret().await?;
@@ -141,19 +141,19 @@ impl Synchronizer {
             };
             let enabled = restore::enable_listed(env, &jobs, Mark::Automatic).await?;
             self.is_restoring = false;
-            return Ok(Outcome::Resumed { backup: latest, enabled, held });
+            return Ok(SyncOutcome::Resumed { backup: latest, enabled, held });
         }
 
         let ClusterIdentity { id, bootstrapped, predecessor_stopped_by, .. } = cluster.clone();
         let live = LiveCluster { id, bootstrapped, has_new_leader: !self.has_synced, predecessor_stopped_by, jobs };
         let outcome = match backup.reconcile(&live, env.now(), min_interval)? {
-            BackupAction::Wait => return Ok(Outcome::Postponed(latest)),
-            BackupAction::UpToDate => Outcome::UpToDate(latest),
+            BackupAction::Wait => return Ok(SyncOutcome::Postponed(latest)),
+            BackupAction::UpToDate => SyncOutcome::UpToDate(latest),
             BackupAction::Write(Losses { retained, one_off }) => {
                 drop(live);
                 let latest = open(&mut secret, cluster)?.latest();
                 env.write_secret(secret).await?;
-                Outcome::Saved {
+                SyncOutcome::Saved {
                     latest,
                     retained: retained.and_then(|retained| self.without_rejected(retained)),
                     one_off,
@@ -169,7 +169,7 @@ impl Synchronizer {
                 // Rejected jobs are missing without having been deleted, so the next round must retain them.
                 self.has_synced = created.rejected.is_empty();
                 self.rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
-                return Ok(Outcome::Restored { backup, created, held });
+                return Ok(SyncOutcome::Restored { backup, created, held });
             }
         };
         self.is_restoring = false;

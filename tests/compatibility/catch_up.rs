@@ -3,7 +3,7 @@
 
 use dkron_ha::dkron::types::Member;
 use dkron_ha::job_runs::Jobs;
-use dkron_ha::job_runs::activity::Unfinished;
+use dkron_ha::job_runs::activity::{Activity, Unfinished};
 use dkron_ha::job_runs::catch_up::{CatchUp, Decision};
 use dkron_ha::job_runs::history::History;
 use dkron_ha::job_runs::logs::Logs;
@@ -89,8 +89,8 @@ fn a_waiting_miss_is_started_only_if_it_meets_the_rule() {
                 deadline: miss.outcome.deadline()?,
                 default_window: None,
                 is_requested: false,
-                dispatched: &[],
-                unfinished: &Unfinished::default(),
+                activity: Activity { dispatched: &[], unfinished: &Unfinished::default() },
+                dkron: &dkron_ha::dkron::types::Tags::default(),
                 nodes: &report.nodes,
                 logs: &Logs::default(),
                 dispatch_limit: SignedDuration::from_secs(55),

@@ -9,7 +9,7 @@ use dkron_ha::common::job_error::JobError;
 use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_backup::restore::{self, Created, ManualRestore};
 use dkron_ha::job_backup::store::{self, SecretData, Version};
-use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
+use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, SyncOutcome, Synchronizer};
 use dkron_ha::job_backup::{list, order};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
@@ -58,7 +58,7 @@ impl Cluster {
         };
         let jobs = restore::read_jobs(self).await.expect("the cluster's jobs");
         match Synchronizer::default().sync(self, &identity, jobs, Duration::ZERO).await {
-            Ok(Outcome::Restored { created, .. }) => created,
+            Ok(SyncOutcome::Restored { created, .. }) => created,
             other => panic!("expected a restore: {other:?}"),
         }
     }

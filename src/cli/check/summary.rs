@@ -15,7 +15,7 @@ const MAX_REPEATS_IN_FULL: usize = 3;
 
 /// The result of a check in one namespace.
 #[derive(Clone, Copy)]
-struct Entry<'a> {
+struct SummaryEntry<'a> {
     namespace: &'a str,
     topic: Topic,
     result: &'a CheckResult,
@@ -23,13 +23,13 @@ struct Entry<'a> {
 
 /// Results that are printed as their first one, followed by the namespaces of the others.
 struct Group<'a> {
-    entries: Vec<Entry<'a>>,
+    entries: Vec<SummaryEntry<'a>>,
     /// Whether the results differ in nothing but their namespace.
     is_uniform: bool,
 }
 
 pub fn format_results(results: &[CheckResult]) -> String {
-    let entries: Vec<_> = results.iter().filter_map(Entry::new).collect();
+    let entries: Vec<_> = results.iter().filter_map(SummaryEntry::new).collect();
     let namespace_count = namespaces(&entries).len();
     if namespace_count <= MAX_NAMESPACES_IN_FULL {
         return results.iter().map(ToString::to_string).chain(format_verdict(results, &entries)).collect();
@@ -41,7 +41,8 @@ pub fn format_results(results: &[CheckResult]) -> String {
     // Failures come last, where they are still on the screen.
     problems.sort_by_key(|entry| entry.result.outcome);
     let mut previous_namespaces = BTreeSet::new();
-    for group in group_by(&problems, Entry::kind_of_problem).iter().flat_map(|entries| split_by_details(entries)) {
+    for group in group_by(&problems, SummaryEntry::kind_of_problem).iter().flat_map(|entries| split_by_details(entries))
+    {
         text += &group.format(&previous_namespaces);
         previous_namespaces = namespaces(&group.entries);
     }
@@ -55,17 +56,18 @@ pub fn format_results(results: &[CheckResult]) -> String {
 
 /// Says whether the dkron of a single namespace is healthy, if some checks could not be run. A user whose role ends at
 /// that namespace always gets such checks, and the exit code 3, so neither answers that question.
-fn format_verdict(results: &[CheckResult], entries: &[Entry<'_>]) -> Option<String> {
+fn format_verdict(results: &[CheckResult], entries: &[SummaryEntry<'_>]) -> Option<String> {
     let unknown = results.iter().filter(|result| result.outcome == Outcome::Unknown).count();
     if unknown == 0 || namespaces(entries).len() != 1 {
         return None;
     }
     let clusters = entries.iter().filter(|entry| entry.topic == cluster::TOPIC);
-    let Entry { namespace, result: worst, .. } =
+    let SummaryEntry { namespace, result: worst, .. } =
         clusters.max_by_key(|entry| (entry.result.outcome, !entry.is_clean()))?;
     let subject = format!("servers, agents and jobs in {namespace}");
-    let is_scaled_to_zero =
-        |entry: &Entry<'_>| entry.result.warnings.iter().any(|warning| warning.code == SCALED_TO_ZERO.to_string());
+    let is_scaled_to_zero = |entry: &SummaryEntry<'_>| {
+        entry.result.warnings.iter().any(|warning| warning.code == SCALED_TO_ZERO.to_string())
+    };
     let verdict = match worst.outcome {
         Outcome::Failed => format!("The {subject} are NOT healthy; see FAILED above."),
         Outcome::Unknown => format!("It is unknown whether the {subject} are healthy."),
@@ -90,7 +92,7 @@ struct KindOfProblem<'a> {
     codes: BTreeSet<&'a str>,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> SummaryEntry<'a> {
     fn new(result: &'a CheckResult) -> Option<Self> {
         result.scope.as_ref().map(|scope| Self { namespace: &scope.namespace, topic: scope.topic, result })
     }
@@ -118,7 +120,7 @@ fn remove_name(text: &str, name: &str) -> String {
 }
 
 /// Formats one line for the results of one topic, unless none of them passed.
-fn format_passes(entries: &[Entry<'_>]) -> Option<String> {
+fn format_passes(entries: &[SummaryEntry<'_>]) -> Option<String> {
     let Topic { unit, statement } = entries.iter().find(|entry| entry.is_clean())?.topic;
     let passed = entries.iter().filter(|entry| entry.is_clean()).count();
     let share = if passed < entries.len() { format!("{passed} of ") } else { String::new() };
@@ -126,8 +128,8 @@ fn format_passes(entries: &[Entry<'_>]) -> Option<String> {
 }
 
 /// Splits results with the same kind of problem, so that a rare message is not hidden behind a frequent one.
-fn split_by_details<'a>(entries: &[Entry<'a>]) -> Vec<Group<'a>> {
-    let (frequent, rare): (Vec<_>, Vec<_>) = group_by(entries, Entry::details_without_namespace)
+fn split_by_details<'a>(entries: &[SummaryEntry<'a>]) -> Vec<Group<'a>> {
+    let (frequent, rare): (Vec<_>, Vec<_>) = group_by(entries, SummaryEntry::details_without_namespace)
         .into_iter()
         .partition(|same| same.len() > MAX_REPEATS_IN_FULL);
     let mut groups: Vec<_> = frequent.into_iter().map(|entries| Group { entries, is_uniform: true }).collect();
@@ -160,12 +162,15 @@ impl Group<'_> {
     }
 }
 
-fn namespaces<'a>(entries: &[Entry<'a>]) -> BTreeSet<&'a str> {
+fn namespaces<'a>(entries: &[SummaryEntry<'a>]) -> BTreeSet<&'a str> {
     entries.iter().map(|entry| entry.namespace).collect()
 }
 
 /// Groups the entries that have the same key, in the order of each key's first appearance.
-fn group_by<'a, K: Ord>(entries: &[Entry<'a>], key: impl Fn(&Entry<'a>) -> K) -> Vec<Vec<Entry<'a>>> {
+fn group_by<'a, K: Ord>(
+    entries: &[SummaryEntry<'a>],
+    key: impl Fn(&SummaryEntry<'a>) -> K,
+) -> Vec<Vec<SummaryEntry<'a>>> {
     let mut positions = BTreeMap::new();
     let mut groups: Vec<Vec<_>> = Vec::new();
     for entry in entries {

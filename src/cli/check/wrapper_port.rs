@@ -26,7 +26,7 @@ pub struct Network<'a> {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Direction {
+enum PolicyDirection {
     Ingress,
     Egress,
 }
@@ -76,17 +76,17 @@ impl Network<'_> {
     }
 
     fn policy_faults(&self, cluster: &Cluster, target: &Target<'_>) -> impl Iterator<Item = Fault> {
-        [Direction::Ingress, Direction::Egress]
+        [PolicyDirection::Ingress, PolicyDirection::Egress]
             .into_iter()
             .filter_map(|direction| self.policy_fault(cluster, target, direction))
     }
 
     /// Policies add up: once any selects a pod, one of them must allow the port.
-    fn policy_fault(&self, cluster: &Cluster, target: &Target<'_>, direction: Direction) -> Option<Fault> {
+    fn policy_fault(&self, cluster: &Cluster, target: &Target<'_>, direction: PolicyDirection) -> Option<Fault> {
         let port = cluster.ports.wrapper;
         let [selected, peer] = match direction {
-            Direction::Ingress => [target.labels, &cluster.pod_labels],
-            Direction::Egress => [&cluster.pod_labels, target.labels],
+            PolicyDirection::Ingress => [target.labels, &cluster.pod_labels],
+            PolicyDirection::Egress => [&cluster.pod_labels, target.labels],
         };
         let mut first_policy = None;
         for policy in self.policies {
@@ -144,14 +144,14 @@ impl Network<'_> {
 }
 
 /// Returns the rules for one direction, or `None` if the policy does not restrict that direction.
-fn rules(spec: &NetworkPolicySpec, direction: Direction) -> Option<Vec<Rule<'_>>> {
+fn rules(spec: &NetworkPolicySpec, direction: PolicyDirection) -> Option<Vec<Rule<'_>>> {
     // The API server fills in `policyTypes` if the manifest has none.
     spec.policy_types.iter().flatten().find(|name| **name == format!("{direction:?}"))?;
     Some(match direction {
-        Direction::Ingress => {
+        PolicyDirection::Ingress => {
             spec.ingress.iter().flatten().map(|rule| Rule::new(rule.from.as_deref(), rule.ports.as_deref())).collect()
         }
-        Direction::Egress => {
+        PolicyDirection::Egress => {
             spec.egress.iter().flatten().map(|rule| Rule::new(rule.to.as_deref(), rule.ports.as_deref())).collect()
         }
     })

@@ -14,18 +14,18 @@ pub fn is_exempt(no_proxy: &str, host: &str, port: u16) -> bool {
     if host == "localhost" || address.is_some_and(|address| address.is_loopback()) {
         return true;
     }
-    let server = Server { name: host.to_ascii_lowercase(), address, port: port.to_string() };
+    let server = ProxiedServer { name: host.to_ascii_lowercase(), address, port: port.to_string() };
     no_proxy.to_ascii_lowercase().split(',').any(|entry| server.matches(entry.trim()))
 }
 
-struct Server {
+struct ProxiedServer {
     name: String,
     /// `None` if the server has a name. Names are not resolved.
     address: Option<IpAddr>,
     port: String,
 }
 
-impl Server {
+impl ProxiedServer {
     fn matches(&self, entry: &str) -> bool {
         if entry == "*" {
             return true;

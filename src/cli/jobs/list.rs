@@ -28,12 +28,12 @@ const MAX_CELL_BYTES: usize = 30;
 /// The command's JSON output.
 #[derive(Debug, Serialize)]
 pub struct List {
-    jobs: Vec<Entry>,
+    jobs: Vec<ListedJob>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Entry {
+struct ListedJob {
     name: String,
     state: JobState,
     schedule: String,
@@ -101,7 +101,7 @@ impl List {
             };
             let starts = if job.parent_job.is_empty() { 1 } else { jobs.starts_after_parent(job) };
             let window = job.catch_up().or(observed.default_catch_up);
-            entries.push(Entry {
+            entries.push(ListedJob {
                 name: job.name.to_string(),
                 state,
                 schedule: job.schedule.to_string(),
@@ -123,7 +123,7 @@ impl List {
         }
         let header =
             ["NAME", "STATE", "SCHEDULE", "NEXT RUN", "LAST RESULT", "NODES", "RUNS", "CATCH-UP"].map(String::from);
-        let rows: Vec<_> = [header].into_iter().chain(self.jobs.iter().map(Entry::cells)).collect();
+        let rows: Vec<_> = [header].into_iter().chain(self.jobs.iter().map(ListedJob::cells)).collect();
         let widths: [usize; 8] =
             std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
         let mut text = String::new();
@@ -135,7 +135,7 @@ impl List {
     }
 }
 
-impl Entry {
+impl ListedJob {
     fn cells(&self) -> [String; 8] {
         let schedule = self.parent.as_ref().map_or_else(|| self.schedule.clone(), |parent| format!("after {parent}"));
         let result =

@@ -29,13 +29,13 @@ use run_missed::RunMissed;
 #[derive(Debug, Args)]
 pub struct Jobs {
     #[command(subcommand)]
-    command: Command,
+    command: JobsCommand,
     #[command(flatten)]
     cluster: ClusterFlags,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum JobsCommand {
     /// List the jobs with their state, next run and last result, those with a problem first
     List {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
@@ -133,7 +133,7 @@ enum Command {
 impl Jobs {
     pub fn run(self) -> anyhow::Result<Exit> {
         match &self.command {
-            Command::List { set, output } => {
+            JobsCommand::List { set, output } => {
                 let read = async |client| with_progress("Reading the jobs", list::read(&client, set.as_deref())).await;
                 let list = self.cluster.with_client(read)?;
                 match output {
@@ -141,11 +141,11 @@ impl Jobs {
                     OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&list)?)?,
                 }
             }
-            Command::Export { set, copy } => backup::export(&self.cluster, set.as_deref(), *copy)?,
-            Command::Restore { set, filename, missing } => {
+            JobsCommand::Export { set, copy } => backup::export(&self.cluster, set.as_deref(), *copy)?,
+            JobsCommand::Restore { set, filename, missing } => {
                 backup::restore(&self.cluster, set.as_deref(), filename, *missing)?;
             }
-            Command::Missed { set, since, output } => {
+            JobsCommand::Missed { set, since, output } => {
                 let missed =
                     self.cluster.with_client(async |client| missed::read(&client, set.as_deref(), *since).await)?;
                 match output {
@@ -154,19 +154,19 @@ impl Jobs {
                 }
             }
             // With --missed, the only argument names the cluster.
-            Command::Run { job: set, missed: true, since, dry_run, .. } => {
+            JobsCommand::Run { job: set, missed: true, since, dry_run, .. } => {
                 let command =
                     RunMissed { set: set.as_deref(), since: since.unwrap_or(DEFAULT_PERIOD), is_dry_run: *dry_run };
                 return self.cluster.with_client(async |client| command.run(&client).await);
             }
-            Command::Run { job, set, .. } => {
+            JobsCommand::Run { job, set, .. } => {
                 let job = job.as_deref().unwrap_or_default();
                 self.print_outcome("Starting the job", async |client| control::run(client, set.as_deref(), job).await)?;
             }
-            Command::Dismiss { jobs, set, .. } => {
+            JobsCommand::Dismiss { jobs, set, .. } => {
                 self.cluster.with_client(async |client| dismiss::run(&client, set.as_deref(), jobs).await)?;
             }
-            Command::Unblock { job, set, force } => {
+            JobsCommand::Unblock { job, set, force } => {
                 let unblock = async |client: &Client| control::unblock(client, set.as_deref(), job, *force).await;
                 self.print_outcome("Unblocking the job", unblock)?;
             }

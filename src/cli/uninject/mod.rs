@@ -49,7 +49,7 @@ pub struct Uninject {
     cluster: ClusterFlags,
 }
 
-struct Output {
+struct UninjectOutput {
     stdout: String,
     warnings: Vec<String>,
 }
@@ -70,7 +70,7 @@ impl Uninject {
         Ok(Exit::Success)
     }
 
-    fn uninject_files(&self) -> anyhow::Result<Output> {
+    fn uninject_files(&self) -> anyhow::Result<UninjectOutput> {
         let mut documents = read_documents(&self.filename)?;
         let mut warnings = Vec::new();
         for document in &mut documents {
@@ -82,12 +82,12 @@ impl Uninject {
             warnings.extend(found.iter().filter_map(|policy| policies::warning(policy, policies::INJECTED_LABELS)));
             document.json = object.to_string();
         }
-        Ok(Output { stdout: manifest::write(&documents)?, warnings })
+        Ok(UninjectOutput { stdout: manifest::write(&documents)?, warnings })
     }
 
     /// Removes the injection from the live StatefulSet `name` with a JSON Patch. Works on untyped JSON, so that fields
     /// from a newer Kubernetes version are preserved.
-    async fn uninject_stateful_set(&self, client: &Client, name: &str) -> anyhow::Result<Output> {
+    async fn uninject_stateful_set(&self, client: &Client, name: &str) -> anyhow::Result<UninjectOutput> {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", client.default_namespace());
         let mut set: Value = api_client::get(client, &path).await?;
         ensure!(is_injected(&set), "statefulset.apps/{name} is not injected");
@@ -115,10 +115,10 @@ impl Uninject {
 
         let mut stored = patch(client, &path, &original, &set, self.dry_run).await?;
         if !self.dry_run {
-            return Ok(Output { stdout: format!("statefulset.apps/{name} uninjected\n"), warnings });
+            return Ok(UninjectOutput { stdout: format!("statefulset.apps/{name} uninjected\n"), warnings });
         }
         json_patch::merge(&mut stored, &json!({"metadata": {"managedFields": null}, "status": null}));
-        Ok(Output { stdout: manifest::to_yaml(&stored.to_string())?, warnings })
+        Ok(UninjectOutput { stdout: manifest::to_yaml(&stored.to_string())?, warnings })
     }
 }
 

@@ -8,7 +8,7 @@ use crate::injection::edit::Edit;
 use crate::injection::json::{List, Pointer, Text};
 
 #[derive(Deserialize)]
-struct Status<'a> {
+struct RecordedStatus<'a> {
     #[serde(borrow)]
     added: List<Text<'a>>,
 }
@@ -33,8 +33,9 @@ pub fn restore_restart_policy(edit: &mut Edit, workload: &Workload<'_>) {
 /// original cluster, and run its jobs. Variables that the user has set are not changed.
 pub fn update_namespace(edit: &mut Edit, workload: &Workload<'_>, namespace: &str) {
     let container = &workload.container;
-    let status =
-        || serde_json::from_str::<Status<'_>>(workload.object.metadata.annotations.get(annotation::STATUS)?).ok();
+    let status = || {
+        serde_json::from_str::<RecordedStatus<'_>>(workload.object.metadata.annotations.get(annotation::STATUS)?).ok()
+    };
     for name in [env::PEERS, env::SERVERS_HOST, env::DKRON_RETRY_JOIN, env::DEFAULT_JOIN] {
         let Some(index) = container.spec.env.iter().rposition(|variable| *variable.name == *name) else { continue };
         let old = &*container.spec.env[index].value;

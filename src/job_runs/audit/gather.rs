@@ -29,7 +29,7 @@ const DELAY_PER_JOB: SignedDuration = SignedDuration::from_millis(30);
 const SHORT_RUN: SignedDuration = SignedDuration::from_secs(10);
 
 /// One due time, and the sources that can say something about it.
-struct Sources<'a> {
+struct RunSources<'a> {
     audit: &'a Audit<'a>,
     job: &'a JobAudit<'a>,
     due: &'a Due<'a>,
@@ -64,7 +64,7 @@ impl JobAudit<'_> {
         let tracer = Tracer { logs, dispatch_limit, scheduler_start: self.scheduler_start(), now: jobs.read_at };
         let trace = tracer.trace(&lines, span, history);
         let (audit, turn) = (self.audit, self.turn_of(due));
-        let mut sources = Sources {
+        let mut sources = RunSources {
             audit,
             job: self,
             due,
@@ -92,7 +92,7 @@ impl JobAudit<'_> {
 }
 
 /// One method for each part of the evidence.
-impl Sources<'_> {
+impl RunSources<'_> {
     fn start(&self, executions: ExecutionFacts) -> StartSign {
         let Start::Received(at) = self.due.start else { return StartSign::None };
         let may_be_cut_off = self.trace.was_refused || self.next_gap().is_some_and(|gap| gap.start < at);
@@ -219,7 +219,7 @@ impl Sources<'_> {
 }
 
 /// What several parts have in common.
-impl Sources<'_> {
+impl RunSources<'_> {
     fn is_scheduled(&self) -> bool {
         self.due.trigger == Trigger::Schedule
     }

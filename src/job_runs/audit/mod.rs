@@ -87,7 +87,7 @@ pub enum Need {
 }
 
 #[derive(Debug)]
-pub struct Finding {
+pub struct CheckedJob {
     pub mark: JobMark,
     /// One entry for each series of missed runs with the same cause. Its outcome is `Lost` or `Unknown`. It has a
     /// stamp if the job may be started for it.
@@ -157,7 +157,7 @@ impl<'a> JobAudit<'a> {
     }
 
     /// Compares the due times with the executions. `history` is `None` if they have not been read.
-    pub fn check(&self, history: Option<&History>) -> Finding {
+    pub fn check(&self, history: Option<&History>) -> CheckedJob {
         let mut due_times = self.due_times(history);
         let lines = if due_times.is_empty() { Vec::new() } else { self.unmatched_lines(history) };
         self.match_starts(&mut due_times, history, &lines);
@@ -201,7 +201,7 @@ impl<'a> JobAudit<'a> {
         }
         let mark = self.next_mark(history, undecided, held_back);
         self.add_unexpected(&mut misses, &due_times, history, mark.checked_until.unwrap_or(self.audit.until));
-        Finding { mark: JobMark { never_runs: self.find_never_runs(postponed), ..mark }, misses, judgements }
+        CheckedJob { mark: JobMark { never_runs: self.find_never_runs(postponed), ..mark }, misses, judgements }
     }
 
     /// Moves the mark to the end of this round, or to just before the first undecided due time.

@@ -12,7 +12,7 @@ use crate::dkron::{Dkron, DkronError};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Activity;
 use crate::job_runs::catch_up::CatchUp;
-use crate::job_runs::repair::decide::{self, Examination, Losses, Ruling};
+use crate::job_runs::repair::decide::{self, Examination, JobMisses, Ruling};
 use crate::job_runs::repair::{Action, Answer, JobAnswer, LIFETIME, Reply, Request};
 use crate::job_runs::report::{Miss, Transition};
 
@@ -127,11 +127,11 @@ impl Auditor {
         let jobs = match &request.action {
             Action::Record { .. } => Vec::new(),
             Action::RunMissed { since } | Action::Plan { since } => {
-                let answer = |losses: Losses<'_>| {
+                let answer = |losses: JobMisses<'_>| {
                     let examined = self.examined(request, &losses.latest.job);
                     Some(describe(losses.latest, losses.answer(&self.report, request.id, examined)?))
                 };
-                Losses::list(&self.report, *since, request.until).into_iter().filter_map(answer).collect()
+                JobMisses::list(&self.report, *since, request.until).into_iter().filter_map(answer).collect()
             }
             Action::Dismiss { jobs } => {
                 let answer = |misses: &[Miss]| {

@@ -10,7 +10,7 @@ use super::{Auditor, Environment, Observed};
 use crate::common::protocol::run_log::LineKind;
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
-use crate::job_runs::audit::{Audit, Finding, JobAudit, Need, Previous};
+use crate::job_runs::audit::{Audit, CheckedJob, JobAudit, Need, Previous};
 use crate::job_runs::budget::Budget;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::Line;
@@ -87,7 +87,7 @@ struct Findings {
 }
 
 impl Findings {
-    fn add(&mut self, job: &Job, Finding { mark, misses, judgements }: Finding) {
+    fn add(&mut self, job: &Job, CheckedJob { mark, misses, judgements }: CheckedJob) {
         for judgement in judgements {
             tracing::debug!(job = &*job.name, %judgement, "found a run that did not start, or may not have");
         }

@@ -42,7 +42,7 @@ const ALARMING_FAILURES: u32 = 2;
 #[derive(Default)]
 pub(super) struct Starts {
     /// This sidecar's requests to dkron that have not led to an execution yet, by job.
-    requests: HashMap<String, Request>,
+    requests: HashMap<String, RunCall>,
     /// When each job may be examined again.
     postponed: HashMap<String, Timestamp>,
     /// How often dkron has failed to deliver each unfinished catch-up.
@@ -58,7 +58,7 @@ impl Starts {
     }
 }
 
-struct Request {
+struct RunCall {
     receiver: oneshot::Receiver<RunAnswer>,
     answer: Option<RunAnswer>,
     answered_by: Option<Timestamp>,
@@ -139,7 +139,7 @@ impl Auditor {
             tracing::info!(jobs = jobs.join("; "), "claimed missed runs, and asked dkron to start their jobs");
         }
         for (position, job) in (0..).zip(batch) {
-            let request = Request {
+            let request = RunCall {
                 receiver: env.request_run(&job.name, spacing * position),
                 answer: None,
                 answered_by: None,
@@ -187,7 +187,7 @@ impl Auditor {
         let current = if has_execution { None } else { if_found(Dkron(env).job(job).await)? };
         let (name, logs) = (job, &self.logs);
         // With other tags, the run may have gone to a node whose log is not examined.
-        let has_same_tags = |request: &&Request| current.as_ref().map(Job::tags_checksum) == Some(request.tags);
+        let has_same_tags = |request: &&RunCall| current.as_ref().map(Job::tags_checksum) == Some(request.tags);
         let answered_by = self.starts.requests.get(job).filter(has_same_tags).and_then(|request| request.answered_by);
         let are_logs_complete = current
             .as_ref()

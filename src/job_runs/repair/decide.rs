@@ -10,14 +10,14 @@ use crate::job_runs::catch_up::{self, Decision, Window};
 use crate::job_runs::report::{Miss, MissState, Outcome, Report, Transition};
 
 /// The misses of one job, as a request sees them.
-pub struct Losses<'a> {
+pub struct JobMisses<'a> {
     /// Not empty.
     misses: &'a [Miss],
     pub latest: &'a Miss,
     is_in_range: bool,
 }
 
-impl<'a> Losses<'a> {
+impl<'a> JobMisses<'a> {
     /// Lists the jobs that a request has to answer for, in the order of their due times.
     pub fn list(report: &'a Report, since: Timestamp, until: Timestamp) -> Vec<Self> {
         let of_job = |misses: &'a [Miss]| {

@@ -129,10 +129,12 @@ impl Watchlist {
         let mut known = self.runs.remove(&*job.name).unwrap_or_default();
         for execution in executions {
             let position = known.iter().position(|other| other.execution.is_same(&execution));
-            let mut run = position.map(|index| known.swap_remove(index)).unwrap_or_else(|| {
+            let mut run = if let Some(index) = position {
+                known.swap_remove(index)
+            } else {
                 let family = jobs.descendants(&job.name, MAX_DESCENDANTS).into_iter().chain([job]);
                 WatchedRun::new(execution, &*job.executor == "shell", family.map(|job| job.name.clone()).collect())
-            });
+            };
             run.is_blocking = is_blocking;
             self.runs.entry(job.name.to_string()).or_default().push(run);
         }

@@ -28,7 +28,7 @@ use crate::dkron::direct::DkronSession;
 use crate::dkron::{DkronError, DkronTransport};
 use crate::job_backup::list::JobList;
 use crate::job_backup::store::{ListSummary, Retained};
-use crate::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
+use crate::job_backup::sync::{ClusterIdentity, Environment, SyncOutcome, Synchronizer};
 use crate::job_runs::status::BackupStatus;
 use crate::sidecar::events;
 use crate::sidecar::stateful_set::Snapshot;
@@ -108,11 +108,11 @@ impl<'a> Backup<'a> {
         let problem = match result {
             Ok(Some(outcome)) => {
                 // The job monitor is waiting for the restored jobs.
-                if matches!(outcome, Outcome::Restored { .. } | Outcome::Resumed { .. }) {
+                if matches!(outcome, SyncOutcome::Restored { .. } | SyncOutcome::Resumed { .. }) {
                     delay = Some(timing.retry_delay);
                 }
                 self.is_restore_over.send_replace(true);
-                let is_empty = job_count == 0 && !matches!(outcome, Outcome::Restored { .. });
+                let is_empty = job_count == 0 && !matches!(outcome, SyncOutcome::Restored { .. });
                 self.report(outcome).await;
                 let others = if is_empty { &self.synchronizer.other_backups[..] } else { &[] };
                 if orphaned_backups::report(self.context, others).await {
@@ -149,7 +149,7 @@ impl<'a> Backup<'a> {
     }
 
     /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
-    async fn sync(&mut self, snapshot: &Snapshot, jobs: JobList) -> Result<Option<Outcome>, JobError> {
+    async fn sync(&mut self, snapshot: &Snapshot, jobs: JobList) -> Result<Option<SyncOutcome>, JobError> {
         let Context { config, metrics, .. } = self.context;
         let environment = PodEnvironment {
             context: self.context,
@@ -188,12 +188,12 @@ impl<'a> Backup<'a> {
         (heartbeat.is_from_other_cluster(Some(id)) && !heartbeat.is_from_backup).then_some(heartbeat.stopped_by)
     }
 
-    async fn report(&mut self, outcome: Outcome) {
+    async fn report(&mut self, outcome: SyncOutcome) {
         match outcome {
-            Outcome::Unchanged => {}
-            Outcome::UpToDate(latest) => self.set_saved(latest, true),
-            Outcome::Postponed(latest) => self.set_saved(latest, false),
-            Outcome::Saved { latest, retained, one_off } => {
+            SyncOutcome::Unchanged => {}
+            SyncOutcome::UpToDate(latest) => self.set_saved(latest, true),
+            SyncOutcome::Postponed(latest) => self.set_saved(latest, false),
+            SyncOutcome::Saved { latest, retained, one_off } => {
                 self.set_saved(latest, true);
                 self.context.metrics.record_backup();
                 let jobs = self.synchronizer.job_count;
@@ -207,7 +207,7 @@ impl<'a> Backup<'a> {
                     self.announce("OneOffJobsGone", &note).await;
                 }
             }
-            Outcome::Restored { backup, created, held } => {
+            SyncOutcome::Restored { backup, created, held } => {
                 self.set_saved(Some(backup), created.count == backup.job_count);
                 let rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
                 self.losses.extend(created.rejection().map(|problem| Loss::new(problem, rejected)));
@@ -219,7 +219,7 @@ impl<'a> Backup<'a> {
                 )
                 .await;
             }
-            Outcome::Resumed { backup, enabled, held } => {
+            SyncOutcome::Resumed { backup, enabled, held } => {
                 self.set_saved(backup, false);
                 self.losses.extend(describe_held(&held));
                 self.announce(

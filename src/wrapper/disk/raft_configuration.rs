@@ -47,7 +47,7 @@ struct Entry {
 /// The file `meta.json` of a snapshot.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Snapshot {
+struct RaftSnapshot {
     #[serde(skip)]
     path: PathBuf,
     term: u64,
@@ -111,7 +111,7 @@ pub struct Stored {
     database: Database,
     /// The latest comes first, here and in `snapshots`.
     logged: Vec<LoggedConfiguration>,
-    snapshots: Vec<Snapshot>,
+    snapshots: Vec<RaftSnapshot>,
 }
 
 impl Stored {
@@ -119,7 +119,7 @@ impl Stored {
     pub fn read(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>) -> io::Result<Self> {
         let read_snapshot = |dir: PathBuf| {
             let path = dir.join("meta.json");
-            serde_json::from_slice(&fs::read(&path).ok()?).ok().map(|snapshot| Snapshot { path, ..snapshot })
+            serde_json::from_slice(&fs::read(&path).ok()?).ok().map(|snapshot| RaftSnapshot { path, ..snapshot })
         };
         let mut snapshots: Vec<_> = snapshot_dirs.filter_map(read_snapshot).collect();
         snapshots.sort_by_key(|snapshot| Reverse((snapshot.term, snapshot.index)));
@@ -178,7 +178,7 @@ pub fn edit(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>, edit: &Edi
     let mut has_changed = !writes.is_empty();
     for snapshot in snapshots {
         let Some(configuration) = snapshot.configuration.edited(edit) else { continue };
-        let snapshot = Snapshot { configuration, ..snapshot };
+        let snapshot = RaftSnapshot { configuration, ..snapshot };
         atomic_file::write(&snapshot.path, &serde_json::to_vec(&snapshot)?, WriteMode::Durable)
             .map_err(|error| io::Error::other(format!("cannot write {}: {error}", snapshot.path.display())))?;
         has_changed = true;

@@ -33,13 +33,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Message)]
 struct AgentRunRequest {
     #[prost(message, required, tag = "1")]
-    job: Job,
+    job: DelayJob,
     #[prost(message, required, tag = "2")]
     execution: Execution,
 }
 
 #[derive(Clone, Message)]
-struct Job {
+struct DelayJob {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(string, tag = "17")]
@@ -67,7 +67,7 @@ impl ExitDelay {
         let config = [("method", "GET".to_owned()), ("url", format!("http://{}/", listener.local_addr()?))];
         let executor_config = config.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         let request = AgentRunRequest {
-            job: Job { name: EXIT_DELAY_JOB.into(), executor: "http".into(), executor_config },
+            job: DelayJob { name: EXIT_DELAY_JOB.into(), executor: "http".into(), executor_config },
             execution: Execution { job_name: EXIT_DELAY_JOB.into(), ..Execution::default() },
         };
         let mut call = Call::start(agent, grpc::AGENT_RUN, &request.encode_to_vec(), deadline)?;

@@ -35,18 +35,19 @@ const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 
 /// A gRPC method. dkron 4.0.9 renamed its services, so both names are called at once, and one of the calls fails.
 #[derive(Clone, Copy, Debug)]
-pub struct Method {
+pub struct GrpcMethod {
     path: &'static str,
     former_path: &'static str,
 }
 
-pub const RAFT_GET_CONFIGURATION: Method =
-    Method { path: "/types.v1.Dkron/RaftGetConfiguration", former_path: "/types.Dkron/RaftGetConfiguration" };
+pub const RAFT_GET_CONFIGURATION: GrpcMethod =
+    GrpcMethod { path: "/types.v1.Dkron/RaftGetConfiguration", former_path: "/types.Dkron/RaftGetConfiguration" };
 
-pub const GET_ACTIVE_EXECUTIONS: Method =
-    Method { path: "/types.v1.Dkron/GetActiveExecutions", former_path: "/types.Dkron/GetActiveExecutions" };
+pub const GET_ACTIVE_EXECUTIONS: GrpcMethod =
+    GrpcMethod { path: "/types.v1.Dkron/GetActiveExecutions", former_path: "/types.Dkron/GetActiveExecutions" };
 
-pub const AGENT_RUN: Method = Method { path: "/types.v1.AgentService/AgentRun", former_path: "/types.Agent/AgentRun" };
+pub const AGENT_RUN: GrpcMethod =
+    GrpcMethod { path: "/types.v1.AgentService/AgentRun", former_path: "/types.Agent/AgentRun" };
 
 /// A message as the server encoded it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +74,7 @@ struct Frame {
 ///
 /// # Errors
 /// A socket error, or `InvalidData` if the server does not respond with a message.
-pub fn fetch(server: SocketAddr, method: Method, deadline: Instant) -> io::Result<Encoded> {
+pub fn fetch(server: SocketAddr, method: GrpcMethod, deadline: Instant) -> io::Result<Encoded> {
     Call::start(server, method, &[], deadline)?.first_message(deadline)
 }
 
@@ -82,7 +83,7 @@ impl Call {
     ///
     /// # Errors
     /// A socket error.
-    pub fn start(server: SocketAddr, method: Method, request: &[u8], deadline: Instant) -> io::Result<Self> {
+    pub fn start(server: SocketAddr, method: GrpcMethod, request: &[u8], deadline: Instant) -> io::Result<Self> {
         Ok(Self { connection: raft_rpc::send(server, &encode_request(method, request), deadline)?, open_streams: 2 })
     }
 
@@ -122,7 +123,7 @@ impl Call {
     }
 }
 
-fn encode_request(method: Method, message: &[u8]) -> Vec<u8> {
+fn encode_request(method: GrpcMethod, message: &[u8]) -> Vec<u8> {
     let mut request = PREFACE.to_vec();
     let window = MAX_MESSAGE_SIZE.to_be_bytes();
     append_frame(&mut request, SETTINGS, 0, 0, &[INITIAL_WINDOW_SIZE.as_slice(), &window].concat());

@@ -9,14 +9,14 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::wrapper::state_machine::{Outcome, RaftConfiguration};
 
-struct Reading<E> {
+struct RaftReading<E> {
     server: SocketAddr,
     encoded: E,
     configuration: RaftConfiguration,
 }
 
 /// Remembers the last result of the command, with the encoded form `E` of the same configuration.
-pub struct RaftReader<E>(Mutex<Option<Reading<E>>>);
+pub struct RaftReader<E>(Mutex<Option<RaftReading<E>>>);
 
 impl<E> Default for RaftReader<E> {
     fn default() -> Self {
@@ -43,7 +43,7 @@ impl<E: PartialEq> RaftReader<E> {
         let configuration = run_command()?;
         match fetch_encoded() {
             Some(latest) if latest == encoded => {
-                *last_reading() = Some(Reading { server, encoded, configuration: configuration.clone() });
+                *last_reading() = Some(RaftReading { server, encoded, configuration: configuration.clone() });
             }
             // The configuration changed while the command ran, so its output may be outdated already.
             Some(_) => return run_command(),

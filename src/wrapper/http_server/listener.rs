@@ -53,7 +53,8 @@ impl Listener {
     }
 
     fn serve_with(self, handler: Arc<Handler>) -> io::Result<()> {
-        let mut server = Server { socket: self.socket, handler, slots: ConnectionSlots::default(), slow_request: None };
+        let mut server =
+            AcceptLoop { socket: self.socket, handler, slots: ConnectionSlots::default(), slow_request: None };
         let serve = move || loop {
             if server.step().is_err_and(|error| error.kind() != ErrorKind::WouldBlock) {
                 thread::sleep(RETRY_DELAY);
@@ -63,7 +64,7 @@ impl Listener {
     }
 }
 
-struct Server {
+struct AcceptLoop {
     socket: TcpListener,
     handler: Arc<Handler>,
     slots: ConnectionSlots<Connection>,
@@ -71,7 +72,7 @@ struct Server {
     slow_request: Option<SlowRequest>,
 }
 
-impl Server {
+impl AcceptLoop {
     /// Accepts only one connection, and serves the open ones first, so that a burst of new connections does not displace
     /// a request that has arrived.
     fn step(&mut self) -> io::Result<()> {

@@ -39,14 +39,14 @@ const PATHS: [&str; 11] = [
 ];
 
 #[derive(Debug, PartialEq, Eq)]
-pub struct Response {
+pub struct RouteResponse {
     /// The status code and reason phrase.
     pub status: &'static str,
     pub content_type: &'static str,
     pub body: Vec<u8>,
 }
 
-impl Response {
+impl RouteResponse {
     /// Serializes the response. The connection must be closed after it.
     pub fn to_bytes(&self) -> Vec<u8> {
         let Self { status, content_type, body } = self;
@@ -104,46 +104,50 @@ pub fn is_slow(request: &[u8]) -> bool {
 
 /// Builds the response to `request`, which holds the bytes received so far. If the headers are incomplete, the response
 /// is 400 Bad Request.
-pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
+pub fn handle(request: &[u8], status: &SharedStatus) -> RouteResponse {
     let Some(request) = RequestLine::parse(request) else {
-        return Response::text(BAD_REQUEST, "not a valid HTTP/1.0 or HTTP/1.1 request");
+        return RouteResponse::text(BAD_REQUEST, "not a valid HTTP/1.0 or HTTP/1.1 request");
     };
     if request.path == path::ANNOUNCE && request.method == "POST" {
         return post_announcement(request.query, status);
     }
     let snapshot = status.snapshot();
     if !PATHS.iter().any(|path| request.path == *path || (path.ends_with('/') && request.path.starts_with(path))) {
-        return Response::text(NOT_FOUND, &format!("unknown path; try one of {}", PATHS.join(", ")));
+        return RouteResponse::text(NOT_FOUND, &format!("unknown path; try one of {}", PATHS.join(", ")));
     }
     if request.method != "GET" {
-        return Response::text(METHOD_NOT_ALLOWED, "only GET is supported");
+        return RouteResponse::text(METHOD_NOT_ALLOWED, "only GET is supported");
     }
     if let Some(name) = request.path.strip_prefix(path::MEMBER) {
         return get_member(name, snapshot.state.as_ref(), status);
     }
     if let Some(job) = request.path.strip_prefix(path::RUNS) {
         return match status.runs.observe(&percent_decode_str(job).decode_utf8_lossy()) {
-            Ok(activity) => Response::json(&activity),
-            Err(error) => Response::text(SERVICE_UNAVAILABLE, &format!("cannot read /proc: {error}")),
+            Ok(activity) => RouteResponse::json(&activity),
+            Err(error) => RouteResponse::text(SERVICE_UNAVAILABLE, &format!("cannot read /proc: {error}")),
         };
     }
     if let Some(zone) = request.path.strip_prefix(path::ZONES) {
         return match time_zones::read(&percent_decode_str(zone).decode_utf8_lossy()) {
-            Ok(contents) => Response::json(&ZoneFile::new(contents)),
-            Err(error) => Response::text(SERVICE_UNAVAILABLE, &format!("cannot read the time zone file: {error}")),
+            Ok(contents) => RouteResponse::json(&ZoneFile::new(contents)),
+            Err(error) => RouteResponse::text(SERVICE_UNAVAILABLE, &format!("cannot read the time zone file: {error}")),
         };
     }
     match request.path {
         path::STATE => get_state(request.query, snapshot.state.as_ref(), status),
-        path::DIAGNOSIS => Response::json(&status.diagnosis()),
-        path::RUN_LOG => Response::json(&status.runs.sign(status.output.runs.read(RunLogQuery::parse(request.query)))),
-        path::NOTICES => match status.read_notices() {
-            Some(notices) => Response::json(&*notices),
-            None => Response::text(NOT_FOUND, "notices are only available on dkron servers"),
-        },
-        path::METRICS => {
-            Response { status: OK, content_type: METRICS_CONTENT_TYPE, body: metrics::render(&snapshot).into_bytes() }
+        path::DIAGNOSIS => RouteResponse::json(&status.diagnosis()),
+        path::RUN_LOG => {
+            RouteResponse::json(&status.runs.sign(status.output.runs.read(RunLogQuery::parse(request.query))))
         }
+        path::NOTICES => match status.read_notices() {
+            Some(notices) => RouteResponse::json(&*notices),
+            None => RouteResponse::text(NOT_FOUND, "notices are only available on dkron servers"),
+        },
+        path::METRICS => RouteResponse {
+            status: OK,
+            content_type: METRICS_CONTENT_TYPE,
+            body: metrics::render(&snapshot).into_bytes(),
+        },
         path::PROBE_READY => probe_response(&snapshot.health.ready),
         // The liveness and startup probes check only the wrapper, because dkron does not run while the wrapper waits
         // for its peers.
@@ -153,44 +157,47 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> Response {
 
 /// Handles `/v1/state`. A polling wrapper identifies itself with the query `by=NAMESPACE/POD`, which lets this server
 /// discover peers that it has not heard of from Kubernetes.
-fn get_state(query: &str, state: Option<&WrapperState>, status: &SharedStatus) -> Response {
+fn get_state(query: &str, state: Option<&WrapperState>, status: &SharedStatus) -> RouteResponse {
     let Some(state) = state else {
-        return Response::text(NOT_FOUND, "the state is only available on dkron servers");
+        return RouteResponse::text(NOT_FOUND, "the state is only available on dkron servers");
     };
     if let Some((namespace, pod)) = query.strip_prefix("by=").and_then(|caller| caller.split_once('/'))
         && *namespace == *state.namespace
     {
         status.record_caller(pod);
     }
-    Response::json(state)
+    RouteResponse::json(state)
 }
 
 /// Handles `/v1/member/NAME`, with which an agent's wrapper checks whether this server sees the agent.
-fn get_member(name: &str, state: Option<&WrapperState>, status: &SharedStatus) -> Response {
+fn get_member(name: &str, state: Option<&WrapperState>, status: &SharedStatus) -> RouteResponse {
     let Some(state) = state else {
-        return Response::text(NOT_FOUND, "members are only available on dkron servers");
+        return RouteResponse::text(NOT_FOUND, "members are only available on dkron servers");
     };
     let Some(member) = status.find_member(name) else {
-        return Response::text(NOT_FOUND, "the wrapper has no complete member list; query dkron's /v1/members instead");
+        return RouteResponse::text(
+            NOT_FOUND,
+            "the wrapper has no complete member list; query dkron's /v1/members instead",
+        );
     };
     let cluster = ClusterRef { namespace: state.namespace.clone(), cluster: state.cluster.clone() };
     let gossip = status.gossip_address();
-    Response::json(&MemberReport { cluster: Some(cluster), has_leader: state.leader.is_some(), member, gossip })
+    RouteResponse::json(&MemberReport { cluster: Some(cluster), has_leader: state.leader.is_some(), member, gossip })
 }
 
 /// Handles `/v1/announce`, with which the leader's sidecar tells an agent where the leader is.
-fn post_announcement(query: &str, status: &SharedStatus) -> Response {
+fn post_announcement(query: &str, status: &SharedStatus) -> RouteResponse {
     match Announcement::from_query(query).map(|announcement| status.deliver(announcement)) {
-        Ok(true) => Response::text(OK, "received"),
-        Ok(false) => Response::text(NOT_FOUND, "announcements are only accepted by dkron agents"),
-        Err(error) => Response::text(BAD_REQUEST, &format!("the parameter leader is not valid: {error}")),
+        Ok(true) => RouteResponse::text(OK, "received"),
+        Ok(false) => RouteResponse::text(NOT_FOUND, "announcements are only accepted by dkron agents"),
+        Err(error) => RouteResponse::text(BAD_REQUEST, &format!("the parameter leader is not valid: {error}")),
     }
 }
 
-fn probe_response(result: &Result<String, String>) -> Response {
+fn probe_response(result: &Result<String, String>) -> RouteResponse {
     match result {
-        Ok(text) => Response::text(OK, text),
-        Err(reason) => Response::text(SERVICE_UNAVAILABLE, reason),
+        Ok(text) => RouteResponse::text(OK, text),
+        Err(reason) => RouteResponse::text(SERVICE_UNAVAILABLE, reason),
     }
 }
 

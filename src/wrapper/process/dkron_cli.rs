@@ -33,7 +33,7 @@ const AGENT_ENV_PREFIX: &str = "DKRON_";
 pub static RUNNING_PIDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
 #[derive(Debug)]
-pub struct Output {
+pub struct CliOutput {
     pub exit: Exit,
     pub stdout: String,
     pub stderr: String,
@@ -41,7 +41,7 @@ pub struct Output {
 
 /// Runs `program` and waits for it to exit. Kills it after [`COMMAND_TIMEOUT`]. It uses no proxy other than one
 /// in `proxy_variables`.
-pub fn run(program: &Path, args: &[&str], proxy_variables: &BTreeMap<String, String>) -> io::Result<Output> {
+pub fn run(program: &Path, args: &[&str], proxy_variables: &BTreeMap<String, String>) -> io::Result<CliOutput> {
     let mut command = Command::new(program);
     command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     for (name, _) in std::env::vars_os() {
@@ -80,7 +80,7 @@ pub fn run(program: &Path, args: &[&str], proxy_variables: &BTreeMap<String, Str
         Some(signal) => Exit::Signal(signal),
         None => Exit::Code(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1)),
     };
-    Ok(Output { exit, stdout: read_output(child.stdout.take()), stderr: read_output(child.stderr.take()) })
+    Ok(CliOutput { exit, stdout: read_output(child.stdout.take()), stderr: read_output(child.stderr.take()) })
 }
 
 fn read_output(pipe: Option<impl Read>) -> String {

@@ -30,7 +30,7 @@ use crate::wrapper::{config, join_probe};
 /// How often the wrapper checks whether an unmanaged server listens on its HTTP port.
 const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-struct Supervisor<'a> {
+struct NonServerSupervisor<'a> {
     context: &'a RunContext<'a>,
     launcher: Launcher<'a>,
     state_machine: Agent,
@@ -58,7 +58,7 @@ pub fn run<'a>(
     let agent_ip = if is_agent { context.agent_ip(&server_hosts) } else { None };
     let ip = agent_ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
     command.agent_port = is_agent.then_some(context.dkron.rpc_port);
-    let mut supervisor = Supervisor {
+    let mut supervisor = NonServerSupervisor {
         context,
         launcher,
         state_machine: Agent::new(config),
@@ -89,7 +89,7 @@ pub fn run<'a>(
     Ok(supervisor.command.stop_without_dkron(events).or(supervisor.command.final_exit).unwrap_or(Exit::SystemError))
 }
 
-impl Supervisor<'_> {
+impl NonServerSupervisor<'_> {
     /// Starts the HTTP server, and reports the mode.
     fn announce(&self) {
         let container = self.context.container;

@@ -18,7 +18,7 @@ use crate::wrapper::dkron::raft_reader::RaftReader;
 use crate::wrapper::dkron::runs::RunLister;
 use crate::wrapper::dkron::{api, leadership_transfer, log_position, raft_output};
 use crate::wrapper::polling::InputSender;
-use crate::wrapper::process::dkron_cli::{self, Output};
+use crate::wrapper::process::dkron_cli::{self, CliOutput};
 use crate::wrapper::state_machine::{DkronVersion, Input, JOB_LIST_TIMEOUT, Outcome, PROBE_TIMEOUT};
 use crate::wrapper::sys::threads;
 
@@ -149,7 +149,7 @@ pub fn read_dkron_version(executable: Option<&Path>) -> Option<DkronVersion> {
     Some(parse_generation(&(output.stdout + &output.stderr)))
 }
 
-fn run_dkron(executable: Option<&Path>, args: &[&str]) -> Outcome<Output> {
+fn run_dkron(executable: Option<&Path>, args: &[&str]) -> Outcome<CliOutput> {
     let executable = executable.ok_or("the dkron executable was not found")?;
     dkron_cli::run(executable, args, &BTreeMap::new()).map_err(|error| error.to_string().into())
 }

@@ -43,14 +43,14 @@ pub struct Dispatches {
     drained_until: Option<Moment>,
     /// When the request for the runs that is in flight was sent.
     requested: Option<Moment>,
-    latest: Option<Reading>,
+    latest: Option<RunsReading>,
     /// Until when dkron may be about to start a child job, although no run shows that.
     child_expected_until: Moment,
 }
 
 /// One response to `Action::ListRuns`.
 #[derive(Debug)]
-struct Reading {
+struct RunsReading {
     requested: Moment,
     runs: Outcome<Vec<DispatchedRun>>,
 }
@@ -70,7 +70,7 @@ impl Dispatches {
             self.child_expected_until = now + times::NEXT_CHILD_TIME;
         }
         if let Some(requested) = self.requested.take() {
-            self.latest = Some(Reading { requested, runs });
+            self.latest = Some(RunsReading { requested, runs });
         }
     }
 

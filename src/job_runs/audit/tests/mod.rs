@@ -111,7 +111,7 @@ impl Case {
         use_audit(JobAudit::new(&audit, &self.job, &previous).unwrap())
     }
 
-    fn check(&self) -> Finding {
+    fn check(&self) -> CheckedJob {
         self.with_audit(|audit| audit.check(self.history.as_ref()))
     }
 
@@ -119,7 +119,7 @@ impl Case {
     /// unknown. An undecided due time is `SECOND?`.
     fn result(&self) -> String {
         let second = |time: Timestamp| time.as_second() - MIDNIGHT;
-        let Finding { misses, mark, .. } = self.check();
+        let CheckedJob { misses, mark, .. } = self.check();
         let describe = |miss: &Miss| {
             let doubt = DOUBTS.into_iter().find(|doubt| Outcome::from(*doubt) == miss.outcome);
             let reason = doubt.map_or_else(|| format!("{:?}", miss.cause), |doubt| format!("{doubt:?}"));

@@ -54,7 +54,7 @@ pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<
         // A server's name is that of its cluster and an ordinal.
         let cluster = pod.rsplit_once('-').map_or(&**pod, |(cluster, _)| cluster);
         let span = error_span!("term", namespace, cluster, began = %format_args!("{:.0}", Timestamp::now()));
-        monitor(context, pods, &mut is_leader).instrument(span).await;
+        Box::pin(monitor(context, pods, &mut is_leader)).instrument(span).await;
     }
 }
 

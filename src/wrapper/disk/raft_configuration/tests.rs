@@ -93,7 +93,7 @@ fn snapshot_at(index: u64) -> String {
     let entry = entries.iter().find(|entry| entry.index <= index && entry.r#type == CONFIGURATION_ENTRY).unwrap();
     let configuration = decode(entry.data.as_ref().unwrap()).unwrap();
     let original = serde_json::from_str(SNAPSHOT).unwrap();
-    serde_json::to_string(&Snapshot { index, configuration, configuration_index: entry.index, ..original }).unwrap()
+    serde_json::to_string(&RaftSnapshot { index, configuration, configuration_index: entry.index, ..original }).unwrap()
 }
 
 #[test]

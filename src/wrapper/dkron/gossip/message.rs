@@ -48,7 +48,7 @@ pub struct MemberList {
 pub struct Member {
     pub name: String,
     pub address: SocketAddr,
-    pub liveness: Liveness,
+    pub liveness: MemberLiveness,
     pub is_server: bool,
     /// This member's part of the message.
     pub encoded: Vec<u8>,
@@ -56,7 +56,7 @@ pub struct Member {
 
 /// A member's state in the failure detector, in the order of memberlist's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Liveness {
+pub enum MemberLiveness {
     Alive,
     /// The member has missed a probe. Serf still lists it as alive.
     Suspect,
@@ -66,7 +66,7 @@ pub enum Liveness {
 
 impl Member {
     pub fn is_live_server(&self) -> bool {
-        self.is_server && matches!(self.liveness, Liveness::Alive | Liveness::Suspect)
+        self.is_server && matches!(self.liveness, MemberLiveness::Alive | MemberLiveness::Suspect)
     }
 }
 
@@ -84,7 +84,7 @@ struct Header {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct RawMember {
+struct GossipMember {
     name: String,
     addr: ByteBuf,
     port: u16,
@@ -96,7 +96,7 @@ struct RawMember {
 }
 
 #[derive(Deserialize)]
-struct Tags {
+struct GossipTags {
     server: Option<String>,
 }
 
@@ -112,10 +112,10 @@ pub fn encode(member: Option<&Member>) -> Vec<u8> {
 /// # Errors
 /// `InvalidData` if `member` is not from a decoded list.
 pub fn encode_departure(member: &Member) -> io::Result<Vec<u8>> {
-    let mut raw: RawMember = read_value(&mut member.encoded.as_slice())?;
+    let mut raw: GossipMember = read_value(&mut member.encoded.as_slice())?;
     raw.incarnation = raw.incarnation.saturating_add(1);
     let mut message = encode_header(2);
-    for state in [Liveness::Alive, Liveness::Left] {
+    for state in [MemberLiveness::Alive, MemberLiveness::Left] {
         raw.state = state as u8;
         rmp_serde::encode::write_named(&mut message, &raw).map_err(|_| invalid())?;
     }
@@ -159,11 +159,12 @@ fn decompress(mut compressed: &[u8]) -> io::Result<Vec<u8>> {
 
 fn read_member(rest: &mut &[u8]) -> io::Result<Member> {
     let start = *rest;
-    let raw: RawMember = read_value(rest)?;
+    let raw: GossipMember = read_value(rest)?;
     let ipv4 = <[u8; 4]>::try_from(raw.addr.as_slice()).map(IpAddr::from);
     let ip = ipv4.or_else(|_| <[u8; 16]>::try_from(raw.addr.as_slice()).map(IpAddr::from)).map_err(|_| invalid())?;
-    let tags = raw.meta.as_ref().and_then(|meta| read_value::<Tags>(&mut meta.strip_prefix(&[TAGS_MARKER])?).ok());
-    let states = [Liveness::Alive, Liveness::Suspect, Liveness::Dead, Liveness::Left];
+    let tags =
+        raw.meta.as_ref().and_then(|meta| read_value::<GossipTags>(&mut meta.strip_prefix(&[TAGS_MARKER])?).ok());
+    let states = [MemberLiveness::Alive, MemberLiveness::Suspect, MemberLiveness::Dead, MemberLiveness::Left];
     Ok(Member {
         name: raw.name,
         address: SocketAddr::new(ip.to_canonical(), raw.port),

@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use self::message::{Key, Liveness, MAX_MESSAGE_SIZE, Member, MemberList};
+use self::message::{Key, MAX_MESSAGE_SIZE, Member, MemberList, MemberLiveness};
 use super::raft_rpc;
 use crate::wrapper::sys::deadline::read_before;
 
@@ -63,7 +63,7 @@ impl Gossip {
     /// An exchange failed.
     pub fn release_name(&self, name: &str, previous_ip: IpAddr, node: SocketAddr) -> io::Result<()> {
         let is_reserved = |member: &&Member| {
-            member.name == name && member.address.ip() == previous_ip && member.liveness != Liveness::Left
+            member.name == name && member.address.ip() == previous_ip && member.liveness != MemberLiveness::Left
         };
         match self.read_members(node)?.members.iter().find(is_reserved) {
             Some(member) => self.exchange(node, &message::encode_departure(member)?).map(drop),
@@ -99,8 +99,8 @@ impl Gossip {
 fn find_obstacle<'a>(name: &str, agent_list: &'a [Member], server_list: &[Member]) -> Option<&'a Member> {
     agent_list.iter().find(|member| match server_list.iter().find(|known| known.name == member.name) {
         Some(known) if known.address == member.address => false,
-        Some(known) if member.name == name => known.liveness != Liveness::Left,
-        Some(_) => member.liveness == Liveness::Alive,
+        Some(known) if member.name == name => known.liveness != MemberLiveness::Left,
+        Some(_) => member.liveness == MemberLiveness::Alive,
         None => member.is_live_server(),
     })
 }
@@ -109,38 +109,39 @@ fn find_obstacle<'a>(name: &str, agent_list: &'a [Member], server_list: &[Member
 mod tests {
     use super::*;
 
-    fn member(name: &str, host: u8, liveness: Liveness) -> Member {
+    fn member(name: &str, host: u8, liveness: MemberLiveness) -> Member {
         let address = ([10, 0, 0, host], 8946).into();
         Member { name: name.into(), address, liveness, is_server: !name.starts_with('w'), encoded: Vec::new() }
     }
 
     /// The obstacle for the agent `w-1`, which knows itself and `other`. The server knows itself and `known`.
     fn obstacle(other: Member, known: Option<Member>) -> Option<String> {
-        let server_list: Vec<_> = [member("a-0", 1, Liveness::Alive)].into_iter().chain(known).collect();
-        find_obstacle("w-1", &[member("w-1", 9, Liveness::Alive), other], &server_list).map(|found| found.name.clone())
+        let server_list: Vec<_> = [member("a-0", 1, MemberLiveness::Alive)].into_iter().chain(known).collect();
+        find_obstacle("w-1", &[member("w-1", 9, MemberLiveness::Alive), other], &server_list)
+            .map(|found| found.name.clone())
     }
 
     #[test]
     fn waits_until_the_agent_doubts_a_replaced_server() {
-        assert_eq!(obstacle(member("a-0", 2, Liveness::Alive), None).as_deref(), Some("a-0"));
-        assert_eq!(obstacle(member("a-0", 2, Liveness::Suspect), None), None);
-        assert_eq!(obstacle(member("a-0", 1, Liveness::Alive), None), None, "the same server");
+        assert_eq!(obstacle(member("a-0", 2, MemberLiveness::Alive), None).as_deref(), Some("a-0"));
+        assert_eq!(obstacle(member("a-0", 2, MemberLiveness::Suspect), None), None);
+        assert_eq!(obstacle(member("a-0", 1, MemberLiveness::Alive), None), None, "the same server");
     }
 
     #[test]
     fn never_connects_two_clusters() {
-        for liveness in [Liveness::Alive, Liveness::Suspect] {
+        for liveness in [MemberLiveness::Alive, MemberLiveness::Suspect] {
             assert_eq!(obstacle(member("b-0", 2, liveness), None).as_deref(), Some("b-0"));
         }
-        assert_eq!(obstacle(member("b-0", 2, Liveness::Dead), None), None);
-        assert_eq!(obstacle(member("w-2", 2, Liveness::Alive), None), None, "another agent without a server");
+        assert_eq!(obstacle(member("b-0", 2, MemberLiveness::Dead), None), None);
+        assert_eq!(obstacle(member("w-2", 2, MemberLiveness::Alive), None), None, "another agent without a server");
     }
 
     #[test]
     fn waits_until_the_agents_own_name_is_free() {
         let with_previous_pod =
-            |liveness| obstacle(member("w-2", 2, Liveness::Alive), Some(member("w-1", 8, liveness)));
-        assert_eq!(with_previous_pod(Liveness::Dead).as_deref(), Some("w-1"));
-        assert_eq!(with_previous_pod(Liveness::Left), None);
+            |liveness| obstacle(member("w-2", 2, MemberLiveness::Alive), Some(member("w-1", 8, liveness)));
+        assert_eq!(with_previous_pod(MemberLiveness::Dead).as_deref(), Some("w-1"));
+        assert_eq!(with_previous_pod(MemberLiveness::Left), None);
     }
 }

@@ -65,11 +65,11 @@ fn status_with(snapshot: Snapshot) -> SharedStatus {
     status
 }
 
-fn get(path: &str, snapshot: &Snapshot) -> Response {
+fn get(path: &str, snapshot: &Snapshot) -> RouteResponse {
     get_from(path, &status_with(snapshot.clone()))
 }
 
-fn get_from(path: &str, status: &SharedStatus) -> Response {
+fn get_from(path: &str, status: &SharedStatus) -> RouteResponse {
     handle(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes(), status)
 }
 
@@ -104,13 +104,13 @@ fn serves_only_get_requests_for_known_paths() {
 #[test]
 fn probes_return_the_health_and_its_reason() {
     let mut snapshot = snapshot();
-    assert_eq!(get("/probe/ready", &snapshot), Response::text("200 OK", "leader: a-1"));
+    assert_eq!(get("/probe/ready", &snapshot), RouteResponse::text("200 OK", "leader: a-1"));
     snapshot.health.ready = Err("no leader".into());
-    assert_eq!(get("/probe/ready", &snapshot), Response::text("503 Service Unavailable", "no leader"));
+    assert_eq!(get("/probe/ready", &snapshot), RouteResponse::text("503 Service Unavailable", "no leader"));
     assert_eq!(get("/probe/live", &snapshot).status, "200 OK");
     snapshot.health.live = Err("not alive".into());
     for path in ["/probe/live", "/probe/start"] {
-        assert_eq!(get(path, &snapshot), Response::text("503 Service Unavailable", "not alive"));
+        assert_eq!(get(path, &snapshot), RouteResponse::text("503 Service Unavailable", "not alive"));
     }
 }
 
@@ -196,7 +196,7 @@ fn serves_the_notices_as_json() {
 
 #[test]
 fn writes_the_status_line_and_headers() {
-    let text = |response: Response| String::from_utf8(response.to_bytes()).expect("text");
+    let text = |response: RouteResponse| String::from_utf8(response.to_bytes()).expect("text");
     assert_eq!(
         text(get("/probe/live", &snapshot())),
         "HTTP/1.1 200 OK\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: 6\r\n\

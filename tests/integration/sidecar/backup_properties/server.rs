@@ -13,7 +13,7 @@ use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_backup::order;
 use dkron_ha::job_backup::restore::{self, ManualRestore};
 use dkron_ha::job_backup::store::Retained;
-use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, Outcome, Synchronizer};
+use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, SyncOutcome, Synchronizer};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use test_support::job_api::{Job, JobApi};
@@ -77,12 +77,15 @@ impl<'a> Server<'a> {
             let result = round.await;
             let mut world = lock(self.world);
             self.log(&mut world, &format!("ends a round: {:?}", result.as_ref().map_err(|error| &error.detail)));
-            let is_idle = matches!(result, Ok(Outcome::Unchanged | Outcome::UpToDate(_) | Outcome::Postponed(_)));
+            let is_idle =
+                matches!(result, Ok(SyncOutcome::Unchanged | SyncOutcome::UpToDate(_) | SyncOutcome::Postponed(_)));
             world.idle_rounds += usize::from(is_idle);
             let situation = match result {
-                Ok(Outcome::Resumed { .. }) => Situation::SecondPassResumed,
-                Ok(Outcome::Saved { retained: Some(Retained::Vanished(_)), .. }) => Situation::JobsVanished,
-                Ok(Outcome::Saved { retained: Some(Retained::NotRestored(_)), .. }) => Situation::OldClusterNotRestored,
+                Ok(SyncOutcome::Resumed { .. }) => Situation::SecondPassResumed,
+                Ok(SyncOutcome::Saved { retained: Some(Retained::Vanished(_)), .. }) => Situation::JobsVanished,
+                Ok(SyncOutcome::Saved { retained: Some(Retained::NotRestored(_)), .. }) => {
+                    Situation::OldClusterNotRestored
+                }
                 Err(_) if world.secret.record.restoring => Situation::FirstPassInterrupted,
                 _ => continue,
             };

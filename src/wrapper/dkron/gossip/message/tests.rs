@@ -27,9 +27,13 @@ fn reads_the_list_of_a_real_server() {
 #[test]
 fn a_departure_revives_the_member_first() {
     let member = decode(recorded()).expect("a member list").members.remove(0);
-    let incarnation = |member: &Member| read_value::<RawMember>(&mut &*member.encoded).expect("a member").incarnation;
+    let incarnation =
+        |member: &Member| read_value::<GossipMember>(&mut &*member.encoded).expect("a member").incarnation;
     let list = decode(encode_departure(&member).expect("a message")).expect("a member list").members;
-    assert_eq!(list.iter().map(|entry| entry.liveness).collect::<Vec<_>>(), [Liveness::Alive, Liveness::Left]);
+    assert_eq!(
+        list.iter().map(|entry| entry.liveness).collect::<Vec<_>>(),
+        [MemberLiveness::Alive, MemberLiveness::Left]
+    );
     assert!(list.iter().all(|entry| entry.address == member.address && incarnation(entry) > incarnation(&member)));
 }
 

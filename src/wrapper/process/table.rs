@@ -20,7 +20,7 @@ const BUILT_IN_PLUGINS: [&str; 2] = ["shell", "http"];
 const INIT_PROGRAMS: [&str; 4] = ["tini", "tini-static", "dumb-init", "catatonit"];
 
 /// The other programs that do all their work in child processes.
-const SHELLS: [&str; 11] = ["sh", "ash", "bash", "dash", "ksh", "zsh", "busybox", "su", "sudo", "runuser", "flock"];
+const SHELLS: [&str; 10] = ["sh", "ash", "bash", "dash", "ksh", "zsh", "su", "sudo", "runuser", "flock"];
 
 /// The programs that start a killed child again. Whether they do so after a clean exit depends on their configuration.
 const SUPERVISORS: [&str; 3] = ["supervisord", "runsv", "s6-supervise"];
@@ -76,8 +76,10 @@ pub struct Details {
 }
 
 impl Process {
+    /// `busybox httpd` is the program `httpd`.
     fn program(&self) -> &str {
-        self.details.argv.first().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
+        let mut names = self.details.argv.iter().filter_map(|path| path.rsplit('/').next());
+        names.find(|name| *name != "busybox").unwrap_or_default()
     }
 
     pub fn is_supervisor(&self) -> bool {
@@ -237,6 +239,11 @@ impl ProcessTable {
         }
     }
 
+    /// Whether a script may be waiting for `tail`, which never ends by itself.
+    pub fn has_log_viewer(&self) -> bool {
+        self.all().any(|process| process.program() == LOG_VIEWER && !process.details.has_plugin_variable)
+    }
+
     /// Whether a command that has exited has left something running that it would start a second time.
     pub fn has_leftovers(&self, setup: &Range<Duration>) -> bool {
         let is_application = |it: &Process| self.is_from_command(it, setup) && it.details.input_pipe.is_none();
@@ -245,9 +252,12 @@ impl ProcessTable {
 
     /// Whether the command has started this process. Its parent does not show that, because a daemon
     /// detaches itself, and `app & exec dkron` makes the application a child of dkron. Its environment may be
-    /// unreadable, so a start before dkron counts too.
+    /// unreadable or cleared, so a start before dkron counts too, and so does any daemon beside a script.
     fn is_from_command(&self, process: &Process, setup: &Range<Duration>) -> bool {
-        (process.details.has_script_variable || setup.contains(&process.id.started_after_boot))
+        // The wrapper's own children are dkron's CLI, and an exiting one has no name.
+        let is_daemon = process.parent == self.wrapper && !process.program().is_empty() && !process.has_dkrons_name();
+        let may_be_from_script = setup.contains(&process.id.started_after_boot) || (is_daemon && !setup.is_empty());
+        (process.details.has_script_variable || may_be_from_script)
             && !process.details.has_plugin_variable
             && !self.is_plugin(process)
     }

@@ -240,7 +240,8 @@ impl Tracker {
             // Without a handler, the signal kills the command. A script that only waited for dkron may have more to do.
             DkronState::Gone { since, was_awaited } => {
                 let is_restarting = reading.has_shim || table.find_dkron().is_some();
-                has_handler || is_restarting || (!was_awaited && now.since(since) >= PIPELINE_TIMEOUT)
+                let ends_by_itself = was_awaited && !table.has_log_viewer();
+                has_handler || is_restarting || (!ends_by_itself && now.since(since) >= PIPELINE_TIMEOUT)
             }
             // The run that delays an agent's exit is a connected one, so an idle agent has also left. A server's HTTP jobs
             // cannot be seen, so an application or a supervisor has to wait for its exit.

@@ -94,7 +94,10 @@ fn dkron_is_restartable_only_if_the_command_does_nothing_else() {
     use Restartable::{IfKilled, No, Yes};
     let setup = Duration::from_secs(2)..Duration::from_secs(10);
     for (text, expected) in [
-        ("2 1 dkron agent, 11 2 dkron shell, 12 11 sh +job, 13 1 daemon", Yes),
+        ("2 1 dkron agent, 11 2 dkron shell, 12 11 sh +job, 13 1 daemon +job, 14 1 dkron raft", Yes),
+        ("2 1 sh, 3 2 dkron agent, 14 1 daemon", No),
+        ("2 1 busybox sh, 3 2 dkron agent", Yes),
+        ("2 1 busybox httpd, 3 2 dkron agent", No),
         ("2 1 tini, 3 2 sh, 4 3 dkron agent", Yes),
         ("2 1 sh, 3 2 dkron agent >1, 4 2 grep <1 >2, 5 2 tee <2", Yes),
         ("2 1 sh, 3 2 dkron agent >1, 14 2 app <2", No),
@@ -110,6 +113,12 @@ fn dkron_is_restartable_only_if_the_command_does_nothing_else() {
         let table = table(text);
         assert_eq!(table.restartable(pid(2), table.find_dkron().expect("dkron"), &setup), expected, "{text}");
     }
+}
+
+#[test]
+fn without_a_script_a_daemon_can_only_be_from_a_job() {
+    let table = table("2 1 dkron agent, 13 1 daemon");
+    assert_eq!(table.restartable(pid(2), dkron(2), &(Duration::ZERO..Duration::ZERO)), Restartable::Yes);
 }
 
 #[test]

@@ -83,7 +83,7 @@ fn the_container_exits_if_a_script_does_not_finish_a_restart() {
 fn a_command_is_not_run_again_beside_what_it_has_left_running() {
     let mut harness = Harness::new(SCRIPT);
     harness.tracker.record_exit(Exit::Code(2));
-    for text in ["3 1 dkron agent", "4 1 app", "14 1 app +script"] {
+    for text in ["3 1 dkron agent", "4 1 app", "14 1 app +script", "14 1 app"] {
         assert!(matches!(harness.observe(text)[..], [ExitContainer(Exit::Code(2), _)]), "{text}");
     }
     let effects = harness.observe("11 1 dkron shell, 12 1 daemon +job");
@@ -104,11 +104,14 @@ fn an_application_is_signalled_when_the_jobs_have_ended_or_the_time_is_up() {
 
 #[test]
 fn a_command_without_a_handler_is_only_killed_if_it_would_not_end() {
-    let mut program = Harness::stopping("2 1 sleep, 3 2 dkron agent");
-    program.terminate("2 1 sleep, 3 2 dkron agent");
-    assert_eq!(program.observe("2 1 sleep"), [GONE]);
-    program.second = PIPELINE_TIMEOUT.as_secs();
-    assert_eq!(program.observe("2 1 sleep"), [stop_of_command()]);
+    for command in ["2 1 sleep", "2 1 sh, 4 2 tail"] {
+        let with_dkron = &format!("{command}, 3 2 dkron agent");
+        let mut program = Harness::stopping(with_dkron);
+        program.terminate(with_dkron);
+        assert_eq!(program.observe(command), [GONE]);
+        program.second = PIPELINE_TIMEOUT.as_secs();
+        assert_eq!(program.observe(command), [stop_of_command()], "{command}");
+    }
 
     let mut script = Harness::stopping(SCRIPT);
     script.terminate(SCRIPT);

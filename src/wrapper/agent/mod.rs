@@ -142,7 +142,8 @@ enum Standing {
 pub struct Agent {
     local: LocalAgent,
     servers: Servers,
-    /// Every plugin that dkron has had. This outlasts a restart, because a plugin can exit again before it is listed.
+    /// Every plugin that dkron has had. The built-in ones outlast a restart, because they can exit again before they are
+    /// listed. Any other may have been removed on purpose.
     plugins: Vec<Name>,
     /// dkron starts each plugin once, so every run that needs one of these fails. An agent has no `/health` to say so.
     exited_plugins: Vec<Name>,
@@ -164,6 +165,8 @@ pub struct Agent {
     needs_introduction: ConditionTimer,
     /// Whether the agent has been a member since the wrapper started.
     has_been_member: bool,
+    /// The same for the current dkron. Each start makes a new copy of the configuration file.
+    has_reported_join: bool,
     /// The messages that have been logged since the agent was last a member. Each is logged only once.
     logged: Vec<AgentMessage>,
     /// The actions that the current step will return.
@@ -188,6 +191,7 @@ impl Agent {
             missing: ConditionTimer::default(),
             needs_introduction: ConditionTimer::default(),
             has_been_member: false,
+            has_reported_join: false,
             logged: Vec::new(),
             actions: Vec::new(),
         }
@@ -354,7 +358,9 @@ impl Agent {
     fn record_start(&mut self, now: Moment) {
         self.stage = Stage::Running;
         self.started_at = now;
+        self.plugins.retain(|plugin| !plugin.starts_with("dkron-"));
         self.exited_plugins.clear();
+        self.has_reported_join = false;
         self.can_restart = None;
         self.start_attempts += 1;
     }
@@ -393,7 +399,8 @@ impl Agent {
             (_, None) => Standing::Unknown,
         };
         self.set_standing(now, standing);
-        if self.is_member() && has_started && !mem::replace(&mut self.has_been_member, true) {
+        if self.is_member() && has_started && !mem::replace(&mut self.has_reported_join, true) {
+            self.has_been_member = true;
             self.actions.push(Action::ReportJoined);
         }
 

@@ -252,7 +252,10 @@ fn restarts_a_lost_agent_if_introductions_fail() {
     harness.send(Input::Dkron(ProcessChange::Exited(0)));
     assert_eq!(harness.take_actions(), [Action::Start]);
     harness.advance(3, &seen());
-    assert!(matches!(harness.take_actions()[..], [Action::Log(AgentMessage::SeenByServers(Some(_)))]));
+    assert!(matches!(
+        harness.take_actions()[..],
+        [Action::Log(AgentMessage::SeenByServers(Some(_))), Action::ReportJoined]
+    ));
 }
 
 #[test]
@@ -479,4 +482,16 @@ fn waits_until_the_previous_pod_has_given_up_a_fixed_name() {
     assert_eq!(harness.take_actions(), [Action::EndJoinWait, Action::Log(AgentMessage::Fault(fault))]);
     harness.advance(1, &Membership { report: Ok(report(Some(MemberStatus::Left))), ..taken });
     assert_eq!(harness.take_actions(), [Action::Start]);
+}
+
+#[test]
+fn a_new_dkron_may_lack_an_external_plugin_and_gets_the_original_configuration_file_back() {
+    let mut harness = Harness::joined();
+    harness.send(Input::PluginsListed(vec!["shell".into(), "dkron-executor-nats".into()]));
+    for change in [ProcessChange::Gone, ProcessChange::Replaced] {
+        harness.send(Input::Dkron(change));
+    }
+    harness.send(plugins(1));
+    harness.send(Input::Polled(seen()));
+    assert!(matches!(harness.take_actions()[..], [Action::Log(AgentMessage::SeenByServers(_)), Action::ReportJoined]));
 }

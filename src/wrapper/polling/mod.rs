@@ -32,6 +32,11 @@ const LOCAL_POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// agents then ask this server's dkron directly whether it sees them.
 const MAX_CACHED_MEMBERS: usize = 10_000;
 
+/// If servers advertise other addresses, Raft's heartbeats can name the leader by its pod's address, which no member has.
+/// A follower then finds no leader until the next append, which comes within 100 ms. So it is asked again.
+const LEADER_RETRIES: usize = 6;
+const LEADER_RETRY_DELAY: Duration = Duration::from_millis(30);
+
 /// Delivers an input to the state machine from any thread.
 pub type InputSender = Arc<dyn Fn(Input) + Send + Sync>;
 
@@ -175,12 +180,23 @@ impl Poller {
         move || {
             let mut members = Vec::new();
             let mut count = 0;
-            let view = dkron.fetch_view(LOCAL_POLL_TIMEOUT, &mut |member| {
-                count += 1;
-                if count <= MAX_CACHED_MEMBERS {
-                    members.push(member);
+            let mut fetch = || {
+                (count, members) = (0, Vec::new());
+                dkron.fetch_view(LOCAL_POLL_TIMEOUT, &mut |member| {
+                    count += 1;
+                    if count <= MAX_CACHED_MEMBERS {
+                        members.push(member);
+                    }
+                })
+            };
+            let mut view = fetch();
+            let advertises = status.snapshot().state.as_ref().is_some_and(|state| state.advertised.is_some());
+            for _ in (0..LEADER_RETRIES).filter(|_| advertises) {
+                if view.as_ref().is_some_and(|view| view.leader.is_none() && !view.is_leader) {
+                    std::thread::sleep(LEADER_RETRY_DELAY);
+                    view = fetch();
                 }
-            });
+            }
             if view.is_some() {
                 status.set_members((count <= MAX_CACHED_MEMBERS).then_some(members));
             }

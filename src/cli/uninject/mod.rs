@@ -98,10 +98,14 @@ impl Uninject {
         );
         let original = set.clone();
         let mut warnings = uninject_live(&mut set);
-        warnings.extend(check_live_policies(client).await);
-        warnings.extend(check_live_agents(client, &original).await);
+        let earlier_template = read_template_before_opt_in(client, &path, &original, &set).await;
+        let is_rollback = earlier_template.is_some();
+        let lost_labels = if is_rollback { policies::INJECTED_LABELS } else { policies::LABELS_LOST_BY_LIVE_SET };
+        warnings.extend(check_live_policies(client, lost_labels).await);
+        warnings.extend(check_live_agents(client, &original, lost_labels).await);
+        warnings.extend(rollback::restart_warning(&original, is_rollback));
 
-        if let Some(template) = read_template_before_opt_in(client, &path, &original, &set).await {
+        if let Some(template) = earlier_template {
             set["spec"]["template"] = template;
             set["metadata"]["labels"][label::INJECT] = "false".into();
             warnings.push(format!(
@@ -109,8 +113,6 @@ impl Uninject {
                  {}=false is on the StatefulSet instead",
                 label::INJECT
             ));
-        } else {
-            warnings.extend(rollback::restart_warning(&original));
         }
 
         let mut stored = patch(client, &path, &original, &set, self.dry_run).await?;
@@ -137,7 +139,9 @@ async fn patch(client: &Client, path: &str, original: &Value, set: &Value, dry_r
 /// not read `ControllerRevisions` can still opt out.
 async fn read_template_before_opt_in(client: &Client, path: &str, original: &Value, set: &Value) -> Option<Value> {
     let status = &original["status"];
-    let name = status["currentRevision"].as_str().filter(|name| status["updateRevision"] != *name)?;
+    let name = status["currentRevision"].as_str().filter(|name| status["updateRevision"] != *name);
+    // With `OnDelete`, the old revision stays the current one even after its last pod is gone.
+    let name = name.filter(|_| rollback::count_outdated_pods(original) > 0)?;
     let revision_path = format!("/apis/apps/v1/namespaces/{}/controllerrevisions/{name}", client.default_namespace());
     let revision = api_client::get(client, &revision_path).await.ok()?;
     // A dry run fills in the defaults that the revision has.
@@ -145,18 +149,16 @@ async fn read_template_before_opt_in(client: &Client, path: &str, original: &Val
 }
 
 /// Returns warnings about the network policies of the namespace. A user who may not list them can still opt out.
-async fn check_live_policies(client: &Client) -> Vec<String> {
+async fn check_live_policies(client: &Client, lost_labels: &[&str]) -> Vec<String> {
     let path = format!("/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies", client.default_namespace());
     match list(client, &path, &labelled("")).await {
-        Ok(found) => {
-            found.iter().filter_map(|policy| policies::warning(policy, policies::LABELS_LOST_BY_LIVE_SET)).collect()
-        }
+        Ok(found) => found.iter().filter_map(|policy| policies::warning(policy, lost_labels)).collect(),
         Err(error) => vec![policies::unchecked_warning(&error)],
     }
 }
 
 /// Returns warnings about the agents of the cluster that `set` runs, or about `set` itself if it runs agents.
-async fn check_live_agents(client: &Client, set: &Value) -> Vec<String> {
+async fn check_live_agents(client: &Client, set: &Value, lost_labels: &[&str]) -> Vec<String> {
     let Some(cluster) = StatefulSet::deserialize(set).ok().as_ref().and_then(KnownCluster::from_stateful_set) else {
         return agents::warnings(std::slice::from_ref(set), None, &[]);
     };
@@ -165,7 +167,7 @@ async fn check_live_agents(client: &Client, set: &Value) -> Vec<String> {
         Collection::OTHER_WORKLOADS.into_iter().chain([Collection::STATEFUL_SETS, Collection::INJECTED_PODS])
     {
         match Collections::default().read_manifests(client, collection, client.default_namespace()).await {
-            Ok(found) => warnings.extend(agents::warnings(&found, Some(&cluster), policies::LABELS_LOST_BY_LIVE_SET)),
+            Ok(found) => warnings.extend(agents::warnings(&found, Some(&cluster), lost_labels)),
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }

@@ -23,12 +23,19 @@ pub fn equivalent_template(set: &Value, revision: &Value) -> Option<Value> {
     (!asks_for_injection && essence(&earlier) == essence(&set["spec"]["template"])).then_some(earlier)
 }
 
-/// Warns if a new template would restart the pods of `set` while some of them are missing or not ready.
-pub fn restart_warning(set: &Value) -> Option<String> {
+/// The number of pods that do not have the current template.
+pub fn count_outdated_pods(set: &Value) -> u64 {
+    let count = |field| set["status"][field].as_u64().unwrap_or(0);
+    count("replicas").saturating_sub(count("updatedReplicas"))
+}
+
+/// Warns if ready pods of `set` would restart while others are missing or not ready. A rollback spares the outdated pods.
+pub fn restart_warning(set: &Value, is_rollback: bool) -> Option<String> {
+    let spared = if is_rollback { count_outdated_pods(set) } else { 0 };
     let (ready, replicas) = (set["status"]["readyReplicas"].as_u64()?, set["spec"]["replicas"].as_u64()?);
-    (0 < ready && ready < replicas).then(|| {
+    (spared < ready && ready < replicas).then(|| {
         format!(
-            "only {ready} of {replicas} pods are ready, and Kubernetes restarts those too, which can cost the quorum; to \
+            "only {ready} of {replicas} pods are ready, and Kubernetes restarts ready ones too, which can cost the quorum; to \
              choose the order, set updateStrategy to OnDelete, replace the broken pods first, and delete each healthy one \
              only when `dkron raft list-peers` shows all servers"
         )
@@ -56,8 +63,17 @@ mod tests {
     #[test]
     fn warns_only_if_some_pods_are_ready_and_others_are_not() {
         let warns = |ready: u32| {
-            restart_warning(&json!({"spec": {"replicas": 3}, "status": {"readyReplicas": ready}})).is_some()
+            restart_warning(&json!({"spec": {"replicas": 3}, "status": {"readyReplicas": ready}}), false).is_some()
         };
         assert_eq!([0, 2, 3].map(warns), [false, true, false]);
+    }
+
+    #[test]
+    fn a_rollback_warns_only_if_the_opt_in_has_got_past_its_first_pod() {
+        let warns = |updated: u32| {
+            let status = json!({"replicas": 3, "readyReplicas": 2, "updatedReplicas": updated});
+            restart_warning(&json!({"spec": {"replicas": 3}, "status": status}), true).is_some()
+        };
+        assert_eq!([1, 2].map(warns), [false, true]);
     }
 }

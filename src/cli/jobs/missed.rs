@@ -1,6 +1,6 @@
 //! `dkron-ha jobs missed`: prints the runs that a cluster has missed, and what became of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
 use anyhow::Context as _;
@@ -43,6 +43,9 @@ pub struct Missed {
     /// The flag that `--missed` needs for the open misses.
     #[serde(skip)]
     since_flag: String,
+    /// The jobs that `--missed` leaves out, because the executions since their lost run are gone.
+    #[serde(skip)]
+    unverifiable: BTreeSet<String>,
 }
 
 /// Reads the report of `set`, or of the only cluster in the namespace. This works while no server is running.
@@ -85,6 +88,9 @@ impl Missed {
         let gaps = report.gap_log();
         report.misses.sort_by_key(|miss| miss.last_due);
         let oldest_open = report.misses.iter().find(|miss| report.is_open(miss)).map(|miss| miss.last_due);
+        let is_unverifiable =
+            |miss: &&Miss| miss.state() == MissState::Lost && report.may_lack_runs_after(miss.last_due);
+        let unverifiable = report.misses.iter().filter(is_unverifiable).map(|miss| miss.job.clone()).collect();
         let stored_mark = Some(report.checked_until).filter(|mark| *mark > Timestamp::UNIX_EPOCH);
         let is_overdue = |heartbeat: &&Heartbeat| now.duration_since(heartbeat.stopped_by) > HEARTBEAT_TOLERANCE;
         Self {
@@ -96,6 +102,7 @@ impl Missed {
             gaps,
             place: String::new(),
             since_flag: since_flag(oldest_open, now),
+            unverifiable,
         }
     }
 
@@ -110,6 +117,12 @@ impl Missed {
         let mut text = String::new();
         if !self.misses.is_empty() {
             self.format_table(&mut text)?;
+        }
+        if !self.unverifiable.is_empty() {
+            let jobs = list_names(self.unverifiable.iter().map(String::as_str));
+            let reason = "executions seem to have been lost or restored since, so the runs may have been made up";
+            text +=
+                &wrap(&format!("In doubt for {jobs}: {reason}. Check each, and start it by name or dismiss it."), "");
         }
         if self.omitted > 0 {
             writeln!(text, "{} did not fit into the stored list.", count_of(self.omitted, "more job"))?;
@@ -218,6 +231,15 @@ If it has run: dkron-ha jobs dismiss odd -n billing
         let report = Report { misses, checked_until: at("11:59:00"), ..Report::default() };
         let missed = Missed { place: "-n billing".into(), ..Missed::new(report, None, at("12:00:00")) };
         assert_eq!(missed.format().unwrap(), expected);
+    }
+
+    #[test]
+    fn says_why_a_loss_from_before_a_restore_is_left_to_a_person() {
+        let misses =
+            vec![Miss::new("bill", at("08:00:00"), Cause::NoNode), Miss::new("late", at("10:00:00"), Cause::NoNode)];
+        let report = Report { misses, restored_at: Some(at("09:00:00")), ..Report::default() };
+        let text = Missed::new(report, None, at("12:00:00")).format().unwrap();
+        assert!(text.contains("In doubt for bill: executions seem to have been lost or restored"), "{text}");
     }
 
     #[test]

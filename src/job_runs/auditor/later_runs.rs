@@ -23,7 +23,7 @@ const MAX_READS: usize = 20;
 #[derive(Default)]
 pub(super) struct LaterRuns {
     /// When the last job list was read that has been followed up.
-    until: Option<Timestamp>,
+    pub until: Option<Timestamp>,
     /// The last result of each job whose executions have shown that it belongs to an earlier run.
     explained: HashMap<String, Option<Timestamp>>,
     /// The jobs that may have run, and whose executions have not been read yet.

@@ -133,6 +133,7 @@ pub struct Auditor {
     later_runs: later_runs::LaterRuns,
     starts: starts::Starts,
     examined: requests::Examined,
+    arrivals: requests::Arrivals,
     /// The replies as of the last step whose findings were stored.
     replies: Vec<Reply>,
     pub news: News,
@@ -169,6 +170,7 @@ impl Auditor {
             later_runs: later_runs::LaterRuns::default(),
             starts: starts::Starts::default(),
             examined: requests::Examined::new(),
+            arrivals: requests::Arrivals::new(),
             replies: Vec::new(),
             news: News::default(),
         })
@@ -186,7 +188,8 @@ impl Auditor {
         self.catch_up(env, observed).await?;
         // Without a job list, the requests have not been examined.
         if observed.jobs.is_some() && self.rounds.has_begun {
-            self.replies = observed.requests.iter().map(|request| self.reply(request, observed, env.now())).collect();
+            self.replies =
+                observed.requests.iter().map(|request| self.public_reply(request, observed, env.now())).collect();
         }
         Ok(())
     }

@@ -22,11 +22,16 @@ const MAX_EXAMINED: usize = 50;
 /// The answers for the jobs that each request has examined. A request examines a job only once.
 pub(super) type Examined = HashMap<u32, HashMap<String, Answer>>;
 
+/// When this leader first saw each request.
+pub(super) type Arrivals = HashMap<u32, Timestamp>;
+
 impl Auditor {
     /// Records dismissals and the starts that commands have made themselves, and forgets the requests that have ended.
     pub(super) fn accept_requests(&mut self, requests: &[Request], now: Timestamp) {
         self.examined.retain(|id, _| requests.iter().any(|request| request.id == *id));
+        self.arrivals.retain(|id, _| requests.iter().any(|request| request.id == *id));
         for &Request { id: request, until, ref action } in requests {
+            self.arrivals.entry(request).or_insert(now);
             match action {
                 Action::Record { job } => _ = self.change(job, &Transition::StartedByHand { request, at: until }, now),
                 Action::Dismiss { jobs } => {
@@ -69,7 +74,7 @@ impl Auditor {
                     && wanted.iter().all(|other| *other.job.name != **name)
                     && let Some(miss) = self.report.listed(name).max_by_key(|miss| miss.last_due).cloned()
                     && let Some(is_left_to_parent) =
-                        decide::will_parent_start(&miss, &reply, &self.report, jobs, activity)
+                        decide::will_parent_start(&miss, &reply, &self.report, jobs, activity, facts.now)
                 {
                     examined += 1;
                     let examination = self.examine(env, request, miss, is_left_to_parent, &facts);
@@ -118,7 +123,18 @@ impl Auditor {
         self.examined.get(&request.id)?.get(job).copied()
     }
 
-    pub(super) fn reply(&self, request: &Request, observed: &Observed<'_>, now: Timestamp) -> Reply {
+    /// A person acts on a doubt, so that answer waits for a job list which shows what they have done before the request.
+    pub(super) fn public_reply(&self, request: &Request, observed: &Observed<'_>, now: Timestamp) -> Reply {
+        let mut reply = self.reply(request, observed, now);
+        if self.later_runs.until < self.arrivals.get(&request.id).copied() {
+            for job in reply.jobs.iter_mut().filter(|job| job.answer == Answer::InDoubt) {
+                job.answer = Answer::Pending;
+            }
+        }
+        reply
+    }
+
+    fn reply(&self, request: &Request, observed: &Observed<'_>, now: Timestamp) -> Reply {
         let describe = |miss: &Miss, answer| {
             let job = observed.jobs.and_then(|jobs| jobs.get(&miss.job)).filter(|_| answer == Answer::WouldStart);
             let caution = job.and_then(|job| decide::find_caution(job, observed.default_window, miss.last_due, now));
@@ -139,7 +155,12 @@ impl Auditor {
                     let answer = decide::answer_dismissal(misses, request.id, request.until);
                     Some(describe(latest, answer.or(jobs.names(&latest.job).then_some(Answer::AlreadyClosed))?))
                 };
-                self.report.by_job().filter_map(answer).collect()
+                // A run that was due may not be listed yet, and must not be started after the command has reported success.
+                let undecided = self.report.marks.iter().filter_map(|(job, mark)| {
+                    let due = mark.checked_until.filter(|time| *time < request.until && jobs.includes(job))?;
+                    Some(JobAnswer { job: job.clone(), due, answer: Answer::Pending, caution: None })
+                });
+                self.report.by_job().filter_map(answer).chain(undecided).collect()
             }
         };
         Reply { id: request.id, jobs }

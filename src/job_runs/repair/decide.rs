@@ -2,7 +2,7 @@
 
 use k8s_openapi::jiff::Timestamp;
 
-use super::{Answer, Caution, JobAnswer, Reply};
+use super::{Answer, Caution, JobAnswer, LIFETIME, Reply};
 use crate::dkron::types::Job;
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Activity;
@@ -143,6 +143,7 @@ pub fn will_parent_start(
     report: &Report,
     jobs: &Jobs,
     activity: Activity<'_>,
+    now: Timestamp,
 ) -> Option<bool> {
     let starters = jobs.starters_of(&miss.job);
     if starters.is_empty() {
@@ -155,7 +156,9 @@ pub fn will_parent_start(
         Outcome::CaughtUp { at } | Outcome::Superseded { at } | Outcome::Unconfirmed { at }
             if at > miss.last_due && is_ancestor(&other.job) =>
         {
-            jobs.get(&other.job).is_some_and(|ancestor| ancestor.last_result() < Some(at))
+            // A job without any result may have had its history cleared since, so that wait needs an end.
+            let is_unfinished = |end: Option<Timestamp>| end.map_or(now < at + LIFETIME, |end| end < at);
+            jobs.get(&other.job).is_some_and(|ancestor| is_unfinished(ancestor.last_result()))
         }
         _ => false,
     };
@@ -214,6 +217,18 @@ mod tests {
             ruling.and_then(|ruling| ruling.transition).map(|transition| miss.apply(&transition, at(30)));
             assert_eq!(miss.state(), state, "{answer:?}");
         }
+    }
+
+    #[test]
+    fn a_child_does_not_wait_for_ever_for_a_parent_whose_history_was_cleared() {
+        let (parent, child) =
+            (Job { name: "parent".into(), ..job("@daily") }, Job { parent_job: "parent".into(), ..job("") });
+        let (jobs, miss) = (Jobs::new(vec![parent, child], at(0)), Miss::new("job", at(10), Cause::NoNode));
+        let ran = Miss { outcome: Outcome::Superseded { at: at(20) }, ..Miss::new("parent", at(5), Cause::NoNode) };
+        let report = Report { misses: vec![ran], ..Report::default() };
+        let activity = Activity { dispatched: &[], unfinished: &crate::job_runs::activity::Unfinished::default() };
+        let will_start = |now| will_parent_start(&miss, &Reply::default(), &report, &jobs, activity, at(now));
+        assert_eq!([60, 1000].map(will_start), [Some(true), Some(false)]);
     }
 
     #[test]

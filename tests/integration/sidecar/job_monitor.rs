@@ -84,6 +84,22 @@ impl Fixture {
         self.dkron.lock().expect("an unpoisoned lock")
     }
 
+    /// Starts the scheduler, and gives the job `bill` an undecided run with a miss behind it.
+    async fn hold_back_a_miss(&self) {
+        self.dkron().scheduler = Scheduler::Started;
+        wait_until("a heartbeat", || self.kubernetes.state().applied.contains_key(LEASE)).await;
+        let audited_since = Timestamp::now();
+        wait_until("two due times", || Timestamp::now() > audited_since + SignedDuration::from_secs(3)).await;
+        self.dkron().api.jobs = parse_jobs([json!({"name": "bill", "schedule": "* * * * * *", "timezone": "UTC"})]);
+        let first = Timestamp::from_second(Timestamp::now().as_second() - 1).expect("a time");
+
+        // dkron is still trying to deliver the first run, and has found no node for the second.
+        let line = |micros, kind| LogLine { at: first.as_microsecond() + micros, kind, job: job_key("bill") };
+        self.dkron().run_log = Some(vec![line(9000, LineKind::Sent), line(1_009_000, LineKind::NoNode)]);
+        wait_until("the miss to be held back", || self.report().marks.values().any(|mark| mark.held_back.is_some()))
+            .await;
+    }
+
     fn ask_for_catch_up(&self) {
         self.dkron().job("bill").metadata = Some([("dkron-ha.io/catch-up".into(), "2h".into())].into());
     }
@@ -166,18 +182,7 @@ async fn the_next_leader_judges_runs_by_the_stored_lines_of_a_log_that_is_gone()
 #[tokio::test]
 async fn a_miss_behind_an_undecided_run_is_reported_although_the_job_is_deleted() {
     let fixture = Fixture::start_with_timing(BTreeMap::new(), json!([]), &fast_timing()).await;
-    fixture.dkron().scheduler = Scheduler::Started;
-    wait_until("a heartbeat", || fixture.kubernetes.state().applied.contains_key(LEASE)).await;
-    let audited_since = Timestamp::now();
-    wait_until("two due times", || Timestamp::now() > audited_since + SignedDuration::from_secs(3)).await;
-    fixture.dkron().api.jobs = parse_jobs([json!({"name": "bill", "schedule": "* * * * * *", "timezone": "UTC"})]);
-    let first = Timestamp::from_second(Timestamp::now().as_second() - 1).expect("a time");
-
-    // dkron is still trying to deliver the first run, and has found no node for the second.
-    let line = |micros, kind| LogLine { at: first.as_microsecond() + micros, kind, job: job_key("bill") };
-    fixture.dkron().run_log = Some(vec![line(9000, LineKind::Sent), line(1_009_000, LineKind::NoNode)]);
-    wait_until("the miss to be held back", || fixture.report().marks.values().any(|mark| mark.held_back.is_some()))
-        .await;
+    fixture.hold_back_a_miss().await;
     assert!(fixture.notes("RunsMissed").is_empty());
     fixture.dkron().api.jobs.clear();
     wait_until("the Event", || !fixture.notes("RunsMissed").is_empty()).await;

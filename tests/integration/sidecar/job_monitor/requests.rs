@@ -259,3 +259,17 @@ async fn an_upgrade_does_not_alert_about_an_old_loss() {
     let audit = fixture.audit().await;
     assert_eq!((audit.open_lost_jobs, audit.lost_jobs, audit.last_lost_run.is_some()), (0, 0, true));
 }
+
+#[tokio::test]
+async fn a_dismissal_waits_for_a_run_that_is_due_but_undecided() {
+    let fixture = Fixture::start(parse_jobs([]), json!([])).await;
+    fixture.hold_back_a_miss().await;
+    fixture.post(&Request { id: 1, until: Timestamp::now(), action: Action::Dismiss { jobs: Selection::All } });
+    let has_answers = |status: &JobsStatus, expected: Answer| {
+        let mut replies = status.audit.iter().flat_map(|audit| audit.replies.iter().flatten());
+        replies.any(|reply| reply.jobs.iter().map(|job| job.answer).eq([expected]))
+    };
+    fixture.wait_for_status(|status| has_answers(status, Answer::Pending)).await;
+    fixture.dkron().api.jobs.clear();
+    fixture.wait_for_status(|status| has_answers(status, Answer::Dismissed)).await;
+}

@@ -110,8 +110,9 @@ impl FakeDkron {
             ["v1", "jobs", job, "executions"] if self.started.iter().any(|started| started == job) => {
                 json!([complete_execution(&json!({"node_name": "dkron-0", "group": (now + 1) * 1_000_000}))])
             }
-            ["v1", "jobs", _, "executions"] => {
-                self.executions.as_array().into_iter().flatten().map(complete_execution).collect()
+            ["v1", "jobs", job, "executions"] => {
+                let all = self.executions.as_array().into_iter().flatten();
+                all.filter(|execution| execution["job_name"] == job).map(complete_execution).collect()
             }
             // The remaining routes are the wrapper's.
             ["v1", "state"] => json!({

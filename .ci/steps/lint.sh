@@ -2,7 +2,7 @@
 
 step_lint() {
   check lint run_clippy
-  check rustdoc env RUSTDOCFLAGS="-D warnings" cargo doc --quiet --locked --lib --no-deps --document-private-items
+  check rustdoc env RUSTDOCFLAGS="-D warnings" cargo doc --quiet --locked --workspace --no-deps --document-private-items
 }
 
 run_clippy() {

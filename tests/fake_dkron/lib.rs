@@ -24,11 +24,11 @@
 //! This library has no binary, because `cargo install --git` would then have to choose between packages. The test program
 //! `wrapper_cluster` calls [`main`] when it is run under the name `dkron`.
 //!
-//! Fakes talk to each other in their own protocol ([`wire`]), so a real dkron cannot join their cluster.
+//! Fakes talk to each other in their own protocol (`wire.rs`), so a real dkron cannot join their cluster.
 //!
 //! Log lines, command output and errors imitate real dkron, including its odd wording. Do not reword them.
 //!
-//! `DKRON_STANDIN_GENERATION=3` selects dkron 3.2.7 (see [`version`]). `DKRON_STANDIN_RAFT_TLS=1` imitates the RPC port
+//! `DKRON_STANDIN_GENERATION=3` selects dkron 3.2.7 (see `version.rs`). `DKRON_STANDIN_RAFT_TLS=1` imitates the RPC port
 //! of Dkron Pro.
 #![allow(clippy::missing_errors_doc, clippy::missing_panics_doc, reason = "an error or a panic fails the test")]
 

@@ -72,7 +72,7 @@ pub struct Audit<'a> {
     pub dispatched_before: &'a [Execution],
     pub unfinished: &'a Unfinished,
     pub logs: &'a Logs,
-    /// See [`dispatch_limit`].
+    /// See [`dispatch_limit()`].
     pub dispatch_limit: SignedDuration,
 }
 

@@ -75,6 +75,7 @@ fn median(mut samples: Vec<Duration>) -> Duration {
 }
 
 #[test]
+#[ignore = "measures time; see .ci/run --measurements"]
 fn starts_dkron_promptly_when_there_is_nothing_to_wait_for() {
     let pod = TestPod::standalone(&["--server"]).with_data_dir();
     write_fake_dkron(&pod.path(""), "[ $1 = agent ] || exit 0\n: > up; exec sleep 600");

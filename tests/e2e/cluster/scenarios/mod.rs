@@ -108,7 +108,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, agent_deployments::busy).timed(),
     scenario!(Release, Shared, stops::children_to_start),
     scenario!(Release, Shared, stops::eviction).timed(),
-    scenario!(Release, Shared, stops::rollout_during_long_runs).timed(),
+    scenario!(Measurement, Shared, stops::rollout_during_long_runs),
     scenario!(Release, Shared, stops::children_beyond_the_grace_period),
     scenario!(Release, Shared, agent_discovery::servers_replaced).timed(),
     scenario!(Release, Shared, agent_discovery::without_dns).timed(),

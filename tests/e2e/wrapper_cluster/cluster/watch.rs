@@ -44,6 +44,10 @@ impl Cluster {
         instance.split('.').next()?.rsplit('-').next()?.parse().ok()
     }
 
+    pub fn has_had_a_leader(&self) -> bool {
+        self.observer.first_leader_after(Duration::ZERO).is_some()
+    }
+
     /// Waits until there is a leader at or after `start`. Returns how long after `start` that was.
     pub fn wait_for_leader(&self, start: Duration, timeout: Duration) -> Result<Duration> {
         let poll = || Ok(self.observer.first_leader_after(start));

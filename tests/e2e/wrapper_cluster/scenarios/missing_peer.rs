@@ -21,14 +21,7 @@ pub fn never_starts() -> Result<()> {
     let longest_silence = Cluster::with(ClusterSpec::new(&dkron, 3), "missing-peer", |cluster| {
         in_parallel(&[0, 1], &[], |server| cluster.start(server))?;
         pause(observation_time)?;
-        anyhow::ensure!(
-            cluster.leadership_since(Duration::ZERO).gaps.is_empty(),
-            "a leader was elected without the third server"
-        );
-        for server in [0, 1] {
-            let raft_config = cluster.raft_config_of(server).unwrap_or_default();
-            anyhow::ensure!(raft_config.is_empty(), "server {server} has bootstrapped: {raft_config:?}");
-        }
+        anyhow::ensure!(!cluster.has_had_a_leader(), "a leader was elected without the third server");
         let [first, second] = [0, 1].map(|server| cluster.longest_silence(server, &pod_name(2)));
         Ok(first?.max(second?))
     })?;

@@ -46,6 +46,7 @@ pub fn roll_while_one_is_down() -> Result<()> {
         .measure("leaderless", &leaderless)
         .measure("shutdown delayed for", &stop_times)
         .measure("all voters after", &settle_times)
+        .check(stop_times.within(seconds(9)) == 0, "a server stopped before the missing one was started")
         .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
         .finish()
 }

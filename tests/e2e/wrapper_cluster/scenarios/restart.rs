@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use test_support::report::{Row, Times};
+use test_support::time_limits;
 use test_support::wait::pause;
 
 use crate::cluster::{Cluster, ClusterSpec, Dkron};
@@ -86,7 +87,8 @@ fn restart_follower(scenario: &str, variant: Variant) -> Result<()> {
 
 pub fn leader() -> Result<()> {
     let dkron = Dkron::primary()?;
-    let runs = repetitions(2, 20);
+    // A limit on nine of ten restarts needs at least ten.
+    let runs = repetitions(if time_limits::are_checked() { 10 } else { 2 }, 20);
     let mut leaderless = Times::default();
     let mut recovery_times = Times::default();
     let mut stop_times = Times::default();
@@ -109,7 +111,7 @@ pub fn leader() -> Result<()> {
         .measure("within 0.1 s:", format!("{fast_runs} of {runs}"))
         .measure("stop", &stop_times)
         .measure("voter again", &recovery_times)
-        .check(fast_runs * 10 >= runs * 9 || runs < 10, "leaderless for more than 0.1 s in more than 1 of 10")
+        .check(time_limits::allow(fast_runs * 10 >= runs * 9), "leaderless for more than 0.1 s in more than 1 of 10")
         .at_most(leaderless.longest(), seconds(3), "the longest leaderless period")
         .finish()
 }

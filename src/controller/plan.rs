@@ -3,7 +3,8 @@
 mod rollouts;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::api::core::v1::{ObjectReference, ServiceAccount};
+use k8s_openapi::jiff::SignedDuration;
 use kube::Resource;
 use serde::Serialize;
 use serde_json::Value;
@@ -19,6 +20,10 @@ use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{label, object};
 use crate::install;
+
+/// A restore creates the `ServiceAccount`s before the pods that need them, so a younger one may only look unused. A
+/// periodic reconcile deletes it later.
+const MIN_ACCOUNT_AGE: SignedDuration = SignedDuration::from_mins(10);
 
 /// The changes that one reconcile makes. They are executed in the order of the fields.
 #[derive(Debug, Default, PartialEq)]
@@ -148,9 +153,12 @@ impl Plan {
         self.delete.extend(observed.budgets.iter().filter(|budget| budget::is_deletable(budget)).map(to_json));
         // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
         self.delete_managed(observed.role_bindings.iter().filter(|binding| !is_account_used(binding.metadata.name())));
-        self.delete_managed(
-            observed.service_accounts.iter().filter(|account| !is_account_used(account.metadata.name())),
-        );
+        let is_new = |account: &&ServiceAccount| {
+            let created = account.metadata.creation_timestamp.as_ref();
+            created.is_some_and(|created| observed.now.duration_since(created.0) < MIN_ACCOUNT_AGE)
+        };
+        let accounts = observed.service_accounts.iter().filter(|account| !is_new(account));
+        self.delete_managed(accounts.filter(|account| !is_account_used(account.metadata.name())));
     }
 
     fn ensure_accounts(&mut self, observed: &ObservedState) {

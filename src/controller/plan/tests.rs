@@ -317,6 +317,18 @@ fn cleans_up_an_opted_out_namespace_only_after_its_servers_are_gone() {
 }
 
 #[test]
+fn keeps_an_account_that_was_restored_before_its_pods() {
+    let labels = json!({ (label::MANAGED_BY): object::CONTROLLER });
+    let metadata = json!({ "name": "a", "labels": labels, "creationTimestamp": "2026-06-01T09:00:00Z" });
+    let deleted_at = |now: &str| {
+        let service_accounts = vec![from_json(json!({ "metadata": metadata }))];
+        deleted(&plan(&ObservedState { service_accounts, now: now.parse().unwrap(), ..empty_namespace(false) }))
+    };
+    assert_eq!(deleted_at("2026-06-01T09:09:59Z"), [""; 0]);
+    assert_eq!(deleted_at("2026-06-01T09:10:00Z"), ["ServiceAccount/a"]);
+}
+
+#[test]
 fn keeps_what_an_uninjected_stateful_set_still_uses() {
     fn managed<K: DeserializeOwned>(names: [&str; 2]) -> Vec<K> {
         names.map(|name| managed_object(name, &Value::Null)).into()

@@ -85,7 +85,7 @@ pub fn uninjected_servers_keep_their_headless_service(cluster: &Cluster) -> Resu
     let namespace = new_controller_managed_namespace(cluster, "uninject")?;
     let wait_for = |what: &str, is_reached: &dyn Fn(&str) -> bool| {
         wait_until(what, CONTROLLER_TIMEOUT, || {
-            Ok(Some(namespace.run(&["get", "services,serviceaccounts", "-oname"])?.stdout)
+            Ok(Some(namespace.run(&["get", "services,rolebindings", "-oname"])?.stdout)
                 .filter(|names| is_reached(names)))
         })
     };
@@ -95,8 +95,8 @@ pub fn uninjected_servers_keep_their_headless_service(cluster: &Cluster) -> Resu
     namespace.wait_for_observed_set("dkron")?;
     namespace.run(&["delete", "pods", "--selector=app=dkron"])?;
     namespace.opt_out()?;
-    // The controller deletes its ServiceAccounts last.
-    let names = wait_for("the controller to clean up", &|names| !names.contains("serviceaccount/dkron-ha"))?;
+    // The controller deletes its RoleBindings after its Services.
+    let names = wait_for("the controller to clean up", &|names| !names.contains("k8s.io/dkron-ha"))?;
     ensure!(names.contains("service/dkron-peers") && !names.contains("dkron-leader"), "what remains: {names}");
     Ok(())
 }

@@ -156,11 +156,12 @@ pub fn does_not_modify_user_objects(cluster: &Cluster) -> Result<()> {
 }
 
 /// A namespace that opts out of injection keeps the objects that the controller created, for as long as it has injected
-/// servers. Once those servers are gone, the controller deletes its own objects, but not the user's.
+/// servers. Once those servers are gone, the controller deletes its own objects, but not the user's. It keeps its
+/// `ServiceAccount`s while they are new.
 pub fn cleans_up_after_opt_out(cluster: &Cluster) -> Result<()> {
     let namespace = new_controller_managed_namespace(cluster, "controller-cleanup")?;
     namespace.apply(SERVERS)?;
-    namespace.apply("apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: user-owned}\n")?;
+    namespace.run(&["create", "rolebinding", "user-owned", "--clusterrole=view", "--user=team"])?;
     namespace.wait_for_pods("dkron", 3)?;
     wait_for_all_managed(&namespace)?;
     namespace.opt_out()?;
@@ -170,12 +171,14 @@ pub fn cleans_up_after_opt_out(cluster: &Cluster) -> Result<()> {
     }
     namespace.run(&["delete", "statefulset", "dkron"])?;
     let selector = format!("{MANAGED_BY}={CONTROLLER}");
-    wait_until("all managed objects to be deleted", CONTROLLER_TIMEOUT, || {
-        let kinds = "serviceaccounts,rolebindings,services,poddisruptionbudgets";
+    wait_until("the managed objects to be deleted", CONTROLLER_TIMEOUT, || {
+        let kinds = "rolebindings,services,poddisruptionbudgets";
         let remaining = namespace.run(&["get", kinds, "-l", &selector, "-o", "name"])?.stdout;
         Ok(remaining.trim().is_empty().then_some(()))
     })?;
-    namespace.get("serviceaccount", "user-owned")?;
+    thread::sleep(QUIET_PERIOD);
+    namespace.get("rolebinding", "user-owned")?;
+    namespace.get("serviceaccount", "dkron-ha-server")?;
     Ok(())
 }
 

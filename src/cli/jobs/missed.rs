@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::cli::api_client;
 use crate::cli::text_wrap::{printable, wrap};
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::names::object;
+use crate::common::names::{label, object};
 use crate::common::text::{count_of, list_names};
 use crate::job_runs::repair::since_flag;
 use crate::job_runs::report::{GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger};
@@ -37,6 +37,9 @@ pub struct Missed {
     scheduler_error: Option<String>,
     #[serde(flatten)]
     gaps: GapLog,
+    /// Whether a server of the cluster has the leader label.
+    #[serde(skip)]
+    has_leader: bool,
     /// The arguments that select the cluster in a hint.
     #[serde(skip)]
     place: String,
@@ -74,8 +77,10 @@ pub async fn read(client: &Client, set: Option<&str>, since: Option<SignedDurati
     };
     let heartbeat = lease.metadata.annotation(&Heartbeat::key(&cluster)).and_then(Heartbeat::parse);
     let now = Timestamp::now();
-    let mut missed =
-        Missed { scheduler_error, place: super::place(client, set), ..Missed::new(report, heartbeat.as_ref(), now) };
+    let mut servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(&cluster));
+    let has_leader = servers.any(|pod| pod.metadata.label(label::LEADER) == Some("true"));
+    let place = super::place(client, set);
+    let mut missed = Missed { scheduler_error, has_leader, place, ..Missed::new(report, heartbeat.as_ref(), now) };
     if let Some(since) = since.and_then(|since| now.checked_sub(since).ok()) {
         missed.misses.retain(|miss| miss.last_due >= since);
         missed.gaps.gaps.retain(|gap| gap.end >= since);
@@ -100,6 +105,7 @@ impl Missed {
             no_scheduler_since: heartbeat.filter(is_overdue).map(|heartbeat| heartbeat.running_at),
             scheduler_error: None,
             gaps,
+            has_leader: false,
             place: String::new(),
             since_flag: since_flag(oldest_open, now),
             unverifiable,
@@ -134,6 +140,9 @@ impl Missed {
         let state = match (&self.scheduler_error, self.no_scheduler_since) {
             (Some(error), _) => format!(
                 "It is unknown whether runs are being missed now: {error}. {checked} Later ones may have been checked too; see {status}."
+            ),
+            (None, Some(since)) if self.has_leader => format!(
+                "No leader has reported since {since:.0}, so later runs are not listed yet. A new cluster only reports once it has jobs; see {status}. {checked}"
             ),
             (None, Some(since)) => format!(
                 "No scheduler has been seen since {since:.0}. Runs that were due after that are not listed yet; see {status}. {checked}"
@@ -253,5 +262,8 @@ If it has run: dkron-ha jobs dismiss odd -n billing
         };
         assert!(refused.format().unwrap().starts_with("It is unknown whether runs are being missed now: forbidden."));
         assert!(format("09:00:31").starts_with("No scheduler has been seen since 2026-06-01T09:00:00Z."));
+        let empty_copy =
+            Missed { has_leader: true, ..Missed::new(Report::default(), Some(&heartbeat), at("09:00:31")) };
+        assert!(empty_copy.format().unwrap().starts_with("No leader has reported since 2026-06-01T09:00:00Z"));
     }
 }

@@ -125,10 +125,11 @@ pub fn conflicting_manifest_needs_force_to_switch_to_server_side_apply(cluster: 
 
 /// Imitates the drift detection of Argo CD and Flux with kubectl. Flux never sees drift. Argo CD sees none if the
 /// manifest omits the fields that dkron-ha sets. If the manifest gives them other values, Argo CD sees drift in exactly
-/// the fields that `docs/operations.md` tells users to ignore.
+/// the fields that `docs/operations.md` tells users to ignore, and in the grace period, which they must not ignore.
 pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<()> {
     let manual = include_str!("../../../../docs/operations.md");
-    let documented_paths: Vec<_> = manual.lines().filter_map(|line| line.trim().strip_prefix("- /")).collect();
+    let ignored_paths = manual.lines().filter_map(|line| line.trim().strip_prefix("- /"));
+    let documented_paths: Vec<_> = ignored_paths.chain(["spec/template/spec/terminationGracePeriodSeconds"]).collect();
     let with_all_conflicts = conflicting_manifest()
         .replace("      serviceAccountName", "      automountServiceAccountToken: true\n      serviceAccountName");
     for (manifest, expected_paths) in [(servers_without_claims(), &[][..]), (with_all_conflicts, &documented_paths)] {

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 
 first_release=43cc76b
-previous_release=dd9d68e2
+previous_release=79cdd0c2
 
 step_real_cluster() {
   [ -n "${DKRON_BIN:-}" ] || { skip real_cluster "DKRON_BIN does not name real dkron"; return; }

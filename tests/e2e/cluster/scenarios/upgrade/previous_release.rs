@@ -90,6 +90,10 @@ impl Release {
         })
     }
 
+    pub fn run_missed(&self, servers: &Servers<'_>) -> Result<()> {
+        servers.run_shell(&format!("'{}' jobs run --missed", self.program.display())).map(drop)
+    }
+
     fn status(&self, servers: &Servers<'_>) -> Result<String> {
         Ok(servers.run_shell(&format!("'{}' status", self.program.display()))?.stdout)
     }

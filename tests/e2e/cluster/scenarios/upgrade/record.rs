@@ -16,7 +16,7 @@ use crate::scenarios::{RECORD_VARIABLE, STARTUP_TIMEOUT};
 use crate::servers::Servers;
 use crate::snapshot::Snapshot;
 
-use super::previous_release::with_previous_release;
+use super::previous_release::{Release, with_previous_release};
 use super::reports::{miss_two_runs, reported_jobs};
 
 const OBJECTS: [[&str; 2]; 3] =
@@ -31,7 +31,7 @@ pub fn record_stored_data(cluster: &Cluster) -> Result<()> {
         servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
         wait_for_heartbeat(&servers)?;
         let ledger = Ledger::start(CONTROL_PLANE_IP)?;
-        let jobs = miss_two_runs(&servers, "invoices", &ledger)?.into();
+        let jobs = miss_two_runs(&servers, "invoices", &ledger, || Ok(()))?.into();
         wait_until("the report", STARTUP_TIMEOUT, || Ok((reported_jobs(&servers, release)? == jobs).then_some(())))?;
         wait_until("the heartbeat to show the result of the catch-up", STARTUP_TIMEOUT, || {
             let lease = servers.kubectl.find("lease", &servers.namespace, "dkron-ha-scheduler")?;
@@ -41,8 +41,33 @@ pub fn record_stored_data(cluster: &Cluster) -> Result<()> {
             let object = wait_until(name, STARTUP_TIMEOUT, || servers.kubectl.find(kind, &servers.namespace, name))?;
             fs::write(directory.join(format!("{name}.json")), format!("{object:#}\n"))?;
         }
+        record_repairs_and_doubts(&servers, release, &ledger, &directory)?;
         record_edited_data_directory(&servers, &directory)
     })
+}
+
+/// Makes up for the lost run. Then leaves two runs in doubt, through an outage in which the Lease is deleted.
+fn record_repairs_and_doubts(
+    servers: &Servers<'_>,
+    release: &Release,
+    ledger: &Ledger,
+    directory: &Path,
+) -> Result<()> {
+    let mut reports = Vec::new();
+    let mut record_when_listed = |key: &str| {
+        wait_until(key, STARTUP_TIMEOUT, || {
+            let list = servers.run_shell(&format!("sleep 1; '{}' jobs missed -o json", release.program.display()))?;
+            Ok(list.stdout.contains(&format!("\"{key}\"")).then_some(()))
+        })?;
+        reports.push(servers.run_kubectl(&["get", "configmap", "dkron-ha-missed-runs", "-ojson"])?.json()?);
+        anyhow::Ok(())
+    };
+    release.run_missed(servers)?;
+    record_when_listed("repair")?;
+    let delete_lease = || servers.run_kubectl(&["delete", "lease", "dkron-ha-scheduler"]).map(drop);
+    miss_two_runs(servers, "reminders", ledger, delete_lease)?;
+    record_when_listed("doubt")?;
+    Ok(fs::write(directory.join("config-maps.json"), serde_json::to_string_pretty(&reports)? + "\n")?)
 }
 
 /// In a copy of a running cluster, the wrapper replaces the stored Raft addresses. The copy's dkron exits at an unknown

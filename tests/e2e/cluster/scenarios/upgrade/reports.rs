@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde_json::json;
 use test_support::pod_client;
 use test_support::report::Row;
@@ -24,7 +24,7 @@ use super::wait_for_release;
 
 /// Each release must keep the runs that the other has reported. A job with catch-up is started once, by the release that
 /// found its miss. No later release starts it again, or starts a job without catch-up.
-/// `jobs run --missed` starts nothing under the previous release, and makes up for that release's lost run after the upgrade.
+/// `jobs run --missed` makes up for the other release's lost run, but not for one that was dismissed before a downgrade.
 pub fn from_the_previous_release_with_reports(cluster: &Cluster) -> Result<()> {
     with_previous_release(cluster, |cluster, previous| {
         let current = &Release::current(cluster);
@@ -42,25 +42,27 @@ pub fn from_the_previous_release_with_reports(cluster: &Cluster) -> Result<()> {
                 wait_for_release(&servers, release.image)?;
             }
             if job == "upgraded" {
-                run_cli(&servers, &["jobs", "run", "--missed"])?.ok()?;
+                current.run_missed(&servers)?;
             }
-            jobs.extend(miss_two_runs(&servers, job, &ledger)?);
+            jobs.extend(miss_two_runs(&servers, job, &ledger, || Ok(()))?);
             for reader in [previous, current] {
                 wait_until(&format!("{} to report {jobs:?}", reader.image), STARTUP_TIMEOUT, || {
                     Ok((reported_jobs(&servers, reader)? == jobs).then_some(()))
                 })?;
             }
             wait_until("the catch-up", STARTUP_TIMEOUT, || Ok(ledger.runs().into_iter().find(|run| run.job == job)))?;
-            if release.image == previous.image {
-                let refusal = run_cli(&servers, &["jobs", "run", "--missed"])?.stderr;
-                ensure!(refusal.contains("too old"), "unexpected answer of the previous release: {refusal}");
+            if job == "upgraded" {
+                run_cli(&servers, &["jobs", "dismiss", "upgraded-lost"])?.ok()?;
+            } else if job == "downgraded" {
+                previous.run_missed(&servers)?;
             }
         }
         let started: Vec<_> = ledger.runs().into_iter().map(|run| run.job).collect();
+        let expected = ["first", "first-lost", "upgraded", "downgraded", "downgraded-lost", "last"];
         let kept: BTreeSet<_> = job_names(servers.leader_address()?)?.into_iter().collect();
         Row::new(cluster, "an outage under each of two releases, twice", "both report all misses; no old miss starts")
             .measure("started", format!("{started:?}"))
-            .check(started == ["first", "first-lost", "upgraded", "downgraded", "last"], "the wrong jobs were started")
+            .check(started == expected, "the wrong jobs were started")
             .check(kept == jobs, "a job is gone")
             .finish()
     })
@@ -76,7 +78,12 @@ pub fn from_the_previous_release_with_faults(cluster: &Cluster) -> Result<()> {
 
 /// Creates the job `name`, which asks for catch-up, and another that does not. Stops all servers while both are due, and
 /// returns their names.
-pub(super) fn miss_two_runs(servers: &Servers<'_>, name: &str, ledger: &Ledger) -> Result<[String; 2]> {
+pub(super) fn miss_two_runs(
+    servers: &Servers<'_>,
+    name: &str,
+    ledger: &Ledger,
+    during_outage: impl FnOnce() -> Result<()>,
+) -> Result<[String; 2]> {
     let outage = unix_time() + seconds(30);
     let due = outage + seconds(15);
     let names = [name.to_owned(), format!("{name}-lost")];
@@ -89,6 +96,7 @@ pub(super) fn miss_two_runs(servers: &Servers<'_>, name: &str, ledger: &Ledger) 
     }
     sleep_until(outage)?;
     stop_all_servers(servers)?;
+    during_outage()?;
     sleep_until(due)?;
     scale(servers, 3)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;

@@ -1,5 +1,5 @@
 //! Opts a running plain (uninjected) cluster in to injection, and an injected cluster out again, with the commands from
-//! docs/operations.md. No job may be lost in either direction.
+//! docs/opt-in.md and docs/operations.md. No job may be lost in either direction.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,8 @@ use crate::servers::{REQUEST_TIMEOUT, Server, Servers, is_leader, is_serving, jo
 
 use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 
-const OPERATIONS_PAGE: &str = include_str!("../../../../docs/operations.md");
+const PROCEDURES: &str =
+    concat!(include_str!("../../../../docs/opt-in.md"), include_str!("../../../../docs/operations.md"));
 
 /// A manifest of three servers that form a cluster without dkron-ha. They have no volumes.
 pub const RUNNING_MANIFEST: &str = include_str!("../manifests/running.yaml");
@@ -135,10 +136,10 @@ fn test_opt_in_one_by_one(cluster: &Cluster, manifest: &str, variant: &str) -> R
     run_documented_commands(&servers, "opt-in-prepare")?;
     let mut old: Vec<_> = servers.list()?.into_iter().map(|server| server.name).collect();
     while !old.is_empty() {
-        let ask = markdown::commands(OPERATIONS_PAGE, "opt-in-leader")?.concat();
+        let ask = markdown::commands(PROCEDURES, "opt-in-leader")?.concat();
         let leader = servers.run_shell(&ask.replace(EXAMPLE_NAMESPACE, &servers.namespace))?.json()?;
         let pod = old.remove(old.iter().rposition(|pod| leader["Name"] != **pod).unwrap_or(0));
-        for command in markdown::commands(OPERATIONS_PAGE, "opt-in-replace")? {
+        for command in markdown::commands(PROCEDURES, "opt-in-replace")? {
             let command = command.replace(EXAMPLE_NAMESPACE, &servers.namespace).replace("dkron-2", &pod);
             // The suite ends a command after a minute, which is less than the manual's timeout.
             let run = || servers.run_shell(&command);
@@ -171,10 +172,10 @@ fn test_opt_in_one_by_one(cluster: &Cluster, manifest: &str, variant: &str) -> R
         .finish()
 }
 
-/// Runs the commands in the code block after `<!-- test: MARKER -->` in docs/operations.md, where `MARKER` is the value
+/// Runs the commands in the code block after `<!-- test: MARKER -->` in [`PROCEDURES`], where `MARKER` is the value
 /// of `marker`. They run in the servers' namespace.
 fn run_documented_commands(servers: &Servers<'_>, marker: &str) -> Result<()> {
-    for command in markdown::commands(OPERATIONS_PAGE, marker)? {
+    for command in markdown::commands(PROCEDURES, marker)? {
         servers.run_shell(&command.replace(EXAMPLE_NAMESPACE, &servers.namespace))?;
     }
     Ok(())

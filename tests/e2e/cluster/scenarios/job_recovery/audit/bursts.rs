@@ -63,7 +63,7 @@ pub fn crash_in_a_burst(cluster: &Cluster) -> Result<()> {
 
 /// Returns the report once every run has been decided.
 fn interrupt_burst(server: &SingleServer<'_>, names: &[String]) -> Result<Missed> {
-    let (api, due) = (server.api()?, in_seconds(20));
+    let (api, due) = (server.api()?, in_seconds(20 + NEW_JOB_DELAY));
     for name in names {
         let mut job = Job::new(name, Schedule::At(due), RUN_SECONDS, &Tag::agent()).definition(server.ledger.address);
         job["concurrency"] = json!("allow");

@@ -25,6 +25,7 @@ spec:
           ) or (
             dkron_ha_cluster_without_servers
             and on (namespace, dkron_cluster) max_over_time(dkron_ha_cluster_without_servers[2m] offset 2m)
+            unless on (namespace, dkron_cluster) max_over_time(dkron_ha_wrapper_leader_known[2m]) == 1
           ) or (
             (max_over_time(up{job="dkron-ha-wrapper"}[3m]) or max_over_time(dkron_ha_cluster_without_servers[3m]))
             and on (namespace, dkron_cluster) ALERTS{alertname="DkronNoLeader", alertstate="firing"}

@@ -91,6 +91,10 @@ tests:
   - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="rollout"}', values: _x10 1x2 stale}
   - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="rollout", pod="rollout-0"}', values: 1x9 stale _x2 1x7}
   - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="rollout", pod="rollout-0"}', values: 1x9 stale _x2 1x7}
+  # It is replaced again soon afterwards, by a rollback.
+  - {series: 'dkron_ha_cluster_without_servers{namespace="a", dkron_cluster="rollback"}', values: _x10 1 stale _ 1 1 stale}
+  - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="rollback", pod="rollback-0"}', values: 1x9 stale 1 1 stale _ 1x5}
+  - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="rollback", pod="rollback-0"}', values: 1x9 stale 1 1 stale _ 1x5}
   - {series: 'up{job="dkron-ha-wrapper", namespace="a", dkron_cluster="deleted", pod="deleted-0"}', values: 1x9 0 stale}
   - {series: 'dkron_ha_wrapper_leader_known{namespace="a", dkron_cluster="deleted", pod="deleted-0"}', values: 1x9 stale}
   promql_expr_test:

@@ -96,8 +96,11 @@ impl News {
             findings.push(format!("it is unknown whether a run was missed by {names}"));
         }
         let has_catch_up = self.misses.values().any(|misses| misses.has_catch_up);
-        let next =
-            if has_catch_up { "jobs that ask for catch-up will be started" } else { "nothing is rerun automatically" };
+        let next = if has_catch_up {
+            "only the jobs that ask for catch-up will be started"
+        } else {
+            "nothing is rerun automatically"
+        };
         (!findings.is_empty()).then(|| {
             format!("{RUNS_MISSED}: {}; {next}, see `dkron-ha jobs missed -n {namespace}`", findings.join("; "))
         })

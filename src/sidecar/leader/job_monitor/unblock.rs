@@ -266,8 +266,8 @@ impl<'a> Unblocker<'a> {
 
     async fn announce_unblocked(&self, jobs: &str, reason: &str) {
         let note = format!(
-            "unblocked {jobs}: an execution whose result was lost is now recorded as failed, because {reason}; \
-             check whether that run did its work"
+            "unblocked {jobs}: an execution whose result was lost, and which prevented the next run, is now recorded \
+             as failed, because {reason}; check whether that run did its work"
         );
         self.context.warn(MONITORING, "JobUnblocked", &note).await;
     }

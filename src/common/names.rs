@@ -111,6 +111,8 @@ pub mod annotation {
 /// `INITIAL_CLUSTER_SIZE`, `POD_NAME`, `POD_IP`, `STATEFULSET_NAME` and `STATEFULSET_NAMESPACE` have no `DKRON_HA_`
 /// prefix, because they keep the names that a Helm chart for dkron used before dkron-ha existed.
 pub mod env {
+    /// The log level.
+    pub const LOG: &str = "DKRON_HA_LOG";
     /// The log format: `text` or `json`.
     pub const LOG_FORMAT: &str = "DKRON_HA_LOG_FORMAT";
     /// The number of servers at the first bootstrap.

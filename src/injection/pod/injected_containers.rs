@@ -8,6 +8,7 @@ use super::resources::ResourcePolicy;
 use crate::common::config::options::{Options, SidecarMode};
 use crate::common::config::settings::Settings;
 use crate::common::names::{env, injected, path, port};
+use crate::injection::container::Container;
 use crate::injection::edit::values::{EnvEntry, HttpGet, Mount, Serialized};
 use crate::injection::json::to_raw;
 
@@ -52,6 +53,18 @@ pub struct ContainerInputs<'a> {
     pub dkron_port: Option<u16>,
     /// The `env` entries, as JSON, that the sidecar needs to call dkron Pro.
     pub dkron_pro_env: &'a [Box<RawValue>],
+    /// See [`log_env`].
+    pub log_env: &'a [Box<RawValue>],
+}
+
+/// The dkron container's log settings, as `env` entries for the sidecar, whose own variables a user cannot set. Only
+/// known values are copied, because a mistyped one would keep the sidecar from starting.
+pub fn log_env(container: &Container<'_>) -> Vec<Box<RawValue>> {
+    let copy = |name: &'static str, values: &[&str]| {
+        let variable = container.spec.env.iter().rfind(|variable| *variable.name == *name)?;
+        values.contains(&&*variable.value).then(|| to_raw(&EnvEntry::value(name, &variable.value)))
+    };
+    copy(env::LOG, &["error", "warn", "debug"]).into_iter().chain(copy(env::LOG_FORMAT, &["json"])).collect()
 }
 
 impl ContainerInputs<'_> {
@@ -61,6 +74,7 @@ impl ContainerInputs<'_> {
         let options = self.options;
         self.dkron_port.is_none()
             && self.dkron_pro_env.is_empty()
+            && self.log_env.is_empty()
             && options.image == defaults.image
             && options.image_pull_policy == defaults.image_pull_policy
             && options.cpu_request == defaults.cpu_request
@@ -101,7 +115,7 @@ impl ContainerInputs<'_> {
         let readiness_probe =
             json!({"httpGet": HttpGet { path: path::READYZ, port: settings.ports.sidecar }, "periodSeconds": 2});
         let sidecar = ContainerJson {
-            env: env_entries.iter().chain(self.dkron_pro_env).map(|entry| &**entry).collect(),
+            env: env_entries.iter().chain(self.dkron_pro_env).chain(self.log_env).map(|entry| &**entry).collect(),
             readiness_probe: Some(readiness_probe),
             restart_policy: is_native_sidecar(self.options).then_some("Always"),
             ..self.base_container(injected::SIDECAR_CONTAINER, &command, &[SHARED_MOUNT, TOKEN_MOUNT])

@@ -347,6 +347,7 @@ impl PodInjection<'_, '_> {
             pod_runs_as_root: run_as_user == Some(0),
             dkron_port: self.non_default_dkron_port(),
             dkron_pro_env: if role == Role::Server { &self.workload.dkron_pro_env } else { &[] },
+            log_env: &injected_containers::log_env(&self.workload.container),
         });
         let exists = |name: &str| spec.all_containers().any(|entry| *entry.container.name == *name);
         let mut installer = Some(&containers.installer).filter(|installer| !exists(installer.name));

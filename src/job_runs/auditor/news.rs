@@ -62,7 +62,8 @@ impl News {
             Outcome::CaughtUp { at } => {
                 let (name, late) = (list_names([&**job]), at.duration_since(*due).as_secs());
                 let asker = if miss.request().is_some() { "a person asked for that" } else { "it asks for catch-up" };
-                let proof = miss.proof.map(|proof| format!("; that run did not start: {}", proof.text()));
+                let proof =
+                    miss.proof.map(|proof| format!("; dkron had not started the scheduled run: {}", proof.text()));
                 self.caught_up.push_back(format!(
                     "started {name}, {late} s after it was due at {due:.0}, because {asker}{}",
                     proof.unwrap_or_default()
@@ -99,7 +100,7 @@ impl News {
         let next = if has_catch_up {
             "only the jobs that ask for catch-up will be started"
         } else {
-            "nothing is rerun automatically"
+            "none of these is rerun automatically"
         };
         (!findings.is_empty()).then(|| {
             format!("{RUNS_MISSED}: {}; {next}, see `dkron-ha jobs missed -n {namespace}`", findings.join("; "))

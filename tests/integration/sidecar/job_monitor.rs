@@ -234,7 +234,7 @@ async fn starts_only_the_job_that_asks_for_catch_up_and_names_one_with_an_invali
     wait_until("the Event of the invalid value", || !fixture.notes("CatchUpInvalid").is_empty()).await;
     assert_eq!(fixture.dkron().started, ["bill"]);
     assert!(fixture.notes("RunCaughtUp")[0].contains("started bill, 360"));
-    assert!(fixture.notes("RunCaughtUp")[0].contains("did not start: no scheduler was running at that time"));
+    assert!(fixture.notes("RunCaughtUp")[0].contains("the scheduled run: no scheduler was running at that time"));
     assert!(fixture.notes("CatchUpInvalid")[0].contains("typo will not be caught up"));
     let audit = fixture.status().await.audit.expect("the status of the audit");
     assert_eq!((audit.lost_jobs, audit.waiting_jobs), (2, 0));

@@ -241,7 +241,10 @@ fn route(state: &mut ClusterState, method: &Method, path: &str, query: &str, bod
     }
     if path.contains("/leases/") || path.contains("/configmaps/") {
         if method == Method::PATCH {
-            state.applied.insert(path.into(), parse_body());
+            let mut object: Value = parse_body();
+            // The sidecar takes an object without a version for a missing one, and creates it again, empty.
+            object["metadata"]["resourceVersion"] = "1".into();
+            state.applied.insert(path.into(), object);
         }
         return state.applied.get(path).cloned();
     }

@@ -90,6 +90,12 @@ impl Cluster {
         Ok(jobs::succeeded_exactly_once(&executions))
     }
 
+    pub fn has_execution(&self, name: &str) -> Result<bool> {
+        let mut executions = Executions::new();
+        jobs::executions(self.leader_address()?, name, &mut executions)?;
+        Ok(!executions.is_empty())
+    }
+
     fn leader_address(&self) -> Result<IpAddr> {
         Ok(self.observer.leader().context("no leader")?.address)
     }

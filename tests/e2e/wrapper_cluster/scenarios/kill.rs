@@ -91,7 +91,10 @@ pub fn of_a_needed_voter() -> Result<()> {
             let (name, mark) = (format!("long-{}", absence.as_secs()), cluster.job_file(survivor));
             let command = format!("touch '{0}'; while [ -e '{0}' ]; do sleep 0.2; done", mark.display());
             cluster.run_on_server(survivor, &name, &command)?;
-            wait_until("the job to start", seconds(60), || Ok(mark.exists().then_some(())))?;
+            // dkron 4.0 exits if it loses the quorum while it stores an execution.
+            wait_until("the job to start", seconds(60), || {
+                Ok((mark.exists() && cluster.has_execution(&name)?).then_some(()))
+            })?;
             cluster.kill(1 - survivor)?;
             // This write cannot be committed, but lengthens the survivor's log.
             let job = json!({"name": "uncommitted", "schedule": "@manually", "executor": "shell"});

@@ -82,14 +82,7 @@ impl Engine {
     pub fn new(settings: Settings, clusters: Box<dyn ClusterLookup>) -> Self {
         let options = &settings.options;
         let render = |pod_runs_as_root, resources| {
-            let inputs = ContainerInputs {
-                options,
-                resources,
-                pod_runs_as_root,
-                dkron_port: None,
-                dkron_pro_env: &[],
-                log_env: &[],
-            };
+            let inputs = ContainerInputs { options, resources, pod_runs_as_root, dkron_port: None, sidecar_env: &[] };
             CachedContainers { pod_runs_as_root, resources, containers: inputs.render(&settings) }
         };
         let policies = [ResourcePolicy::AsConfigured, ResourcePolicy::BestEffort, ResourcePolicy::RequestLimits];

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::cli::api_client;
 use crate::cli::text_wrap::{printable, wrap};
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::names::{label, object};
+use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
 use crate::job_runs::repair::since_flag;
 use crate::job_runs::report::{GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger};
@@ -78,7 +78,7 @@ pub async fn read(client: &Client, set: Option<&str>, since: Option<SignedDurati
     let heartbeat = lease.metadata.annotation(&Heartbeat::key(&cluster)).and_then(Heartbeat::parse);
     let now = Timestamp::now();
     let mut servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(&cluster));
-    let has_leader = servers.any(|pod| pod.metadata.label(label::LEADER) == Some("true"));
+    let has_leader = servers.any(|pod| pod.metadata.is_leader());
     let place = super::place(client, set);
     let mut missed = Missed { scheduler_error, has_leader, place, ..Missed::new(report, heartbeat.as_ref(), now) };
     if let Some(since) = since.and_then(|since| now.checked_sub(since).ok()) {
@@ -92,7 +92,7 @@ impl Missed {
     fn new(mut report: Report, heartbeat: Option<&Heartbeat>, now: Timestamp) -> Self {
         let gaps = report.gap_log();
         report.misses.sort_by_key(|miss| miss.last_due);
-        let oldest_open = report.misses.iter().find(|miss| report.is_open(miss)).map(|miss| miss.last_due);
+        let oldest_open = report.oldest_open_run();
         let is_unverifiable =
             |miss: &&Miss| miss.state() == MissState::Lost && report.may_lack_runs_after(miss.last_due);
         let unverifiable = report.misses.iter().filter(is_unverifiable).map(|miss| miss.job.clone()).collect();

@@ -51,10 +51,9 @@ pub struct ContainerInputs<'a> {
     pub pod_runs_as_root: bool,
     /// dkron's HTTP port, if it is known and differs from the default.
     pub dkron_port: Option<u16>,
-    /// The `env` entries, as JSON, that the sidecar needs to call dkron Pro.
-    pub dkron_pro_env: &'a [Box<RawValue>],
-    /// See [`log_env`].
-    pub log_env: &'a [Box<RawValue>],
+    /// The `env` entries, as JSON, that the sidecar gets from dkron's container: what it needs to call dkron Pro, and
+    /// [the log settings](log_env).
+    pub sidecar_env: &'a [Box<RawValue>],
 }
 
 /// The dkron container's log settings, as `env` entries for the sidecar, whose own variables a user cannot set. Only
@@ -73,8 +72,7 @@ impl ContainerInputs<'_> {
     pub fn uses_defaults(&self, defaults: &Options) -> bool {
         let options = self.options;
         self.dkron_port.is_none()
-            && self.dkron_pro_env.is_empty()
-            && self.log_env.is_empty()
+            && self.sidecar_env.is_empty()
             && options.image == defaults.image
             && options.image_pull_policy == defaults.image_pull_policy
             && options.cpu_request == defaults.cpu_request
@@ -115,7 +113,7 @@ impl ContainerInputs<'_> {
         let readiness_probe =
             json!({"httpGet": HttpGet { path: path::READYZ, port: settings.ports.sidecar }, "periodSeconds": 2});
         let sidecar = ContainerJson {
-            env: env_entries.iter().chain(self.dkron_pro_env).chain(self.log_env).map(|entry| &**entry).collect(),
+            env: env_entries.iter().chain(self.sidecar_env).map(|entry| &**entry).collect(),
             readiness_probe: Some(readiness_probe),
             restart_policy: is_native_sidecar(self.options).then_some("Always"),
             ..self.base_container(injected::SIDECAR_CONTAINER, &command, &[SHARED_MOUNT, TOKEN_MOUNT])

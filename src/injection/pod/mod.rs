@@ -341,13 +341,18 @@ impl PodInjection<'_, '_> {
         let spec = self.workload.spec();
         let spec_path = Pointer::new("/spec");
         let run_as_user: Option<i64> = spec.security_context.run_as_user.parse_or_default();
+        let sidecar_env = match role {
+            Role::Server => {
+                [self.workload.dkron_pro_env.clone(), injected_containers::log_env(&self.workload.container)].concat()
+            }
+            Role::Agent => Vec::new(),
+        };
         let containers = self.engine.injected_containers(&ContainerInputs {
             options: &self.workload.options,
             resources: self.resource_policy(role),
             pod_runs_as_root: run_as_user == Some(0),
             dkron_port: self.non_default_dkron_port(),
-            dkron_pro_env: if role == Role::Server { &self.workload.dkron_pro_env } else { &[] },
-            log_env: &injected_containers::log_env(&self.workload.container),
+            sidecar_env: &sidecar_env,
         });
         let exists = |name: &str| spec.all_containers().any(|entry| *entry.container.name == *name);
         let mut installer = Some(&containers.installer).filter(|installer| !exists(installer.name));

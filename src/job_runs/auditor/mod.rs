@@ -294,7 +294,7 @@ impl Auditor {
             unrecognized_logs: self.logs.unrecognized().map(str::to_owned).collect(),
             last_lost_at,
             last_lost_run: self.report.misses.iter().filter(has_alerted).map(|miss| miss.last_due).max(),
-            oldest_open_run: self.report.misses.iter().filter(is_open).map(|miss| miss.last_due).min(),
+            oldest_open_run: self.report.oldest_open_run(),
             scheduler_started_at: self.scheduler_start(),
             repaired_at: repaired_at.filter(|_| last_lost_at.is_none_or(|at| now.duration_since(at) >= ALERT_PERIOD)),
             replies: Some(self.replies.clone()),

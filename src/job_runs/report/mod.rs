@@ -185,6 +185,11 @@ impl Report {
         is_open_since(miss, self.alerts_from)
     }
 
+    /// The earliest `last_due` of an [open](Self::is_open) miss.
+    pub fn oldest_open_run(&self) -> Option<Timestamp> {
+        self.misses.iter().filter(|miss| self.is_open(miss)).map(|miss| miss.last_due).min()
+    }
+
     /// Whether executions from after `due` may have been lost, so that dkron cannot show that a job has not run since.
     pub fn may_lack_runs_after(&self, due: Timestamp) -> bool {
         self.restored_at > Some(due) || self.gaps.iter().any(|gap| gap.is_history_lost && gap.start > due)

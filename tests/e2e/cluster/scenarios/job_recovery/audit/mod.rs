@@ -45,7 +45,7 @@ use crate::scenarios::{STARTUP_TIMEOUT, nodes, repetitions, seconds};
 use crate::servers::Servers;
 
 use super::{annotate_template, events, runs_of, sleep_until, wait_for_backup, wait_for_heartbeat};
-use faults::{Fault, wait_for_recovery};
+use faults::{Disruption, Fault, wait_for_recovery};
 use reports::Missed;
 use trial::{DailyJob, Trial};
 
@@ -98,10 +98,10 @@ fn add_mixed_jobs(trial: &mut Trial<'_>, period: u64) -> Result<Duration> {
 
 fn cause(trial: &mut Trial<'_>, servers: &Servers<'_>, fault: Fault) -> Result<()> {
     let began_at = unix_time();
-    trial.crashes.extend(fault.cause(servers).with_context(|| format!("causing {fault:?}"))?);
+    let crashed_at = fault.cause(servers).with_context(|| format!("causing {fault:?}"))?;
     wait_for_recovery(servers, 2).with_context(|| format!("recovering from {fault:?}"))?;
     println!("    {fault:?} from {} to {}", began_at.as_secs(), unix_time().as_secs());
-    trial.disruptions.push(began_at..unix_time());
+    trial.disruptions.push(Disruption { fault, until_recovery: began_at..unix_time(), crashed_at });
     Ok(())
 }
 
@@ -128,7 +128,8 @@ pub fn random_faults(cluster: &Cluster) -> Result<()> {
         }
         sleep_until(first_due + MIN_PERIOD)
     })?;
-    let ended_in_time = trial.disruptions.iter().all(|fault| fault.end < first_due + seconds(MAX_PERIOD));
+    let ended_in_time =
+        trial.disruptions.iter().all(|fault| fault.until_recovery.end < first_due + seconds(MAX_PERIOD));
     let row = Row::new(cluster, &format!("every kind of fault, with the seed {seed}"), GUARANTEE);
     trial.check(row.check(ended_in_time, "the faults outlasted the jobs")).finish()
 }
@@ -278,8 +279,8 @@ pub fn daily_jobs(cluster: &Cluster) -> Result<()> {
     let disrupt = |trial: &mut Trial<'_>, servers: &Servers<'_>| {
         for (fault, time) in FAULTS.into_iter().zip((first_due + 10..).step_by(48)) {
             sleep_until(seconds(time) + Duration::from_millis(700))?;
-            trial.crashes.extend(fault.cause(servers).with_context(|| format!("causing {fault:?}"))?);
-            trial.disruptions.push(seconds(time)..unix_time());
+            let crashed_at = fault.cause(servers).with_context(|| format!("causing {fault:?}"))?;
+            trial.disruptions.push(Disruption { fault, until_recovery: seconds(time)..unix_time(), crashed_at });
         }
         sleep_until(seconds(first_due + 300))
     };

@@ -18,13 +18,13 @@ use crate::cluster::Cluster;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
-use crate::scenarios::job_recovery::{events, run_cli, runs_of};
+use crate::scenarios::job_recovery::{Event, events, run_cli, runs_of};
 use crate::scenarios::{is_full_run, nodes, repetitions, seconds};
 use crate::servers::Servers;
 
 use super::agents::{far_tag, start_far_agent};
 use super::faults::{Disruption, Fault, wait_for_recovery};
-use super::operator::{Action, Log, Operator, Profile};
+use super::operator::{Action, Entry, Log, Operator, Profile};
 use super::reports::{DECISION_DELAY, Miss, Missed, Time, is_alerting, last_alert};
 use super::single_server::{POLL_INTERVAL, SingleServer};
 use super::unstarted::{MAX_DELIVERY_DELAY, find_unstarted};
@@ -35,6 +35,9 @@ const CONTEXT: Duration = seconds(90);
 
 /// This only catches an audit that has stopped deciding. A tight limit would reward guessing, and so repeated runs.
 const MAX_UNKNOWN_PERCENT: usize = 10;
+
+/// How long after its dispatch a run may start and be recorded on a busy machine.
+const RECORD_DELAY: Duration = seconds(2);
 
 /// How many wrong reports are printed with the operator's actions.
 const MAX_EXPLAINED: usize = 10;
@@ -80,27 +83,46 @@ fn operate_without_faults(server: &SingleServer<'_>, seed: u64) -> Result<()> {
         Ok((log, due_times))
     })?;
 
-    let (unknown, wrong): (Vec<_>, Vec<_>) = misses.iter().partition(|miss| miss.outcome.state == "unknown");
+    let orphaned: BTreeSet<_> =
+        misses.iter().filter(|miss| was_deleted_in_its_run(miss, ledger, &log)).map(|miss| &*miss.job).collect();
+    let is_orphaned = |event: &Event| orphaned.iter().any(|job| event.names_job(job));
+    let others = misses.iter().filter(|miss| !orphaned.contains(&*miss.job));
+    let (unknown, wrong): (Vec<_>, Vec<_>) = others.partition(|miss| miss.outcome.state == "unknown");
+    let is_alert_wrong =
+        unknown.iter().any(|miss| miss.lost_at.is_some()) || (orphaned.is_empty() && is_alerting(servers)?);
     for miss in wrong.iter().chain(unknown.iter().filter(|miss| miss.lost_at.is_some())).take(MAX_EXPLAINED) {
         let actions = log.describe(&miss.job, &(miss.first_due.0.saturating_sub(CONTEXT)..miss.last_due.0 + CONTEXT));
         print!("    seed {seed} wrongly listed {miss:?}\n{actions}");
     }
     let scenario = format!("a random operator and no fault, with the seed {seed}");
     let actions: Vec<_> = all_actions().map(|action| (action, log.count_successes(action))).collect();
-    let catch_up_events = events(servers, "RunCaughtUp")?.len();
+    let catch_up_events = events(servers, "RunCaughtUp")?.iter().filter(|event| !is_orphaned(event)).count();
     let stalls = [events(servers, "JobBlocked")?, events(servers, "RunTooLong")?, events(servers, "JobsWithoutNode")?];
-    let stalls: Vec<_> = stalls.iter().flatten().map(|event| &event.message).collect();
+    let stalls: Vec<_> =
+        stalls.iter().flatten().filter(|event| !is_orphaned(event)).map(|event| &event.message).collect();
     Row::new(servers.cluster, &scenario, "no run is started or reported as lost; no alert fires")
         .measure("due times that dkron ran", due_times)
         .measure("actions", format!("{actions:?}"))
         .measure("unknown runs", format!("{:?}", count_runs(unknown, |miss| &miss.outcome.reason)))
+        .measure("jobs that were deleted between a start and its record", format!("{orphaned:?}"))
         .check(due_times >= min_due_times, &format!("there were fewer than {min_due_times} due times"))
         .check(unused_actions(&log).is_empty(), &format!("{:?} never succeeded", unused_actions(&log)))
         .check(wrong.is_empty(), &format!("runs by outcome: {:?}", count_runs(wrong, |miss| &miss.outcome.state)))
-        .check(!is_alerting(servers)?, "the alert about runs fires")
+        .check(!is_alert_wrong, "the alert about runs fires")
         .check(stalls.is_empty(), &format!("jobs are reported as stalled: {stalls:?}"))
         .check(catch_up_events == 0, &format!("{catch_up_events} Events report a catch-up"))
         .finish()
+}
+
+/// Whether the operator deleted the job between the start of this run and its record. dkron then stores the start but
+/// refuses the result. A new job of that name inherits the unfinished execution, and really loses runs if it is `forbid`.
+fn was_deleted_in_its_run(miss: &Miss, ledger: &Ledger, log: &Log) -> bool {
+    let is_at_that_time = |time: Duration| time.abs_diff(miss.first_due.0) < RECORD_DELAY;
+    let deletes_job =
+        |entry: &&Entry| entry.job == miss.job && matches!(entry.action, Action::Delete | Action::Recreate);
+    miss.outcome.reason == Doubt::ResultLost.text()
+        && runs_of(ledger, &miss.job).iter().any(|run| is_at_that_time(run.started))
+        && log.0.iter().filter(deletes_job).any(|entry| is_at_that_time(entry.at))
 }
 
 /// Counts the seconds in which each job started, less the runs by hand. That is a lower bound for the due times.

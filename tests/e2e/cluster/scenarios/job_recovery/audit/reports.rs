@@ -164,7 +164,7 @@ impl Status {
     }
 }
 
-/// When the leader last found a lost or unknown run, as Unix time. `DkronRunsMissed` fires for an hour after that.
+/// When the leader last found a lost or unknown run, as Unix time, or zero if it has found none.
 pub fn last_alert(servers: &Servers<'_>) -> Result<Duration> {
     let metrics = http::get((wait_for_leader(servers)?, SIDECAR), "/metrics", STARTUP_TIMEOUT)?.body;
     let value = metrics.lines().find_map(|line| line.strip_prefix("dkron_ha_label_lost_runs_timestamp_seconds "));

@@ -1,12 +1,12 @@
 //! Creates daily jobs that are each due once, and compares what dkron-ha reports about them with the ledger.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use dkron_ha::job_runs::report::Doubt;
 use serde_json::json;
 use test_support::pod_client;
 use test_support::report::Row;
@@ -20,6 +20,7 @@ use crate::scenarios::adoption::wait_for_leader;
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 
+use super::faults::{Disruption, Fault};
 use super::reports::{Miss, Missed};
 
 /// A miss must be reported before the cluster has been healthy for this long.
@@ -44,9 +45,7 @@ pub struct Trial<'a> {
     pub name_prefix: String,
     /// What has been reported about each job, and when that was first seen.
     reported: BTreeMap<String, Reported>,
-    /// The Unix times at which the cluster was disrupted.
-    pub disruptions: Vec<Range<Duration>>,
-    pub crashes: Vec<Duration>,
+    pub disruptions: Vec<Disruption>,
 }
 
 struct Reported {
@@ -64,7 +63,6 @@ impl<'a> Trial<'a> {
             name_prefix: "daily".into(),
             reported: BTreeMap::new(),
             disruptions: Vec::new(),
-            crashes: Vec::new(),
         })
     }
 
@@ -147,6 +145,21 @@ impl<'a> Trial<'a> {
         }
     }
 
+    /// Whether a fault came between the start of the job's only run and its record, and the alert has fired for that.
+    fn was_cut_off(&self, job: &DailyJob) -> bool {
+        let starts = self.starts(job);
+        let Some(miss) = self.report_of(job).filter(|miss| miss.lost_at.is_some() && starts.len() <= 1) else {
+            return false;
+        };
+        self.disruptions.iter().any(|Disruption { fault, until_recovery, crashed_at }| {
+            // The scheduler and catch-up still start runs while the servers stop, until the quorum is lost.
+            let lost_its_result = matches!(fault, Fault::AllServersDown | Fault::DisksLost)
+                && miss.outcome.reason == Doubt::ResultLost.text()
+                && starts.iter().any(|start| until_recovery.contains(start));
+            lost_its_result || crashed_at.is_some_and(|crash| (job.due..job.due + CRASH_WINDOW).contains(&crash))
+        })
+    }
+
     /// For how long the cluster was healthy between a job's due time and the report of its miss.
     fn report_delay(&self, job: &DailyJob) -> Option<Duration> {
         let &Reported { ref miss, first_seen: reported_at } = self.reported.get(&job.name)?;
@@ -154,7 +167,9 @@ impl<'a> Trial<'a> {
         if miss.outcome.state == "unknown" && !self.starts(job).is_empty() {
             return None;
         }
-        let overlap = |fault: &Range<Duration>| fault.end.min(reported_at).saturating_sub(fault.start.max(job.due));
+        let overlap = |Disruption { until_recovery: fault, .. }: &Disruption| {
+            fault.end.min(reported_at).saturating_sub(fault.start.max(job.due))
+        };
         Some(reported_at.saturating_sub(job.due).saturating_sub(self.disruptions.iter().map(overlap).sum()))
     }
 
@@ -165,11 +180,7 @@ impl<'a> Trial<'a> {
         for job in &self.jobs {
             let Some(violation) = self.find_violation(job) else { continue };
             let description = format!("{} (due at {:?}) {violation}: {:?}", job.name, job.due, self.report_of(job));
-            let has_alerted = self.report_of(job).is_some_and(|miss| miss.lost_at.is_some());
-            if has_alerted
-                && self.starts(job).len() <= 1
-                && self.crashes.iter().any(|crash| (job.due..job.due + CRASH_WINDOW).contains(crash))
-            {
+            if self.was_cut_off(job) {
                 cut_off.push(description);
             } else {
                 row = row.check(false, &description);
@@ -192,7 +203,7 @@ impl<'a> Trial<'a> {
             .measure("without", never_ran(false))
             .measure("reported", format!("{reports:?}"))
             .measure("duplicated", format!("{duplicated:?}"))
-            .measure("cut off by a crash between start and record", format!("{cut_off:?}"))
+            .measure("cut off by a fault between start and record", format!("{cut_off:?}"))
             .measure_time("longest healthy time until a miss is reported", delay)
             .at_most(delay, REPORT_LIMIT, "reporting a miss")
     }

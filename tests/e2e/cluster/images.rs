@@ -20,9 +20,6 @@ pub const DKRON_PRO: &str = "registry.gitlab.com/distribworks/dkron-pro:4.1.2";
 /// The name that `image/pack` gives to the dkron-ha image.
 pub const DKRON_HA: &str = concat!("dkron-ha:", env!("CARGO_PKG_VERSION"));
 
-/// Another tag for the current dkron-ha image, which simulates the next release.
-pub const DKRON_HA_NEXT: &str = "dkron-ha:next";
-
 /// The image of dkron-ha's first release.
 pub const DKRON_HA_FIRST: &str = "dkron-ha:first";
 

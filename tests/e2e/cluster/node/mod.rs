@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 
 use crate::assets::{Assets, BUSYBOX};
 use crate::control_plane::{ControlPlane, log_dir};
-use crate::images::{Archive, DKRON_HA, DKRON_HA_NEXT, Images, qualified_name};
+use crate::images::{Archive, Images, qualified_name};
 use crate::network;
 use crate::processes::Processes;
 
@@ -69,7 +69,6 @@ impl Node {
         };
         node.power_on()?;
         images.archives.iter().try_for_each(|archive| node.import_image(archive))?;
-        node.tag_image(DKRON_HA, DKRON_HA_NEXT)?;
         Ok(node)
     }
 

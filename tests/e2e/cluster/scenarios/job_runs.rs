@@ -86,9 +86,11 @@ pub fn routine_operations(cluster: &Cluster) -> Result<()> {
                 nodes::drain_and_uncordon(cluster, node)?;
                 servers.wait_until_healthy(3, STARTUP_TIMEOUT)
             }),
-            loaded.measure(&Operation::new("scaling from 3 to 5 to 3", 0..=1), [5, 3], |replicas| {
-                scale::scale_to(servers, replicas).map(drop)
-            }),
+            loaded.measure(
+                &Operation::new("scaling from 3 to 5 to 3", 0..=1).each_step_within(seconds(30)),
+                [5, 3],
+                |replicas| scale::scale_to(servers, replicas).map(drop),
+            ),
         ];
         results.into_iter().collect()
     })

@@ -1,4 +1,4 @@
-//! Scales the StatefulSet up, down and to zero, and deletes and recreates it.
+//! Scales the StatefulSet to zero and back, and deletes and recreates it.
 
 use std::time::{Duration, Instant};
 
@@ -18,23 +18,6 @@ use super::{IDLE_SCHEDULE, PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
 /// The name of a job that must survive while no server is running.
 const IDLE_JOB: &str = "kept";
-
-/// Scales from three servers to five and back. Each step must take at most 30 s. Every run that is due must start,
-/// end and be recorded.
-pub fn up_and_down(cluster: &Cluster) -> Result<()> {
-    let servers = Servers::apply(cluster, "scale", PLAIN_MANIFEST)?;
-    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    let mut workload = servers.start_short_workload()?;
-    let scale_up_time = scale_to(&servers, 5)?;
-    let scale_down_time = scale_to(&servers, 3)?;
-    Row::new(cluster, "`kubectl scale` from 3 to 5 to 3", "the desired servers are ready Raft voters <= 30 s")
-        .measure_time("scaling up", scale_up_time)
-        .measure_time("scaling down", scale_down_time)
-        .at_most(scale_up_time, seconds(30), "scaling up")
-        .at_most(scale_down_time, seconds(30), "scaling down")
-        .jobs_undisturbed(&workload.report()?)
-        .finish()
-}
 
 /// Creates a job, and scales the servers to zero and back. The job must still exist afterwards, and with real dkron the
 /// agents must rejoin.

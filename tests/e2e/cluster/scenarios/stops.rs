@@ -40,20 +40,6 @@ pub fn eviction(cluster: &Cluster) -> Result<()> {
     results.into_iter().collect()
 }
 
-/// A node that shuts down sends SIGTERM without deleting the pod, and SIGKILL long before the grace period ends.
-pub fn node_shutdown(cluster: &Cluster) -> Result<()> {
-    let servers = start_with_agents(cluster)?;
-    let mut workload = servers.start_workload(vec![jobs::tick("tick", &Tag::server())])?;
-    workload.run_once(|schedule| Job::new("long", schedule, 40, &Tag::agent()))?;
-    let stop_time = shut_down(&servers, &servers.leader()?)?;
-    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    Row::new(cluster, "the leader's node shuts down during a long run on an agent", "exit <= 10 s; no run lost")
-        .measure_time("exit after", stop_time)
-        .at_most(stop_time, seconds(10), "the exit")
-        .jobs_undisturbed(&workload.report()?)
-        .finish()
-}
-
 /// Kills the leader's pod while a job is due on the agents every second.
 pub fn leader_crash(cluster: &Cluster) -> Result<()> {
     let servers = start_with_agents(cluster)?;

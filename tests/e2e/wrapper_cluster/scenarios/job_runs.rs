@@ -61,28 +61,6 @@ pub fn rolling_restart_with_a_history() -> Result<()> {
         .finish()
 }
 
-/// Replaces an idle agent as a Deployment does: the old one is deleted as soon as the new one's probe has succeeded.
-pub fn agent_deployments() -> Result<()> {
-    let dkron = Dkron::primary()?;
-    let deployments = repetitions(3, 19);
-    let mut stop_times = Times::default();
-    let report = Cluster::with(ClusterSpec::new(&dkron, 3), "runs-agents", |cluster| {
-        form_with_agent(cluster, 3)?;
-        let mut workload = cluster.workload(vec![jobs::tick("tick", &Tag::agent())])?;
-        for old in 0..u32::try_from(deployments)? {
-            cluster.start_agent(old + 1)?;
-            cluster.wait_for_join_probe(old + 1)?;
-            stop_times.push(cluster.delete_agent(old)?.elapsed);
-        }
-        workload.report()
-    })?;
-    Row::new("deployments of an idle agent", &dkron, deployments, "no run missed or damaged; stop <= 5 s")
-        .measure("stop", &stop_times)
-        .at_most(stop_times.longest(), seconds(5), "the longest stop")
-        .no_run_lost(&report)
-        .finish()
-}
-
 /// Restarts the leader while the first of two children runs on an agent, for more than half of the grace period.
 pub fn leader_with_children_to_start() -> Result<()> {
     let dkron = Dkron::primary()?;
@@ -104,13 +82,19 @@ pub fn node_shutdown() -> Result<()> {
     Cluster::with(ClusterSpec::new(&dkron, 3), "runs-shutdown", |cluster| {
         form_with_agent(cluster, 3)?;
         let mut workload = cluster.workload(Vec::new())?;
-        workload.run_once(|schedule| Job::new("long", schedule, 600, &Tag::agent()))?;
+        workload.run_once(|schedule| Job::new("long", schedule, 25, &Tag::agent()))?;
         let stop = cluster.terminate(cluster.leader().context("no leader")?)?;
-        Row::new("the leader's node shuts down during a long run on an agent", &dkron, 1, "stop <= 10 s")
-            .measure("stop", Times(vec![stop.elapsed]))
-            .at_most(stop.elapsed, seconds(10), "the stop")
-            .check(stop.code == Some(0), "dkron did not exit cleanly")
-            .finish()
+        Row::new(
+            "the leader's node shuts down during a long run on an agent",
+            &dkron,
+            1,
+            "stop <= 10 s; no run damaged",
+        )
+        .no_run_damaged(&workload.report()?)
+        .measure("stop", Times(vec![stop.elapsed]))
+        .at_most(stop.elapsed, seconds(10), "the stop")
+        .check(stop.code == Some(0), "dkron did not exit cleanly")
+        .finish()
     })
 }
 

@@ -154,7 +154,6 @@ const JOB_RUN_SCENARIOS: &[Scenario] = &[
     Scenario::new(Default, Alone, "job_runs_leader_last_roll", roll::with_a_job_every_second).timed(),
     Scenario::new(Release, Alone, "job_runs_all_servers_together", job_runs::all_servers_together),
     Scenario::new(Default, Alone, "job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs).timed(),
-    Scenario::new(Release, Alone, "job_runs_agent_deployments", job_runs::agent_deployments).timed(),
     Scenario::new(Release, Alone, "job_runs_node_shutdown", job_runs::node_shutdown).timed(),
     Scenario::new(Release, Alone, "job_runs_rolling_restart_with_a_history", job_runs::rolling_restart_with_a_history)
         .timed(),

@@ -4,7 +4,6 @@ mod previous_release;
 mod record;
 mod reports;
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -21,37 +20,11 @@ use crate::report::RowExt as _;
 use crate::servers::{Server, Servers, job_names};
 
 use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};
-use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds, start_with_agents};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
 pub use previous_release::from_the_previous_release;
 pub use record::record_stored_data;
 pub use reports::{from_the_previous_release_with_faults, from_the_previous_release_with_reports};
-
-/// Upgrading dkron-ha must not replace any dkron pod. A pod that is created afterwards is injected with the new
-/// dkron-ha release, and must join the servers that still run the old release.
-pub fn two_releases_in_one_set(cluster: &Cluster) -> Result<()> {
-    let servers = start_with_agents(cluster, "upgrade")?;
-    let original_uids = servers.pod_uids()?;
-    let watcher = LeaderWatcher::via_service(&servers)?;
-    let recovery_time = with_next_release(cluster, || {
-        ensure!(servers.pod_uids()? == original_uids, "the upgrade replaced pods");
-        let recovery_time = servers.replace(&servers.follower()?, &[], seconds(90))?;
-        let images: BTreeSet<String> = servers.list()?.iter().map(|server| wrapper_image(server).to_string()).collect();
-        ensure!(images.len() == 2, "expected wrappers from two images, but found {images:?}");
-        Ok(recovery_time)
-    })?;
-    let stats = watcher.finish()?;
-    Row::new(
-        cluster,
-        "dkron-ha is upgraded, then a follower is deleted: two releases in one StatefulSet",
-        "the upgrade replaces no pod; a ready voter again <= 15 s; the leader stays",
-    )
-    .measure_time("follower back after", recovery_time)
-    .measure("leader changes", stats.leader_changes())
-    .at_most(recovery_time, seconds(15), "replacing the follower")
-    .check(stats.leader_changes() == 0, "the leader changed")
-    .finish()
-}
 
 /// Rolls the servers from dkron-ha's first release to the current one and back, so that both releases run side by side
 /// during each rollout. No job may be lost.
@@ -161,14 +134,6 @@ fn wait_for_release(servers: &Servers<'_>, image: &str) -> Result<Duration> {
 /// Returns the image of the init container that copies the wrapper into the pod.
 fn wrapper_image(server: &Server) -> &Value {
     &server.pod["spec"]["initContainers"][0]["image"]
-}
-
-/// Simulates an upgrade by installing the current dkron-ha image under another tag, calls `body`, and then installs the
-/// original tag again.
-fn with_next_release<T>(cluster: &Cluster, body: impl FnOnce() -> Result<T>) -> Result<T> {
-    let result = cluster.switch_image(images::DKRON_HA_NEXT).and_then(|()| body());
-    cluster.switch_image(images::DKRON_HA)?;
-    result
 }
 
 /// Uninstalls dkron-ha by deleting its webhook configuration and then its manifests. No object may be left behind, and

@@ -128,16 +128,18 @@ impl<'c> Sets<'c> {
         Ok(Self { rolled, ticks, restored })
     }
 
-    /// Installs a release, which must replace no pod, change no job and leave one budget. Returns a new row.
+    /// Installs a release, which must replace no pod, move no leader, change no job and leave one budget.
     fn install(&self, release: &Release, scenario: &str) -> Result<Row> {
         let cluster = self.rolled.servers.cluster;
         let uids = || anyhow::Ok([self.rolled.servers.pod_uids()?, self.restored.servers.pod_uids()?]);
         let original_uids = uids()?;
+        let leader = self.rolled.servers.leader()?.name;
         let started_at = Instant::now();
         release.install(cluster)?;
         let install_time = started_at.elapsed();
         ensure!(uids()? == original_uids, "installing {} replaced dkron pods", release.image);
         let servers = &self.rolled.servers;
+        ensure!(servers.leader()?.name == leader, "installing {} moved the leader", release.image);
         wait_until("one budget, which does not have the name of the StatefulSet", seconds(60), || {
             let budgets = servers.kubectl.list_json("poddisruptionbudgets", &servers.namespace)?;
             Ok(matches!(&budgets[..], [budget] if budget["metadata"]["name"] != "dkron").then_some(()))

@@ -17,7 +17,7 @@ pub fn orphan_count() -> u32 {
 }
 
 /// Returns a script that creates `count` orphans, prints `done`, and exits with code 3 on SIGTERM.
-pub fn orphan_script(count: u32) -> String {
+fn orphan_script(count: u32) -> String {
     format!(
         "trap 'exit 3' TERM
          i=0; while [ $i -lt {count} ]; do (: &); i=$((i+1)); done
@@ -26,7 +26,7 @@ pub fn orphan_script(count: u32) -> String {
 }
 
 /// Waits until [`orphan_script`] has created all its orphans. A busy machine manages a few hundred per second.
-pub fn wait_for_orphan_script(wrapper: &RunningWrapper) {
+fn wait_for_orphan_script(wrapper: &RunningWrapper) {
     let timeout = Duration::from_secs(20 + u64::from(orphan_count()) / 200);
     let is_done = || wrapper.read("stdout").contains("done");
     wait_until_with("the script to create all orphans", timeout, Duration::from_millis(10), || {

@@ -154,7 +154,9 @@ fn run_check(cluster: &DedicatedCluster, program: &Path) -> Result<CheckRun> {
     let mut command = cluster.control_plane.kubectl().with_environment(program);
     let output = command.arg("check").output().context("running dkron-ha check")?;
     let duration = started.elapsed();
+    let has_report = matches!(output.status.code(), Some(0 | 1 | 3)) && !output.stdout.is_empty();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure!(has_report, "dkron-ha check gave no report ({}): {text}", output.status);
     fs::write(cluster.logs.join("check.log"), &text).context("saving the output of dkron-ha check")?;
     Ok(CheckRun { lines: text.lines().count(), duration, status: output.status })
 }

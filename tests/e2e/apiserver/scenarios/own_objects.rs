@@ -148,7 +148,10 @@ pub fn exported_budget_yields_and_two_budgets_are_reported(cluster: &Cluster) ->
     namespace.wait_for_pods("dkron", 3)?;
     namespace.run(&["patch", "pod/dkron-1", "--subresource=status", "-p", "status: {phase: Running}"])?;
     ensure!(
-        !run_cli(&namespace.kubectl, &["check", "-n", &namespace.name])?.stdout.contains("DKHA-516"),
+        !run_cli(&namespace.kubectl, &["check", "-n", &namespace.name, "-ojson"])?
+            .json()?
+            .to_string()
+            .contains("DKHA-516"),
         "one budget is reported"
     );
     namespace.run(&["create", "pdb", "platform", "--selector=apps.kubernetes.io/pod-index=1", "--min-available=1"])?;
@@ -217,7 +220,8 @@ pub fn shared_service_stays_with_the_first_cluster(cluster: &Cluster) -> Result<
     })?;
     thread::sleep(QUIET_PERIOD);
     ensure_json_eq("the Service", &namespace.get("service", SERVICE)?, before)?;
-    let again = namespace.apply(SERVERS)?;
+    // Only a change of the spec reaches the webhook.
+    let again = namespace.run(&["set", "env", "statefulset/dkron", "TZ=UTC", "--dry-run=server"])?;
     ensure!(!again.stderr.contains(&code), "the first cluster gets a warning: {again}");
     Ok(())
 }

@@ -50,6 +50,9 @@ pub fn even_number_of_servers_warns_once(cluster: &Cluster) -> Result<()> {
     ensure!(is_injected_set(&namespace.get("statefulset", "dkron")?), "the StatefulSet is not injected");
     let reapplied = namespace.apply(&manifest)?;
     ensure!(reapplied.stderr.is_empty(), "the second apply caused a warning: {reapplied}");
+    // Only a change of the spec reaches the webhook.
+    let updated = namespace.run(&["set", "env", "statefulset/dkron", "TZ=UTC", "--dry-run=server"])?;
+    ensure!(!updated.stderr.contains(&diagnostics::EVEN_SIZE.to_string()), "an update repeated the warning: {updated}");
     Ok(())
 }
 

@@ -1,9 +1,10 @@
 //! Stops the webhook, and checks which requests fail and how the real controllers recover when it is back.
 
 use anyhow::{Result, ensure};
+use test_support::wait::wait_until;
 
 use super::samples::{SERVERS, WEB_SET, agent_deployment, server_pod, servers_with_name, web_pod};
-use crate::cluster::Cluster;
+use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::{is_injected_pod, is_injected_set};
 use crate::namespace::Namespace;
 
@@ -81,6 +82,10 @@ fn ensure_other_changes_succeed(namespace: &Namespace) -> Result<()> {
     namespace.apply(&agent_deployment("{dkron-ha.io/cluster: dkron}"))?;
     namespace.wait_for_pods("dkron", 2)?;
     namespace.wait_for_pods("other", 0)?;
+    wait_until("the agents' pods to be rejected", CONTROLLER_TIMEOUT, || {
+        let conditions = namespace.get("deployment", "agents")?["status"]["conditions"].to_string();
+        Ok(conditions.contains(WEBHOOK_CALL_FAILED).then_some(()))
+    })?;
     namespace.wait_for_pods("agents", 0)?;
     Ok(())
 }

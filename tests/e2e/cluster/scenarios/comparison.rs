@@ -211,6 +211,11 @@ fn observe(
     };
     let report = workload.report()?;
     println!("    {}: {report}", servers.namespace);
+    // Plain dkron may never recover. An injected cluster may only be late.
+    if servers.list()?.iter().any(Server::is_injected) {
+        servers.wait_for_rollout(seconds(400))?;
+        servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    }
     Ok(Observed { report, unfinished, time_to_stop })
 }
 

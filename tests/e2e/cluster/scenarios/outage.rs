@@ -6,6 +6,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::object::INSTALLATION;
 use test_support::report::Row;
+use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
 use crate::leader_watcher::LeaderWatcher;
@@ -27,7 +28,10 @@ pub fn webhook_down(cluster: &Cluster) -> Result<()> {
     cluster.kill_webhook_pods()?;
     let follower = servers.follower()?;
     servers.delete(&follower, &[])?;
-    thread::sleep(seconds(20));
+    wait_until("the deleted follower to be gone", STARTUP_TIMEOUT, || {
+        Ok(servers.list()?.iter().all(|server| server.uid != follower.uid).then_some(()))
+    })?;
+    thread::sleep(seconds(15));
     let was_recreated = servers.list()?.iter().any(|server| server.name == follower.name && server.uid != follower.uid);
     ensure!(!was_recreated, "the pod was recreated while the webhook was down");
     scale_webhook("--replicas=2")?;

@@ -58,8 +58,9 @@ pub fn limits_service_account_tokens(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "tokens", PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let token_file = format!("{SERVICE_ACCOUNT_DIR}/token");
+    let script = format!("if [ -e {token_file} ]; then echo found; fi");
     let server_has_token =
-        servers.kubectl.run(&["exec", "dkron-0", "-c=dkron", "--", "cat", &token_file], None)?.status.success();
+        servers.run_kubectl(&["exec", "dkron-0", "-c=dkron", "--", "sh", "-c", &script])?.stdout.contains("found");
     let agent = servers.find_agent()?;
     let agent_token = servers.run_kubectl(&["exec", &agent, "-c=dkron", "--", "cat", &token_file])?.stdout;
     let agent_kubectl = servers.kubectl.with_token(&agent_token)?;

@@ -116,6 +116,7 @@ fn removes_peers_on_the_leader_only(subject: &Subject) -> Result<(), Failed> {
     poll(seconds(5), || follower.leader().is_none().then_some(()))
         .ok_or("the removed server still reports a leader")?;
     assert!(!list_peers(subject, follower).iter().any(|peer| peer[1] == follower.name));
+    assert_eq!(voter_count(subject, follower), 2);
     // Removing the same server again fails.
     assert_eq!(remove_peer(subject, leader, &follower.name).code, Some(1));
     Ok(())

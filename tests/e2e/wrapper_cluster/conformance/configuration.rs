@@ -61,6 +61,7 @@ fn accepts_every_list_syntax(subject: &Subject) -> Result<(), Failed> {
     // dkron splits a list in an environment variable at commas only, not at spaces.
     let args = [format!("{unused} {}", own_address(7))];
     let node = env.start_with(7, 7, &base_args, &[("DKRON_RETRY_JOIN", &args[0])]);
+    poll(seconds(20), || node.is_listening(8946).then_some(())).ok_or("the gossip port is not open")?;
     assert!(watch(seconds(3), || node.get("/health")).is_none());
     Ok(())
 }

@@ -131,6 +131,7 @@ fn loses_a_retry_with_its_leadership(subject: &Subject) -> Result<(), Failed> {
     fixture.start_failing_job()?;
     fixture.transfer_leadership()?;
     assert_eq!(watch(seconds(6), || executions(&fixture.successor, "failing").get(1).cloned()), None);
+    assert_eq!(executions(&fixture.successor, "failing").len(), 1);
     Ok(())
 }
 

@@ -202,6 +202,7 @@ fn toggles_a_job(subject: &Subject) -> Result<(), Failed> {
     };
     assert_toggles_to(true)?;
     update(&node, "job", "schedule", json!("* * * * * *"))?;
+    std::thread::sleep(seconds(2));
     assert!(executions(&node, "job").is_empty());
     assert_toggles_to(false)?;
     poll(seconds(30), || executions(&node, "job").pop()).ok_or("the enabled job did not run")?;

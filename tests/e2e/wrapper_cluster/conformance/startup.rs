@@ -124,10 +124,13 @@ fn waits_for_the_expected_servers(subject: &Subject) -> Result<(), Failed> {
     let first = env.start_server(1, 1, &[1], &["--bootstrap-expect=3"]);
     assert!(first.wait_for_http(seconds(6)));
     let second = env.start_server(2, 2, &[1], &["--bootstrap-expect=3"]);
+    let has_joined = || first.member(&second.name)["Tags"]["port"].as_str().map(drop);
+    poll(seconds(20), has_joined).ok_or("the second server did not join")?;
     thread::sleep(seconds(7));
     for node in [&first, &second] {
         assert_eq!(node.leader(), None);
-        assert_eq!(rpc::voter_count(subject, node), 0);
+        let listed = rpc::run_cli(subject, &["raft", "list-peers", "--rpc-addr", &node.rpc_address()], &[]);
+        assert_eq!((listed.code, listed.stdout.as_str()), (Some(0), "Node  ID  Address  State  Voter\n"));
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use fastrand::Rng;
 use test_support::report::{Row, Times};
 use test_support::wait::{pause, wait_until_with};
 
-use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, in_parallel};
+use crate::cluster::{Cluster, ClusterSpec, Dkron, DkronKind, agent_name, in_parallel};
 use crate::report::RowExt as _;
 
 use super::{form_cluster, repetitions, seconds};
@@ -93,7 +93,8 @@ pub fn started_before_the_servers() -> Result<()> {
         let joined_after = cluster.wait_for_agents(1, start, REJOIN_TIMEOUT)?[&0];
         let has_reported = || Ok((cluster.count_agent_log_lines(1, "DKHA-312")? > 0).then_some(()));
         wait_until_with("the other agent to report that it has no server", REJOIN_TIMEOUT, seconds(1), has_reported)?;
-        let was_redirected = cluster.wait_for_agents(2, cluster.now(), seconds(2)).is_ok();
+        let members = wait_until_with("the members", REJOIN_TIMEOUT, seconds(1), || Ok(cluster.alive_members()))?;
+        let was_redirected = members.iter().any(|(name, _)| *name == agent_name(1));
         Row::new("agents that joined before any server", &dkron, 1, "join <= 10 s, if their selector matches")
             .measure("joined after", Times(vec![joined_after]))
             .at_most(joined_after, seconds(10), "joining")

@@ -104,6 +104,7 @@ fn restart_all(scenario: &str, dkron: &Dkron, outage: Outage) -> Result<()> {
         // Every server must stop promptly. When all of them stop, there is no quorum to preserve and no reason to delay
         // a shutdown.
         .at_most(stop_times.longest(), seconds(30), "the slowest stop")
+        .check(stop_times.longest() < seconds(120), "a server waited for much of its grace period")
         .finish()
 }
 

@@ -1,7 +1,7 @@
 //! What happens to job runs when servers stop, and how a frozen dkron recovers. The jobs and the counting are in
 //! [`test_support::workload`].
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use test_support::report::{Row, Times};
 use test_support::wait::pause;
 use test_support::workload::jobs::{self, Job, Tag};
@@ -82,8 +82,9 @@ pub fn node_shutdown() -> Result<()> {
     Cluster::with(ClusterSpec::new(&dkron, 3), "runs-shutdown", |cluster| {
         form_with_agent(cluster, 3)?;
         let mut workload = cluster.workload(Vec::new())?;
-        workload.run_once(|schedule| Job::new("long", schedule, 25, &Tag::agent()))?;
+        workload.run_once(|schedule| Job::new("long", schedule, 40, &Tag::agent()))?;
         let stop = cluster.terminate(cluster.leader().context("no leader")?)?;
+        ensure!(workload.ledger().runs().iter().any(|run| !run.ended), "the leader waited for the run");
         Row::new(
             "the leader's node shuts down during a long run on an agent",
             &dkron,
@@ -165,6 +166,10 @@ pub fn last_server_with_a_long_run() -> Result<()> {
             let mut workload = cluster.workload(vec![jobs::tick("tick", &Tag::server())])?;
             workload.run_once(|schedule| Job::new("long", schedule, job_seconds, &Tag::agent()))?;
             in_parallel(&servers, &[], |server| replace(cluster, server))?;
+            let runs = workload.ledger().runs();
+            let long = runs.iter().find(|run| run.job == "long").context("the long job did not run")?.started;
+            let late = long + seconds(10)..long + seconds(job_seconds);
+            ensure!(runs.iter().any(|run| run.job == "tick" && late.contains(&run.started)), "the scheduler paused");
             workload.report()
         })?;
         Row::new(&format!("{replicas} of {replicas} servers restart during a long run"), &dkron, 1, "gap <= 20 s")

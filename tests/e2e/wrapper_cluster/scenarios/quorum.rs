@@ -66,7 +66,15 @@ pub fn two_stopped_half_a_second_apart() -> Result<()> {
                 _ => [order[0], order[1]],
             };
             let start = cluster.now();
-            in_parallel(&pair, &[Duration::ZERO, Duration::from_millis(500)], |server| cluster.restart(server))?;
+            let exits = in_parallel(&pair, &[Duration::ZERO, Duration::from_millis(500)], |server| {
+                cluster.delete(server)?;
+                let exited_at = cluster.now();
+                cluster.recreate(server).map(|()| exited_at)
+            })?;
+            anyhow::ensure!(
+                exits[0].abs_diff(exits[1]) >= seconds(2),
+                "a server stopped before the other was replaced"
+            );
             settle_times.push(cluster.wait_until_settled(&servers, start, RECOVERY_TIMEOUT)?);
             leaderless.push(cluster.leadership_since(start).longest_gap());
         }

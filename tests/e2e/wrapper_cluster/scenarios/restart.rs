@@ -103,6 +103,8 @@ pub fn leader() -> Result<()> {
             cluster.wait_until_settled(&servers, start, RECOVERY_TIMEOUT)?;
             pause(seconds(1))?;
         }
+        let transfers = servers.iter().map(|server| cluster.count_in_log(*server, "transferring leadership to"));
+        anyhow::ensure!(transfers.sum::<Result<usize>>()? > 0, "no leader tried to transfer its leadership");
         Ok(())
     })?;
     let fast_runs = leaderless.within(Duration::from_millis(100));

@@ -164,6 +164,7 @@ pub fn old_leave_of_the_leader() -> Result<()> {
     Row::new("the followers' Serf lists the leader as leaving", &dkron, runs, "they stay ready, and can stop")
         .measure("stop of a follower", &stop_times)
         .at_most(stop_times.longest(), seconds(30), "the stop")
+        .check(stop_times.longest() < seconds(120), "the follower waited for much of its grace period")
         .finish()
 }
 

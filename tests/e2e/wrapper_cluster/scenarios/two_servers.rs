@@ -23,7 +23,12 @@ pub fn restart_follower_and_leader() -> Result<()> {
             let leader = cluster.leader().context("no leader")?;
             let server = if run % 2 == 0 { 1 - leader } else { leader };
             let start = cluster.now();
-            cluster.restart(server)?;
+            cluster.delete(server)?;
+            if server != leader {
+                // The survivor must lead by itself. A transfer of leadership, however, may fail on a busy machine.
+                cluster.wait_until_settled(&[leader], start, seconds(120))?;
+            }
+            cluster.recreate(server)?;
             recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(120))?);
             let longest = cluster.leadership_since(start).longest_gap();
             if run % 2 == 0 { follower_gaps.push(longest) } else { leader_gaps.push(longest) }

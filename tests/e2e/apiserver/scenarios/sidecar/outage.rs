@@ -60,7 +60,8 @@ pub fn catches_up_after_a_failover_during_an_outage(cluster: &Cluster) -> Result
     let routine_paths = ["/v1/isleader", "/debug/vars", "/v1/jobs", "/v1/members", "/v1"];
     let only_polled = dkron_requests.iter().all(|request| routine_paths.contains(&request.path()));
     dkron_requests.retain(|request| request.path() == "/v1/isleader");
-    let request_times: Vec<Instant> = dkron_requests.iter().map(|request| request.received_at).collect();
+    let polls = dkron_requests.iter().map(|request| request.received_at);
+    let request_times: Vec<Instant> = [outage_start].into_iter().chain(polls).chain([outage_end]).collect();
     let longest_gap = request_times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(OUTAGE_DURATION);
     Row::new("failover during a 60 s API server outage", "labels are correct <= 5 s after it; dkron is not disturbed")
         .measure("labels correct after", format!("{:.2} s", label_delay.as_secs_f64()))
@@ -70,7 +71,7 @@ pub fn catches_up_after_a_failover_during_an_outage(cluster: &Cluster) -> Result
         .at_most(label_delay, Duration::from_secs(5), "correcting the labels")
         .check(only_polled, "the sidecar sent dkron a request other than its routine polls")
         .at_most(longest_gap, Duration::from_secs(5), "the longest gap between polls of dkron")
-        .check(request_times.len() > 1, "the sidecar stopped polling dkron")
+        .check(longest_gap < OUTAGE_DURATION / 3, "the sidecar stopped polling dkron")
         .finish()
 }
 

@@ -79,7 +79,8 @@ pub fn many_jobs_with_a_history(cluster: &Cluster) -> Result<()> {
         pod_client::jobs::send(leader, &daily_job(number, (number * 86_400 / JOB_COUNT).try_into()?))?;
     }
     for number in 0..JOB_COUNT {
-        http::request((leader, DKRON_HTTP), "POST", &format!("/v1/jobs/{}/run", job_name(number)), None, seconds(60))?;
+        http::request((leader, DKRON_HTTP), "POST", &format!("/v1/jobs/{}/run", job_name(number)), None, seconds(60))?
+            .json()?;
     }
     wait_for_backup(&servers, JOB_COUNT)?;
     let DkronCpu { with_sidecar, without_sidecar } = measure_dkron_cpu(&servers, seconds(180))?;
@@ -171,7 +172,8 @@ fn measure_sidecar(servers: &Servers<'_>, due: Duration) -> Result<()> {
 
     let server = servers.leader()?;
     servers.run_kubectl(&["annotate", "pod", &server.name, "--overwrite", "dkron-ha.io/jobs-copy=secret"])?;
-    let is_backed_up = wait_for_backup(servers, JOB_COUNT).is_ok();
+    // So many jobs are read only once a minute.
+    let is_backed_up = (0..3).any(|_| wait_for_backup(servers, JOB_COUNT).is_ok());
     let rss_with_backup = peak_rss()?;
     let expected = "all are reported; the sidecar uses < 32 MiB, and adds < 2% of a core to dkron";
     Row::new(servers.cluster, "10,000 `forbid` jobs, all of which were due during an outage", expected)
@@ -182,7 +184,7 @@ fn measure_sidecar(servers: &Servers<'_>, due: Duration) -> Result<()> {
         .measure("the sidecar's peak RSS in KiB after the report", rss_after_outage)
         .measure("after 120 s of checks", rss_after_checks)
         .measure("after the backup was turned on", rss_with_backup)
-        .measure("backup written", is_backed_up)
+        .check(is_backed_up, "the backup was not written")
         .check(reported == JOB_COUNT, "not all jobs were reported")
         .check(with_sidecar - without_sidecar < 2.0, "the checks cost dkron too much CPU time")
         .check(rss_with_backup < MEMORY_LIMIT_KIB, "the sidecar used too much memory")

@@ -135,14 +135,18 @@ pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
     ensure!(incident.listed_as("caughtUp")? == [incident.jobs[0].clone()].into(), "the start was not recorded");
     incident.wait_for_runs(1)?;
     incident.interrupt_the_command(Signal::SIGINT)?;
-    incident.run_missed_while(|| run_cli(servers, &RUN_MISSED)?.ok().map(drop))?;
+    let other = incident.run_missed_while(|| run_cli(servers, &RUN_MISSED)?.ok().map(drop))?;
+    ensure!(other.contains("Started") || other.contains("Left out"), "the concurrent command printed {other:?}");
     let repaired_at = Instant::now();
     wait_until("the end of the alert", seconds(120), || Ok((is_firing() == Some(false)).then_some(())))?;
     let alert_lasted = repaired_at.elapsed();
 
     let repeat = run_cli(servers, &RUN_MISSED)?.ok()?.stdout;
     incident.wait_for_runs(40)?;
-    let (wrong, status) = (incident.jobs_with_runs(|runs| runs != 1), run_cli(servers, &["status"])?.stdout);
+    let wrong = incident.jobs_with_runs(|runs| runs != 1);
+    let status = wait_until("`status` to show the audit", STARTUP_TIMEOUT, || {
+        Ok(Some(run_cli(servers, &["status"])?.stdout).filter(|text| text.contains("Missed:")))
+    })?;
     Row::new(
         cluster,
         "40 lost jobs; `jobs run --missed` with Ctrl-C, and twice at once",

@@ -164,7 +164,13 @@ impl Observations {
         let row = Row::new(cluster, &scenario, &format!("{}; no run duplicated, no job lost", expectation.limits));
         let (row, gap_limit) = match expectation.disruption {
             Disruption::Graceful => (row.jobs_undisturbed(&self.workload), seconds(1)),
-            Disruption::NodeFailure => (row.no_run_duplicated(&self.workload), seconds(5)),
+            Disruption::NodeFailure => {
+                let has_elected = self.leader_stats.longest_gap < seconds(45);
+                (
+                    row.no_run_duplicated(&self.workload).check(has_elected, "no leader while the node was away"),
+                    seconds(5),
+                )
+            }
             Disruption::PowerOutage => (row.no_run_duplicated(&self.workload), RECOVERY_TIMEOUT),
         };
         let stats = &self.leader_stats;

@@ -162,6 +162,7 @@ fn kill_leader(cluster: &Cluster, replicas: usize) -> Result<()> {
         .check(!missed.misses.is_empty(), "the crash did not interrupt the burst")
         .check(with_starts(2).is_empty(), &format!("ran twice: {:?}", with_starts(2)))
         .check(silent(&missed).is_empty(), &format!("lost without an alert: {:?}", silent(&missed)))
+        .check(is_settled(&missed), "the audit has not decided every run")
         .check(with_starts(0).is_empty() || is_alerting(&servers)?, "no alert fires")
         .finish()
 }

@@ -66,7 +66,10 @@ pub fn lost_result(cluster: &Cluster) -> Result<()> {
             )
             .check(server.ledger.runs().len() == 2, "dkron-ha has started a job")
             .check(all.iter().all(|job| missed.outcomes(job) == ["unknown"]), &format!("listed {:?}", missed.misses))
-            .check(is_warning && !status.contains("no run was lost"), &format!("`status` says:\n{status}"))
+            .check(
+                is_warning && status.contains("Missed:") && !status.contains("no run was lost"),
+                &format!("`status` says:\n{status}"),
+            )
             .check(is_alerting(servers)?, "no alert fires"))
     })?
     .finish()

@@ -3,13 +3,14 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 use test_support::report::Row;
+use test_support::wait::wait_until;
 use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::report::RowExt as _;
 use crate::scenarios::job_recovery::{events, sleep_until};
-use crate::scenarios::seconds;
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 
 use super::NEW_JOB_DELAY;
 use super::reports::{DECISION_DELAY, Missed, is_alerting};
@@ -68,7 +69,9 @@ pub fn edited_without_a_node(cluster: &Cluster) -> Result<()> {
 
     let is_caught_up = |missed: &Missed, job| missed.outcomes(job) == ["caughtUp"] && server.starts(job).len() == 2;
     let missed = server.await_report(|missed| JOBS.iter().all(|job| is_caught_up(missed, job)))?;
-    let reported_at = events(servers, "RunsMissed")?.iter().map(|event| event.time).min().unwrap_or(unix_time());
+    let reported_at = wait_until("the Event RunsMissed", STARTUP_TIMEOUT, || {
+        Ok(events(servers, "RunsMissed")?.iter().map(|event| event.time).min())
+    })?;
     let delay = reported_at.saturating_sub(seconds(due));
     let log = servers.run_kubectl(&["logs", "dkron-0", "-c", "dkron"])?.stdout;
     let is_info = |line: &&str| line.contains("level=info") && line.contains(" node=");

@@ -138,6 +138,7 @@ impl<'c> Groups<'c> {
             .check(!missed.misses.is_empty(), "the crash cost no run")
             .check(repeated.is_empty(), &format!("ran twice: {repeated:?}"))
             .check(silent(&missed).is_empty(), &format!("lost without an alert: {:?}", silent(&missed)))
+            .check(is_settled(&missed), "the audit has not decided every run")
             .check(with_starts(0).count() == 0 || is_alerting(&server.servers)?, "no alert fires")
             .finish()
     }

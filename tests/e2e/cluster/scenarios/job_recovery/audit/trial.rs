@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use dkron_ha::job_runs::report::Doubt;
 use serde_json::json;
 use test_support::pod_client;
@@ -104,13 +104,15 @@ impl<'a> Trial<'a> {
 
         let ended_at = unix_time();
         self.jobs.retain(|job| job.due < ended_at);
+        let mut is_checked = false;
         while unix_time() < ended_at + 2 * REPORT_LIMIT {
             // A run that has started must not be reported later either, so the audit has to get past all due times.
-            let is_checked = poll(servers, &mut self.reported).is_checked_until(ended_at);
+            is_checked |= poll(servers, &mut self.reported).is_checked_until(ended_at);
             if is_checked && self.jobs.iter().all(|job| self.is_settled(job)) {
                 break;
             }
         }
+        ensure!(is_checked, "the audit did not reach the end of the disruptions");
         Ok(())
     }
 

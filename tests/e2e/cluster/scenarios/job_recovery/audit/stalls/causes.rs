@@ -186,11 +186,15 @@ fn lose_result(server: &SingleServer<'_>, home: &Servers<'_>, agent: &Server) ->
 
 fn ensure_never_blocked(servers: &Servers<'_>, duration: Duration) -> Result<()> {
     let end = unix_time() + duration;
+    let mut was_examined = false;
     wait_until_with("the observation to end", Duration::MAX, POLL_INTERVAL, || {
-        let blocked = jobs_status(servers)?.blocked;
+        let status = jobs_status(servers)?;
+        was_examined |= status.count.is_some() && status.blocked_error.is_none();
+        let blocked = status.blocked;
         ensure!(blocked.is_empty(), "a healthy run is called blocked: {blocked:?}");
         Ok((unix_time() >= end).then_some(()))
     })?;
+    ensure!(was_examined, "`status` never showed whether a job is blocked");
     ensure!(events(servers, "JobBlocked")?.is_empty(), "an Event calls a healthy run blocked");
     Ok(())
 }

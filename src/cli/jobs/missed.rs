@@ -30,16 +30,13 @@ pub struct Missed {
     /// The number of misses that did not fit into the stored report.
     omitted: usize,
     checked_until: Option<Timestamp>,
-    /// When a scheduler was last seen, if none has been seen recently.
+    /// When a leader last reported a running scheduler, if none has done so recently.
     no_scheduler_since: Option<Timestamp>,
     /// Why the Lease could not be read. It is then unknown whether a scheduler is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     scheduler_error: Option<String>,
     #[serde(flatten)]
     gaps: GapLog,
-    /// Whether a server of the cluster has the leader label.
-    #[serde(skip)]
-    has_leader: bool,
     /// The arguments that select the cluster in a hint.
     #[serde(skip)]
     place: String,
@@ -77,10 +74,8 @@ pub async fn read(client: &Client, set: Option<&str>, since: Option<SignedDurati
     };
     let heartbeat = lease.metadata.annotation(&Heartbeat::key(&cluster)).and_then(Heartbeat::parse);
     let now = Timestamp::now();
-    let mut servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(&cluster));
-    let has_leader = servers.any(|pod| pod.metadata.is_leader());
     let place = super::place(client, set);
-    let mut missed = Missed { scheduler_error, has_leader, place, ..Missed::new(report, heartbeat.as_ref(), now) };
+    let mut missed = Missed { scheduler_error, place, ..Missed::new(report, heartbeat.as_ref(), now) };
     if let Some(since) = since.and_then(|since| now.checked_sub(since).ok()) {
         missed.misses.retain(|miss| miss.last_due >= since);
         missed.gaps.gaps.retain(|gap| gap.end >= since);
@@ -105,7 +100,6 @@ impl Missed {
             no_scheduler_since: heartbeat.filter(is_overdue).map(|heartbeat| heartbeat.running_at),
             scheduler_error: None,
             gaps,
-            has_leader: false,
             place: String::new(),
             since_flag: since_flag(oldest_open, now),
             unverifiable,
@@ -141,11 +135,9 @@ impl Missed {
             (Some(error), _) => format!(
                 "It is unknown whether runs are being missed now: {error}. {checked} Later ones may have been checked too; see {status}."
             ),
-            (None, Some(since)) if self.has_leader => format!(
-                "No leader has reported since {since:.0}, so later runs are not listed yet. A new cluster only reports once it has jobs; see {status}. {checked}"
-            ),
+            // A scheduler may be running all the same, as in a restored copy whose audit waits for the job backup.
             (None, Some(since)) => format!(
-                "No scheduler has been seen since {since:.0}. Runs that were due after that are not listed yet; see {status}. {checked}"
+                "No leader has reported since {since:.0}. Runs that were due after that are not listed yet; see {status}. {checked}"
             ),
             (None, None) if text.is_empty() => format!("No missed runs have been recorded.\n{checked}"),
             (None, None) => checked,
@@ -261,9 +253,6 @@ If it has run: dkron-ha jobs dismiss odd -n billing
             ..Missed::new(Report::default(), None, at("09:00:25"))
         };
         assert!(refused.format().unwrap().starts_with("It is unknown whether runs are being missed now: forbidden."));
-        assert!(format("09:00:31").starts_with("No scheduler has been seen since 2026-06-01T09:00:00Z."));
-        let empty_copy =
-            Missed { has_leader: true, ..Missed::new(Report::default(), Some(&heartbeat), at("09:00:31")) };
-        assert!(empty_copy.format().unwrap().starts_with("No leader has reported since 2026-06-01T09:00:00Z"));
+        assert!(format("09:00:31").starts_with("No leader has reported since 2026-06-01T09:00:00Z."));
     }
 }

@@ -3,7 +3,8 @@
 mod rollouts;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ObjectReference, ServiceAccount};
+use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::SignedDuration;
 use kube::Resource;
 use serde::Serialize;
@@ -21,9 +22,9 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{label, object};
 use crate::install;
 
-/// A restore creates the `ServiceAccount`s before the pods that need them, so a younger one may only look unused. A
-/// periodic reconcile deletes it later.
-const MIN_ACCOUNT_AGE: SignedDuration = SignedDuration::from_mins(10);
+/// A restore creates `ServiceAccount`s and Services, without their owners, before the pods and StatefulSets that need
+/// them. A younger one may therefore only look unused. A periodic reconcile deletes it later.
+const RESTORE_TIME: SignedDuration = SignedDuration::from_mins(10);
 
 /// The changes that one reconcile makes. They are executed in the order of the fields.
 #[derive(Debug, Default, PartialEq)]
@@ -149,15 +150,17 @@ impl Plan {
         let is_service_used = |name: &str| sets().any(|set| headless_service_name(set) == name);
         // Each managed `RoleBinding` for a ServiceAccount has the name of that account.
         let is_account_used = |name: &str| sets().any(|set| template_account(set) == Some(name));
-        self.delete_managed(observed.services.iter().filter(|service| !is_service_used(service.metadata.name())));
+        let may_be_restored = |object: &ObjectMeta| {
+            let is_new = |created: &Time| observed.now.duration_since(created.0) < RESTORE_TIME;
+            object.owner_references.as_ref().is_none_or(Vec::is_empty)
+                && object.creation_timestamp.as_ref().is_some_and(is_new)
+        };
+        let services = observed.services.iter().filter(|service| !may_be_restored(&service.metadata));
+        self.delete_managed(services.filter(|service| !is_service_used(service.metadata.name())));
         self.delete.extend(observed.budgets.iter().filter(|budget| budget::is_deletable(budget)).map(to_json));
         // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
         self.delete_managed(observed.role_bindings.iter().filter(|binding| !is_account_used(binding.metadata.name())));
-        let is_new = |account: &&ServiceAccount| {
-            let created = account.metadata.creation_timestamp.as_ref();
-            created.is_some_and(|created| observed.now.duration_since(created.0) < MIN_ACCOUNT_AGE)
-        };
-        let accounts = observed.service_accounts.iter().filter(|account| !is_new(account));
+        let accounts = observed.service_accounts.iter().filter(|account| !may_be_restored(&account.metadata));
         self.delete_managed(accounts.filter(|account| !is_account_used(account.metadata.name())));
     }
 

@@ -317,15 +317,23 @@ fn cleans_up_an_opted_out_namespace_only_after_its_servers_are_gone() {
 }
 
 #[test]
-fn keeps_an_account_that_was_restored_before_its_pods() {
+fn keeps_an_account_and_a_service_that_were_restored_before_their_users() {
     let labels = json!({ (label::MANAGED_BY): object::CONTROLLER });
-    let metadata = json!({ "name": "a", "labels": labels, "creationTimestamp": "2026-06-01T09:00:00Z" });
+    let restored = json!({"metadata": {"name": "a", "labels": labels, "creationTimestamp": "2026-06-01T09:00:00Z"}});
+    let mut owned = restored.clone();
+    owned["metadata"]["name"] = json!("b");
+    owned["metadata"]["ownerReferences"] =
+        json!([{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "b", "uid": "1"}]);
     let deleted_at = |now: &str| {
-        let service_accounts = vec![from_json(json!({ "metadata": metadata }))];
-        deleted(&plan(&ObservedState { service_accounts, now: now.parse().unwrap(), ..empty_namespace(false) }))
+        deleted(&plan(&ObservedState {
+            service_accounts: vec![from_json(restored.clone())],
+            services: vec![from_json(restored.clone()), from_json(owned.clone())],
+            now: now.parse().unwrap(),
+            ..empty_namespace(false)
+        }))
     };
-    assert_eq!(deleted_at("2026-06-01T09:09:59Z"), [""; 0]);
-    assert_eq!(deleted_at("2026-06-01T09:10:00Z"), ["ServiceAccount/a"]);
+    assert_eq!(deleted_at("2026-06-01T09:09:59Z"), ["Service/b"]);
+    assert_eq!(deleted_at("2026-06-01T09:10:00Z"), ["Service/a", "Service/b", "ServiceAccount/a"]);
 }
 
 #[test]

@@ -1,12 +1,14 @@
 //! Checks the CLI commands that need an API server but no running pods: `uninject`, `check` and `status`.
 
+use std::thread;
+
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use test_support::kubernetes::command::Output;
 use test_support::kubernetes::kubectl::Kubectl;
 use test_support::wait::wait_until;
 
-use super::controller::new_controller_managed_namespace;
+use super::controller::{QUIET_PERIOD, new_controller_managed_namespace};
 use super::samples::{SERVERS, agent_deployment};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::is_injected_pod;
@@ -80,7 +82,8 @@ fn uninject_and_verify(namespace: &Namespace, has_status_annotation: bool, expec
 }
 
 /// After `uninject` and the removal of the namespace's label, the controller deletes its objects, except for the headless
-/// Service through which the servers still join each other.
+/// Service through which the servers still join each other. It also keeps that Service if a restore creates it before
+/// the StatefulSet.
 pub fn uninjected_servers_keep_their_headless_service(cluster: &Cluster) -> Result<()> {
     let namespace = new_controller_managed_namespace(cluster, "uninject")?;
     let wait_for = |what: &str, is_reached: &dyn Fn(&str) -> bool| {
@@ -98,7 +101,14 @@ pub fn uninjected_servers_keep_their_headless_service(cluster: &Cluster) -> Resu
     // The controller deletes its RoleBindings after its Services.
     let names = wait_for("the controller to clean up", &|names| !names.contains("k8s.io/dkron-ha"))?;
     ensure!(names.contains("service/dkron-peers") && !names.contains("dkron-leader"), "what remains: {names}");
-    Ok(())
+
+    let service = namespace.get("service", "dkron-peers")?;
+    let metadata = json!({"name": "dkron-peers", "labels": service["metadata"]["labels"]});
+    let restored = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service["spec"]});
+    let copy = cluster.new_namespace("uninject-restored", &[])?;
+    copy.apply(&restored.to_string())?;
+    thread::sleep(QUIET_PERIOD);
+    copy.get("service", "dkron-peers").map(drop).context("the restored Service was deleted")
 }
 
 /// `dkron-ha check` exits with 0 if all checks pass and with 1 if one fails. A check that the user lacks the permission

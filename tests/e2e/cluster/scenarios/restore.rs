@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use test_support::pod_client::jobs;
 use test_support::report::Row;
@@ -43,15 +43,21 @@ fn back_up_and_restore(cluster: &Cluster, whose: &str, manifest: &str) -> Result
     let servers = Servers::apply(cluster, "restore", manifest)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     jobs::create(servers.leader_address()?, "invoices", IDLE_SCHEDULE, "true", &json!({}))?;
-    let before = describe_objects(&servers)?;
+    let before = wait_until("the budget", STARTUP_TIMEOUT, || {
+        Ok(Some(describe_objects(&servers)?).filter(|objects| objects.contains("dkron.dkron-ha")))
+    })?;
     for delay in [seconds(30), seconds(0)] {
         restore(&servers, delay)?;
         let restored_at = Instant::now();
         servers.wait_until_healthy(3, seconds(240))?;
-        let after = describe_objects(&servers)?;
+        let healthy_after = restored_at.elapsed();
+        // The controller may still have to give the restored objects their owner.
+        wait_until("the Services and the budgets to be as before", STARTUP_TIMEOUT, || {
+            Ok((describe_objects(&servers)? == before).then_some(()))
+        })
+        .with_context(|| format!("{before} has become {:?}", describe_objects(&servers)))?;
         Row::new(cluster, &format!("a restore with {whose} Services, {delay:?} after the pods"), "as before")
-            .measure_time("healthy after", restored_at.elapsed())
-            .check(after == before, &format!("{before} has become {after}"))
+            .measure_time("healthy after", healthy_after)
             .check(job_names(servers.leader_address()?)? == ["invoices"], "the job is lost")
             .finish()?;
     }

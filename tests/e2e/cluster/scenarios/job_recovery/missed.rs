@@ -52,7 +52,7 @@ impl Timeline {
     fn from_now(has_volumes: bool) -> Self {
         // Without volumes, the jobs must be backed up first, which can take 75 s. And without their executions, the
         // runs that were due within 20 s of the last heartbeat can only be reported as unknown.
-        let (until_outage, until_due) = if has_volumes { (12, 20) } else { (80, 45) };
+        let (until_outage, until_due) = if has_volumes { (12, 35) } else { (80, 45) };
         let outage = unix_time().as_secs() + until_outage;
         let during = outage + until_due;
         Self { before: outage - 5, outage, during, after: during + 40 }

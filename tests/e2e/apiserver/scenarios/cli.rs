@@ -1,14 +1,12 @@
 //! Checks the CLI commands that need an API server but no running pods: `uninject`, `check` and `status`.
 
-use std::thread;
-
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use test_support::kubernetes::command::Output;
 use test_support::kubernetes::kubectl::Kubectl;
 use test_support::wait::wait_until;
 
-use super::controller::{QUIET_PERIOD, new_controller_managed_namespace};
+use super::controller::new_controller_managed_namespace;
 use super::samples::{SERVERS, agent_deployment};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::is_injected_pod;
@@ -107,7 +105,14 @@ pub fn uninjected_servers_keep_their_headless_service(cluster: &Cluster) -> Resu
     let restored = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service["spec"]});
     let copy = cluster.new_namespace("uninject-restored", &[])?;
     copy.apply(&restored.to_string())?;
-    thread::sleep(QUIET_PERIOD);
+    // The deletion of this RoleBinding shows that the controller has cleaned up since the Service was created.
+    let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "none"});
+    let version = "rbac.authorization.k8s.io/v1";
+    let binding = json!({"apiVersion": version, "kind": "RoleBinding", "metadata": metadata, "roleRef": role});
+    copy.apply(&binding.to_string())?;
+    wait_until("the controller to clean up the copy", CONTROLLER_TIMEOUT, || {
+        Ok(copy.run(&["get", "rolebindings", "-oname"])?.stdout.is_empty().then_some(()))
+    })?;
     copy.get("service", "dkron-peers").map(drop).context("the restored Service was deleted")
 }
 

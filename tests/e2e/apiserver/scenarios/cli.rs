@@ -104,7 +104,8 @@ pub fn uninjected_servers_keep_their_headless_service(cluster: &Cluster) -> Resu
     let metadata = json!({"name": "dkron-peers", "labels": service["metadata"]["labels"]});
     let restored = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service["spec"]});
     let copy = cluster.new_namespace("uninject-restored", &[])?;
-    copy.apply(&restored.to_string())?;
+    // Velero creates objects. An apply would make the Service the user's own, which the controller never deletes.
+    copy.kubectl.run(&["create", "-f", "-"], Some(&restored.to_string()))?.ok()?;
     // The deletion of this RoleBinding shows that the controller has cleaned up since the Service was created.
     let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "none"});
     let version = "rbac.authorization.k8s.io/v1";

@@ -10,7 +10,7 @@ use super::input::{Outcome, RaftConfiguration};
 use super::reason::Reason;
 use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
-use crate::common::protocol::state::{DiskState, Name, contains_server};
+use crate::common::protocol::state::{DiskState, Name, Phase, RaftServer, contains_server};
 
 /// The gRPC status that a call fails with if the leader's gRPC services have other names than the local dkron binary
 /// expects. That happens between dkron versions, because 4.0.9 renamed the services.
@@ -212,10 +212,28 @@ impl ClusterView {
     /// The local log is then useless and dangerous: if the missing members return with empty disks, they could elect
     /// this server as their leader.
     pub fn is_raft_state_obsolete(&self) -> bool {
-        let Some(current) = self.leader().and_then(|leader| self.peer(&leader.name)?.raft_configuration()) else {
-            return false;
-        };
-        let members = &self.marker.members;
-        members.iter().filter(|server| !contains_server(current, &server.id)).count() >= majority(members.len())
+        self.leader_configuration().is_some_and(|current| lacks_majority(current, &self.marker.members))
     }
+
+    /// Whether a peer runs dkron with [obsolete](Self::is_raft_state_obsolete) Raft state, because it started before
+    /// there was a leader, and could get this server's vote. A current member has a newer log, and would refuse.
+    pub fn could_elect_obsolete_peer(&self) -> bool {
+        let Some(current) = self.leader_configuration() else { return false };
+        let is_member = self.has_raft_state() && contains_server(current, &self.local.node);
+        let asks_us = |members| contains_server(members, &self.local.node) && lacks_majority(current, members);
+        let mut running = self.peers().filter(|peer| peer.is_serving() || peer.phase() == Some(Phase::Starting));
+        !is_member
+            && running
+                .any(|peer| !contains_server(current, peer.node()) && peer.raft_configuration().is_some_and(asks_us))
+    }
+
+    /// The Raft configuration that the leader reports, if the leader is a peer.
+    fn leader_configuration(&self) -> Option<&[RaftServer]> {
+        self.peer(&self.leader()?.name)?.raft_configuration()
+    }
+}
+
+/// Whether a majority of `members` is missing from `current`.
+fn lacks_majority(current: &[RaftServer], members: &[RaftServer]) -> bool {
+    members.iter().filter(|server| !contains_server(current, &server.id)).count() >= majority(members.len())
 }

@@ -176,9 +176,16 @@ impl ClusterView {
     }
 
     /// Decides the startup when another server is the leader.
-    fn join_leader(&self, leader: &Name, wait: &StartupWait) -> StartupDecision {
+    fn join_leader(&self, leader: &Name, wait: &mut StartupWait) -> StartupDecision {
         if let Some(ip) = self.name_conflict() {
             return StartupDecision::Wait(Reason::NameConflict(ip));
+        }
+        // A server with an empty log votes for any candidate until it has heard from the leader. So wait until the leader
+        // has added an obsolete candidate, or that one's wrapper has restarted it.
+        let waited = wait.obsolete_candidate.track(self.could_elect_obsolete_peer(), self.now.at);
+        if waited.is_some_and(|waited| waited < times::REMOVED_SERVER_START_DELAY) {
+            let awaited = "the leader to add a running server whose Raft state is from before a scale-down";
+            return StartupDecision::Wait(Reason::StillWaiting(awaited));
         }
         // Remove our old Raft entry before rejoining. A voter with an empty log could help elect a stale leader, and
         // dkron 3 would keep dialing our previous IP address. If the removal fails or times out, dkron starts anyway.

@@ -23,6 +23,8 @@ pub struct StartupWait {
     pub vote_needed: ConditionTimer,
     /// Since when some peer's Raft configuration has lacked this server.
     pub missing_from_peer_raft: ConditionTimer,
+    /// Since when this server's vote could have elected a peer with obsolete Raft state.
+    pub obsolete_candidate: ConditionTimer,
     /// When this server asked the leader to remove the entry that this server still has in the Raft configuration from
     /// an earlier run.
     pub removal_requested: Option<Moment>,

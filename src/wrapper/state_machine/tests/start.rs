@@ -309,6 +309,36 @@ fn dkron_3_rejoins_with_an_empty_log_after_its_ip_changed() {
     assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::MoveAside));
 }
 
+/// Five servers were scaled to one and back. Server 4 left first, and has started with the configuration of five.
+#[test]
+fn does_not_offer_its_vote_to_a_peer_with_obsolete_raft_state() {
+    let candidate = || WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(4, &[0, 1, 2, 3, 4]) };
+    let beside_a_candidate = || {
+        let mut harness = Harness::new(1, 5, Some(marker(&[0, 1, 2, 3])));
+        harness.peers.insert(0, healthy_peer(0, 0, &[0]));
+        harness.peers.insert(4, candidate());
+        harness.advance(30_000);
+        assert_eq!(harness.take_launch(), None);
+        assert!(harness.reason().to_string().contains("before a scale-down"), "{}", harness.reason());
+        harness
+    };
+
+    let mut added = beside_a_candidate();
+    added.peers.insert(0, healthy_peer(0, 0, &[0, 4]));
+    added.advance(2_000);
+    assert_eq!(added.take_launch().map(|launch| launch.disk), Some(DiskPreparation::MoveAside));
+
+    let mut never_added = beside_a_candidate();
+    never_added.advance(32_000);
+    assert!(never_added.take_launch().is_some(), "the wait has an end");
+
+    let mut member = Harness::new(1, 5, Some(marker(&[0, 1])));
+    member.peers.insert(0, healthy_peer(0, 0, &[0, 1]));
+    member.peers.insert(4, candidate());
+    member.advance(2_000);
+    assert_eq!(member.take_launch().map(|launch| launch.disk), Some(DiskPreparation::Keep));
+}
+
 #[test]
 fn only_one_of_two_servers_with_the_same_node_name_starts() {
     let starts = |ordinal: u32, has_state: bool, peer: WrapperState| {

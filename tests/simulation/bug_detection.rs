@@ -100,6 +100,13 @@ pub fn targeted_operations(bug: Bug) -> Option<Vec<TimedOperation>> {
             timed(60_000, Operation::NodeOutage { slot: 2, duration: 20_000 }),
             timed(60_000, Operation::Scale(3)),
         ],
+        // Server 2 swaps addresses with a neighbour, and starts while it cannot see that Serf still has its name.
+        Bug::IgnoresNameConflict => vec![
+            timed(30_000, Operation::Partition(0b100)),
+            force_delete(30_000, 2, false),
+            force_delete(30_000, MAX_REPLICAS + 2, false),
+            timed(33_000, Operation::HealNetwork),
+        ],
         _ => return None,
     })
 }

@@ -10,7 +10,7 @@ use crate::coverage::Coverage;
 use crate::invariants::Violation;
 use crate::runner::run;
 use crate::schedule::Schedule;
-use crate::timing::MAX_GAP;
+use crate::timing::max_gap;
 
 /// The aggregated results of many simulation runs. They are the same however many threads the runs were spread over.
 #[derive(Debug, Default)]
@@ -87,7 +87,7 @@ impl Statistics {
         self.simulated_time += result.simulated_time;
         let times = if schedule.params.dkron_3 { &mut self.leaderless_dkron_3 } else { &mut self.leaderless_dkron_4 };
         times.0.push(result.leaderless_time);
-        let limit = MAX_GAP + if schedule.params.ephemeral { schedule.params.grace_seconds * 1_000 } else { 0 };
+        let limit = max_gap(&schedule);
         self.gaps.push(Gap { duration: result.longest_gap, seed: schedule.seed, limit });
         if result.needs_manual_recovery {
             self.manual_recovery_seeds.push(schedule.seed);

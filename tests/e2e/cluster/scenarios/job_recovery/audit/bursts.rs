@@ -29,14 +29,17 @@ const RUN_SECONDS: u64 = 40;
 
 /// Runs that have reached the agent have no execution yet, and must not be started again.
 pub fn crash_in_a_burst(cluster: &Cluster) -> Result<()> {
+    const MAX_EXTRA_CRASHES: usize = 3;
     // With less CPU, the burst lasts long enough to be interrupted.
     let limited = "        resources: {limits: {cpu: 200m}}\n        volumeMounts:\n";
     let server = SingleServer::start(cluster, &MANIFEST_WITH_VOLUMES.replace("        volumeMounts:\n", limited))?;
     server.start_agents(1)?;
-    let crashes = repetitions(1, 10);
+    let (wanted, mut crashes) = (repetitions(1, 10), 0);
     let (mut repeated, mut lost, mut outcomes) = (Vec::new(), Vec::new(), BTreeMap::<_, usize>::new());
-    for crash in 0..crashes {
-        let names: Vec<_> = (0..JOBS).map(|number| format!("burst{crash}-{number:03}")).collect();
+    // On a fast machine, dkron may have sent every run before the kill arrives.
+    while crashes < wanted || (!outcomes.contains_key("caughtUp") && crashes < MAX_EXTRA_CRASHES + wanted) {
+        crashes += 1;
+        let names: Vec<_> = (0..JOBS).map(|number| format!("burst{crashes}-{number:03}")).collect();
         let missed = interrupt_burst(&server, &names)?;
         for name in &names {
             match server.starts(name).len() {

@@ -228,7 +228,7 @@ impl ClusterView {
     }
 
     /// The Raft configuration that the leader reports, if the leader is a peer.
-    fn leader_configuration(&self) -> Option<&[RaftServer]> {
+    pub fn leader_configuration(&self) -> Option<&[RaftServer]> {
         self.peer(&self.leader()?.name)?.raft_configuration()
     }
 }

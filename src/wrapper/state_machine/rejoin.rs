@@ -53,7 +53,7 @@ impl ClusterView {
     /// Whether the leader lists this server as a voter, and has a quorum without it. A restart or a removal then costs
     /// nothing. A server that is not listed needs neither, because the leader adds it at its next reconcile.
     pub fn is_spare_voter(&self) -> bool {
-        let configuration = self.leader().and_then(|leader| self.peer(&leader.name)).and_then(Peer::raft_configuration);
+        let configuration = self.leader_configuration();
         // A peer that delays its shutdown may be waiting for this very server to follow the leader.
         let stays = |peer: &Peer| !self.is_stopping(peer) || peer.phase() == Some(Phase::Holding);
         configuration.is_some_and(|servers| contains_server(servers, &self.local.node)) && self.has_quorum_among(stays)

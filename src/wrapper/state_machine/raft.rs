@@ -209,22 +209,25 @@ impl ClusterView {
     /// Whether a majority of the Raft members that this server last knew (in `dkron-ha.json`) is missing from the
     /// leader's current configuration.
     ///
-    /// The local log is then useless and dangerous: if the missing members return with empty disks, they could elect
+    /// The local log is then dangerous: if the missing members return with empty disks, they could elect
     /// this server as their leader.
     pub fn is_raft_state_obsolete(&self) -> bool {
-        self.leader_configuration().is_some_and(|current| lacks_majority(current, &self.marker.members))
+        self.leader_configuration()
+            .is_some_and(|current| lacks_majority(&self.marker.members, |id| contains_server(current, id)))
     }
 
-    /// Whether a peer runs dkron with [obsolete](Self::is_raft_state_obsolete) Raft state, because it started before
-    /// there was a leader, and could get this server's vote. A current member has a newer log, and would refuse.
+    /// Whether a running peer could win an election with this server's vote, because a majority of that peer's Raft
+    /// configuration does not follow the leader. That happens if it is from before a scale-down. If this server is a
+    /// current member, its log is newer, and it would refuse.
+    ///
+    /// It is not enough that the leader lists the peer: a sole voter commits an addition without reaching the peer.
     pub fn could_elect_obsolete_peer(&self) -> bool {
-        let Some(current) = self.leader_configuration() else { return false };
+        let (Some(leader), Some(current)) = (self.leader(), self.leader_configuration()) else { return false };
         let is_member = self.has_raft_state() && contains_server(current, &self.local.node);
-        let asks_us = |members| contains_server(members, &self.local.node) && lacks_majority(current, members);
+        let follows = |id: &Name| self.peer(id).is_some_and(|peer| peer.follows(leader));
+        let could_win = |members| contains_server(members, &self.local.node) && lacks_majority(members, follows);
         let mut running = self.peers().filter(|peer| peer.is_serving() || peer.phase() == Some(Phase::Starting));
-        !is_member
-            && running
-                .any(|peer| !contains_server(current, peer.node()) && peer.raft_configuration().is_some_and(asks_us))
+        !is_member && running.any(|peer| !peer.follows(leader) && peer.raft_configuration().is_some_and(could_win))
     }
 
     /// The Raft configuration that the leader reports, if the leader is a peer.
@@ -233,7 +236,7 @@ impl ClusterView {
     }
 }
 
-/// Whether a majority of `members` is missing from `current`.
-fn lacks_majority(current: &[RaftServer], members: &[RaftServer]) -> bool {
-    members.iter().filter(|server| !contains_server(current, &server.id)).count() >= majority(members.len())
+/// Whether `is_present` is false for a majority of `members`.
+fn lacks_majority(members: &[RaftServer], is_present: impl Fn(&Name) -> bool) -> bool {
+    members.iter().filter(|server| !is_present(&server.id)).count() >= majority(members.len())
 }

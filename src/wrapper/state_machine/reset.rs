@@ -79,8 +79,7 @@ impl ClusterView {
     pub fn has_quorum_among(&self, counts: impl Fn(&Peer) -> bool) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(configuration) = self.leader_configuration() else { return false };
-        let follows = |peer: &&Peer| peer.dkron().is_some_and(|dkron| dkron.leader.as_ref() == Some(leader));
-        let followers = self.peers().filter(follows).filter(|peer| counts(peer));
+        let followers = self.peers().filter(|peer| peer.follows(leader) && counts(peer));
         followers.filter(|peer| contains_server(configuration, peer.node())).count() >= majority(configuration.len())
     }
 }

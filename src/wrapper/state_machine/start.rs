@@ -62,6 +62,8 @@ impl StateMachine {
         }
         let view = &mut self.view;
         let must_discard = fault.is_some() || (was_removed && view.has_stale_raft_address());
+        // Even an obsolete log is needed to refuse a candidate whose log is older still.
+        let is_useless = view.is_raft_state_obsolete() && !view.could_elect_obsolete_peer();
         let mut launch = Launch { join: view.join_addresses(), bootstrap_expect: None, disk: DiskPreparation::Keep };
         match &mode {
             StartMode::Bootstrap => {
@@ -76,7 +78,7 @@ impl StateMachine {
                 view.forget_raft_state();
                 launch.disk = DiskPreparation::Quarantine;
             }
-            StartMode::Join(_) if view.has_raft_state() && (must_discard || view.is_raft_state_obsolete()) => {
+            StartMode::Join(_) if view.has_raft_state() && (must_discard || is_useless) => {
                 view.forget_raft_state();
                 launch.disk = DiskPreparation::MoveAside;
             }
@@ -181,10 +183,10 @@ impl ClusterView {
             return StartupDecision::Wait(Reason::NameConflict(ip));
         }
         // A server with an empty log votes for any candidate until it has heard from the leader. So wait until the leader
-        // has added an obsolete candidate, or that one's wrapper has restarted it.
+        // has reached an obsolete candidate.
         let waited = wait.obsolete_candidate.track(self.could_elect_obsolete_peer(), self.now.at);
         if waited.is_some_and(|waited| waited < times::REMOVED_SERVER_START_DELAY) {
-            let awaited = "the leader to add a running server whose Raft state is from before a scale-down";
+            let awaited = "the leader to reach a running server whose Raft state is from before a scale-down";
             return StartupDecision::Wait(Reason::StillWaiting(awaited));
         }
         // Remove our old Raft entry before rejoining. A voter with an empty log could help elect a stale leader, and

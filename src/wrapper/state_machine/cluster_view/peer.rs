@@ -5,7 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::{ClusterView, TrackedMember};
 use crate::common::moment::Moment;
-use crate::common::protocol::state::{DiskState, Name, PROTOCOL_VERSION, Phase, RaftServer, SerfMember, WrapperState};
+use crate::common::protocol::state::{
+    DiskState, Leader, Name, PROTOCOL_VERSION, Phase, RaftServer, SerfMember, WrapperState,
+};
 use crate::wrapper::state_machine::input::{AddressPoll, DkronView, Outcome, PeerName, Reply};
 
 /// Another server of the StatefulSet.
@@ -89,6 +91,11 @@ impl Peer {
     /// Whether the peer's dkron API answers.
     pub fn is_serving(&self) -> bool {
         self.dkron().is_some()
+    }
+
+    /// Whether the peer's dkron names this leader. That includes the leader itself.
+    pub fn follows(&self, leader: &Leader) -> bool {
+        self.dkron().is_some_and(|dkron| dkron.leader.as_ref() == Some(leader))
     }
 
     /// Whether the peer's wrapper reports that dkron is serving, and has not been told to leave.

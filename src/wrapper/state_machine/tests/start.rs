@@ -326,11 +326,14 @@ fn does_not_offer_its_vote_to_a_peer_with_obsolete_raft_state() {
     let mut added = beside_a_candidate();
     added.peers.insert(0, healthy_peer(0, 0, &[0, 4]));
     added.advance(2_000);
+    assert_eq!(added.take_launch(), None, "the leader lists the candidate, but has not reached it");
+    added.peers.insert(4, healthy_peer(4, 0, &[0, 4]));
+    added.advance(2_000);
     assert_eq!(added.take_launch().map(|launch| launch.disk), Some(DiskPreparation::MoveAside));
 
     let mut never_added = beside_a_candidate();
     never_added.advance(32_000);
-    assert!(never_added.take_launch().is_some(), "the wait has an end");
+    assert_eq!(never_added.take_launch().map(|launch| launch.disk), Some(DiskPreparation::Keep));
 
     let mut member = Harness::new(1, 5, Some(marker(&[0, 1])));
     member.peers.insert(0, healthy_peer(0, 0, &[0, 1]));

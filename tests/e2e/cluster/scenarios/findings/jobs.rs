@@ -64,6 +64,10 @@ pub fn without_a_node(cluster: &Cluster) -> Result<()> {
 pub fn dead_plugin_of_a_busy_agent(cluster: &Cluster) -> Result<()> {
     let servers = start_servers(cluster, MANIFEST_WITH_VOLUMES)?;
     start_agents(&servers, 1)?;
+    // The agent receives runs a moment before its wrapper has listed the plugins. It becomes ready after that.
+    wait_until("the agent to be ready", STARTUP_TIMEOUT, || {
+        Ok(servers.list_agents()?.iter().any(|agent| agent.is_ready).then_some(()))
+    })?;
     let tags = json!({"worker": "cron:1"});
     let request = json!({"method": "GET", "url": "http://127.0.0.1:8947/probe/live", "expectCode": "200"});
     create(&servers, "ping", &json!({"tags": tags, "executor": "http", "executor_config": request}))?;

@@ -7,10 +7,11 @@ use std::time::Duration;
 use super::action::Action;
 use super::cluster_view::{ClusterView, Peer, RaftReading, majority};
 use super::input::{Outcome, RaftConfiguration};
+use super::quorum::has_started_dkron;
 use super::reason::Reason;
 use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
-use crate::common::protocol::state::{DiskState, Name, Phase, RaftServer, contains_server};
+use crate::common::protocol::state::{DiskState, Name, RaftServer, contains_server};
 
 /// The gRPC status that a call fails with if the leader's gRPC services have other names than the local dkron binary
 /// expects. That happens between dkron versions, because 4.0.9 renamed the services.
@@ -226,7 +227,7 @@ impl ClusterView {
         let is_member = self.has_raft_state() && contains_server(current, &self.local.node);
         let follows = |id: &Name| self.peer(id).is_some_and(|peer| peer.follows(leader));
         let could_win = |members| contains_server(members, &self.local.node) && lacks_majority(members, follows);
-        let mut running = self.peers().filter(|peer| peer.is_serving() || peer.phase() == Some(Phase::Starting));
+        let mut running = self.peers().filter(|peer| has_started_dkron(peer));
         !is_member && running.any(|peer| !peer.follows(leader) && peer.raft_configuration().is_some_and(could_win))
     }
 

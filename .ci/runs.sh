@@ -21,7 +21,7 @@ build_shipped_programs() {
   if is_run extended; then run_steps reproducible arm64; fi
 }
 
-# Everything is compiled first, so that the tests have the processors to themselves.
+# Compiles everything at once, so that later tests have the processors to themselves.
 compile() {
   # apt cannot install for two steps at once.
   install_namespace_tools
@@ -33,6 +33,26 @@ compile() {
   if is_run extended; then run_steps macos installed; fi
   check_again compile cargo test --quiet --locked --no-run --lib --bins --test '*'
   wait_for_background target/ci/programs.out
+}
+
+# With real dkron, the step wrapper takes half an hour and mostly waits. It needs few programs, so the others are
+# compiled meanwhile, with the processor time that it leaves.
+compile_during_wrapper_step() {
+  install_namespace_tools
+  run_steps wrapper_program
+  check_again compile_wrapper_suite cargo test --quiet --locked --no-run --test wrapper_cluster
+  in_background target/ci/compile.out compile_at_idle_priority
+  run_steps wrapper
+  wait_for_background target/ci/compile.out
+}
+
+compile_at_idle_priority() {
+  # A subshell does not inherit the trap, and `compile` starts process groups of its own.
+  trap stop_background EXIT
+  chrt --idle --pid 0 "$BASHPID"
+  compile
+  # If this fails, the step real_cluster tries again and reports the error.
+  build_previous_image
 }
 
 test_random_cases() {
@@ -58,7 +78,8 @@ test_components() {
 
 # These need the processors: a starved leader steps down, and dkron drops job results until the next one is elected.
 test_clusters() {
-  run_steps wrapper job_runs
+  [ "$DKRON_HA_TEST_RUN" = release ] || run_steps wrapper
+  run_steps job_runs
   if [ "$DKRON_HA_TEST_RUN" = default ]; then
     run_steps cluster
   elif [ "$DKRON_HA_TEST_RUN" = release ]; then
@@ -76,7 +97,7 @@ test_clusters() {
 }
 
 run_everything() {
-  compile
+  if [ "$DKRON_HA_TEST_RUN" = release ]; then compile_during_wrapper_step; else compile; fi
   test_components
   test_clusters
   # `release` comes last, because it compiles other addresses into the programs.

@@ -10,10 +10,15 @@ step_real_cluster() {
   check_build real_cluster run_real_cluster
 }
 
+# Prints the path of the archive.
+build_previous_image() {
+  image/released "$previous_release"
+}
+
 run_real_cluster() (
   [ "$DKRON_HA_TEST_RUN" != default ] || export DKRON_HA_TEST_RUN=all DKRON_HA_ADDONS=1
   if is_run measurements extended; then DKRON_HA_FIRST_IMAGE_TAR=$(image/released "$first_release") || return 1; fi
-  DKRON_HA_PREVIOUS_IMAGE_TAR=$(image/released "$previous_release") || return 1
+  DKRON_HA_PREVIOUS_IMAGE_TAR=$(build_previous_image) || return 1
   export DKRON_HA_FIRST_IMAGE_TAR DKRON_HA_PREVIOUS_IMAGE_TAR DKRON_HA_PROGRESS=$PROGRESS/scenarios
   [ -n "$RESUME" ] || rm -rf "$DKRON_HA_PROGRESS"
   mkdir -p "$DKRON_HA_PROGRESS" || return 1

@@ -15,5 +15,8 @@ check_wrappers() {
 run_wrapper_suite() (
   # Repeating also enables the slow parts of some scenarios.
   if is_run release measurements extended; then export DKRON_HA_REPEAT=2; fi
-  build_wrapper && DKRON_HA_INIT=${DKRON_HA_INIT:-$PWD/$WRAPPER_PROGRAM} tests/e2e/wrapper_cluster/run "$@"
+  # The suite gets a copy, because the step programs may write the file again meanwhile.
+  local copy=$PWD/target/ci/wrapper/dkron-ha-init
+  build_wrapper && install -D "$WRAPPER_PROGRAM" "$copy" || return 1
+  DKRON_HA_INIT=${DKRON_HA_INIT:-$copy} tests/e2e/wrapper_cluster/run "$@"
 )

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use dkron_ha::common::names::port::DKRON_HTTP;
 use k8s_openapi::jiff::Timestamp;
 use test_support::leadership::Observer;
 
@@ -39,7 +40,7 @@ impl LeaderWatcher {
     pub fn via_service(servers: &Servers<'_>) -> Result<Self> {
         let service = servers.leader_service()?;
         let watcher = Self::new();
-        watcher.observer.start_polling_service(service.into());
+        watcher.observer.start_polling_service((service, DKRON_HTTP).into());
         Ok(watcher)
     }
 

@@ -1,23 +1,29 @@
 //! Tests of the suite's own measuring code, where a bug would falsify the results.
 
-use std::time::Duration;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{Ipv4Addr, TcpListener};
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use test_support::leadership::Timeline;
+use test_support::leadership::{Observer, Timeline};
 use test_support::pod_client::jobs::{Execution, Executions};
 use test_support::pod_client::raft;
 use test_support::report::Times;
+use test_support::wait::DEFAULT_TIMEOUT;
 use test_support::workload::Report;
 use test_support::workload::jobs::{Job, Schedule, Tag};
 use test_support::workload::ledger::Run;
 
 type SelfTest = fn();
 
-const SELF_TESTS: [(&str, SelfTest); 7] = [
+const SELF_TESTS: [(&str, SelfTest); 8] = [
     ("measures the gap between two leaders", measures_the_gap_between_two_leaders),
     ("counts a gap that lasts until the end", counts_a_gap_that_lasts_until_the_end),
     ("ignores the time before the first leader", ignores_the_time_before_the_first_leader),
     ("detects two simultaneous leaders", detects_two_simultaneous_leaders),
+    ("ignores an old leader behind the Service", ignores_an_old_leader_behind_the_service),
     ("parses the Raft peer table", parses_the_raft_peer_table),
     ("the workload counts each kind of damage", the_workload_counts_each_kind_of_damage),
     ("sorts measured times", sorts_measured_times),
@@ -81,6 +87,33 @@ fn detects_two_simultaneous_leaders() {
     assert_eq!((leadership.gaps, leadership.changes, leadership.longest_overlap), (Vec::new(), 1, ms(600)));
     let leadership = timeline(&[("a.1", 1000, 9000), ("b.1", 4000, 4300)]).summarize(ms(2000), ms(9000));
     assert_eq!((leadership.gaps, leadership.longest_overlap), (Vec::new(), ms(300)));
+}
+
+/// After a handover, the leader Service routes to both servers until the old leader has lost its label.
+fn ignores_an_old_leader_behind_the_service() {
+    let service = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    let observer = Observer::new(Instant::now(), drop);
+    observer.start_polling_service(service.local_addr().expect("an address"));
+    let (served, all_served) = mpsc::channel();
+    thread::spawn(move || {
+        for (connection, name) in service.incoming().zip(["new", "new", "old"].repeat(10)) {
+            let mut connection = connection.expect("a connection");
+            let head: Vec<String> =
+                BufReader::new(&connection).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            let status = match head.first().and_then(|line| line.split(' ').nth(1)) {
+                Some("/v1") => 200,
+                Some("/v1/isleader") if name == "new" => 200,
+                _ => 404,
+            };
+            let body = serde_json::json!({"agent": {"name": name}});
+            // The observer may have timed out on a busy machine.
+            let _ = write!(connection, "HTTP/1.0 {status} Mock\r\nX-Whom: {name}\r\n\r\n{body}");
+        }
+        served.send(())
+    });
+    all_served.recv_timeout(DEFAULT_TIMEOUT).expect("the observer keeps polling");
+    let tenures = observer.format_tenures();
+    assert!(tenures.contains("new") && !tenures.contains("old"), "{tenures}");
 }
 
 fn parses_the_raft_peer_table() {

@@ -1,15 +1,15 @@
 //! Polls dkron's servers continuously, to record which one is the leader.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use super::timeline::{LeadershipSummary, Timeline};
-use crate::http;
-use crate::pod_client::{self, DKRON_HTTP};
+use crate::http::{self, Response};
+use crate::pod_client::DKRON_HTTP;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
@@ -53,23 +53,17 @@ impl Observer {
     /// Polls one server, unless that is already done. `instance` must not name any other server.
     pub fn start_polling(&self, instance: &str, address: IpAddr) {
         let name = instance.to_owned();
-        self.spawn_poller(instance, address, move || Some(name.clone()));
+        self.spawn_poller(instance, (address, DKRON_HTTP).into(), move |_| name.clone());
     }
 
-    /// Polls a Service, which can lead to another server at any time.
-    pub fn start_polling_service(&self, address: IpAddr) {
-        // A leader that advertises another address than its own does not answer `/v1/leader`.
-        let own_name = move || {
-            let index = http::get((address, DKRON_HTTP), "/v1", REQUEST_TIMEOUT).ok()?.json().ok()?;
-            index["agent"]["name"].as_str().filter(|_| is_leader(address)).map(str::to_owned)
-        };
-        self.spawn_poller(&address.to_string(), address, move || {
-            pod_client::leader(address, REQUEST_TIMEOUT).or_else(own_name)
-        });
+    /// Polls a Service. Each request can reach another server, so the leader's name must come from the same response
+    /// as its claim to be the leader.
+    pub fn start_polling_service(&self, address: SocketAddr) {
+        self.spawn_poller(&address.to_string(), address, |response| response.header("X-Whom").to_owned());
     }
 
-    /// `identify` names the leader that has just answered at `address`. If it cannot, that is the previous one.
-    fn spawn_poller(&self, name: &str, address: IpAddr, identify: impl Fn() -> Option<String> + Send + 'static) {
+    /// `identify` names the leader that has sent a response.
+    fn spawn_poller(&self, name: &str, address: SocketAddr, identify: impl Fn(Response) -> String + Send + 'static) {
         let mut pollers = lock(&self.pollers);
         if pollers.contains_key(name) {
             return;
@@ -84,7 +78,7 @@ impl Observer {
             let mut previous: Option<String> = None;
             while !should_stop.load(Ordering::Relaxed) {
                 let polled_at = origin.elapsed();
-                let current = if is_leader(address) { identify().or_else(|| previous.clone()) } else { None };
+                let current = leaders_response(address).map(&identify);
                 let is_unchanged = current == previous;
                 if let Some(instance) = previous.as_ref().filter(|_| !is_unchanged) {
                     log(format!("{instance} is no longer the leader"));
@@ -95,7 +89,8 @@ impl Observer {
                     }
                     let mut observations = lock(&observations);
                     observations.timeline.record_leader(instance, polled_at, is_unchanged);
-                    observations.leaders.insert(poller.clone(), Leader { instance: instance.clone(), address });
+                    let leader = Leader { instance: instance.clone(), address: address.ip() };
+                    observations.leaders.insert(poller.clone(), leader);
                 } else {
                     lock(&observations).leaders.remove(&poller);
                 }
@@ -156,6 +151,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn is_leader(address: IpAddr) -> bool {
-    http::get((address, DKRON_HTTP), "/v1/isleader", REQUEST_TIMEOUT).is_ok_and(|answer| answer.status == 200)
+/// Asks a server whether it is the leader, and returns the response if it is.
+fn leaders_response(address: SocketAddr) -> Option<Response> {
+    http::get(address, "/v1/isleader", REQUEST_TIMEOUT).ok().filter(|response| response.status == 200)
 }

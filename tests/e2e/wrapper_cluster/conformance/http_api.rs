@@ -44,6 +44,7 @@ fn reports_leader_and_members(subject: &Subject) -> Result<(), Failed> {
 
     let response = node.get("/v1/isleader").ok_or("no response")?;
     assert_eq!((response.status, response.body.as_str()), (200, "\"I am a leader\""));
+    assert_eq!(response.header("X-Whom"), "dkron-1");
 
     let members = node.get("/v1/members").ok_or("no response")?;
     let mut listed = members.json_or_null()[0].clone();

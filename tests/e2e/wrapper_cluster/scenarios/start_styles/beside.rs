@@ -33,6 +33,11 @@ while :; do sleep 1 & wait $!; done
 const JOB: &str = "mkdir /mnt/data/began || exit 0; until [ -e /mnt/data/deleted ]; do sleep 0.1; done; \
     sleep 5; echo job ended >> /mnt/data/events";
 
+/// Precedes [`JOB`]. The first run kills its plugin, and the first run on the restarted dkron does nothing. dkron takes runs
+/// about 200 ms before it handles SIGTERM, and until then the signal ends it without a wait for jobs.
+const FORCE_RESTART: &str = "[ -e /mnt/data/killed ] || { touch /mnt/data/killed; kill -9 $PPID; exit 1; }; \
+    [ -e /mnt/data/restarted ] || { touch /mnt/data/restarted; exit 0; };";
+
 /// How much later than an ordinary agent's pod the application's may stop. dkron checks for jobs once a second.
 const TOLERANCE: Duration = Duration::from_millis(1200);
 
@@ -208,8 +213,7 @@ fn stop(dkron: &Dkron, case: Case, container: ManifestContainer, is_plain: bool)
             wait_for("events")?;
         }
         if case.has_job {
-            let kill_plugin = "[ -e /mnt/data/killed ] || { touch /mnt/data/killed; kill -9 $PPID; exit 1; };";
-            let command = format!("{} {JOB}", if case.layout == Layout::TrapAfterRestart { kill_plugin } else { "" });
+            let command = format!("{} {JOB}", if case.layout == Layout::TrapAfterRestart { FORCE_RESTART } else { "" });
             observe::save_tagged_job(cluster, "last", &command, false)?;
             wait_for("began")?;
         }

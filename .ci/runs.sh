@@ -36,23 +36,24 @@ compile() {
 }
 
 # With real dkron, the step wrapper takes half an hour and mostly waits. It needs few programs, so the others are
-# compiled meanwhile, with the processor time that it leaves.
-compile_during_wrapper_step() {
+# compiled and tested meanwhile, with the processor time that it leaves.
+test_components_during_wrapper_step() {
   install_namespace_tools
   run_steps wrapper_program
   check_again compile_wrapper_suite cargo test --quiet --locked --no-run --test wrapper_cluster
-  in_background target/ci/compile.out compile_at_idle_priority
+  in_background target/ci/components.out test_components_at_idle_priority
   run_steps wrapper
-  wait_for_background target/ci/compile.out
+  wait_for_background target/ci/components.out
 }
 
-compile_at_idle_priority() {
+test_components_at_idle_priority() {
   # A subshell does not inherit the trap, and `compile` starts process groups of its own.
   trap stop_background EXIT
   chrt --idle --pid 0 "$BASHPID"
   compile
   # If this fails, the step real_cluster tries again and reports the error.
   build_previous_image
+  test_components
 }
 
 test_random_cases() {
@@ -97,8 +98,12 @@ test_clusters() {
 }
 
 run_everything() {
-  if [ "$DKRON_HA_TEST_RUN" = release ]; then compile_during_wrapper_step; else compile; fi
-  test_components
+  if [ "$DKRON_HA_TEST_RUN" = release ]; then
+    test_components_during_wrapper_step
+  else
+    compile
+    test_components
+  fi
   test_clusters
   # `release` comes last, because it compiles other addresses into the programs.
   if is_run extended; then run_steps dockerfile signed release; fi

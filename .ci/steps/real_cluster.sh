@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 
 first_release=43cc76b
-previous_release=79cdd0c2
+previous_release=b41b0672
 
 step_real_cluster() {
   [ -n "${DKRON_BIN:-}" ] || { skip real_cluster "DKRON_BIN does not name real dkron"; return; }

@@ -5,7 +5,6 @@ use libtest_mimic::Trial;
 
 use crate::bugs::Bug;
 use crate::invariants::ViolationKind;
-use crate::kubernetes::PodKind;
 use crate::names::{MAIN_SET, Slot, bit};
 use crate::report;
 use crate::runner::run;
@@ -20,14 +19,10 @@ const MAX_GAP: u64 = 100_000;
 /// A wrapper must say what it is waiting for within this time.
 const MAX_SILENCE: u64 = 10_000;
 
-/// The longest gap that `schedule` may have. In two cases a stopping server can wait for its whole grace period. Without
-/// volumes, it keeps what may be the last copy of the jobs. And a wrapper of 0.7.0 decides nothing while a peer is absent
-/// and DNS is slow, so an `OrderedReady` StatefulSet cannot create the peer that the quorum needs.
+/// The longest gap that `schedule` may have. A stopping server without a volume can wait for its whole grace period,
+/// because it keeps what may be the last copy of the jobs.
 pub fn max_gap(schedule: &Schedule) -> u64 {
-    let is_previous =
-        |timed: &TimedOperation| matches!(timed.operation, Operation::SetPodKind(_, PodKind::PreviousRelease));
-    let may_hold = schedule.params.ephemeral || (schedule.ordered_ready && schedule.operations.iter().any(is_previous));
-    MAX_GAP + if may_hold { schedule.params.grace_seconds * 1_000 } else { 0 }
+    MAX_GAP + if schedule.params.ephemeral { schedule.params.grace_seconds * 1_000 } else { 0 }
 }
 
 /// The periods without a leader in which the failures have ended, and most of the desired servers are running.

@@ -186,9 +186,9 @@ async fn fetch_last_errors(client: &Client, leader: &Pod, status: &JobsStatus) -
     join_all(failing.map(|failing| fetch(&failing.job))).await.into_iter().flatten().collect()
 }
 
-struct ProxiedWrappers<'a> {
-    client: &'a Client,
-    namespace: &'a str,
+pub struct ProxiedWrappers<'a> {
+    pub client: &'a Client,
+    pub namespace: &'a str,
 }
 
 impl Wrappers for ProxiedWrappers<'_> {

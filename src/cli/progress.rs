@@ -1,5 +1,6 @@
 //! A progress line for slow operations.
 
+use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::pin::pin;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 const CLEAR_LINE: &str = "\r\u{1b}[K";
 
 /// Awaits `work`. If stderr is a terminal, shows `message` and the elapsed seconds there, and erases them at the end.
-pub async fn with_progress<T>(message: &str, work: impl Future<Output = T>) -> T {
+pub async fn with_progress<T>(message: impl Display, work: impl Future<Output = T>) -> T {
     if !io::stderr().is_terminal() {
         return work.await;
     }

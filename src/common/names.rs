@@ -6,7 +6,7 @@
 /// The prefix of dkron-ha's labels and annotations.
 pub const DOMAIN: &str = "dkron-ha.io";
 
-/// The key in a dkron job's `metadata` that marks the job as disabled by an unfinished restore.
+/// The key in a dkron job's `metadata` that marks the job as disabled by a restore.
 pub const RESTORE_MARK_KEY: &str = "dkron-ha.io/restore";
 
 /// The maximum length of a user-supplied value, argument or script that dkron-ha parses.
@@ -85,6 +85,8 @@ pub mod annotation {
     pub const RUN_REQUEST_PREFIX: &str = "request.dkron-ha.io/run-";
     /// The prefix of the annotations on the scheduler Lease. It is followed by the name of a dkron cluster.
     pub const HEARTBEAT_PREFIX: &str = "scheduler.dkron-ha.io/";
+    /// Like [`HEARTBEAT_PREFIX`], for the ID of a cluster that could not update its job backup. It is otherwise empty.
+    pub const OUTDATED_BACKUP_PREFIX: &str = "outdated-backup.dkron-ha.io/";
     /// The version of the default options that a server pod template was first injected with. dkron-ha's first release
     /// did not write this annotation. An injected workload that lacks it therefore keeps that release's default, which
     /// is to have no job backup. From version 3, servers with their own ServiceAccount can have a backup by default.
@@ -237,6 +239,9 @@ pub mod path {
     pub const WRAPPER: &str = "/dkron-ha/bin/dkron-ha-init";
     /// The file in which the sidecar passes the StatefulSet's desired state to the wrapper.
     pub const DESIRED_FILE: &str = "/dkron-ha/desired.json";
+    /// The Unix socket beside `desired.json`, on which a stopping leader's wrapper asks for a last backup of the jobs. The
+    /// sidecar answers by closing the connection.
+    pub const LAST_BACKUP_SOCKET_NAME: &str = "backup.sock";
     /// The Unix socket on which the sidecar proxies dkron's HTTP API for the wrapper, which has no TLS support.
     pub const API_PROXY_SOCKET: &str = "/dkron-ha/dkron.sock";
     /// The mount path of the volume that only the dkron container writes to.

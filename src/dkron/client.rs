@@ -18,6 +18,10 @@ use crate::common::json_array::{JsonArray, MAX_ITEM_BYTES};
 use crate::common::text::excerpt;
 
 const JOBS_PATH: &str = "/v1/jobs";
+const UPLOAD_PATH: &str = "/v1/restore";
+
+/// No line of JSON can begin with two dashes, so this cannot occur in an upload.
+const BOUNDARY: &str = "dkron-ha-jobs";
 
 /// The timeout of one request. It matches the time that dkron itself waits for Raft.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,11 +31,14 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(120);
 
 const MAX_REASON_BYTES: usize = 300;
 
+/// A part of the answer to a job that is over the size limit.
+pub const TOO_LARGE: &str = "larger than max";
+
 const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// Sends requests to dkron's HTTP API. The sidecar connects directly, and the CLI through the API server's pod proxy.
 pub trait DkronTransport: Sync {
-    /// Sends a request, and returns the response as soon as its headers have arrived.
+    /// Sends a request, and returns the response as soon as its headers have arrived. See [`content_type`] for the body.
     fn request(
         &self,
         method: Method,
@@ -43,7 +50,7 @@ pub trait DkronTransport: Sync {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Written {
     Accepted,
-    /// The job is invalid, or its parent is missing. dkron's reason can quote a field of the job.
+    /// The job is invalid or too large, or its parent is missing. dkron's reason can quote a field of the job.
     Rejected {
         reason: String,
     },
@@ -78,19 +85,56 @@ impl<T: DkronTransport> Dkron<'_, T> {
 
     /// Creates or replaces one job.
     pub async fn write_job(&self, json: String) -> Result<Written, DkronError> {
-        let write = async {
-            let (head, body) = self.0.request(Method::POST, JOBS_PATH, json.into_bytes()).await?.into_parts();
-            // Reading the body also lets the connection be reused.
-            let body = to_bytes(body, MAX_ITEM_BYTES).await.unwrap_or_default();
-            match head.status {
-                status if status.is_success() => Ok(Written::Accepted),
-                StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => {
-                    Ok(Written::Rejected { reason: excerpt(&String::from_utf8_lossy(&body), MAX_REASON_BYTES) })
-                }
-                status => Err(DkronError::Status { request: format!("POST {JOBS_PATH}"), status }),
-            }
+        let (head, body) = self.exchange(Method::POST, JOBS_PATH, json, REQUEST_TIMEOUT).await?.into_parts();
+        let reason = excerpt(&String::from_utf8_lossy(&body), MAX_REASON_BYTES);
+        match head.status {
+            status if status.is_success() => Ok(Written::Accepted),
+            StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => Ok(Written::Rejected { reason }),
+            // dkron passes the job to its leader by gRPC, and answers 500 if the message is too large.
+            _ if reason.contains(TOO_LARGE) => Ok(Written::Rejected { reason }),
+            status => Err(DkronError::Status { request: format!("POST {JOBS_PATH}"), status }),
+        }
+    }
+
+    /// Creates or replaces these jobs in their order, and returns the names of those that dkron has confirmed. dkron
+    /// saves none if one is invalid, or if a parent is not among them.
+    pub async fn upload_jobs(&self, jobs: &[String]) -> Result<Vec<String>, DkronError> {
+        let head = r#"Content-Disposition: form-data; name="file"; filename="jobs.json""#;
+        let form = format!("--{BOUNDARY}\r\n{head}\r\n\r\n[{}]\r\n--{BOUNDARY}--\r\n", jobs.join(","));
+        let response = self.exchange(Method::POST, UPLOAD_PATH, form, LIST_TIMEOUT).await?;
+        if response.status() != StatusCode::OK {
+            return Ok(Vec::new());
+        }
+        // dkron encodes its list of results twice.
+        let results: String = serde_json::from_slice(response.body()).unwrap_or_default();
+        let results: Vec<String> = serde_json::from_str(&results).unwrap_or_default();
+        Ok(results.iter().filter_map(|result| Some(result.strip_prefix("success create ")?.to_owned())).collect())
+    }
+
+    /// Deletes a job. dkron also erases the executions of every job whose name begins with its name.
+    pub async fn delete_job(&self, name: &str) -> Result<Written, DkronError> {
+        let path = job_path(name);
+        match self.exchange(Method::DELETE, &path, String::new(), REQUEST_TIMEOUT).await?.status() {
+            StatusCode::OK => Ok(Written::Accepted),
+            // dkron gives no reason. The job may list dependents.
+            StatusCode::NOT_FOUND => Ok(Written::Rejected { reason: String::new() }),
+            status => Err(DkronError::Status { request: format!("DELETE {path}"), status }),
+        }
+    }
+
+    /// Reading the whole response also lets the connection be reused.
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: String,
+        limit: Duration,
+    ) -> Result<Response<Bytes>, DkronError> {
+        let exchange = async {
+            let (head, body) = self.0.request(method, path, body.into_bytes()).await?.into_parts();
+            Ok(Response::from_parts(head, to_bytes(body, MAX_ITEM_BYTES).await.unwrap_or_default()))
         };
-        with_timeout(REQUEST_TIMEOUT, write).await
+        with_timeout(limit, exchange).await
     }
 
     /// Starts a run, whatever the job's `concurrency` and expiry say. Completes only when the run and its child jobs have
@@ -215,6 +259,15 @@ impl<T: DkronTransport> Dkron<'_, T> {
             StatusCode::OK => Ok(response.into_body()),
             status => Err(DkronError::Status { request: format!("GET {path}"), status }),
         }
+    }
+}
+
+/// The media type of the body of a request for `path`.
+pub fn content_type(path: &str) -> String {
+    if path.ends_with(UPLOAD_PATH) {
+        format!("multipart/form-data; boundary={BOUNDARY}")
+    } else {
+        "application/json".into()
     }
 }
 

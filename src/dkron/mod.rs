@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 
 use hyper::StatusCode;
 
-pub use client::{Dkron, DkronTransport, Written, escape_name, parse_listed_job};
+pub use client::{Dkron, DkronTransport, TOO_LARGE, Written, content_type, escape_name, parse_listed_job};
 
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;

@@ -12,7 +12,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::common::names::annotation;
+use crate::common::names::{RESTORE_MARK_KEY, annotation};
 
 /// The newest release of dkron with which the conformance tests have run.
 pub const NEWEST_TESTED_RELEASE: [u32; 3] = [4, 1, 2];
@@ -74,6 +74,7 @@ pub struct Job {
 pub struct Metadata {
     pub catch_up: Option<Box<str>>,
     pub expected_duration: Option<Box<str>>,
+    pub restore_mark: Option<Box<str>>,
 }
 
 /// A tag that a node must have to run a job. The value may end with a colon and the number of nodes to choose.
@@ -124,6 +125,11 @@ impl Job {
     /// The value of `dkron-ha.io/expected-duration`.
     pub fn expected_duration(&self) -> Option<&str> {
         self.metadata.as_ref()?.expected_duration.as_deref()
+    }
+
+    /// The value of `dkron-ha.io/restore`.
+    pub fn restore_mark(&self) -> Option<&str> {
+        self.metadata.as_ref()?.restore_mark.as_deref()
     }
 
     /// Whether dkron may choose a node with these tags, if it is in the leader's region.
@@ -343,6 +349,7 @@ fn own_metadata<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box
     let own = Metadata {
         catch_up: all.remove(annotation::CATCH_UP),
         expected_duration: all.remove(annotation::EXPECTED_DURATION),
+        restore_mark: all.remove(RESTORE_MARK_KEY),
     };
     Ok((own != Metadata::default()).then(|| Box::new(own)))
 }

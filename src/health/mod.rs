@@ -8,10 +8,12 @@
 //! | `pod` | what a pod's spec and status say | no |
 //! | `cluster` | everything that was observed | no |
 //! | `observe` | asks the wrappers | yes |
+//! | `earlier_runs` | asks them for the runs of jobs that are being restored | yes |
 //! | `finding` | one problem, and its fix | no |
 //! | `servers`, `volumes`, `processes`, `jobs`, `sidecar` | the rules | no |
 
 mod cluster;
+mod earlier_runs;
 mod finding;
 mod jobs;
 mod observe;
@@ -24,6 +26,7 @@ mod tests;
 mod volumes;
 
 pub use cluster::{Agent, Cluster, JobsReport, PlainServer, Replicas, Server, SharedService};
+pub use earlier_runs::RunSearch;
 pub use finding::{Finding, Severity};
 pub use observe::{Wrappers, observe_agents, observe_servers};
 pub use pod::PodSummary;

@@ -5,7 +5,9 @@ use k8s_openapi::jiff::SignedDuration;
 use super::cluster::Cluster;
 use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, Severity, explain};
-use crate::common::diagnostics::{API_CHANGED, BACKUP_WITHOUT_CLUSTER, LEADER_SERVICE_WRONG, RUNS_NOT_CHECKED};
+use crate::common::diagnostics::{
+    API_CHANGED, BACKUP_WITHOUT_CLUSTER, LEADER_SERVICE_WRONG, RESTORE_HELD, RUNS_NOT_CHECKED,
+};
 use crate::common::job_error::JobError;
 use crate::common::k8s::leader_service;
 use crate::common::text::{count_of, excerpt, list_names};
@@ -18,7 +20,7 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
     let Some(status) = cluster.jobs_status() else { return Vec::new() };
     let mut findings = check_monitor(cluster, status);
     findings.extend(check_leader_service(cluster, status));
-    findings.extend(status.backup_problems().map(|error| describe(Warning, error.code.title(), error)));
+    findings.extend(status.backup_problems().map(|error| describe_backup_problem(cluster, error)));
     if status.count == Some(0) {
         findings.extend(status.orphaned_backups.iter().map(|backup| describe_orphaned(cluster, backup)));
     }
@@ -27,6 +29,19 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
 
 fn describe(severity: Severity, consequence: &str, JobError { code, detail }: &JobError) -> Finding {
     Finding::new(severity, *code, format!("{consequence}: {}", excerpt(detail, MAX_DETAIL_BYTES)), explain(*code))
+}
+
+fn describe_backup_problem(Cluster { namespace, name, .. }: &Cluster, error: &JobError) -> Finding {
+    let finding = describe(Warning, error.code.title(), error);
+    if error.code != RESTORE_HELD {
+        return finding;
+    }
+    let fix = format!(
+        "check them with `dkron-ha jobs list -n {namespace} {name}`, then run `dkron-ha jobs restore -n {namespace} {name} \
+         --enable`, or the same with --discard; see `{}`",
+        explain(RESTORE_HELD)
+    );
+    Finding { severity: Error, fix, ..finding }
 }
 
 fn check_monitor(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {

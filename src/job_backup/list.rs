@@ -39,7 +39,8 @@ pub struct JobList {
     /// The compressed JSON. The same jobs give the same bytes, so lists can be compared without decompressing them.
     pub compressed: Vec<u8>,
     pub names: BTreeSet<String>,
-    /// The jobs that an unfinished restore has paused. `compressed` has them as they will be once they are enabled.
+    /// The jobs that a restore has paused. `compressed` has them as they will be once they are enabled, except for
+    /// those that are [held](Mark::is_held).
     pub paused: BTreeMap<String, Mark>,
 }
 
@@ -84,7 +85,8 @@ impl JobListBuilder {
     fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, JobError> {
         let invalid_job = || JobError::transient("dkron's job list contains an item that is not a valid job");
         let mark = pause::find_mark(job.get());
-        let enabled = mark.map(|_| pause::set_mark(job.get(), None)).transpose().map_err(|_| invalid_job())?;
+        let enabled = mark.filter(|mark| !mark.is_held()).map(|_| pause::set_mark(job.get(), None, false));
+        let enabled = enabled.transpose().map_err(|_| invalid_job())?;
         let kept_at = kept_at.map(|time| to_raw_value(&time)).transpose().map_err(|_| invalid_job())?;
         let mut fields: JobFields<'_> =
             serde_json::from_str(enabled.as_deref().unwrap_or(job.get())).map_err(|_| invalid_job())?;

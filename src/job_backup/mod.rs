@@ -4,24 +4,32 @@
 //! | module | contents | I/O |
 //! | --- | --- | --- |
 //! | [`store`] | the Secret's format, and the rules for when to back up and when to restore | no |
+//! | [`proof`] | whether the restored jobs may be enabled without a person | no |
 //! | [`list`] | the format of one compressed job list | no |
 //! | [`items`] | reads a job list one job at a time | no |
 //! | [`kept`] | the list that retains jobs for a manual restore | no |
 //! | [`one_off`] | whether a job that deletes itself may have run since the backup | no |
-//! | [`order`] | the order in which jobs are restored | no |
-//! | [`pause`] | how a job is kept from running during a restore | no |
+//! | [`definition`] | reads one job as dkron does | no |
+//! | [`source`] | the jobs of a file, a backup or a cluster, as the planner needs them | no |
+//! | [`plan`] | the steps that turn a cluster's jobs into the wanted ones | no |
+//! | [`pause`] | the marks with which a restore keeps a job from running | no |
 //! | [`eligibility`] | which pods back up their jobs, and whether jobs can read the pod's token | no |
+//! | [`apply`] | sends the steps of a plan to dkron | yes |
 //! | [`restore`] | the two passes of a restore | yes |
 //! | [`sync`] | one round of the automatic backup | yes |
 
+pub mod apply;
+pub mod definition;
 pub mod eligibility;
 pub mod items;
 pub mod kept;
 pub mod list;
 pub mod one_off;
-pub mod order;
 pub mod pause;
+pub mod plan;
+pub mod proof;
 pub mod restore;
+pub mod source;
 pub mod store;
 pub mod sync;
 

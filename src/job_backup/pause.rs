@@ -1,18 +1,21 @@
-//! Pauses a job during a restore, so that it cannot run before all other jobs exist. Does no I/O.
+//! Keeps a restored job from running until it may. Does no I/O.
 //!
 //! A paused job is disabled, and has a mark in its `metadata`. The mark tells it from a job that a user has disabled.
 //! Because the mark is stored in dkron, any leader can see which jobs still have to be enabled.
 
+use serde::de::IntoDeserializer as _;
+use serde::de::value::Error;
 use serde::{Deserialize, Serialize};
 use serde_json::value::to_raw_value;
 
 use super::JobFields;
 use crate::common::names::RESTORE_MARK_KEY;
+use crate::dkron::types::Job;
 
-pub const DISABLED_FIELD: &str = "disabled";
+const DISABLED_FIELD: &str = "disabled";
 const METADATA_FIELD: &str = "metadata";
 
-/// Says which restore has paused a job. Only that kind of restore enables it again.
+/// Says why a job is paused, and so who may enable it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mark {
@@ -22,6 +25,35 @@ pub enum Mark {
     Manual,
     /// Set on one job once `dkron-ha jobs restore` has created all jobs. That job is enabled last.
     ManualComplete,
+    /// A node may still be running this `forbid` job. The leader's sidecar enables it once none is.
+    AwaitingRun,
+    /// The backup had no [proof](super::proof), so only a person can enable or discard the job.
+    Held,
+    /// Like `Held`, for a job that was disabled in the backup. It stays disabled when its mark is removed.
+    HeldDisabled,
+    /// A user has enabled a waiting or held job through dkron, and left its mark. This value is never stored.
+    #[serde(skip)]
+    Overridden,
+}
+
+impl Mark {
+    /// Reads the value in the metadata of a job.
+    pub fn parse(text: &str, is_disabled: bool) -> Option<Self> {
+        let mark: Result<_, Error> = Self::deserialize(text.into_deserializer());
+        match mark.ok()? {
+            Self::AwaitingRun | Self::Held | Self::HeldDisabled if !is_disabled => Some(Self::Overridden),
+            mark => Some(mark),
+        }
+    }
+
+    pub fn of(job: &Job) -> Option<Self> {
+        Self::parse(job.restore_mark()?, job.disabled)
+    }
+
+    /// Whether the job waits for a person. Backups and exports keep such a mark.
+    pub fn is_held(self) -> bool {
+        matches!(self, Self::Held | Self::HeldDisabled)
+    }
 }
 
 #[derive(Deserialize)]
@@ -31,27 +63,21 @@ struct PauseState<'a> {
     metadata: Option<JobFields<'a>>,
 }
 
-/// Returns the mark of the job with this JSON, if it is paused.
+/// Returns the mark of the job with this JSON, if it has one.
 pub fn find_mark(job: &str) -> Option<Mark> {
     if !job.contains(RESTORE_MARK_KEY) {
         return None;
     }
-    let metadata = serde_json::from_str::<PauseState<'_>>(job).ok()?.metadata?;
-    serde_json::from_str(metadata.get(RESTORE_MARK_KEY)?.get()).ok()
+    let PauseState { disabled, metadata } = serde_json::from_str(job).ok()?;
+    Mark::parse(serde_json::from_str(metadata?.get(RESTORE_MARK_KEY)?.get()).ok()?, disabled == Some(true))
 }
 
-/// Whether a user has disabled the job. Such a job needs no pause, and must not be enabled after the restore.
-pub fn is_disabled_by_user(job: &str) -> bool {
-    let is_disabled = serde_json::from_str::<PauseState<'_>>(job).is_ok_and(|job| job.disabled == Some(true));
-    is_disabled && find_mark(job).is_none()
-}
-
-/// Returns the job paused with `mark`, or enabled and without a mark if that is `None`.
+/// Returns the job paused with `mark`. Without a mark, it is enabled unless `is_disabled` is set.
 ///
 /// # Errors
 /// Fails if the job or its `metadata` is not a JSON object.
-pub fn set_mark(job: &str, mark: Option<Mark>) -> serde_json::Result<String> {
-    let disabled = to_raw_value(&mark.is_some())?;
+pub fn set_mark(job: &str, mark: Option<Mark>, is_disabled: bool) -> serde_json::Result<String> {
+    let disabled = to_raw_value(&(is_disabled || mark.is_some()))?;
     let mark = mark.map(|mark| to_raw_value(&mark)).transpose()?;
     let mut metadata = serde_json::from_str::<PauseState<'_>>(job)?.metadata.unwrap_or_default();
     metadata.remove(RESTORE_MARK_KEY);
@@ -71,17 +97,15 @@ mod tests {
     fn enabling_a_paused_job_gives_the_original() {
         for metadata in ["null", r#"{"team":"a \u0026 b"}"#] {
             let job = format!(r#"{{"disabled":false,"metadata":{metadata},"name":"a"}}"#);
-            let paused = set_mark(&job, Some(Mark::Automatic)).unwrap();
-            assert!(paused.contains(r#""disabled":true"#) && !is_disabled_by_user(&paused), "{paused}");
+            let paused = set_mark(&job, Some(Mark::Automatic), false).unwrap();
+            assert!(paused.contains(r#""disabled":true"#), "{paused}");
             assert_eq!(find_mark(&paused), Some(Mark::Automatic));
-            assert_eq!(set_mark(&paused, None).unwrap(), job);
+            assert_eq!(set_mark(&paused, None, false).unwrap(), job);
         }
     }
 
     #[test]
     fn only_the_metadata_can_mark_a_job() {
-        let job = r#"{"name":"a","disabled":true,"tags":{"dkron-ha.io/restore":"automatic"}}"#;
-        assert_eq!(find_mark(job), None);
-        assert!(is_disabled_by_user(job));
+        assert_eq!(find_mark(r#"{"name":"a","disabled":true,"tags":{"dkron-ha.io/restore":"automatic"}}"#), None);
     }
 }

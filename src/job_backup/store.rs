@@ -7,7 +7,7 @@
 //!
 //! | key | contents |
 //! | --- | --- |
-//! | `<cluster>_record.json` | the record: a cluster ID, whether a restore is in progress, and a summary of each list |
+//! | `<cluster>_record.json` | the record: a cluster ID, the UIDs of the StatefulSet and the Secret, whether a restore is in progress, and a summary of each list |
 //! | `<cluster>_latest.json.gz` | the jobs at the last backup; the only list that is restored automatically |
 //! | `<cluster>_previous.json.gz` | the list before `latest` |
 //! | `<cluster>_kept.json.gz` | jobs that would otherwise be lost, [retained](super::kept) for a manual restore |
@@ -18,7 +18,7 @@
 //!
 //! 1. **A new cluster has lost it.** The record names the ID of the cluster that `latest` belongs to. A newly
 //!    bootstrapped cluster has another ID, and gets the jobs of `latest` that it lacks. No backup is written until they
-//!    all exist, which the record's `restoring` flag tracks.
+//!    all exist, which the record's `restoring` flag tracks. They are only enabled with a [proof](super::proof).
 //! 2. **It was deleted if the same leader has seen it.** The next backup no longer has it.
 //! 3. **In every other case the cause is unknown,** so the job moves to `kept` and is not restored. That covers a
 //!    change of leader, a job that dkron rejects, and a cluster that has another ID but is not new. The jobs also move
@@ -27,7 +27,8 @@
 //!    move to `kept`.
 //!
 //! If the Secret would exceed its size limit, lists are dropped: first `kept`, provided that the cluster has all of that
-//! list's jobs again, and then `previous`. If that is not enough, nothing is written, and the last complete backup stays.
+//! list's jobs again, and then `previous`. If that is not enough, nothing is written, and the last complete backup stays,
+//! [marked as out of date](super::sync).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -41,7 +42,8 @@ use serde_json::Value;
 use super::kept;
 use super::list::{self, JobList};
 use super::one_off::{Outage, Unobserved};
-use super::order::RestorePlan;
+use super::proof::{self, Doubt, Installation, Proof, Surroundings};
+use super::source::JobSource;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::protocol::cluster_id;
@@ -98,6 +100,10 @@ struct Record {
     versions: BTreeMap<Version, ListSummary>,
     /// When a job was last added to the `kept` list.
     kept_since: Option<Timestamp>,
+    /// Where the cluster ran when `latest` last matched its jobs. A restore leaves it as it is, so that an interrupted
+    /// one gets the same verdict again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    installation: Option<Installation>,
 }
 
 /// A compressed job list, with its summary from `<cluster>_record.json`.
@@ -118,6 +124,7 @@ pub struct LiveCluster {
     pub has_new_leader: bool,
     /// By when the scheduler of the cluster before this one had stopped, if that is known.
     pub predecessor_stopped_by: Option<Timestamp>,
+    pub surroundings: Surroundings,
     pub jobs: JobList,
 }
 
@@ -158,12 +165,19 @@ pub struct Losses {
 pub enum BackupAction {
     /// The Secret needs no change.
     UpToDate,
-    /// The jobs have changed, but the last backup is too recent to write another one. Reconcile again later.
-    Wait,
     /// Write the Secret.
     Write(Losses),
-    /// Write the Secret, create the missing jobs of this plan, and then call `ClusterBackup::finish_restore`.
-    Restore(RestorePlan, ListSummary),
+    /// Write the Secret, create the missing jobs, and then call `ClusterBackup::finish_restore`.
+    Restore(Restore, Result<Proof, Doubt>),
+}
+
+/// The most recent backup, prepared for an automatic restore.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Restore {
+    pub source: JobSource,
+    pub summary: ListSummary,
+    /// The one-off jobs that may have run, and which `source` therefore has as disabled.
+    pub one_off: Vec<String>,
 }
 
 /// One cluster's backup within the Secret's data. Its methods only change the data in memory.
@@ -236,29 +250,24 @@ impl<'a> ClusterBackup<'a> {
         self.record.cluster_id == cluster_id && !self.record.restoring
     }
 
-    /// Returns the plan for an automatic restore of the most recent backup.
+    /// Reads the most recent backup.
     ///
     /// # Errors
     /// Fails if that list is unreadable.
-    pub fn plan_restore(&self, now: Timestamp, outage: Option<Outage>) -> Result<RestorePlan, JobError> {
-        let mut plan = self.parse_list(Version::Latest)?;
-        let backed_up_at = self.latest().map_or(now, |latest| latest.created_at);
-        plan.hold_one_off_jobs(Unobserved { backed_up_at, now, outage });
-        Ok(plan)
+    pub fn prepare_restore(&self, now: Timestamp, outage: Option<Outage>) -> Result<Restore, JobError> {
+        let mut source = self.parse_list(Version::Latest)?;
+        let summary = self.latest().unwrap_or(ListSummary { created_at: now, job_count: 0 });
+        let one_off = source.disable_one_off_jobs(Unobserved { backed_up_at: summary.created_at, now, outage });
+        Ok(Restore { source, summary, one_off })
     }
 
     /// Decides whether to back up the cluster's jobs, restore them or do nothing, and updates the in-memory Secret data
-    /// to what the caller must write. Changed jobs are backed up no sooner than `min_interval` after the last backup.
+    /// to what the caller must write.
     ///
     /// # Errors
     /// Fails if the jobs do not fit into the Secret, or if the list to restore is unreadable. The caller must not write
     /// the data then.
-    pub fn reconcile(
-        mut self,
-        live: &LiveCluster,
-        now: Timestamp,
-        min_interval: Duration,
-    ) -> Result<BackupAction, JobError> {
+    pub fn reconcile(mut self, live: &LiveCluster, now: Timestamp) -> Result<BackupAction, JobError> {
         let kept_expired = self.expire_kept(now);
         let latest = self.latest();
         let is_same_cluster = self.record.cluster_id == live.id;
@@ -267,26 +276,23 @@ impl<'a> ClusterBackup<'a> {
         if let Some(summary) = latest.filter(|latest| needs_restore && latest.job_count > 0) {
             let outage =
                 live.predecessor_stopped_by.zip(creation_time(&live.id)).map(|(start, end)| Outage { start, end });
-            let plan = self.plan_restore(now, outage)?;
+            let restore = self.prepare_restore(now, outage)?;
+            let verdict = proof::judge(self.record.installation.as_ref(), summary.created_at, &live.surroundings);
             self.record.cluster_id.clone_from(&live.id);
             self.record.restoring = true;
             self.save_record()?;
-            return Ok(BackupAction::Restore(plan, summary));
+            return Ok(BackupAction::Restore(restore, verdict));
         }
 
+        let has_moved = self.record_installation(&live.surroundings.installation);
         let is_unchanged = latest.is_some() && self.compressed_list(Version::Latest) == live.jobs.compressed;
         let has_nothing_to_save = live.jobs.names.is_empty() && latest.is_none_or(|latest| latest.job_count == 0);
         if (is_same_cluster && is_unchanged) || has_nothing_to_save {
-            if !kept_expired {
+            if !kept_expired && (!has_moved || has_nothing_to_save) {
                 return Ok(BackupAction::UpToDate);
             }
             self.save_record()?;
             return Ok(BackupAction::Write(Losses::default()));
-        }
-        // A new leader does not wait. Otherwise the jobs that a client deletes in the meantime would count as vanished.
-        let is_too_soon = latest.is_some_and(|latest| !has_elapsed(latest.created_at, now, min_interval));
-        if is_same_cluster && !live.has_new_leader && is_too_soon {
-            return Ok(BackupAction::Wait);
         }
 
         let losses = if is_unchanged { Losses::default() } else { self.replace_latest(live, now)? };
@@ -309,6 +315,13 @@ impl<'a> ClusterBackup<'a> {
         }
         self.record.restoring = false;
         self.save_record()
+    }
+
+    /// Returns whether that has changed the record. Orphaned pods keep the UID of their former StatefulSet.
+    fn record_installation(&mut self, current: &Installation) -> bool {
+        let set_uid = current.set_uid.clone().or_else(|| self.record.installation.as_ref()?.set_uid.clone());
+        let installation = Installation { set_uid, ..current.clone() };
+        self.record.installation.replace(installation.clone()) != Some(installation)
     }
 
     /// Saves the cluster's jobs as `latest`, and retains the jobs of the old `latest` that may have been lost.
@@ -389,8 +402,8 @@ impl<'a> ClusterBackup<'a> {
         kept.is_ok_and(|kept| kept.jobs.iter().all(|job| live.jobs.names.contains(&*job.name)))
     }
 
-    fn parse_list(&self, version: Version) -> Result<RestorePlan, JobError> {
-        RestorePlan::from_gzip(self.compressed_list(version).to_vec(), list::MAX_JSON_BYTES)
+    fn parse_list(&self, version: Version) -> Result<JobSource, JobError> {
+        JobSource::from_gzip(self.compressed_list(version).to_vec(), list::MAX_JSON_BYTES)
     }
 
     /// Writes `<cluster>_record.json` into the Secret's data. If the data then exceeds the size limit of a Secret,

@@ -3,31 +3,49 @@
 //! A round may be cancelled or fail at any point. The Secret and the paused jobs hold everything that the next round, or
 //! the next leader, needs in order to continue. All I/O goes through [`Environment`], so that tests can interleave it
 //! with failures.
+//!
+//! A leader that cannot make the backup match its jobs marks it as out of date, and a later restore then
+//! [enables no job](super::proof). That mark is on the scheduler's Lease, because the Secret may be the very thing that
+//! is full or cannot be written.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 
+use super::apply::{Applied, Distance, Progress, Writer};
 use super::list::JobList;
-use super::order::RestorePlan;
 use super::pause::Mark;
-use super::restore::{self, Created};
-use super::store::{self, BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Retained};
+use super::plan::Origin;
+use super::proof::{self, Doubt, Proof, Surroundings};
+use super::restore::{self, Target};
+use super::source::JobSource;
+use super::store::{self, BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Restore, Retained};
 use crate::common::job_error::JobError;
-use crate::dkron::DkronTransport;
 use crate::job_runs::status::OtherBackup;
 
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
 
+/// etcd keeps every version of the Secret until it compacts. So each write uses up time: a minute for each MiB, and at
+/// least [`MIN_WRITE_COST`]. A leader may be [`WRITE_BURST`] ahead of the clock, and postpones further writes.
+const WRITE_COST_PER_KIB: Duration = Duration::from_micros(58_600);
+const MIN_WRITE_COST: Duration = Duration::from_secs(5);
+const WRITE_BURST: Duration = Duration::from_mins(5);
+
 /// The leader's access to its dkron, to the backup Secret and to the time.
-pub trait Environment: DkronTransport {
+pub trait Environment: Target {
     fn read_secret(&self) -> impl Future<Output = Result<Secret, JobError>> + Send;
 
     /// Replaces the Secret. Fails if its `resourceVersion` has changed since it was read.
     fn write_secret(&self, secret: Secret) -> impl Future<Output = Result<(), JobError>> + Send;
+
+    /// Reads the ID of the cluster that has marked the backup as out of date, if one has.
+    fn read_outdated(&self) -> impl Future<Output = Result<Option<String>, JobError>> + Send;
+
+    fn write_outdated(&self, cluster_id: Option<&str>) -> impl Future<Output = Result<(), JobError>> + Send;
 
     /// Fails unless this server is still the leader, with a running scheduler.
     fn confirm_leadership(&self) -> impl Future<Output = Result<(), JobError>> + Send;
@@ -36,7 +54,7 @@ pub trait Environment: DkronTransport {
 }
 
 /// Identifies the cluster whose jobs are backed up.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ClusterIdentity {
     pub namespace: String,
     pub name: String,
@@ -46,6 +64,8 @@ pub struct ClusterIdentity {
     pub bootstrapped: bool,
     /// See [`LiveCluster::predecessor_stopped_by`].
     pub predecessor_stopped_by: Option<Timestamp>,
+    /// A round adds what it reads from the Secret and the Lease.
+    pub surroundings: Surroundings,
 }
 
 /// What a round has done.
@@ -55,8 +75,8 @@ pub enum SyncOutcome {
     Unchanged,
     /// The backup, if there is one, matches the jobs.
     UpToDate(Option<ListSummary>),
-    /// The jobs have changed, but the last backup is too recent to write another.
-    Postponed(Option<ListSummary>),
+    /// The jobs have changed, but too much has been written recently.
+    Postponed,
     Saved {
         latest: Option<ListSummary>,
         retained: Option<Retained>,
@@ -65,12 +85,14 @@ pub enum SyncOutcome {
     },
     Restored {
         backup: ListSummary,
-        created: Created,
+        created: Applied,
         /// The one-off jobs that were restored as disabled.
-        held: Vec<String>,
+        one_off: Vec<String>,
+        /// Why the jobs were not enabled.
+        doubt: Option<Doubt>,
     },
-    /// This many jobs of an interrupted restore were enabled, and the one-off jobs in `held` stay disabled.
-    Resumed { backup: Option<ListSummary>, enabled: usize, held: Vec<String> },
+    /// This many jobs of an interrupted restore were enabled, and those in `one_off` stay disabled.
+    Resumed { backup: Option<ListSummary>, enabled: usize, one_off: Vec<String> },
 }
 
 /// The backup state of one leader. Create it when the scheduler has started, and drop it when leadership ends.
@@ -84,24 +106,27 @@ pub struct Synchronizer {
     pub is_restoring: bool,
     /// What else the Secret held when it was last read.
     pub other_backups: Vec<OtherBackup>,
+    /// Whether the cluster is empty, although the one before it had jobs that it could not back up.
+    pub has_lost_jobs: bool,
     /// Whether this leader has seen the backup match its jobs. From then on, a job that disappears was deleted.
     has_synced: bool,
     /// The sorted names of the jobs that dkron rejected in this leader's restore. They have already been reported.
     rejected: Vec<String>,
     last_sync: Option<LastSync>,
+    /// The time up to which this leader's writes have been [charged](WRITE_COST_PER_KIB).
+    charged_until: Timestamp,
 }
 
 /// The last time that the Secret was known to match dkron's jobs.
 #[derive(Clone, Copy, Debug)]
 struct LastSync {
-    /// A hash of the cluster's ID and its jobs.
+    /// A hash of the cluster's ID, its StatefulSet's UID and its jobs.
     hash: u64,
     at: Timestamp,
 }
 
 impl Synchronizer {
-    /// Runs one round with `jobs`, which have just been read from dkron. Changed jobs
-    /// are saved no sooner than `min_interval` after the last backup.
+    /// Runs one round with `jobs`, which have just been read from dkron. The last round before a stop is never postponed.
     ///
     /// # Errors
     /// Fails if a request fails, if the Secret cannot be used, or if the jobs do not fit into it.
@@ -110,77 +135,126 @@ impl Synchronizer {
         env: &impl Environment,
         cluster: &ClusterIdentity,
         jobs: JobList,
-        min_interval: Duration,
+        is_last: bool,
     ) -> Result<SyncOutcome, JobError> {
-        let last_sync = self.last_sync.take();
         self.job_count = jobs.names.len();
         self.compressed_bytes = jobs.compressed.len();
-        let has_paused_jobs = jobs.has_mark(Mark::Automatic);
-        self.is_restoring |= has_paused_jobs;
-
-        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&cluster.id, &jobs.compressed));
+        self.is_restoring |= jobs.has_mark(Mark::Automatic);
+        let set_uid = &cluster.surroundings.installation.set_uid;
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&cluster.id, set_uid, &jobs.compressed));
+        self.last_sync = self.last_sync.filter(|sync| sync.hash == hash && !self.is_restoring);
         let is_recent = |sync: LastSync| env.now().duration_since(sync.at).unsigned_abs() < SECRET_RESYNC_INTERVAL;
-        if !has_paused_jobs && last_sync.is_some_and(|sync| sync.hash == hash && is_recent(sync)) {
-            self.last_sync = last_sync;
+        if self.last_sync.is_some_and(is_recent) {
             return Ok(SyncOutcome::Unchanged);
         }
+        let is_over_budget = self.charged_until > env.now() + WRITE_BURST;
+        let result = if is_over_budget && !is_last && self.last_sync.is_none() {
+            Ok(SyncOutcome::Postponed)
+        } else {
+            self.reconcile(env, cluster, jobs, hash).await
+        };
+        // A former leader cannot tell whether its successor has updated the backup.
+        if matches!(result, Err(_) | Ok(SyncOutcome::Postponed))
+            && self.last_sync.is_none()
+            && !self.is_restoring
+            && (self.has_synced || env.confirm_leadership().await.is_ok())
+        {
+            let marked = mark_outdated(env, &cluster.id).await;
+            return result.and_then(|outcome| marked.map(|()| outcome));
+        }
+        result
+    }
 
+    async fn reconcile(
+        &mut self,
+        env: &impl Environment,
+        cluster: &ClusterIdentity,
+        jobs: JobList,
+        hash: u64,
+    ) -> Result<SyncOutcome, JobError> {
         let mut secret = env.read_secret().await?;
+        // Only a restore needs this answer, so a failure must not hold up a backup.
+        let marked_by = env.read_outdated().await;
         // Confirm leadership after reading the Secret. A successor has then either not written yet, or it makes this
         // round's conditional write fail. So a former leader cannot replace a newer backup with its outdated list.
         env.confirm_leadership().await?;
         self.other_backups =
             store::other_backups(secret.data.get_or_insert_default(), &cluster.namespace, &cluster.name);
+        let ClusterIdentity { id, bootstrapped, predecessor_stopped_by, mut surroundings, .. } = cluster.clone();
+        surroundings.installation.secret_uid.clone_from(&secret.metadata.uid);
+        surroundings.secret_created_at = secret.metadata.creation_timestamp.as_ref().map(|time| time.0);
+        surroundings.is_backup_outdated = marked_by.as_ref().is_ok_and(|by| by.as_ref().is_some_and(|by| *by != id));
         let backup = open(&mut secret, cluster)?;
         let latest = backup.latest();
-        if has_paused_jobs && backup.has_created_all_jobs(&cluster.id) {
+        if jobs.has_mark(Mark::Automatic) && backup.has_created_all_jobs(&id) {
             // An unreadable backup must not keep the paused jobs disabled.
-            let held = match backup.plan_restore(env.now(), None) {
-                Ok(plan) => restore::find_held(env, &plan).await?,
-                Err(_) => Vec::new(),
-            };
-            let enabled = restore::enable_listed(env, &jobs, Mark::Automatic).await?;
+            let one_off = backup.prepare_restore(env.now(), None).map(|restore| restore.one_off).unwrap_or_default();
+            let listed = JobSource::from_listing(jobs)?;
+            let enabled = enable_proven(env, &listed).await?;
             self.is_restoring = false;
-            return Ok(SyncOutcome::Resumed { backup: latest, enabled, held });
+            return Ok(SyncOutcome::Resumed { backup: latest, enabled, one_off: still_disabled(one_off, &listed) });
         }
 
-        let ClusterIdentity { id, bootstrapped, predecessor_stopped_by, .. } = cluster.clone();
-        let live = LiveCluster { id, bootstrapped, has_new_leader: !self.has_synced, predecessor_stopped_by, jobs };
-        let outcome = match backup.reconcile(&live, env.now(), min_interval)? {
-            BackupAction::Wait => return Ok(SyncOutcome::Postponed(latest)),
+        let has_lost_jobs = surroundings.is_backup_outdated && jobs.names.is_empty();
+        let has_new_leader = !self.has_synced;
+        let live = LiveCluster { id, bootstrapped, has_new_leader, predecessor_stopped_by, surroundings, jobs };
+        let outcome = match backup.reconcile(&live, env.now())? {
             BackupAction::UpToDate => SyncOutcome::UpToDate(latest),
             BackupAction::Write(Losses { retained, one_off }) => {
                 drop(live);
                 let latest = open(&mut secret, cluster)?.latest();
+                let cost = write_cost(&secret);
                 env.write_secret(secret).await?;
-                SyncOutcome::Saved {
-                    latest,
-                    retained: retained.and_then(|retained| self.without_rejected(retained)),
-                    one_off,
-                }
+                self.charged_until = self.charged_until.max(env.now()) + cost;
+                let retained = retained.and_then(|retained| self.without_rejected(retained));
+                SyncOutcome::Saved { latest, retained, one_off }
             }
-            BackupAction::Restore(plan, backup) => {
+            BackupAction::Restore(restore, verdict) => {
                 self.is_restoring = true;
+                marked_by?;
                 env.write_secret(secret).await?;
-                let created = restore::create_paused(env, &plan, &live.jobs, Mark::Automatic).await?;
-                let held = restore::find_held(env, &plan).await?;
-                finish_restore(env, cluster, &plan).await?;
-                self.is_restoring = false;
-                // Rejected jobs are missing without having been deleted, so the next round must retain them.
-                self.has_synced = created.rejected.is_empty();
-                self.rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
-                return Ok(SyncOutcome::Restored { backup, created, held });
+                return self.restore(env, cluster, restore, verdict, live.jobs).await;
             }
         };
         self.is_restoring = false;
         self.has_synced = true;
-        self.last_sync = Some(LastSync { hash, at: env.now() });
+        // With no job to hold, the mark is all that tells the next leader of the loss.
+        self.has_lost_jobs = has_lost_jobs && latest.is_none_or(|latest| latest.job_count == 0);
+        let is_settled = self.has_lost_jobs || marked_by == Ok(None) || env.write_outdated(None).await.is_ok();
+        self.last_sync = Some(LastSync { hash, at: if is_settled { env.now() } else { Timestamp::UNIX_EPOCH } });
         Ok(outcome)
+    }
+
+    async fn restore(
+        &mut self,
+        env: &impl Environment,
+        cluster: &ClusterIdentity,
+        Restore { source, summary, one_off }: Restore,
+        verdict: Result<Proof, Doubt>,
+        existing: JobList,
+    ) -> Result<SyncOutcome, JobError> {
+        let writer = Writer { dkron: env, distance: Distance::Local, progress: &Progress::default() };
+        let existing = JobSource::from_listing(existing)?.jobs;
+        let created = restore::create(&writer, &source, &existing, Origin::Dkron, proof::mark_for(verdict)).await?;
+        drop((source, existing));
+        // Read the Secret again. All clusters in the namespace share it, so another one may have written to it by now.
+        let mut secret = env.read_secret().await?;
+        open(&mut secret, cluster)?.finish_restore(&cluster.id)?;
+        env.write_secret(secret).await?;
+        let listed = restore::list(env).await?;
+        enable_proven(env, &listed).await?;
+        self.is_restoring = false;
+        let created = created.applied;
+        // Rejected jobs are missing without having been deleted, so the next round must retain them.
+        self.has_synced = created.rejected.is_empty();
+        self.rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
+        let one_off = still_disabled(one_off, &listed);
+        Ok(SyncOutcome::Restored { backup: summary, created, one_off, doubt: verdict.err() })
     }
 
     /// Makes the next round read the Secret, even if no job has changed.
     pub fn resync(&mut self) {
-        self.last_sync = None;
+        self.last_sync = self.last_sync.map(|sync| LastSync { at: Timestamp::UNIX_EPOCH, ..sync });
     }
 
     fn without_rejected(&self, retained: Retained) -> Option<Retained> {
@@ -190,13 +264,29 @@ impl Synchronizer {
     }
 }
 
-/// Records in the Secret that all jobs of `plan` exist, and only then enables them.
-async fn finish_restore(env: &impl Environment, cluster: &ClusterIdentity, plan: &RestorePlan) -> Result<(), JobError> {
-    // Read the Secret again. All clusters in the namespace share it, so another one may have written to it by now.
-    let mut secret = env.read_secret().await?;
-    open(&mut secret, cluster)?.finish_restore(&cluster.id)?;
-    env.write_secret(secret).await?;
-    restore::enable_paused(env, &plan.jobs, Mark::Automatic).await.map(drop)
+/// Marks the backup as out of date. The mark of an earlier cluster stays, because this one may have yet to restore it.
+///
+/// # Errors
+/// Fails if a request fails.
+pub async fn mark_outdated(env: &impl Environment, cluster_id: &str) -> Result<(), JobError> {
+    if env.read_outdated().await?.is_none() { env.write_outdated(Some(cluster_id)).await } else { Ok(()) }
+}
+
+fn write_cost(secret: &Secret) -> Duration {
+    let bytes: usize = secret.data.iter().flatten().map(|(_, value)| value.0.len()).sum();
+    MIN_WRITE_COST.max(WRITE_COST_PER_KIB * u32::try_from(bytes >> 10).unwrap_or(u32::MAX))
+}
+
+/// Enables the jobs that an automatic restore has created with a proof, and returns their number.
+async fn enable_proven(env: &impl Environment, listed: &JobSource) -> Result<usize, JobError> {
+    let writer = Writer { dkron: env, distance: Distance::Local, progress: &Progress::default() };
+    Ok(restore::enable(&writer, listed, |mark, _| mark == Mark::Automatic).await?.count)
+}
+
+/// Leaves out the one-off jobs that a client has created or enabled since the backup.
+fn still_disabled(one_off: Vec<String>, listed: &JobSource) -> Vec<String> {
+    let disabled: BTreeSet<_> = listed.jobs.iter().filter(|job| job.disabled).map(|job| &*job.name).collect();
+    one_off.into_iter().filter(|name| disabled.contains(&**name)).collect()
 }
 
 fn open<'a>(secret: &'a mut Secret, cluster: &'a ClusterIdentity) -> Result<ClusterBackup<'a>, JobError> {

@@ -10,6 +10,7 @@
 //! | [`audit`] | the due times, and the rule that decides whether a run was missed | no |
 //! | [`history`] | a job's executions, and whether some were erased | no |
 //! | [`activity`] | whether a job is running, and whether that prevents a start | no |
+//! | [`earlier_runs`] | whether a node may still be running a job that is being restored | no |
 //! | [`catch_up`] | whether to start a job for a missed run | no |
 //! | [`unblock`] | which executions have lost their result, and whether to close them | no |
 //! | [`repair`] | the requests of `dkron-ha jobs run`, and their answers | no |
@@ -25,6 +26,7 @@ pub mod audit;
 pub mod auditor;
 pub mod budget;
 pub mod catch_up;
+pub mod earlier_runs;
 pub mod history;
 mod jobs;
 pub mod logs;

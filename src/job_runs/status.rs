@@ -52,6 +52,8 @@ pub struct JobsStatus {
     pub backup: BackupStatus,
     /// The jobs that have recently vanished, or that a restore has left out or disabled.
     pub recent_losses: Vec<JobError>,
+    /// The restored jobs that wait for a person, or for the end of an earlier run.
+    pub paused_by_restore: Vec<JobError>,
     /// The namespace's backups whose cluster no longer exists. Only a cluster without jobs looks for them.
     pub orphaned_backups: Vec<OtherBackup>,
 }
@@ -81,6 +83,7 @@ impl JobsStatus {
         let follows_outage = self.last_gap.is_some_and(|gap| !gap.is_transfer());
         failure
             .into_iter()
+            .chain(&self.paused_by_restore)
             .chain(self.recent_losses.iter().filter(move |loss| loss.code != JOBS_VANISHED || follows_outage))
     }
 }

@@ -41,7 +41,7 @@ const ALLOWED_REQUESTS: [(Method, &str); 6] = [
     (Method::POST, "/v1/leave"),
 ];
 
-/// The permissions of the proxy's socket, which let any user with access to the directory connect. This is needed
+/// The permissions of the sidecar's sockets, which let any user with access to the directory connect. This is needed
 /// because the wrapper runs as the dkron image's user, which often differs from the sidecar's.
 const SOCKET_MODE: u32 = 0o666;
 
@@ -75,7 +75,7 @@ pub(super) async fn serve(config: SidecarConfig, snapshots: watch::Receiver<Opti
 }
 
 /// Binds the socket, replacing any file that a previous run of this container left at `path`.
-fn bind(path: &Path) -> io::Result<UnixListener> {
+pub(super) fn bind(path: &Path) -> io::Result<UnixListener> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}

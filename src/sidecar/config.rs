@@ -34,6 +34,9 @@ pub struct SidecarConfig {
 /// less often: one with 10,000 jobs, once a minute.
 const POLL_DELAY_PER_JOB: Duration = Duration::from_micros(4500);
 
+/// The same for the reads of the job backup. With 1,000 jobs, a change is noticed within 8 s.
+const BACKUP_DELAY_PER_JOB: Duration = Duration::from_millis(3);
+
 /// The sidecar's intervals and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
@@ -59,11 +62,14 @@ pub struct Timing {
     pub log_replay_delay: Duration,
     /// The delay before a retry, after a transient failure of a backup or restore.
     pub backup_retry_delay: Duration,
-    /// The base interval at which the job list is read from dkron. See [`Self::job_list_interval`].
+    /// The base interval at which the job list is read for the job monitor. See [`Self::job_list_interval`].
     pub job_poll_interval: Duration,
-    /// The minimum time between two job backups. It is also how long a transient backup failure may last before it is
-    /// reported in a warning Event.
-    pub backup_interval: Duration,
+    /// The base interval at which the job list is compared with the backup. See [`Self::backup_interval`].
+    pub backup_poll_interval: Duration,
+    /// How long a transient backup failure may last before it is reported in a warning Event.
+    pub backup_failure_delay: Duration,
+    /// How long the last backup before a stop may take.
+    pub last_backup_timeout: Duration,
     /// The base interval at which the leader's dkron is asked whether its scheduler is running.
     pub scheduler_poll_interval: Duration,
     /// The minimum time between two records in the Lease that the scheduler is running.
@@ -87,6 +93,11 @@ impl Timing {
     pub fn job_list_interval(&self, jobs: usize) -> Duration {
         self.job_poll_interval + POLL_DELAY_PER_JOB * u32::try_from(jobs).unwrap_or(u32::MAX)
     }
+
+    /// The interval at which a list of this many jobs is compared with the backup.
+    pub fn backup_interval(&self, jobs: usize) -> Duration {
+        self.backup_poll_interval + BACKUP_DELAY_PER_JOB * u32::try_from(jobs).unwrap_or(u32::MAX)
+    }
 }
 
 impl Default for Timing {
@@ -102,7 +113,9 @@ impl Default for Timing {
             log_replay_delay: Duration::from_secs(5),
             backup_retry_delay: Duration::from_secs(5),
             job_poll_interval: Duration::from_secs(15),
-            backup_interval: Duration::from_secs(60),
+            backup_poll_interval: Duration::from_secs(5),
+            backup_failure_delay: Duration::from_secs(60),
+            last_backup_timeout: Duration::from_secs(8),
             scheduler_poll_interval: Duration::from_millis(4500),
             heartbeat_interval: Duration::from_secs(14),
             audit_interval: Duration::from_secs(5),

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt as _;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::core::{Expression, PartialObjectMeta, Selector};
 use kube::{Api, Client, Resource as _};
@@ -49,6 +50,8 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
 #[allow(clippy::struct_excessive_bools, reason = "independent facts about the pod")]
 pub(super) struct Snapshot {
     pub read_started: Instant,
+    /// The name of this pod's dkron cluster.
+    pub cluster: Option<String>,
     /// This pod's leader label, or `None` if it is missing or invalid.
     pub leader_label: Option<bool>,
     /// Whether this pod has the annotation that says its cluster has had a leader.
@@ -80,6 +83,9 @@ pub(super) struct Snapshot {
     pub pod: ObjectReference,
     /// A reference to this pod's StatefulSet, for Events. `None` if the pod has no StatefulSet.
     pub set: Option<ObjectReference>,
+    /// The UID of the StatefulSet that owns this pod. While the pod terminates, `set` may already be another one.
+    pub owner_uid: Option<String>,
+    pub set_created_at: Option<Timestamp>,
 }
 
 /// How to find the server pods of this pod's cluster.
@@ -241,6 +247,7 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
     let annotation = |key| own_pod.metadata.annotation(key);
     Snapshot {
         read_started: objects.started_instant,
+        cluster: own_pod.metadata.server_of().map(str::to_owned),
         leader_label: desired::leader_label(own_pod),
         has_formed_annotation: own_pod.metadata.has_seen_leader(),
         backup_enabled: eligibility::is_backup_enabled(own_pod),
@@ -257,6 +264,8 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         announcement: desired::announcement(own_pod),
         pod: own_pod.object_ref(&()),
         set: objects.set.as_ref().map(|set| set.object_ref(&())),
+        owner_uid: desired::owning_set(own_pod).map(|owner| owner.uid.clone()),
+        set_created_at: objects.set.as_ref().and_then(|set| Some(set.metadata.creation_timestamp.as_ref()?.0)),
     }
 }
 

@@ -1,22 +1,25 @@
 //! Restores the job backup that an earlier release wrote, with the current restore code and a model of dkron.
 
 use std::sync::Mutex;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Response};
 use dkron_ha::common::job_error::JobError;
 use dkron_ha::dkron::{DkronError, DkronTransport};
-use dkron_ha::job_backup::restore::{self, Created, ManualRestore};
+use dkron_ha::job_backup::apply::{Applied, Distance, Progress, Writer};
+use dkron_ha::job_backup::list;
+use dkron_ha::job_backup::restore::{self, Target};
+use dkron_ha::job_backup::source::JobSource;
 use dkron_ha::job_backup::store::{self, SecretData, Version};
 use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, SyncOutcome, Synchronizer};
-use dkron_ha::job_backup::{list, order};
+use dkron_ha::job_runs::earlier_runs::{ForbidJob, Obstacles};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use test_support::job_api::{Job, JobApi};
 
-use crate::{fixture, read_json};
+use crate::stored_data::assert_keeps;
+use crate::{fixture, read_json, recorded};
 
 const RECORD_KEY: &str = "dkron_record.json";
 
@@ -25,6 +28,7 @@ const NEW_CLUSTER_ID: &str = "3f2a9c1e-5b7d-4e8f-9a0b-1c2d3e4f5a6b";
 
 /// A cluster without jobs, in a namespace that has the recorded Secret.
 struct Cluster {
+    namespace: String,
     dkron: Mutex<JobApi>,
     secret: Mutex<SecretData>,
 }
@@ -32,7 +36,7 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let secret = read_json(fixture("7f75ea3/jobs-secret.json"));
-        Self { dkron: Mutex::default(), secret: Mutex::new(secret) }
+        Self { namespace: "billing".into(), dkron: Mutex::default(), secret: Mutex::new(secret) }
     }
 
     fn jobs(&self) -> Vec<Job> {
@@ -48,17 +52,17 @@ impl Cluster {
     }
 
     /// Runs one round of the sidecar's backup, which must be a restore.
-    async fn restore(&self) -> Created {
+    async fn restore(&self) -> Applied {
         let identity = ClusterIdentity {
-            namespace: "billing".into(),
+            namespace: self.namespace.clone(),
             name: "dkron".into(),
             id: NEW_CLUSTER_ID.into(),
             bootstrapped: true,
-            predecessor_stopped_by: None,
+            ..ClusterIdentity::default()
         };
-        let jobs = restore::read_jobs(self).await.expect("the cluster's jobs");
-        match Synchronizer::default().sync(self, &identity, jobs, Duration::ZERO).await {
-            Ok(SyncOutcome::Restored { created, .. }) => created,
+        let jobs = restore::read_jobs(self, usize::MAX).await.expect("the cluster's jobs");
+        match Synchronizer::default().sync(self, &identity, jobs, false).await {
+            Ok(SyncOutcome::Restored { created, doubt: None, .. }) => created,
             other => panic!("expected a restore: {other:?}"),
         }
     }
@@ -67,6 +71,12 @@ impl Cluster {
 impl DkronTransport for Cluster {
     async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
         Ok(self.dkron.lock().expect("an unpoisoned lock").handle(&method, path, &json))
+    }
+}
+
+impl Target for Cluster {
+    async fn find_earlier_runs(&self, _: &[ForbidJob<'_>]) -> Obstacles {
+        Obstacles::new()
     }
 }
 
@@ -80,6 +90,14 @@ impl Environment for Cluster {
         Ok(())
     }
 
+    async fn read_outdated(&self) -> Result<Option<String>, JobError> {
+        Ok(None)
+    }
+
+    async fn write_outdated(&self, _: Option<&str>) -> Result<(), JobError> {
+        panic!("the backup is current")
+    }
+
     async fn confirm_leadership(&self) -> Result<(), JobError> {
         Ok(())
     }
@@ -91,7 +109,10 @@ impl Environment for Cluster {
 
 /// Returns a job with the fields that all recorded jobs have.
 fn job(name: &str) -> Job {
-    let job = json!({"name": name, "schedule": "@daily", "executor": "shell", "executor_config": {"command": "true"}});
+    let job = json!({
+        "name": name, "schedule": "@daily", "executor": "shell", "executor_config": {"command": "true"},
+        "concurrency": "allow",
+    });
     serde_json::from_value(job).expect("a job")
 }
 
@@ -107,7 +128,7 @@ async fn the_latest_jobs_are_restored_with_all_fields() {
     let cluster = Cluster::new();
     let mut expected_record = cluster.record();
     expected_record["clusterId"] = NEW_CLUSTER_ID.into();
-    assert_eq!(cluster.restore().await, Created { count: 2, rejected: Vec::new() });
+    assert_eq!(cluster.restore().await, Applied { planned: 2, count: 2, rejected: Vec::new() });
     assert_eq!(cluster.jobs(), latest_jobs());
     assert_eq!(cluster.record(), expected_record);
 }
@@ -122,7 +143,7 @@ async fn a_restore_that_the_release_began_is_finished() {
     let bytes = k8s_openapi::ByteString(record.to_string().into_bytes());
     cluster.secret.lock().expect("an unpoisoned lock").insert(RECORD_KEY.into(), bytes);
 
-    assert_eq!(cluster.restore().await, Created { count: 1, rejected: Vec::new() });
+    assert_eq!(cluster.restore().await, Applied { planned: 1, count: 1, rejected: Vec::new() });
     assert_eq!(cluster.jobs(), latest_jobs());
     assert_eq!(cluster.record()["restoring"], false);
 }
@@ -134,12 +155,27 @@ async fn the_older_lists_can_be_restored_manually_after_an_automatic_restore() {
     for (version, name) in [(Version::Previous, "invoices"), (Version::Kept, "deleted")] {
         let compressed = &restored.secret()[&store::list_key("dkron", version)];
         let file = list::decompress(&compressed.0, list::MAX_JSON_BYTES).expect("gzip");
-        let plan = order::RestorePlan::from_json(file).expect("a job list");
+        let wanted = JobSource::from_json(file).expect("a job list");
 
         let cluster = Cluster::new();
-        let existing = restore::read_jobs(&cluster).await.expect("the cluster's jobs");
-        let result = restore::restore_manually(&cluster, &plan, &existing).await;
-        assert_eq!(result, Ok(ManualRestore::Completed(Created { count: 1, rejected: Vec::new() })));
+        let existing = restore::list(&cluster).await.expect("the cluster's jobs");
+        let writer = Writer { dkron: &cluster, distance: Distance::Remote, progress: &Progress::default() };
+        let result = restore::restore_manually(&writer, &wanted, existing, cluster.now()).await.expect("a restore");
+        assert_eq!(result.created.expect("a first pass").applied.count, 1);
         assert_eq!(cluster.jobs(), [job(name)]);
+    }
+}
+
+#[tokio::test]
+async fn the_backup_of_every_later_release_is_restored_and_enabled() {
+    for Secret { metadata, data, .. } in recorded("dkron-ha-jobs.json").iter().map(read_json) {
+        let (namespace, secret) = (metadata.namespace.expect("a namespace"), Mutex::new(data.expect("data")));
+        let cluster = Cluster { namespace, secret, ..Cluster::new() };
+        let mut expected_record = cluster.record();
+        expected_record["clusterId"] = NEW_CLUSTER_ID.into();
+        cluster.restore().await;
+        let enabled: Vec<_> = cluster.jobs().into_iter().filter(|job| !job.disabled).map(|job| job.name).collect();
+        assert_eq!(enabled, ["invoices", "invoices-lost"]);
+        assert_keeps(&expected_record, &cluster.record());
     }
 }

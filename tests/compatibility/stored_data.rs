@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use dkron_ha::common::k8s::manifest;
 use dkron_ha::common::moment::Moment;
@@ -13,13 +13,12 @@ use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::diagnosis::Diagnosis;
 use dkron_ha::common::protocol::notices::Notices;
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
-use dkron_ha::job_backup::list::{self, JobListBuilder};
-use dkron_ha::job_backup::store::{self, BackupAction, ClusterBackup, LiveCluster, Version};
+use dkron_ha::job_backup::list;
+use dkron_ha::job_backup::store::{self, Version};
 use dkron_ha::pki::ca::ca_set::{self, CaSet};
 use dkron_ha::pki::issue::{CertificateAuthority, LONG_CA_LIFETIME};
 use dkron_ha::wrapper::agent::MemberReport;
 use dkron_ha::wrapper::disk::{DataDir, marker};
-use k8s_openapi::api::core::v1::Secret;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -29,7 +28,7 @@ use crate::{fixture, read, read_json, recorded};
 
 /// Asserts that the JSON form of `after` has every field of `before`, with the same value. It may have more fields.
 #[track_caller]
-fn assert_keeps(before: &Value, after: &impl Serialize) {
+pub fn assert_keeps(before: &Value, after: &impl Serialize) {
     let difference = json_patch::diff(before, &serde_json::to_value(after).expect("JSON"));
     assert!(difference.iter().all(|change| matches!(change, json_patch::PatchOperation::Add(_))), "{difference}");
 }
@@ -170,32 +169,4 @@ fn the_secret_with_the_job_backup() {
             list::decompress(&data[&store::list_key("dkron", version)].0, list::MAX_JSON_BYTES).expect("gzip");
         assert_eq!(names(&unpacked), expected);
     }
-    assert_restores(data, "billing", &["invoices", "reminders"]);
-    for Secret { metadata, data, .. } in recorded("dkron-ha-jobs.json").iter().map(read_json) {
-        let namespace = metadata.namespace.expect("a namespace");
-        assert_restores(data.expect("data"), &namespace, &["invoices", "invoices-lost"]);
-    }
-}
-
-/// Asserts that a new cluster gets these jobs, and that the backup's record keeps its other values.
-fn assert_restores(mut data: store::SecretData, namespace: &str, jobs: &[&str]) {
-    let record =
-        |data: &store::SecretData| serde_json::from_slice::<Value>(&data["dkron_record.json"].0).expect("JSON");
-    let mut expected = record(&data);
-    let no_jobs = JobListBuilder::new(list::MAX_JSON_BYTES).finish().expect("a list");
-    let new_cluster = LiveCluster {
-        id: "new".into(),
-        bootstrapped: true,
-        has_new_leader: true,
-        predecessor_stopped_by: None,
-        jobs: no_jobs,
-    };
-    let now = "2026-12-25T12:00:00Z".parse().expect("a time");
-    let backup = ClusterBackup::open(&mut data, namespace, "dkron").expect("readable");
-    let Ok(BackupAction::Restore(plan, _)) = backup.reconcile(&new_cluster, now, Duration::ZERO) else {
-        panic!("no restore")
-    };
-    assert_eq!(plan.jobs.iter().map(|job| &*job.name).collect::<Vec<_>>(), jobs);
-    json_patch::merge(&mut expected, &json!({"clusterId": "new", "restoring": true}));
-    assert_keeps(&expected, &record(&data));
 }

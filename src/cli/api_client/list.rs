@@ -56,7 +56,7 @@ async fn for_each_item(
     client: &Client,
     path: &str,
     selection: &ListParams,
-    visit: &mut dyn FnMut(Value),
+    visit: &mut impl FnMut(Value),
 ) -> ApiResult<()> {
     #[derive(Deserialize)]
     struct Page {

@@ -18,6 +18,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use crate::dkron;
+
 pub use list::{ByNamespace, labelled, list, list_by_namespace};
 pub use proxy::{POD_TIMEOUT, PodProxy, find_leader_pod, list_servers};
 pub use response::{ApiError, ApiResult, optional_object, parse_items};
@@ -84,6 +86,7 @@ async fn send_json(client: &Client, method: Method, path: &str, body: &Value) ->
 }
 
 fn build_request(method: Method, path: &str, json: Vec<u8>) -> hyper::http::Result<Request<Vec<u8>>> {
-    let content_type = if method == Method::PATCH { "application/json-patch+json" } else { "application/json" };
+    let content_type =
+        if method == Method::PATCH { "application/json-patch+json".into() } else { dkron::content_type(path) };
     Request::builder().method(method).uri(path).header(CONTENT_TYPE, content_type).body(json)
 }

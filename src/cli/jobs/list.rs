@@ -14,6 +14,7 @@ use crate::common::names::annotation;
 use crate::common::text::excerpt;
 use crate::dkron::Dkron;
 use crate::dkron::types::{Execution, Nodes};
+use crate::job_backup::pause::Mark;
 use crate::job_runs::activity::Activity;
 use crate::job_runs::state::{JobState, next_run};
 use crate::job_runs::status::JobsStatus;
@@ -92,6 +93,7 @@ impl List {
             let nodes = counter.count(job);
             let own_state = JobState::of(job, jobs, nodes > 0, jobs.read_at);
             let state = match (unfinished.blocked.contains(&*job.name), activity.is_running(&job.name)) {
+                _ if Mark::of(job).is_some_and(|mark| mark.is_held() || mark == Mark::AwaitingRun) => JobState::Held,
                 (true, _) => JobState::Blocked,
                 _ if too_long.contains(&*job.name) => JobState::TooLong,
                 (false, true) => own_state.min(JobState::Running),

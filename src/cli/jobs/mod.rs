@@ -6,6 +6,7 @@ mod dismiss;
 mod list;
 mod missed;
 mod request;
+mod restore;
 mod run_missed;
 
 use std::io::{self, Write as _};
@@ -52,18 +53,24 @@ enum JobsCommand {
         #[arg(long, value_name = "VERSION", num_args = 0..=1, require_equals = true, default_missing_value = "latest")]
         copy: Option<Version>,
     },
-    /// Create the jobs from a file in a cluster that has no jobs
+    /// Create the jobs from a file, or decide about those that an automatic restore has held back
     ///
-    /// No job runs until all have been created. If the restore is interrupted, repeat it with --missing.
+    /// No job runs until all have been created. If the restore of a file is interrupted, repeat it with --missing.
     Restore {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
         /// A JSON list of jobs, such as the output of `jobs export`, or a single job; - for stdin
-        #[arg(short, long = "filename", value_name = "FILE")]
-        filename: PathBuf,
+        #[arg(short, long = "filename", value_name = "FILE", required_unless_present_any = ["enable", "discard"])]
+        filename: Option<PathBuf>,
         /// Allow a cluster that already has jobs: create the missing jobs and leave existing ones unchanged
         #[arg(long)]
         missing: bool,
+        /// Enable the jobs that `jobs list` shows as held. Those that were disabled in the backup stay disabled
+        #[arg(long, conflicts_with_all = ["filename", "missing", "discard"])]
+        enable: bool,
+        /// Delete the jobs that an automatic restore has held back for your decision
+        #[arg(long, conflicts_with_all = ["filename", "missing"])]
+        discard: bool,
     },
     /// List the runs that were due but did not start, why, and whether they were caught up
     Missed {
@@ -142,9 +149,11 @@ impl Jobs {
                 }
             }
             JobsCommand::Export { set, copy } => backup::export(&self.cluster, set.as_deref(), *copy)?,
-            JobsCommand::Restore { set, filename, missing } => {
-                backup::restore(&self.cluster, set.as_deref(), filename, *missing)?;
+            JobsCommand::Restore { set, filename: Some(file), missing, .. } => {
+                restore::from_file(&self.cluster, set.as_deref(), file, *missing)?;
             }
+            JobsCommand::Restore { set, enable: true, .. } => restore::enable_held(&self.cluster, set.as_deref())?,
+            JobsCommand::Restore { set, .. } => restore::discard_held(&self.cluster, set.as_deref())?,
             JobsCommand::Missed { set, since, output } => {
                 let missed =
                     self.cluster.with_client(async |client| missed::read(&client, set.as_deref(), *since).await)?;

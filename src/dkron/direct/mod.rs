@@ -261,7 +261,7 @@ impl<'a> RequestSpec<'a> {
     fn build(&self, scheme: &str, address: SocketAddr) -> Result<Request<Full<Bytes>>, DkronError> {
         let Self { method, path, json } = self;
         let builder = Request::builder().method(method).uri(format!("{scheme}://{address}{path}"));
-        let builder = if json.is_empty() { builder } else { builder.header(CONTENT_TYPE, "application/json") };
+        let builder = if json.is_empty() { builder } else { builder.header(CONTENT_TYPE, super::content_type(path)) };
         builder.body(Full::new(json.clone())).map_err(setup_failed)
     }
 }

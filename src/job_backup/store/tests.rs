@@ -20,6 +20,7 @@ fn cluster(id: &str, names: &str) -> LiveCluster {
         bootstrapped: true,
         has_new_leader: false,
         predecessor_stopped_by: None,
+        surroundings: Surroundings::default(),
         jobs: job_list(&jobs),
     }
 }
@@ -49,7 +50,7 @@ impl FakeSecret {
     fn reconcile_after(&mut self, elapsed: Duration, live: &LiveCluster) -> Result<BackupAction, JobError> {
         self.now += elapsed;
         let mut data = self.data.clone();
-        let action = ClusterBackup::open(&mut data, "billing", "dkron")?.reconcile(live, self.now, MINUTE)?;
+        let action = ClusterBackup::open(&mut data, "billing", "dkron")?.reconcile(live, self.now)?;
         if matches!(action, BackupAction::Write(_) | BackupAction::Restore(..)) {
             self.data = data;
         }
@@ -63,7 +64,10 @@ impl FakeSecret {
 
     /// Reconciles a minute later, and returns whether the result is a restore of two jobs.
     fn restores(&mut self, id: &str, names: &str) -> bool {
-        matches!(self.observe(id, names), BackupAction::Restore(_, ListSummary { job_count: 2, .. }))
+        matches!(
+            self.observe(id, names),
+            BackupAction::Restore(Restore { summary: ListSummary { job_count: 2, .. }, .. }, Ok(_))
+        )
     }
 
     fn finish_restore(&mut self, id: &str) -> Result<(), JobError> {
@@ -81,7 +85,7 @@ impl FakeSecret {
     fn lists(&self) -> [String; 3] {
         [Version::Latest, Version::Previous, Version::Kept].map(|version| {
             let Some(compressed) = self.data.get(&list_key("dkron", version)) else { return "-".into() };
-            RestorePlan::from_gzip(compressed.0.clone(), list::MAX_JSON_BYTES)
+            JobSource::from_gzip(compressed.0.clone(), list::MAX_JSON_BYTES)
                 .unwrap()
                 .jobs
                 .iter()
@@ -92,10 +96,9 @@ impl FakeSecret {
 }
 
 #[test]
-fn backs_up_changes_once_a_minute_and_keeps_the_previous_list() {
+fn backs_up_changes_and_keeps_the_previous_list() {
     assert_eq!(FakeSecret::default().observe("first", ""), BackupAction::UpToDate);
     let mut secret = FakeSecret::with_backup();
-    assert_eq!(secret.reconcile_after(MINUTE / 2, &cluster("first", "abc")), Ok(BackupAction::Wait));
     assert_eq!(secret.reconcile_after(MINUTE / 2, &cluster("first", "abc")), Ok(written(None)));
     assert_eq!(secret.observe("first", "abc"), BackupAction::UpToDate);
     assert_eq!(secret.lists(), ["abc", "ab", "-"]);
@@ -237,7 +240,7 @@ fn clusters_in_one_namespace_have_separate_backups() {
     let mut secret = FakeSecret::with_backup();
     for (names, action) in [("", BackupAction::UpToDate), ("x", written(None))] {
         let other = ClusterBackup::open(&mut secret.data, "billing", "other").unwrap();
-        assert_eq!(other.reconcile(&cluster("other", names), secret.now, MINUTE), Ok(action));
+        assert_eq!(other.reconcile(&cluster("other", names), secret.now), Ok(action));
     }
     assert!(secret.restores("second", ""));
 }
@@ -251,7 +254,8 @@ const FORMAT_1: &str = concat!(
 
 #[test]
 fn rejects_foreign_and_unreadable_backups() {
-    assert_eq!(FakeSecret::with_backup().data["dkron_record.json"].0, FORMAT_1.as_bytes());
+    let with_installation = FORMAT_1.replace("null}", r#"null,"installation":{"setUid":null,"secretUid":null}}"#);
+    assert_eq!(FakeSecret::with_backup().data["dkron_record.json"].0, with_installation.as_bytes());
     for (key, content, code) in [
         ("dkron_record.json", FORMAT_1.replace("billing", "staging"), diagnostics::BACKUP_FROM_OTHER_CLUSTER),
         ("dkron_record.json", FORMAT_1.replace("/dkron", "/other"), diagnostics::BACKUP_FROM_OTHER_CLUSTER),
@@ -285,8 +289,23 @@ fn a_one_off_job_that_may_have_run_is_reported_instead_of_being_kept() {
 
 #[test]
 fn a_one_off_job_that_may_have_run_is_restored_as_disabled() {
-    let BackupAction::Restore(plan, _) = with_one_off_jobs().observe("second", "") else { panic!("no restore") };
-    let mut definitions = plan.definitions();
-    let bodies = plan.jobs.iter().map(|job| job.request_body(&definitions.take(job).unwrap()).unwrap());
-    assert_eq!(bodies.map(|body| body.contains("\"disabled\":true")).collect::<Vec<_>>(), [false, true, false]);
+    let BackupAction::Restore(restore, _) = with_one_off_jobs().observe("second", "") else { panic!("no restore") };
+    assert_eq!(restore.source.jobs.iter().map(|job| job.disabled).collect::<Vec<_>>(), [false, true, false]);
+    assert_eq!(restore.one_off, ["b"]);
+}
+
+#[test]
+fn the_backup_follows_a_stateful_set_that_adopts_its_cluster_but_not_one_that_restores_it() {
+    let in_set = |id, names, uid: Option<&str>| {
+        let installation = Installation { set_uid: uid.map(Into::into), secret_uid: None };
+        LiveCluster { surroundings: Surroundings { installation, ..Surroundings::default() }, ..cluster(id, names) }
+    };
+    let mut secret = FakeSecret::default();
+    for (uid, action) in [(Some("old"), written(None)), (None, BackupAction::UpToDate), (Some("new"), written(None))] {
+        assert_eq!(secret.reconcile_after(MINUTE, &in_set("first", "ab", uid)), Ok(action));
+    }
+    for (uid, expected) in [("other", false), ("other", false), ("old", false), ("new", true)] {
+        let action = secret.reconcile_after(MINUTE, &in_set("second", "", Some(uid)));
+        assert!(matches!(action, Ok(BackupAction::Restore(_, verdict)) if verdict.is_ok() == expected), "{uid}");
+    }
 }

@@ -5,6 +5,7 @@
 //! or Kubernetes has reported that this container terminated.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -147,9 +148,14 @@ pub fn assess(execution: &Execution, evidence: &EndEvidence<'_>) -> RunState {
     RunState::Unproven(if activity.is_some() { BlockCause::PodReplaced } else { BlockCause::NodeUnreachable })
 }
 
+/// The times at which the socket and the process of a run that started at `started_at` can appear to have been created.
+pub fn start_window(started_at: i64) -> RangeInclusive<i64> {
+    started_at - CLOCK_TOLERANCE_MILLIS..=started_at + START_WINDOW_MILLIS
+}
+
 /// Assesses a run that started at `started_at` in the container that reports `activity`.
 fn assess_live_container(started_at: i64, activity: &RunActivity, evidence: &EndEvidence<'_>) -> RunState {
-    let start_window = started_at - CLOCK_TOLERANCE_MILLIS..=started_at + START_WINDOW_MILLIS;
+    let start_window = start_window(started_at);
     let is_the_run =
         |process: &JobProcess| !process.orphaned && (process.identified || start_window.contains(&process.started_at));
     if activity.now <= *start_window.end() || activity.processes.iter().any(is_the_run) {

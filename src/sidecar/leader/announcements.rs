@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::context::Context;
-use super::job_monitor::Pods;
+use super::pods::Pods;
 use crate::common::protocol::announcement::Announcement;
 use crate::health::PodSummary;
 use crate::sidecar::{SidecarConfig, wrapper_client};

@@ -4,53 +4,50 @@
 
 use std::time::{Duration, Instant};
 
-use axum::body::Body;
-use hyper::header::{ACCEPT, HeaderValue};
-use hyper::{Method, Response};
-use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::jiff::Timestamp;
-use kube::Api;
-use kube::api::PostParams;
 use kube::runtime::events::EventType;
-use serde::de::IgnoredAny;
 use tokio::sync::watch;
 
+use super::backup_environment::PodEnvironment;
 use super::context::Context;
 use super::orphaned_backups;
+use super::pods::Pods;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
-use crate::common::k8s::error::root_cause;
 use crate::common::k8s::event_limiter::REPEAT_INTERVAL;
-use crate::common::k8s::request::within;
-use crate::common::names::{injected, object};
+use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
-use crate::dkron::direct::DkronSession;
-use crate::dkron::{DkronError, DkronTransport};
 use crate::job_backup::list::JobList;
 use crate::job_backup::store::{ListSummary, Retained};
-use crate::job_backup::sync::{ClusterIdentity, Environment, SyncOutcome, Synchronizer};
+use crate::job_backup::sync::{SyncOutcome, Synchronizer};
 use crate::job_runs::status::BackupStatus;
-use crate::sidecar::events;
 use crate::sidecar::stateful_set::Snapshot;
-
-/// The timeout for reading or writing the backup Secret. It is long enough to transfer a 1 MiB Secret with a tenth of a
-/// CPU.
-const SECRET_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The media type that makes the API server respond with only an object's metadata.
-const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
 const EVENT_ACTION: &str = "CopyingJobs";
 
 /// The state of the backup. It is discarded when the scheduler stops.
 pub(super) struct Backup<'a> {
     context: &'a Context,
+    pods: &'a Pods,
     /// Whether the cluster has the jobs that it is going to get from the backup.
     is_restore_over: &'a watch::Sender<bool>,
     synchronizer: Synchronizer,
     /// Since when every round has failed in a way that a retry may fix.
     failing_since: Option<Instant>,
     losses: Vec<Loss>,
+    /// Whether this leader has marked the backup as out of date because it is turned off.
+    has_marked_as_off: bool,
+}
+
+/// The result of a round, for the loop that reads the jobs.
+#[derive(Default)]
+pub(super) struct Round {
+    /// Whether the round found nothing to save.
+    pub is_idle: bool,
+    /// Whether the backup works, and so needs to see each change soon.
+    pub is_following: bool,
+    pub is_restoring: bool,
+    /// The delay before the next list for the job monitor, if it should come early.
+    pub retry_after: Option<Duration>,
 }
 
 /// A problem that is detected only once. It is shown for a while, so that an alert has time to fire.
@@ -77,122 +74,129 @@ pub(super) fn report_blocked(context: &Context) {
 }
 
 impl<'a> Backup<'a> {
-    pub fn new(context: &'a Context, is_restore_over: &'a watch::Sender<bool>) -> Self {
+    pub fn new(context: &'a Context, pods: &'a Pods, is_restore_over: &'a watch::Sender<bool>) -> Self {
         context.show(|status| status.backup = BackupStatus::Pending);
-        let synchronizer = Synchronizer::default();
-        Self { context, is_restore_over, synchronizer, failing_since: None, losses: Vec::new() }
+        let (synchronizer, losses) = (Synchronizer::default(), Vec::new());
+        Self { context, pods, is_restore_over, synchronizer, failing_since: None, losses, has_marked_as_off: false }
     }
 
-    /// Runs and reports one round, for a cluster with `job_count` jobs. Returns the delay before the next round, if it
-    /// should come early.
+    /// Runs and reports one round, for a cluster with `job_count` jobs. `is_last` says that dkron is about to stop.
     pub async fn run_round(
         &mut self,
         snapshot: &Snapshot,
         jobs: Result<Option<JobList>, JobError>,
         job_count: usize,
-    ) -> Option<Duration> {
+        is_last: bool,
+    ) -> Round {
         let timing = self.context.config.timing;
-        let mut delay = None;
+        let retry = Round { retry_after: Some(timing.backup_retry_delay), ..Round::default() };
+        let is_unlisted = jobs.is_err();
         let result = match jobs {
-            Ok(Some(jobs)) => self.sync(snapshot, jobs).await,
+            Ok(Some(jobs)) => self.sync(snapshot, jobs, is_last).await,
             Err(problem) if snapshot.backup_enabled => Err(problem),
-            result => {
-                self.report_losses().await;
-                orphaned_backups::report(self.context, &[]).await;
-                self.set_status(BackupStatus::Disabled);
-                self.synchronizer = Synchronizer::default();
-                self.is_restore_over.send_replace(true);
-                return result.is_err().then_some(timing.backup_retry_delay);
+            _ => {
+                self.turn_off(job_count).await;
+                return Round { is_idle: true, ..if is_unlisted { retry } else { Round::default() } };
             }
         };
+        let is_restoring = self.synchronizer.is_restoring;
         let problem = match result {
-            Ok(Some(outcome)) => {
-                // The job monitor is waiting for the restored jobs.
-                if matches!(outcome, SyncOutcome::Restored { .. } | SyncOutcome::Resumed { .. }) {
-                    delay = Some(timing.retry_delay);
-                }
-                self.is_restore_over.send_replace(true);
-                let is_empty = job_count == 0 && !matches!(outcome, SyncOutcome::Restored { .. });
-                self.report(outcome).await;
-                let others = if is_empty { &self.synchronizer.other_backups[..] } else { &[] };
-                if orphaned_backups::report(self.context, others).await {
-                    // The user may answer the finding by removing that backup.
-                    self.synchronizer.resync();
-                }
-                None
-            }
-            Ok(None) => return Some(timing.backup_retry_delay),
-            Err(problem) => Some(problem),
+            Ok(Some(outcome)) => return self.finish_round(outcome, job_count).await,
+            Ok(None) => return retry,
+            Err(problem) => problem,
         };
         self.report_losses().await;
 
         // A refusal may be transient too, because the controller grants access only once the first pod exists.
-        let is_transient = problem.as_ref().is_some_and(|problem| {
-            [diagnostics::JOBS_INACCESSIBLE, diagnostics::BACKUP_EXPOSED_TO_JOBS].contains(&problem.code)
-        });
+        let is_transient =
+            [diagnostics::JOBS_INACCESSIBLE, diagnostics::BACKUP_EXPOSED_TO_JOBS].contains(&problem.code);
         self.failing_since = is_transient.then(|| self.failing_since.unwrap_or_else(Instant::now));
-        match problem {
-            Some(problem) if self.failing_since.is_some_and(|since| since.elapsed() < timing.backup_interval) => {
-                tracing::info!("{problem}");
-                return Some(timing.backup_retry_delay);
-            }
-            Some(problem) => {
-                self.synchronizer.resync();
-                let restoring = self.synchronizer.is_restoring;
-                self.is_restore_over.send_replace(!restoring && job_count > 0);
-                self.set_status(BackupStatus::Failed { error: problem.clone(), restoring });
-                self.warn(&problem).await;
-            }
-            None => {}
+        let is_recent = self.failing_since.is_some_and(|since| since.elapsed() < timing.backup_failure_delay);
+        // A crashing dkron cannot list its jobs either, and changes none.
+        if is_unlisted && !is_restoring && (is_last || !is_recent) {
+            self.synchronizer.resync();
+            self.environment().mark_outdated().await;
         }
-        delay
+        if is_recent {
+            tracing::info!("{problem}");
+            return Round { is_restoring, ..retry };
+        }
+        self.is_restore_over.send_replace(!is_restoring && job_count > 0);
+        self.set_status(BackupStatus::Failed { error: problem.clone(), restoring: is_restoring });
+        self.synchronizer.resync();
+        self.warn(&problem).await;
+        Round { is_restoring, ..Round::default() }
+    }
+
+    /// An existing backup stays, but no longer follows the jobs.
+    async fn turn_off(&mut self, job_count: usize) {
+        self.report_losses().await;
+        orphaned_backups::report(self.context, &[]).await;
+        self.set_status(BackupStatus::Disabled);
+        self.synchronizer = Synchronizer::default();
+        self.is_restore_over.send_replace(true);
+        if !self.has_marked_as_off && job_count > 0 {
+            self.has_marked_as_off = self.environment().mark_outdated().await;
+        }
+    }
+
+    async fn finish_round(&mut self, outcome: SyncOutcome, job_count: usize) -> Round {
+        let is_restore = matches!(outcome, SyncOutcome::Restored { .. } | SyncOutcome::Resumed { .. });
+        let is_idle = matches!(outcome, SyncOutcome::Unchanged | SyncOutcome::UpToDate(_));
+        self.failing_since = None;
+        self.has_marked_as_off = false;
+        self.is_restore_over.send_replace(true);
+        self.report(outcome).await;
+        let others = if job_count == 0 && !is_restore { &self.synchronizer.other_backups[..] } else { &[] };
+        if orphaned_backups::report(self.context, others).await {
+            // The user may answer the finding by removing that backup.
+            self.synchronizer.resync();
+        }
+        self.report_losses().await;
+        // The job monitor is waiting for the restored jobs.
+        let retry_after = is_restore.then_some(self.context.config.timing.retry_delay);
+        Round { is_idle, is_following: true, is_restoring: false, retry_after }
+    }
+
+    fn environment(&self) -> PodEnvironment<'a> {
+        PodEnvironment::new(self.context, self.pods)
     }
 
     /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
-    async fn sync(&mut self, snapshot: &Snapshot, jobs: JobList) -> Result<Option<SyncOutcome>, JobError> {
-        let Context { config, metrics, .. } = self.context;
-        let environment = PodEnvironment {
-            context: self.context,
-            dkron: config.dkron.session(),
-            token_shared_with: &snapshot.token_shared_with,
-        };
+    async fn sync(&mut self, pod: &Snapshot, jobs: JobList, is_last: bool) -> Result<Option<SyncOutcome>, JobError> {
+        let environment = self.environment();
         // Without the controller, dkron-ha's own ServiceAccount always has access, so RBAC cannot be relied on here.
-        if let Some(problem) = environment.exposure().filter(|_| snapshot.uses_managed_account) {
+        if let Some(problem) = environment.exposure().filter(|_| pod.uses_managed_account) {
+            environment.mark_outdated().await;
             return Err(problem);
         }
-        let state = events::fetch_wrapper_state(config).await;
-        let state = state.ok_or_else(|| JobError::transient("failed to read the wrapper's state"))?;
-        let Some(owner) = state.owner else { return Ok(None) };
-        let Some(id) = &owner.cluster_id else { return Ok(None) };
-        // A cluster that already ran before it was injected has no ID at first, and later takes its StatefulSet's UID.
-        let was_adopted = owner.set_uid.iter().chain(&owner.former).any(|uid| uid == id);
-        let cluster = ClusterIdentity {
-            namespace: config.namespace.clone(),
-            name: owner.cluster.to_string(),
-            id: id.to_string(),
-            bootstrapped: !was_adopted,
-            predecessor_stopped_by: self.find_predecessor(&owner.cluster, id).await,
-        };
-        self.losses.retain(|loss| loss.missing.is_empty() || !loss.missing.iter().all(|job| jobs.names.contains(job)));
-        let outcome = self.synchronizer.sync(&environment, &cluster, jobs, config.timing.backup_interval).await;
-        metrics.set_backup_size(self.synchronizer.compressed_bytes);
-        outcome.map(Some)
-    }
-
-    /// Reads when the scheduler of an earlier cluster stopped, unless it is too late for a restore to need that.
-    async fn find_predecessor(&self, cluster: &str, id: &str) -> Option<Timestamp> {
-        if *self.is_restore_over.borrow() {
-            return None;
+        let Some(mut cluster) = environment.identify().await? else { return Ok(None) };
+        cluster.surroundings.installation.set_uid.clone_from(&pod.owner_uid);
+        cluster.surroundings.set_created_at = pod.set_created_at;
+        // Only a restore needs to know when the scheduler of an earlier cluster ran.
+        if !*self.is_restore_over.borrow()
+            && let Ok(Some(heartbeat)) = self.context.read_heartbeat(&cluster.name).await
+            && heartbeat.is_from_other_cluster(Some(&cluster.id))
+            && !heartbeat.is_from_backup
+        {
+            cluster.predecessor_stopped_by = Some(heartbeat.stopped_by);
+            cluster.surroundings.predecessor_seen_at = Some(heartbeat.running_at);
         }
-        let heartbeat = self.context.read_heartbeat(cluster).await.ok()??;
-        (heartbeat.is_from_other_cluster(Some(id)) && !heartbeat.is_from_backup).then_some(heartbeat.stopped_by)
+        self.losses.retain(|loss| loss.missing.is_empty() || !loss.missing.iter().all(|job| jobs.names.contains(job)));
+        let outcome = self.synchronizer.sync(&environment, &cluster, jobs, is_last).await;
+        self.context.metrics.set_backup_size(self.synchronizer.compressed_bytes);
+        outcome.map(Some)
     }
 
     async fn report(&mut self, outcome: SyncOutcome) {
         match outcome {
             SyncOutcome::Unchanged => {}
             SyncOutcome::UpToDate(latest) => self.set_saved(latest, true),
-            SyncOutcome::Postponed(latest) => self.set_saved(latest, false),
+            SyncOutcome::Postponed => self.context.show(|status| {
+                if let BackupStatus::Saved { current, .. } = &mut status.backup {
+                    *current = false;
+                }
+            }),
             SyncOutcome::Saved { latest, retained, one_off } => {
                 self.set_saved(latest, true);
                 self.context.metrics.record_backup();
@@ -207,36 +211,38 @@ impl<'a> Backup<'a> {
                     self.announce("OneOffJobsGone", &note).await;
                 }
             }
-            SyncOutcome::Restored { backup, created, held } => {
+            SyncOutcome::Restored { backup, created, one_off, doubt } => {
                 self.set_saved(Some(backup), created.count == backup.job_count);
                 let rejected = created.rejected.iter().map(|rejected| rejected.job.clone()).collect();
                 self.losses.extend(created.rejection().map(|problem| Loss::new(problem, rejected)));
-                self.losses.extend(describe_held(&held));
+                self.losses.extend(describe_one_off(&one_off));
                 let restored = count_of(backup.job_count.saturating_sub(created.rejected.len()), "job");
-                self.announce(
-                    "JobsRestored",
-                    &format!("restored {restored} from the backup taken at {:.0}", backup.created_at),
-                )
-                .await;
+                let note = format!("restored {restored} from the backup taken at {:.0}", backup.created_at);
+                match doubt {
+                    Some(doubt) => {
+                        let detail = format!("{note}, but as disabled, because {doubt}");
+                        self.warn(&JobError::new(diagnostics::RESTORE_HELD, detail)).await;
+                    }
+                    None => self.announce("JobsRestored", &note).await,
+                }
             }
-            SyncOutcome::Resumed { backup, enabled, held } => {
+            SyncOutcome::Resumed { backup, enabled, one_off } => {
                 self.set_saved(backup, false);
-                self.losses.extend(describe_held(&held));
-                self.announce(
-                    "JobsRestored",
-                    &format!("enabled {} of an interrupted restore", count_of(enabled, "job")),
-                )
-                .await;
+                self.losses.extend(describe_one_off(&one_off));
+                let note = format!("enabled {} of an interrupted restore", count_of(enabled, "job"));
+                self.announce("JobsRestored", &note).await;
             }
         }
     }
 
     async fn report_losses(&mut self) {
         self.losses.retain(|loss| loss.found_at.elapsed() < REPEAT_INTERVAL);
-        self.context
-            .show(|status| status.recent_losses = self.losses.iter().map(|loss| loss.problem.clone()).collect());
-        for loss in &self.losses {
-            self.warn(&loss.problem).await;
+        let detail = "the cluster before this one could not back up its jobs, so they are lost; create them again";
+        let unsaved = self.synchronizer.has_lost_jobs.then(|| JobError::new(diagnostics::RESTORE_HELD, detail));
+        let problems: Vec<_> = self.losses.iter().map(|loss| loss.problem.clone()).chain(unsaved).collect();
+        self.context.show(|status| status.recent_losses.clone_from(&problems));
+        for problem in &problems {
+            self.warn(problem).await;
         }
     }
 
@@ -254,22 +260,27 @@ impl<'a> Backup<'a> {
         self.set_status(latest.map_or(BackupStatus::Empty, saved));
     }
 
-    /// Logs the problem and publishes a warning Event, unless a problem with the same code was reported recently.
     async fn warn(&self, problem: &JobError) {
-        let reason = match problem.code {
-            diagnostics::BACKUP_EXPOSED_TO_JOBS | diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
-            diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REJECTED | diagnostics::ONE_OFF_JOBS_DISABLED => {
-                "JobsNotRestored"
-            }
-            diagnostics::BACKUP_FROM_OTHER_CLUSTER | diagnostics::BACKUP_UNREADABLE => "JobsCopyRefused",
-            diagnostics::JOBS_VANISHED => "JobsVanished",
-            _ => "JobsCopyFailed",
-        };
-        self.context.warn_once(&[problem.code.to_string()], EVENT_ACTION, reason, &problem.to_string()).await;
+        warn(self.context, problem).await;
     }
 }
 
-fn describe_held(names: &[String]) -> Option<Loss> {
+/// Logs the problem and publishes a warning Event, unless a problem with the same code was reported recently.
+pub(super) async fn warn(context: &Context, problem: &JobError) {
+    let reason = match problem.code {
+        diagnostics::BACKUP_EXPOSED_TO_JOBS | diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
+        diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REJECTED | diagnostics::ONE_OFF_JOBS_DISABLED => {
+            "JobsNotRestored"
+        }
+        diagnostics::RESTORE_HELD | diagnostics::RESTORE_AWAITS_RUN => "JobsHeld",
+        diagnostics::BACKUP_FROM_OTHER_CLUSTER | diagnostics::BACKUP_UNREADABLE => "JobsCopyRefused",
+        diagnostics::JOBS_VANISHED => "JobsVanished",
+        _ => "JobsCopyFailed",
+    };
+    context.warn_once(&[problem.code.to_string()], EVENT_ACTION, reason, &problem.to_string()).await;
+}
+
+fn describe_one_off(names: &[String]) -> Option<Loss> {
     let detail = list_names(names.iter().map(String::as_str));
     (!names.is_empty()).then(|| Loss::new(JobError::new(diagnostics::ONE_OFF_JOBS_DISABLED, detail), Vec::new()))
 }
@@ -282,70 +293,4 @@ fn describe_retained(retained: Retained, namespace: &str) -> Loss {
     let names = list_names(missing.iter().map(String::as_str));
     let detail = format!("{names}; `dkron-ha jobs export --copy=kept -n {namespace}` has them for 7 days");
     Loss::new(JobError::new(code, detail), missing)
-}
-
-/// This pod's dkron and API server.
-struct PodEnvironment<'a> {
-    context: &'a Context,
-    /// A restore sends up to four requests per job, so they share their connections.
-    dkron: DkronSession<'a>,
-    token_shared_with: &'a Option<String>,
-}
-
-impl PodEnvironment<'_> {
-    /// Returns the problem to report if jobs can read the ServiceAccount's token.
-    fn exposure(&self) -> Option<JobError> {
-        let detail = format!("container {} mounts the ServiceAccount token", self.token_shared_with.as_ref()?);
-        Some(JobError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail))
-    }
-
-    fn secrets(&self) -> Api<Secret> {
-        Api::namespaced(self.context.client.clone(), &self.context.config.namespace)
-    }
-
-    async fn send<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, JobError> {
-        match within(SECRET_REQUEST_TIMEOUT, request).await {
-            Ok(response) => Ok(response),
-            Err(kube::Error::Api(status)) => {
-                let lacks_role = status.code == 403 && status.message.contains("cannot ");
-                Err(self.exposure().filter(|_| lacks_role).unwrap_or_else(|| JobError::transient(status.message)))
-            }
-            Err(error) => Err(JobError::transient(format!("cannot reach the API server: {}", root_cause(&error)))),
-        }
-    }
-}
-
-impl DkronTransport for PodEnvironment<'_> {
-    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
-        self.dkron.request(method, path, json).await
-    }
-}
-
-impl Environment for PodEnvironment<'_> {
-    async fn read_secret(&self) -> Result<Secret, JobError> {
-        self.send(self.secrets().get(object::JOB_BACKUP_SECRET)).await
-    }
-
-    async fn write_secret(&self, secret: Secret) -> Result<(), JobError> {
-        let params = PostParams { field_manager: Some(injected::SIDECAR_CONTAINER.into()), ..PostParams::default() };
-        let replace = async {
-            // `Api::replace` would keep several copies of the Secret in memory, most of them for the response.
-            let body = serde_json::to_vec(&secret).map_err(kube::Error::SerdeError)?;
-            drop(secret);
-            let mut request = kube::core::Request::new(self.secrets().resource_url())
-                .replace(object::JOB_BACKUP_SECRET, &params, body)
-                .map_err(kube::Error::BuildRequest)?;
-            request.headers_mut().insert(ACCEPT, HeaderValue::from_static(ONLY_METADATA));
-            self.context.client.request::<IgnoredAny>(request).await
-        };
-        self.send(replace).await.map(drop)
-    }
-
-    async fn confirm_leadership(&self) -> Result<(), JobError> {
-        Ok(self.context.confirm_leadership().await?)
-    }
-
-    fn now(&self) -> Timestamp {
-        Timestamp::now()
-    }
 }

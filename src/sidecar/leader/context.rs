@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use hyper::Method;
 use k8s_openapi::api::coordination::v1::Lease;
+use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::runtime::events::{Event, EventType};
 use kube::{Api, Client};
 use serde::de::DeserializeOwned;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::k8s::request::within;
@@ -18,6 +19,7 @@ use crate::common::protocol::runs::RunActivity;
 use crate::common::protocol::state::SerfMember;
 use crate::dkron::direct::DkronApi;
 use crate::dkron::{Dkron, DkronError, escape_name};
+use crate::health::{PodSummary, Wrappers};
 use crate::job_runs::catch_up::Window;
 use crate::job_runs::repair::Request;
 use crate::job_runs::report::Heartbeat;
@@ -39,9 +41,22 @@ pub struct Context {
     pub config: SidecarConfig,
     pub metrics: Arc<Metrics>,
     pub snapshots: watch::Receiver<Option<Snapshot>>,
+    /// Asks the backup for a round that is not postponed.
+    pub(super) last_backup: Notify,
+    /// The backup's latest round in this term, unless a restore was unfinished in it.
+    pub(super) backup_round: watch::Sender<Option<BackupRound>>,
     status: watch::Sender<JobsStatus>,
     limiter: Mutex<EventLimiter>,
     servers: tokio::sync::Mutex<KnownServers>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct BackupRound {
+    pub began_at: Instant,
+    /// Whether it was the answer to [`Context::last_backup`].
+    pub is_last: bool,
+    /// Whether it found nothing to save.
+    pub is_idle: bool,
 }
 
 /// The servers that this pod's wrapper has last reported.
@@ -64,6 +79,8 @@ impl Context {
             config,
             metrics,
             snapshots,
+            last_backup: Notify::new(),
+            backup_round: watch::Sender::new(None),
             status,
             limiter: Mutex::default(),
             servers: tokio::sync::Mutex::default(),
@@ -83,6 +100,7 @@ impl Context {
     /// Forgets what has been published during a scheduler's term.
     pub(super) fn reset(&self) {
         self.status.send_replace(JobsStatus::default());
+        self.backup_round.send_replace(None);
         self.metrics.set_findings(&[]);
         self.metrics.jobs_by_name.clear();
         *self.limiter() = EventLimiter::default();
@@ -105,10 +123,24 @@ impl Context {
         Ok(())
     }
 
-    pub(super) async fn read_heartbeat(&self, cluster: &str) -> kube::Result<Option<Heartbeat>> {
+    /// Reads the metadata of the scheduler's Lease, which is empty if there is none.
+    pub(super) async fn read_lease(&self) -> kube::Result<ObjectMeta> {
         let leases = Api::<Lease>::namespaced(self.client.clone(), &self.config.namespace);
         let lease = within(self.config.timing.api_timeout, leases.get_opt(object::SCHEDULER_LEASE)).await?;
-        Ok(lease.and_then(|lease| Heartbeat::from_lease(&lease.metadata, cluster)))
+        Ok(lease.unwrap_or_default().metadata)
+    }
+
+    /// Sets an annotation of the scheduler's Lease. Each annotation needs a field `manager` of its own.
+    pub(super) async fn annotate_lease(&self, manager: &str, key: String, value: String) -> kube::Result<()> {
+        let (name, annotations) = (Some(object::SCHEDULER_LEASE.into()), Some([(key, value)].into()));
+        let lease = Lease { metadata: ObjectMeta { name, annotations, ..ObjectMeta::default() }, spec: None };
+        let leases = Api::<Lease>::namespaced(self.client.clone(), &self.config.namespace);
+        let params = PatchParams::apply(manager).force();
+        leases.patch_metadata(object::SCHEDULER_LEASE, &params, &Patch::Apply(lease)).await.map(drop)
+    }
+
+    pub(super) async fn read_heartbeat(&self, cluster: &str) -> kube::Result<Option<Heartbeat>> {
+        Ok(Heartbeat::from_lease(&self.read_lease().await?, cluster))
     }
 
     /// The catch-up window of the jobs that have none of their own.
@@ -189,5 +221,14 @@ impl Context {
         let recorder = events::new_recorder(&self.client, &self.config);
         let regarding = snapshot.set.as_ref().unwrap_or(&snapshot.pod);
         events::publish(&recorder, &event, regarding, &self.metrics, self.config.timing.api_timeout).await
+    }
+}
+
+impl Wrappers for Context {
+    async fn get(&self, pod: &PodSummary, path: &str) -> Result<String, String> {
+        let ip = pod.ips.first().filter(|_| pod.wrapper_port.is_some()).ok_or("its wrapper does not listen")?;
+        let response = wrapper_client::request(&self.config, *ip, Method::GET, path).await;
+        let response = response.map_err(|error| error.to_string())?;
+        if response.status == 200 { Ok(response.body) } else { Err(response.body) }
     }
 }

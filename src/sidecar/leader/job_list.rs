@@ -1,10 +1,10 @@
 //! Reads dkron's job list once for the backup, the unblocking and the audit. With 10,000 jobs, a read costs dkron a
-//! quarter of a second of CPU time.
+//! quarter of a second of CPU time. The backup reads more often than the other two.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -12,13 +12,16 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::backup::Backup;
-use super::context::Context;
+use super::context::{BackupRound, Context};
+use super::paused_jobs::{self, PausedJobs};
+use super::pods::Pods;
 use crate::common::job_error::JobError;
 use crate::common::names::path;
 use crate::common::protocol::zone::ZoneFile;
 use crate::dkron::types::{Job, Nodes};
 use crate::dkron::{DkronError, escape_name, parse_listed_job};
 use crate::job_backup::list::{self, JobList, JobListBuilder};
+use crate::job_backup::restore;
 use crate::job_runs::schedule::Zoned;
 use crate::job_runs::survey::Survey;
 use crate::job_runs::zones::{self, Zones};
@@ -61,14 +64,24 @@ impl LatestJobs {
 pub(super) struct JobReader<'a> {
     context: &'a Context,
     latest: &'a LatestJobs,
+    paused: PausedJobs<'a>,
+    /// When the unblocking and the audit need their next list.
+    monitor_at: Instant,
     survey: Option<Survey>,
     /// The time zones that have been read from dkron's container.
     zones: BTreeMap<Box<str>, Option<TimeZone>>,
 }
 
 impl<'a> JobReader<'a> {
-    pub fn new(context: &'a Context, latest: &'a LatestJobs) -> Self {
-        Self { context, latest, survey: None, zones: BTreeMap::new() }
+    pub fn new(context: &'a Context, pods: &'a Pods, latest: &'a LatestJobs) -> Self {
+        Self {
+            context,
+            latest,
+            paused: PausedJobs::new(context, pods),
+            monitor_at: Instant::now(),
+            survey: None,
+            zones: BTreeMap::new(),
+        }
     }
 
     /// Reads the jobs until it is cancelled. dkron's scheduler must be running, or the list may be incomplete.
@@ -76,14 +89,18 @@ impl<'a> JobReader<'a> {
     /// No list is read until `backup` is done with the previous one. It would take a list from the middle of a restore
     /// for the current jobs.
     pub async fn run(mut self, mut backup: Backup<'_>, mut is_leader: watch::Receiver<bool>) {
+        let mut is_last = false;
         while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
             // Stop at the first sign of lost leadership. dkron would forward the rest of a restore to the next leader,
             // whose own sidecar continues it too.
             let delay = tokio::select! {
-                delay = self.run_round(&mut backup) => delay,
+                delay = self.run_round(&mut backup, is_last) => delay,
                 _ = is_leader.wait_for(|is_leader| !*is_leader) => continue,
             };
-            self.pause(delay).await;
+            is_last = tokio::select! {
+                () = self.pause(delay) => false,
+                () = self.context.last_backup.notified() => true,
+            };
         }
     }
 
@@ -97,16 +114,32 @@ impl<'a> JobReader<'a> {
     }
 
     /// Returns the delay before the next round.
-    async fn run_round(&mut self, backup: &mut Backup<'_>) -> Duration {
-        let timing = self.context.config.timing;
+    async fn run_round(&mut self, backup: &mut Backup<'_>, is_last: bool) -> Duration {
+        let (timing, began_at) = (self.context.config.timing, Instant::now());
         let Some(snapshot) = self.context.snapshots.borrow().clone() else {
             let error = "the sidecar cannot read its pod and its StatefulSet; run dkron-ha check";
             self.latest.error.send_replace(Some(DkronError::Failed(error.into())));
             return timing.retry_delay;
         };
-        let jobs = self.read(snapshot.backup_enabled).await;
+        let is_monitored = !is_last && (began_at >= self.monitor_at || snapshot.is_terminating);
+        let jobs = match (is_monitored, snapshot.backup_enabled) {
+            (true, for_backup) => self.read(for_backup).await,
+            (false, true) => restore::read_jobs(&self.context.config.dkron, list::MAX_JSON_BYTES).await.map(Some),
+            (false, false) => Ok(None),
+        };
         let count = self.latest.count();
-        backup.run_round(&snapshot, jobs, count).await.unwrap_or(timing.job_list_interval(count))
+        let round = backup.run_round(&snapshot, jobs, count, is_last).await;
+        let finished = BackupRound { began_at, is_last, is_idle: round.is_idle };
+        self.context.backup_round.send_replace(Some(finished).filter(|_| !round.is_restoring));
+        let mut retry_after = round.retry_after;
+        if is_monitored {
+            retry_after = retry_after.or(self.paused.follow_up().await);
+            self.monitor_at = Instant::now() + timing.job_list_interval(count);
+        }
+        let now = Instant::now();
+        self.monitor_at = retry_after.map_or(self.monitor_at, |delay| self.monitor_at.min(now + delay));
+        let until_monitored = self.monitor_at.saturating_duration_since(now);
+        if round.is_following { until_monitored.min(timing.backup_interval(count)) } else { until_monitored }
     }
 
     /// Reads and publishes the jobs. Returns them in the format of the backup if `for_backup` is set.
@@ -148,7 +181,9 @@ impl<'a> JobReader<'a> {
         backup?.map(JobListBuilder::finish).transpose()
     }
 
-    async fn publish(&mut self, jobs: Vec<Job>, read_at: Timestamp, nodes: Option<Nodes>) {
+    async fn publish(&mut self, mut jobs: Vec<Job>, read_at: Timestamp, nodes: Option<Nodes>) {
+        self.paused.record(&jobs);
+        paused_jobs::treat_waiting_as_enabled(&mut jobs);
         let result = self.read_zones(&jobs).await;
         let jobs = Arc::new(Jobs::new(jobs, read_at).observed_with(Zones::OfDkron(self.zones.clone()), nodes));
         // The audit would pass over the runs in the missing zones, so it has to wait for the next list.

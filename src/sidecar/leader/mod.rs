@@ -5,16 +5,24 @@
 //! | `job_monitor` | follows the scheduler, and for each of its terms starts the backup, the unblocking and the audit |
 //! | `job_list` | reads dkron's jobs, once for those three |
 //! | `backup` | backs up and restores the jobs |
+//! | `backup_environment` | the backup's access to dkron, the Secret, the Lease and the other nodes |
+//! | `last_backup` | saves the jobs before dkron stops |
+//! | `paused_jobs` | reports the restored jobs that stay disabled, and enables those whose earlier run has ended |
 //! | `orphaned_backups` | finds the backups whose cluster no longer exists |
+//! | `pods` | watches the namespace's dkron pods |
 //! | `context` | the clients that these tasks share, and the status and Events that they publish |
 //! | `announcements` | tells the agents where the leader is |
 
 mod announcements;
 mod backup;
+mod backup_environment;
 mod context;
 mod job_list;
 mod job_monitor;
+mod last_backup;
 mod orphaned_backups;
+mod paused_jobs;
+mod pods;
 
 use tokio::sync::watch;
 
@@ -22,7 +30,7 @@ pub use context::Context;
 
 /// Runs until `is_leader` is closed, and the end of the last term has been recorded.
 pub async fn run(context: Context, is_leader: watch::Receiver<bool>) {
-    let pods = job_monitor::Pods::default();
+    let pods = pods::Pods::default();
     let tasks = async {
         tokio::join!(
             announcements::run(&context, &pods, is_leader.clone()),
@@ -31,6 +39,7 @@ pub async fn run(context: Context, is_leader: watch::Receiver<bool>) {
     };
     tokio::select! {
         () = pods.watch(&context) => {}
+        () = last_backup::serve(&context, &pods) => {}
         _ = tasks => {}
     }
 }

@@ -3,7 +3,9 @@
 //! If a thread cannot be spawned, no result is delivered, and the state machine repeats the action later.
 
 use std::collections::BTreeMap;
+use std::io::Read as _;
 use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -24,6 +26,9 @@ use crate::wrapper::sys::threads;
 
 /// The timeout for `/v1/leave`. It is longer than the 11 s after which dkron itself gives up on leaving.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a leader waits for its sidecar's last backup. The sidecar gives up sooner, and marks the backup as out of date.
+const LAST_BACKUP_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// The timeout for listing the job runs. It allows for `/v1/busy`, for which dkron queries every other server.
 const RUNS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -67,10 +72,16 @@ impl Requests {
         });
     }
 
-    /// Makes the local dkron leave the cluster.
-    pub fn leave(&self) {
+    /// Makes the local dkron leave the cluster. That closes its store, so a leader's sidecar first gets to save the jobs,
+    /// on request at `backup_socket`.
+    pub fn leave(&self, backup_socket: Option<PathBuf>) {
         let dkron = Arc::clone(&self.dkron);
-        self.spawn(move || Input::Left(dkron.leave(LEAVE_TIMEOUT)));
+        self.spawn(move || {
+            if let Some(mut sidecar) = backup_socket.and_then(|path| UnixStream::connect(path).ok()) {
+                let _ = sidecar.set_read_timeout(Some(LAST_BACKUP_TIMEOUT)).and_then(|()| sidecar.read(&mut [0]));
+            }
+            Input::Left(dkron.leave(LEAVE_TIMEOUT))
+        });
     }
 
     /// Lists the job runs that this server has dispatched. `led_until` is the last moment at which it was the leader.

@@ -18,6 +18,7 @@ use super::proxy_check::{ProxyCheck, ProxyState};
 use super::requests::Requests;
 use crate::common::clock;
 use crate::common::diagnostics::VOLUME_UNUSABLE;
+use crate::common::names::path;
 use crate::common::protocol::desired_file::DesiredFile;
 use crate::common::protocol::diagnosis::Crash;
 use crate::common::protocol::notices::{AsEvent, NoticeKind, Notices};
@@ -258,7 +259,10 @@ impl<'a> Supervisor<'a> {
             }
             Action::ReadLogPositions(servers) => self.requests.read_log_positions(servers),
             Action::TransferLeadership(target) => self.requests.transfer_leadership(target),
-            Action::Leave => self.requests.leave(),
+            Action::Leave => {
+                let socket = self.context.settings.desired_file.with_file_name(path::LAST_BACKUP_SOCKET_NAME);
+                self.requests.leave(self.state_machine.state(clock::now()).leads.then_some(socket));
+            }
             Action::ListRuns { led_until } => self.requests.list_runs(led_until),
             Action::CompareJobs(leader) => self.requests.compare_jobs(leader),
             Action::Probe => self.requests.probe(self.command.count_jobs() > Some(0)),

@@ -287,6 +287,22 @@ tests:
   - {eval_time: 17m, expr: *firing, exp_samples: []}
   - {eval_time: 20m, expr: *firing, exp_samples: [{labels: '{alertname="DkronJobsMisconfigured", dkron_cluster="invalid"}', value: 1}]}
 
+- name: held jobs
+  interval: 1m
+  input_series:
+  - *webhook
+  # In minute 10, a new leader has not read the jobs yet. A person acts in minute 20.
+  - {series: 'dkron_ha_label_jobs_copy_problem{code="DKHA-411", namespace="a", dkron_cluster="held", pod="held-0"}', values: 1x9 stale}
+  - {series: 'dkron_ha_label_jobs_copy_problem{code="DKHA-411", namespace="a", dkron_cluster="held", pod="held-1"}', values: _x11 1x8 stale}
+  # An agent does not answer for a moment after the restore.
+  - {series: 'dkron_ha_label_jobs_copy_problem{code="DKHA-411", namespace="a", dkron_cluster="brief"}', values: 1 stale}
+  promql_expr_test:
+  - {eval_time: 2m, expr: *firing, exp_samples: []}
+  - {eval_time: 3m, expr: *firing, exp_samples: &held [{labels: '{alertname="DkronRestoreHeld", dkron_cluster="held"}', value: 1}]}
+  - {eval_time: 10m, expr: *firing, exp_samples: *held}
+  - {eval_time: 19m, expr: *firing, exp_samples: *held}
+  - {eval_time: 22m, expr: *firing, exp_samples: []}
+
 - name: sidecars that are not scraped
   interval: 1m
   input_series:

@@ -46,6 +46,8 @@ pub struct FakeDkron {
     pub started: Vec<String>,
     /// The job processes that the wrapper reports, or `None` if it does not answer.
     pub processes: Option<Value>,
+    /// The sockets of runs that the wrapper reports.
+    pub sockets: Value,
     /// The wrapper's record of dkron's log, or `None` if it has none.
     pub run_log: Option<Vec<LogLine>>,
     /// A JSON key that has another name in every response, as it might in a new dkron.
@@ -64,7 +66,7 @@ impl FakeDkron {
             rpc_port: free_port(),
             scheduler: Scheduler::Started,
             is_follower: false,
-            api: JobApi { jobs },
+            api: JobApi { jobs, ..JobApi::default() },
             job_limit: None,
             created_count: 0,
             enabled_count: 0,
@@ -72,6 +74,7 @@ impl FakeDkron {
             busy: Vec::new(),
             started: Vec::new(),
             processes: Some(json!([])),
+            sockets: json!([]),
             run_log: None,
             renamed_field: None,
             is_job_list_failing: false,
@@ -126,7 +129,7 @@ impl FakeDkron {
             ["v1", "zones", ""] => json!({"file": null}),
             ["v1", "runs", ..] if self.processes.is_some() => json!({
                 "namespace": "jobs", "pod": "dkron-0", "node": "dkron-0", "since": 0, "now": now,
-                "sockets": [], "orphanedPlugins": 0, "processes": self.processes,
+                "sockets": self.sockets, "orphanedPlugins": 0, "processes": self.processes,
             }),
             _ => return StatusCode::NOT_FOUND.into_response(),
         };
@@ -148,7 +151,8 @@ impl FakeDkron {
             return StatusCode::INTERNAL_SERVER_ERROR.into_response();
         }
         if job.other_fields.get("schedule").is_some_and(|schedule| schedule == "invalid") {
-            return StatusCode::BAD_REQUEST.into_response();
+            return (StatusCode::BAD_REQUEST, "Job validation failed: can't parse job schedule: invalid")
+                .into_response();
         }
         let response = self.api.handle(&Method::POST, path, body);
         self.created_count += self.api.jobs.len() - count_before;

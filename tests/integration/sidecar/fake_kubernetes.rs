@@ -244,7 +244,12 @@ fn route(state: &mut ClusterState, method: &Method, path: &str, query: &str, bod
             let mut object: Value = parse_body();
             // The sidecar takes an object without a version for a missing one, and creates it again, empty.
             object["metadata"]["resourceVersion"] = "1".into();
-            state.applied.insert(path.into(), object);
+            // Each annotation of the Lease has a field manager of its own.
+            if let Some(lease) = state.applied.get_mut(path).filter(|_| path.contains("/leases/")) {
+                json_patch::merge(lease, &object);
+            } else {
+                state.applied.insert(path.into(), object);
+            }
         }
         return state.applied.get(path).cloned();
     }

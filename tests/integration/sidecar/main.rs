@@ -21,6 +21,7 @@ mod events;
 mod http_server;
 mod job_backup;
 mod job_monitor;
+mod job_plans;
 mod leader_label;
 mod peer_requests;
 mod real_wrapper;

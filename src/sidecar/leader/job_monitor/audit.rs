@@ -23,6 +23,7 @@ use crate::job_runs::repair::Request;
 use crate::job_runs::report::{DISPATCH_DELAY, Heartbeat, Progress, SchedulerStart};
 use crate::job_runs::status::AuditStatus;
 use crate::sidecar::leader::context::{Context, MONITORING};
+use crate::sidecar::leader::paused_jobs;
 
 /// This many steps in a row may fail before that is reported. dkron cannot list its runs for
 /// some seconds after a server has died, and the clusters of a namespace can write the ConfigMap at the same time.
@@ -199,10 +200,12 @@ impl Steps<'_> {
         requests: &[Request],
         dispatch_limit: SignedDuration,
     ) -> Observed<'a> {
+        let mut unfinished = self.term.unfinished.borrow().clone();
+        unfinished.blocked.extend(jobs.into_iter().flat_map(paused_jobs::awaiting_runs));
         Observed {
             jobs,
             requests: requests.iter().filter(|request| request.is_valid_at(Timestamp::now())).cloned().collect(),
-            unfinished: self.term.unfinished.borrow().clone(),
+            unfinished,
             dispatch_limit,
             default_window: self.context.default_catch_up(),
             is_terminating: self.context.is_terminating(),

@@ -1,17 +1,16 @@
 //! Derives the cluster's [findings](crate::health) while this server is the leader, and publishes them as metrics and
 //! Events.
 
-use hyper::Method;
 use k8s_openapi::jiff::Timestamp;
 use tokio::time::sleep;
 
-use super::pods::Pods;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::k8s::leader_service;
-use crate::health::{self, Cluster, Finding, JobsReport, PodSummary, Wrappers};
+use crate::health::{self, Cluster, Finding, JobsReport};
+use crate::sidecar::events;
 use crate::sidecar::leader::context::{Context, MONITORING};
-use crate::sidecar::{events, wrapper_client};
+use crate::sidecar::leader::pods::Pods;
 
 /// Runs forever.
 pub async fn run(context: &Context, pods: &Pods) {
@@ -75,13 +74,4 @@ async fn observe(context: &Context, pods: &Pods) -> Option<Cluster> {
         name,
         ..Cluster::default()
     })
-}
-
-impl Wrappers for Context {
-    async fn get(&self, pod: &PodSummary, path: &str) -> Result<String, String> {
-        let ip = pod.ips.first().filter(|_| pod.wrapper_port.is_some()).ok_or("its wrapper does not listen")?;
-        let response = wrapper_client::request(&self.config, *ip, Method::GET, path).await;
-        let response = response.map_err(|error| error.to_string())?;
-        if response.status == 200 { Ok(response.body) } else { Err(response.body) }
-    }
 }

@@ -7,13 +7,11 @@
 //! | `term` | what the loops of one scheduler's term pass to each other | no |
 //! | `unblock` | finds and closes lost executions | yes |
 //! | `audit` | runs the audit, publishes its Events, and writes the scheduler's heartbeat | yes |
-//! | `pods` | watches the namespace's dkron pods | yes |
 //! | `findings` | publishes what is wrong with the cluster | yes |
 //! | `records` | the Lease and the ConfigMap | yes |
 
 mod audit;
 mod findings;
-mod pods;
 mod records;
 mod term;
 mod unblock;
@@ -25,11 +23,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument as _, error_span};
 
-pub use pods::Pods;
-
 use super::backup::{self, Backup};
 use super::context::Context;
 use super::job_list::JobReader;
+use super::pods::Pods;
 use crate::dkron::DkronError;
 use crate::job_runs::report::SchedulerStart;
 use crate::job_runs::status::SchedulerState;
@@ -94,12 +91,12 @@ async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Rece
 async fn run_term(context: &Context, audit: &mut AuditLoop<'_>, pods: &Pods, is_leader: watch::Receiver<bool>) -> bool {
     let term = Term::new(wait_for_scheduler(context).await);
     let unblocker = Unblocker::new(context, &pods.terminations, term.start.elected_by);
-    let backup = Backup::new(context, &term.is_restore_over);
+    let backup = Backup::new(context, pods, &term.is_restore_over);
     // The loops run concurrently, because a restore can take minutes and must not delay the heartbeats.
     tokio::select! {
         () = unblocker.run(&term.jobs, &term.unfinished) => false,
         () = audit.run(&term) => false,
-        () = JobReader::new(context, &term.jobs).run(backup, is_leader.clone()) => false,
+        () = JobReader::new(context, pods, &term.jobs).run(backup, is_leader.clone()) => false,
         has_seen_stop = follow_scheduler(context, &term, is_leader) => has_seen_stop,
     }
 }
@@ -115,7 +112,7 @@ async fn wait_for_scheduler(context: &Context) -> SchedulerStart {
         match check_scheduler(context).await {
             Some(SchedulerState::Stopped) => idle_at = Some(asked_at),
             Some(state) => break state,
-            None if asked_at > idle_at.unwrap_or(elected_by) + timing.backup_interval => {
+            None if asked_at > idle_at.unwrap_or(elected_by) + timing.backup_failure_delay => {
                 backup::report_blocked(context);
             }
             None => {}

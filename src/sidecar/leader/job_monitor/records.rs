@@ -3,21 +3,15 @@
 //!
 //! All clusters in a namespace share the two objects. Each applies its own keys, as a separate field manager.
 
-use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::body::Body;
 use hyper::{Method, Response};
-use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::Timestamp;
+use kube::Api;
 use kube::api::{ObjectMeta, Patch, PatchParams};
-use kube::{Api, Resource};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -62,19 +56,17 @@ impl<'a> Records<'a> {
 
     pub async fn write_heartbeat(&self, heartbeat: &Heartbeat) -> Result<(), AuditError> {
         let json = serde_json::to_string(heartbeat).map_err(|error| AuditError::Refused(error.to_string()))?;
-        let annotations = Some(BTreeMap::from([(Heartbeat::key(&self.cluster), json)]));
-        let lease = Lease { metadata: ObjectMeta { annotations, ..metadata(object::SCHEDULER_LEASE) }, spec: None };
-        self.apply(&format!("{}-{}", injected::SIDECAR_CONTAINER, self.cluster), &lease).await
+        let manager = format!("{}-{}", injected::SIDECAR_CONTAINER, self.cluster);
+        with_timeout(self.context.annotate_lease(&manager, Heartbeat::key(&self.cluster), json)).await
     }
 
-    fn api<K: StoredObject>(&self) -> Api<K> {
+    fn config_maps(&self) -> Api<ConfigMap> {
         Api::namespaced(self.context.client.clone(), &self.context.config.namespace)
     }
 
-    async fn apply<K: StoredObject>(&self, manager: &str, object: &K) -> Result<(), AuditError> {
-        let params = PatchParams::apply(manager).force();
-        let name = object.meta().name.as_deref().unwrap_or_default();
-        with_timeout(self.api::<K>().patch_metadata(name, &params, &Patch::Apply(object))).await.map(drop)
+    async fn apply(&self, manager: &str, config_map: &ConfigMap) -> Result<(), AuditError> {
+        let (params, patch) = (PatchParams::apply(manager).force(), Patch::Apply(config_map));
+        with_timeout(self.config_maps().patch_metadata(object::MISSED_RUNS_CONFIG_MAP, &params, &patch)).await.map(drop)
     }
 }
 
@@ -86,7 +78,7 @@ impl DkronTransport for Records<'_> {
 
 impl Environment for Records<'_> {
     async fn read_report(&self) -> Result<Versioned, AuditError> {
-        let config_map = with_timeout(self.api::<ConfigMap>().get_opt(object::MISSED_RUNS_CONFIG_MAP)).await?;
+        let config_map = with_timeout(self.config_maps().get_opt(object::MISSED_RUNS_CONFIG_MAP)).await?;
         let ConfigMap { metadata, binary_data, .. } = config_map.unwrap_or_default();
         let data = Stored::from_keys(binary_data.unwrap_or_default(), &self.cluster);
         Ok(Versioned { version: metadata.resource_version, data })
@@ -154,13 +146,6 @@ impl Environment for Records<'_> {
         Timestamp::now()
     }
 }
-
-trait StoredObject:
-    Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned
-{
-}
-impl StoredObject for Lease {}
-impl StoredObject for ConfigMap {}
 
 async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, AuditError> {
     within(REQUEST_TIMEOUT, request).await.map_err(|error| match error {

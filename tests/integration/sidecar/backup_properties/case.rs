@@ -182,15 +182,24 @@ impl<'a> Case<'a> {
     /// Lets all restores and backups finish, and checks the result.
     fn settle(&mut self) {
         self.run_leader_until_idle();
+        self.enable_held_jobs();
         for _ in 0..MAX_RECOVERY_REQUESTS {
             if self.world().manual_restore.is_some() {
                 self.continue_manual_restore();
             }
         }
+        self.enable_held_jobs();
         self.world().advance_clock(RESYNC_DELAY);
         self.run_leader_until_idle();
         let world = &mut *self.world();
         world.oracle.check_settled(&world.secret, &world.disks.api.jobs);
+    }
+
+    fn enable_held_jobs(&mut self) {
+        let mut command: Task<'a> = Some(Box::pin(Server::connect_to_leader(self.world).enable_held()));
+        while command.is_some() {
+            answer_one_request(self.world, &mut command);
+        }
     }
 
     fn run_leader_until_idle(&mut self) {

@@ -20,9 +20,10 @@ pub enum Situation {
     RestoredOneOffJobRan,
     RestoredParentRan,
     DisabledJobRestored,
+    JobsHeld,
 }
 
-const ALL: [Situation; 15] = [
+const ALL: [Situation; 16] = [
     Situation::RestoreBesideClientJobs,
     Situation::ClientWriteDuringRestore,
     Situation::FirstPassInterrupted,
@@ -38,6 +39,7 @@ const ALL: [Situation; 15] = [
     Situation::RestoredOneOffJobRan,
     Situation::RestoredParentRan,
     Situation::DisabledJobRestored,
+    Situation::JobsHeld,
 ];
 
 #[derive(Debug, Default)]

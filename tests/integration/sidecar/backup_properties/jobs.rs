@@ -31,6 +31,7 @@ pub fn generate(name: &str, parent: &str, random: &mut Rng) -> Job {
         disabled: random.u8(..6) == 0,
         ephemeral: name.starts_with("once-"),
         metadata: random.bool().then(|| [("team".into(), "billing".into())].into()),
+        other_fields: [("concurrency".into(), "allow".into())].into(),
         ..Job::default()
     }
 }
@@ -42,6 +43,11 @@ pub fn revision(job: &Job) -> u64 {
 /// Returns the mark with which a restore has paused the job.
 pub fn mark(job: &Job) -> Option<&str> {
     job.metadata.as_ref()?.get(MARK_KEY).map(String::as_str)
+}
+
+/// Whether the job waits for a person.
+pub fn is_held(job: &Job) -> bool {
+    matches!(mark(job), Some("held" | "held-disabled"))
 }
 
 pub fn remove_mark(job: &mut Job) {

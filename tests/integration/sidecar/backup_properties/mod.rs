@@ -68,6 +68,7 @@ fn every_property_detects_a_deliberate_defect() {
         (Defect::LeaderSurvivesRollback, Property::NoJobIsLost),
         (Defect::FormerLeaderIsConfirmed, Property::NoJobIsLost),
         (Defect::SecretReadsAreOutdated, Property::NoDeletionIsUndone),
+        (Defect::LeaseReadsAreEmpty, Property::OutdatedJobsAreHeld),
         (Defect::ClientJobsAreHidden, Property::NoWriteIsOverwritten),
         (Defect::PausedJobsRun, Property::OneOffJobsRunOnce),
         (Defect::PausedJobsRun, Property::ParentsRunWithChildren),

@@ -18,8 +18,10 @@ pub enum Property {
     NoJobIsLost,
     /// An automatic restore never creates a job whose deletion reached a backup.
     NoDeletionIsUndone,
+    /// An automatic restore holds every job of a backup that another cluster has marked as out of date.
+    OutdatedJobsAreHeld,
     /// A restore never replaces what a client has written. dkron has no conditional write, so there is one exception: a
-    /// write between the restore's GET of that job and its POST.
+    /// write between the restore's GET of that job, or its listing before an upload, and its POST.
     NoWriteIsOverwritten,
     /// A one-off job runs at most once in a cluster. It may run again after a rollback, or if a user restores it.
     /// Repeating an interrupted manual restore does not count, unless a client has removed the mark `manual-complete`.
@@ -49,6 +51,7 @@ pub struct RestoreWrite<'a> {
     /// The list that is being restored.
     pub source: &'a Jobs,
     pub is_manual: bool,
+    pub is_source_outdated: bool,
 }
 
 #[derive(Default)]
@@ -96,7 +99,7 @@ impl Oracle {
         if jobs::mark(job).is_some() {
             // The client edited another field of a paused job. It still expects the restore to enable that job.
             jobs::remove_mark(&mut definition);
-            definition.disabled = false;
+            definition.disabled = jobs::mark(job) == Some("held-disabled");
         } else {
             self.release_from_restore(&job.name);
         }
@@ -147,6 +150,10 @@ impl Oracle {
         }
         let is_allowed = write.is_manual || is_race || !self.backed_up_deletions.contains(name);
         self.require(is_allowed, Property::NoDeletionIsUndone, || format!("{name} was created again"));
+        let may_run = !write.is_manual && !is_race && !jobs::is_held(write.job);
+        self.require(!(may_run && write.is_source_outdated), Property::OutdatedJobsAreHeld, || {
+            jobs::describe(write.job)
+        });
         self.job_exists(name);
         if is_race && !write.job.disabled {
             // The POST was meant to enable the job that a client has just deleted, so it does not come from the backup.

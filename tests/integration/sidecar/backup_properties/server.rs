@@ -4,26 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::{Mutex, MutexGuard};
 use std::task::Poll;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Response};
 use dkron_ha::common::job_error::JobError;
 use dkron_ha::dkron::{DkronError, DkronTransport};
-use dkron_ha::job_backup::order;
-use dkron_ha::job_backup::restore::{self, ManualRestore};
+use dkron_ha::job_backup::apply::{Distance, Progress, Writer};
+use dkron_ha::job_backup::pause::Mark;
+use dkron_ha::job_backup::restore::{self, ManualRestore, Target};
+use dkron_ha::job_backup::source::JobSource;
 use dkron_ha::job_backup::store::Retained;
 use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, SyncOutcome, Synchronizer};
+use dkron_ha::job_runs::earlier_runs::{ForbidJob, Obstacles};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
-use test_support::job_api::{Job, JobApi};
+use test_support::job_api::{Job, JobApi, parse_upload, upload_answer};
 
 use super::coverage::Situation;
 use super::jobs::{self, Jobs};
 use super::oracle::RestoreWrite;
 use super::world::{Defect, World};
-
-const BACKUP_INTERVAL: Duration = Duration::from_secs(60);
 
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("an unpoisoned lock")
@@ -68,19 +68,20 @@ impl<'a> Server<'a> {
             name: "dkron".into(),
             id,
             bootstrapped: true,
-            predecessor_stopped_by: None,
+            ..ClusterIdentity::default()
         };
         let mut synchronizer = Synchronizer::default();
         loop {
             let round =
-                async { synchronizer.sync(&self, &cluster, restore::read_jobs(&self).await?, BACKUP_INTERVAL).await };
+                async { synchronizer.sync(&self, &cluster, restore::read_jobs(&self, usize::MAX).await?, false).await };
             let result = round.await;
             let mut world = lock(self.world);
             self.log(&mut world, &format!("ends a round: {:?}", result.as_ref().map_err(|error| &error.detail)));
             let is_idle =
-                matches!(result, Ok(SyncOutcome::Unchanged | SyncOutcome::UpToDate(_) | SyncOutcome::Postponed(_)));
+                matches!(result, Ok(SyncOutcome::Unchanged | SyncOutcome::UpToDate(_) | SyncOutcome::Postponed));
             world.idle_rounds += usize::from(is_idle);
             let situation = match result {
+                Ok(SyncOutcome::Restored { doubt: Some(_), .. }) => Situation::JobsHeld,
                 Ok(SyncOutcome::Resumed { .. }) => Situation::SecondPassResumed,
                 Ok(SyncOutcome::Saved { retained: Some(Retained::Vanished(_)), .. }) => Situation::JobsVanished,
                 Ok(SyncOutcome::Saved { retained: Some(Retained::NotRestored(_)), .. }) => {
@@ -96,18 +97,30 @@ impl<'a> Server<'a> {
     /// Does what `dkron-ha jobs restore --missing` does.
     pub async fn restore_manually(mut self, file: Vec<u8>) {
         self.manual_source = Some(jobs::parse(&file));
-        let plan = order::RestorePlan::from_json(file).expect("a valid job list");
-        let Ok(existing) = restore::read_jobs(&self).await else { return };
-        let result = restore::restore_manually(&self, &plan, &existing).await;
+        let wanted = JobSource::from_json(file).expect("a valid job list");
+        let Ok(existing) = restore::list(&self).await else { return };
+        let writer = Writer { dkron: &self, distance: Distance::Remote, progress: &Progress::default() };
+        let result = restore::restore_manually(&writer, &wanted, existing, self.now()).await;
         let mut world = lock(self.world);
         self.log(&mut world, &format!("ends: {:?}", result.as_ref().map_err(|error| &error.detail)));
-        world.coverage.count_if(matches!(result, Ok(ManualRestore::Resumed { .. })), Situation::ManualRestoreResumed);
+        world
+            .coverage
+            .count_if(matches!(result, Ok(ManualRestore { created: None, .. })), Situation::ManualRestoreResumed);
         // The user follows the advice in the error, which may be to repeat the command only if a job is still disabled.
-        let is_any_paused = world.disks.api.jobs.values().any(|job| jobs::mark(job).is_some());
+        let is_any_paused = world.disks.api.jobs.values().any(|job| jobs::mark(job).is_some() && !jobs::is_held(job));
         let is_repeated = result.is_err_and(|error| is_any_paused || !error.detail.contains("only if job"));
         if !is_repeated {
             world.manual_restore = None;
         }
+    }
+
+    /// Does what `dkron-ha jobs restore --enable` does.
+    pub async fn enable_held(mut self) {
+        self.manual_source = Some(Jobs::new());
+        let Ok(listed) = restore::list(&self).await else { return };
+        let writer = Writer { dkron: &self, distance: Distance::Remote, progress: &Progress::default() };
+        let result = restore::enable(&writer, &listed, |mark, _| Mark::is_held(mark)).await;
+        self.log(&mut lock(self.world), &format!("has enabled the held jobs: {result:?}"));
     }
 
     fn log(&self, world: &mut World, event: &str) {
@@ -159,6 +172,21 @@ impl<'a> Server<'a> {
         api.handle(&Method::GET, path, &[])
     }
 
+    /// dkron saves the jobs of an upload one after the other, so one can fall due before the next is saved.
+    fn upload(&self, world: &mut World, form: &[u8]) -> Response<Body> {
+        let jobs = parse_upload(form).expect("the parent of each job");
+        let save = |job: Job| {
+            self.log(world, &format!("uploads {}", jobs::describe(&job)));
+            // An upload relies on the listing, and does not read its jobs again.
+            let mut reads = lock(&self.reads);
+            let listed_at = reads.listed_at;
+            reads.job_read_at.insert(job.name.clone(), listed_at);
+            drop(reads);
+            self.post(world, "/v1/jobs", &serde_json::to_vec(&job).expect("JSON")).status().is_success()
+        };
+        Response::new(upload_answer(jobs, save).to_string().into())
+    }
+
     fn post(&self, world: &mut World, path: &str, body: &[u8]) -> Response<Body> {
         let job: Job = serde_json::from_slice(body).expect("a JSON job");
         let old = world.disks.api.jobs.get(&job.name).cloned();
@@ -180,6 +208,7 @@ impl<'a> Server<'a> {
             read_at: lock(&self.reads).job_read_at.get(&job.name).copied(),
             source: self.manual_source.as_ref().unwrap_or(&world.secret.latest),
             is_manual: self.manual_source.is_some(),
+            is_source_outdated: world.outdated_by.as_ref().is_some_and(|id| *id != world.disks.cluster_id),
         });
         // The worst time for a job to fall due is right after the restore has written it.
         if world.failure_percent > 0 && world.random.bool() {
@@ -194,14 +223,18 @@ impl DkronTransport for Server<'_> {
         let mut delivery = self.wait_for_turn().await;
         let world = &mut *lock(self.world);
         let job = serde_json::from_slice(&json).ok().as_ref().map(jobs::describe);
-        if job.is_some() && !self.is_leader(world) {
+        if method == Method::POST && !self.is_leader(world) {
             delivery = Delivery::Fails;
         }
         self.log(world, &format!("sends {method} {}: {delivery:?}", job.as_deref().unwrap_or(path)));
         if delivery == Delivery::Fails {
             return Err(DkronError::Failed("the request was lost".into()));
         }
-        let response = if method == Method::POST { self.post(world, path, &json) } else { self.get(world, path) };
+        let response = match (method.as_str(), path) {
+            ("POST", "/v1/restore") => self.upload(world, &json),
+            ("POST", _) => self.post(world, path, &json),
+            _ => self.get(world, path),
+        };
         let is_lost = delivery == Delivery::FailsAfterEffect;
         world.coverage.count_if(is_lost && method == Method::POST, Situation::WriteAppliedButFailed);
         if is_lost { Err(DkronError::Failed("the response was lost".into())) } else { Ok(response) }
@@ -210,6 +243,12 @@ impl DkronTransport for Server<'_> {
 
 fn result_of(delivery: Delivery) -> Result<(), JobError> {
     if delivery == Delivery::Succeeds { Ok(()) } else { Err(JobError::transient("the request failed")) }
+}
+
+impl Target for Server<'_> {
+    async fn find_earlier_runs(&self, _: &[ForbidJob<'_>]) -> Obstacles {
+        unreachable!("the model has no forbid jobs")
+    }
 }
 
 impl Environment for Server<'_> {
@@ -248,6 +287,23 @@ impl Environment for Server<'_> {
         let contents = format!("{:?}, latest {:?}, kept {:?}", stored.record, stored.latest.keys(), stored.kept.keys());
         self.log(world, &format!("writes the Secret with {contents}: {delivery:?}"));
         world.oracle.secret_written(&world.secret, &world.disks.api.jobs, lock(&self.reads).listed_at);
+        result_of(delivery)
+    }
+
+    async fn read_outdated(&self) -> Result<Option<String>, JobError> {
+        let delivery = self.wait_for_turn().await;
+        let mut world = lock(self.world);
+        self.log(&mut world, &format!("reads the Lease: {delivery:?}"));
+        result_of(delivery).map(|()| world.outdated_by.clone().filter(|_| !world.has(Defect::LeaseReadsAreEmpty)))
+    }
+
+    async fn write_outdated(&self, cluster_id: Option<&str>) -> Result<(), JobError> {
+        let delivery = self.wait_for_turn().await;
+        let mut world = lock(self.world);
+        if delivery != Delivery::Fails {
+            world.outdated_by = cluster_id.map(Into::into);
+        }
+        self.log(&mut world, &format!("writes {cluster_id:?} to the Lease: {delivery:?}"));
         result_of(delivery)
     }
 

@@ -23,6 +23,7 @@ pub enum Defect {
     /// A new cluster reads the Secret as it was before the last write.
     SecretReadsAreOutdated,
     SecretWritesAreDropped,
+    LeaseReadsAreEmpty,
     /// A GET of a single job only finds paused jobs.
     ClientJobsAreHidden,
     PausedJobsRun,
@@ -58,6 +59,8 @@ pub struct World {
     pub now: Duration,
     pub disks: Disks,
     pub secret: StoredSecret,
+    /// The ID of the cluster that has marked the backup as out of date.
+    pub outdated_by: Option<String>,
     pub manual_restore: Option<ManualRestore>,
     /// The jobs at the end of each past Raft term. The leader of that term still sees them.
     pub past_terms: Vec<JobApi>,
@@ -131,13 +134,7 @@ impl World {
     }
 
     fn remove(&mut self, job: &Job) {
-        self.disks.api.jobs.remove(&job.name);
-        if let Some(parent) = self.disks.api.jobs.get_mut(&job.parent_job) {
-            parent.dependent_jobs.take_if(|children| {
-                children.retain(|child| *child != job.name);
-                children.is_empty()
-            });
-        }
+        self.disks.api.delete(&job.name);
         self.oracle.job_deleted(&job.name, self.step());
         self.note_removed_mark(job);
     }

@@ -86,7 +86,10 @@ async fn reads_all_of_a_long_list_and_of_a_list_with_large_jobs() {
     for jobs in [make_jobs(2500, ""), make_jobs(25, &"x".repeat(100_000))] {
         let names = jobs.keys().cloned().collect();
         let (_, port) = serve(FakeDkron::with_jobs("first", jobs)).await;
-        assert_eq!(restore::read_jobs(&DkronApi::plain_http(port)).await.expect("the job list").names, names);
+        assert_eq!(
+            restore::read_jobs(&DkronApi::plain_http(port), usize::MAX).await.expect("the job list").names,
+            names
+        );
     }
 }
 

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::job_backup::list;
 use dkron_ha::job_runs::status::{JobsStatus, SchedulerState};
+use dkron_ha::sidecar::{SidecarConfig, Timing};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until, wait_until};
@@ -14,7 +15,7 @@ use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, p
 use crate::fake_dkron::{FakeDkron, Scheduler, SharedDkron, make_jobs, serve};
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::get;
-use crate::sidecar::{TestSidecar, test_config};
+use crate::sidecar::{TestSidecar, fast_timing, test_config};
 
 /// Long enough for the sidecar to read the jobs several times.
 pub const SEVERAL_POLLS: Duration = Duration::from_millis(600);
@@ -24,7 +25,7 @@ pub struct Fixture {
     pub kubernetes: FakeKubernetes,
     dkron: SharedDkron,
     pub sidecar: TestSidecar,
-    _directory: TempDir,
+    pub directory: TempDir,
 }
 
 impl Fixture {
@@ -35,6 +36,10 @@ impl Fixture {
 
     /// Like [`Self::start`], but the API server may refuse the pod's requests for the Secret.
     pub async fn start_with_access(pod_patch: Value, has_access: bool) -> Self {
+        Self::start_with_timing(pod_patch, has_access, fast_timing()).await
+    }
+
+    pub async fn start_with_timing(pod_patch: Value, has_access: bool, timing: Timing) -> Self {
         let mut pod = server_pod("dkron-0", "10.0.0.1", true);
         pod["metadata"]["annotations"] = json!({"dkron-ha.io/jobs-copy": "secret"});
         json_patch::merge(&mut pod, &pod_patch);
@@ -43,8 +48,9 @@ impl Fixture {
         kubernetes.state().is_secret_forbidden = !has_access;
         let (dkron, port) = serve(FakeDkron::with_jobs("first", make_jobs(20, "billing"))).await;
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let sidecar = TestSidecar::with_config(test_config(port, port, kubernetes.address, directory.path()).await);
-        Self { kubernetes, dkron, sidecar, _directory: directory }
+        let config = test_config(port, port, kubernetes.address, directory.path()).await;
+        let sidecar = TestSidecar::with_config(SidecarConfig { timing, ..config });
+        Self { kubernetes, dkron, sidecar, directory }
     }
 
     /// Starts the sidecar, and waits for its first backup.
@@ -60,11 +66,15 @@ impl Fixture {
 
     /// Replaces dkron's state. As in a real cluster, there is no scheduler and no leader in between.
     pub async fn replace_dkron(&self, replacement: FakeDkron) {
+        self.stop_dkron().await;
+        *self.dkron() = replacement;
+    }
+
+    pub async fn stop_dkron(&self) {
         self.dkron().scheduler = Scheduler::Stopped;
         self.wait_for_status(|status| status.scheduler == SchedulerState::Stopped).await;
         self.dkron().is_follower = true;
         wait_until("the leader label to be reset", || !self.kubernetes.is_labelled_leader("dkron-0")).await;
-        *self.dkron() = replacement;
     }
 
     pub async fn wait_for_status(&self, condition: impl Fn(&JobsStatus) -> bool) {
@@ -98,6 +108,30 @@ impl Fixture {
     pub async fn wait_for_backup(&self, job_count: usize) {
         let description = format!("a backup of {job_count} jobs");
         wait_until(&description, || self.backup_job_count("latest") == Some(job_count)).await;
+    }
+
+    /// Replaces text in the backup's record.
+    pub fn edit_record(&self, original: &str, replacement: &str) {
+        let mut state = self.kubernetes.state();
+        let record = &mut state.backup_secret.as_mut().expect("the backup Secret")["data"]["dkron_record.json"];
+        let text =
+            String::from_utf8(STANDARD.decode(record.as_str().expect("a record")).expect("base64")).expect("text");
+        assert!(text.contains(original), "{text}");
+        *record = STANDARD.encode(text.replace(original, replacement)).into();
+    }
+
+    pub fn is_marked_outdated(&self) -> bool {
+        let state = self.kubernetes.state();
+        let mut marks =
+            state.applied.values().map(|it| &it["metadata"]["annotations"]["outdated-backup.dkron-ha.io/dkron"]);
+        marks.any(|mark| mark.as_str().is_some_and(|id| !id.is_empty()))
+    }
+
+    /// Waits until the metric for the alerts shows a problem with this code, or no longer does.
+    pub async fn wait_for_problem(&self, code: &str, is_expected: bool) {
+        let series = format!("dkron_ha_label_jobs_copy_problem{{code=\"{code}\"}} 1");
+        let is_met = async || get(self.sidecar.port, "/metrics").await.body.contains(&series) == is_expected;
+        assert!(poll_until(DEFAULT_TIMEOUT, DEFAULT_POLL_INTERVAL, is_met).await, "{series} is not {is_expected}");
     }
 
     pub fn has_event(&self, reason: &str) -> bool {

@@ -6,5 +6,8 @@ mod fixture;
 // Tests.
 mod access;
 mod backup;
+mod earlier_runs;
+mod held;
+mod last_backup;
 mod orphaned;
 mod restore;

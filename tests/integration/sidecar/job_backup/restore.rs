@@ -2,8 +2,6 @@
 
 use std::time::{Duration, SystemTime};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::diagnostics;
 use dkron_ha::common::protocol::cluster_id;
 use serde_json::json;
@@ -149,7 +147,7 @@ async fn restores_the_other_jobs_when_dkron_rejects_one() {
     fixture.dkron().api.jobs.extend(parse_jobs([json!({"name": "a", "schedule": "invalid"})]));
     fixture.wait_for_backup(21).await;
     fixture.replace_dkron(FakeDkron::empty("second")).await;
-    let only_job_a_rejected = format!("DKHA-406: {}: a;", diagnostics::JOBS_REJECTED.title());
+    let only_job_a_rejected = format!("DKHA-406: {}: a: its schedule is invalid;", diagnostics::JOBS_REJECTED.title());
     fixture.wait_for_event("JobsNotRestored", &only_job_a_rejected).await;
     fixture.wait_for_backup(20).await;
     assert_eq!(fixture.backup_job_count("kept"), Some(1));
@@ -160,12 +158,8 @@ async fn neither_restores_nor_overwrites_a_backup_of_another_cluster_or_format()
     let cases = [("jobs/", "staging/", "DKHA-401"), (r#""format":1"#, r#""format":2"#, "DKHA-402")];
     for (original, replacement, code) in cases {
         let fixture = Fixture::with_backup().await;
-        let mut data = fixture.secret_data();
-        let record = data["dkron_record.json"].as_str().expect("the backup's record");
-        let record = STANDARD.decode(record).expect("valid base64");
-        let edited_record = String::from_utf8_lossy(&record).replace(original, replacement);
-        data["dkron_record.json"] = STANDARD.encode(edited_record).into();
-        fixture.kubernetes.state().backup_secret.as_mut().expect("the backup Secret")["data"] = data.clone();
+        fixture.edit_record(original, replacement);
+        let data = fixture.secret_data();
 
         fixture.replace_dkron(FakeDkron::empty("second")).await;
         fixture.wait_for_event("JobsCopyRefused", code).await;

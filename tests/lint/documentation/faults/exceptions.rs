@@ -86,6 +86,7 @@ pub fn of_event(reason: &str) -> Option<Event> {
         "NodeNameShared" => Reports(codes::NODE_NAME_SHARED),
         "ProxyBlocksCalls" => Reports(codes::PROXY_IN_THE_WAY),
         "JobsCopyRefused" => Reports(codes::BACKUP_UNREADABLE),
+        "JobsHeld" => Reports(codes::RESTORE_HELD),
         "JobsNotCopied" => Reports(codes::BACKUP_TOO_LARGE),
         "JobsNotRestored" => Reports(codes::JOBS_REJECTED),
         "JobsCopyFailed" => Reports(codes::JOBS_INACCESSIBLE),

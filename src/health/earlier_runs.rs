@@ -1,0 +1,85 @@
+//! Asks the wrappers whether a node is [still running](crate::job_runs::earlier_runs) a job that is being restored.
+
+use futures_util::future::join_all;
+
+use super::observe::Wrappers;
+use super::pod::PodSummary;
+use crate::common::names::path;
+use crate::common::protocol::runs::RunActivity;
+use crate::dkron::escape_name;
+use crate::dkron::types::Execution;
+use crate::job_runs::earlier_runs::{self, ForbidJob, Obstacle, Obstacles};
+
+const CONCURRENT_NODES: usize = 16;
+
+/// Where to look for runs.
+pub struct RunSearch<'a> {
+    pub cluster: &'a str,
+    /// The injected pods of the namespace. A job waits for any of this cluster's that does not answer.
+    pub pods: &'a [PodSummary],
+    /// Other members, by their node names. They may be gone or not injected, so only an answer counts.
+    pub other_nodes: &'a [PodSummary],
+    /// The executions in dkron's `/v1/busy`.
+    pub dispatched: &'a [Execution],
+}
+
+impl RunSearch<'_> {
+    /// Returns those of `jobs` that are not proven to be idle. An idle node gets one request.
+    pub async fn find(&self, wrappers: &impl Wrappers, jobs: &[ForbidJob<'_>]) -> Obstacles {
+        let mut obstacles = Obstacles::new();
+        for run in self.dispatched.iter().filter(|run| jobs.iter().any(|job| job.name == run.job_name)) {
+            obstacles.insert(run.job_name.clone(), Obstacle::Running { node: run.node_name.clone() });
+        }
+        let mut requests = Vec::new();
+        for pod in self.pods.iter().filter(|pod| pod.running_since.is_some() && pod.wrapper_port.is_some()) {
+            if pod.cluster.as_deref().is_none_or(|cluster| cluster == self.cluster) {
+                requests.push(self.ask(wrappers, pod, true, jobs));
+            }
+        }
+        for node in self.other_nodes {
+            requests.push(self.ask(wrappers, node, false, jobs));
+        }
+        while !requests.is_empty() {
+            let batch = requests.split_off(requests.len().saturating_sub(CONCURRENT_NODES));
+            obstacles.extend(join_all(batch).await.into_iter().flatten());
+        }
+        obstacles
+    }
+
+    async fn ask(&self, wrappers: &impl Wrappers, pod: &PodSummary, is_pod: bool, jobs: &[ForbidJob<'_>]) -> Obstacles {
+        let running = Obstacle::Running { node: pod.name.clone() };
+        let mut obstacles = Obstacles::new();
+        let mut first_error = match read_activity(wrappers, pod, "-").await {
+            // The address of a node that is gone may belong to another pod by now.
+            Ok(activity) if !is_pod && activity.node.as_deref() != Some(&pod.name) => return obstacles,
+            Ok(activity) if !earlier_runs::has_unknown_run(&activity, self.dispatched) => return obstacles,
+            Ok(_) => None,
+            Err(_) if !is_pod => return obstacles,
+            Err(error) => Some(error),
+        };
+        for job in jobs {
+            let answer = match &first_error {
+                Some(error) => Err(error.clone()),
+                None if job.is_shell => {
+                    read_activity(wrappers, pod, job.name).await.map(|it| earlier_runs::has_process(&it))
+                }
+                // Nothing shows which job another executor is running.
+                None => Ok(true),
+            };
+            let obstacle = match answer {
+                Ok(false) => continue,
+                Ok(true) => running.clone(),
+                Err(error) => {
+                    Obstacle::Unknown { cause: format!("{} does not answer: {}", pod.name, first_error.insert(error)) }
+                }
+            };
+            obstacles.insert(job.name.into(), obstacle);
+        }
+        obstacles
+    }
+}
+
+async fn read_activity(wrappers: &impl Wrappers, pod: &PodSummary, job: &str) -> Result<RunActivity, String> {
+    let body = wrappers.get(pod, &format!("{}{}", path::RUNS, escape_name(job))).await?;
+    serde_json::from_str(&body).map_err(|_| "its answer is not a wrapper's".into())
+}

@@ -1,0 +1,290 @@
+//! Compares the wanted jobs with one listing of a cluster's jobs, and returns the steps between them. Does no I/O.
+//!
+//! A plan depends on nothing else, so an interrupted one is resumed by listing the jobs and planning again.
+//!
+//! `parent_job` defines the family. dkron rejects a child whose parent does not exist yet, refuses to delete a job that
+//! has children, and runs siblings in the order in which they were created. A parent's stored list of dependents only
+//! says in which order to create its children.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
+
+use k8s_openapi::jiff::Timestamp;
+
+use super::definition::JobSummary;
+use super::pause::Mark;
+use crate::common::text::list_names;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Goal {
+    pub scope: Scope,
+    pub origin: Origin,
+    /// The mark with which new jobs are paused.
+    pub mark: Mark,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Create the jobs that the cluster lacks, and leave the others as they are.
+    Missing,
+    /// Also save the jobs that differ, and delete those that are not wanted.
+    Exact,
+}
+
+/// Where the wanted jobs come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// dkron's own list. If a job lists a dependent that is not its child, dkron did run that one after it.
+    Dkron,
+    /// A file, which a person may have edited, and which may be applied again and again.
+    File { now: Timestamp },
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Step<'a> {
+    /// The wanted job for `Create` and `Update`, and otherwise the cluster's.
+    pub job: &'a JobSummary,
+    pub action: Action,
+    /// The mark that the job gets.
+    pub mark: Option<Mark>,
+    /// The job's `dependent_jobs` at this step. Up to dkron 4.0.8, a request without them drops the job's children.
+    pub dependents: Box<[&'a str]>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Create,
+    Update,
+    Delete,
+    ChangeMark,
+}
+
+/// Sequences of steps. The steps of one sequence run in order, and the sequences are independent of each other.
+pub type Phase<'a> = Vec<Vec<Step<'a>>>;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Plan<'a> {
+    pub saves: Phase<'a>,
+    /// These follow the saves, which may move a child away from a parent that is deleted.
+    pub deletions: Phase<'a>,
+    pub rejected: Vec<Rejected>,
+    /// The missing one-off jobs of a file whose time has passed. They have probably run, and deleted themselves.
+    pub finished: Vec<&'a str>,
+    /// The jobs of a file that a new job lists as dependents, although they are not its children.
+    pub not_children: BTreeSet<&'a str>,
+}
+
+/// A job that cannot be saved or deleted.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Rejected {
+    pub job: String,
+    /// It quotes no value of the job, so it is fit for an Event.
+    pub cause: String,
+    /// dkron's answer, if there is one. It can quote a value, so it is only shown to a user who has supplied the job.
+    pub answer: Option<String>,
+}
+
+impl Rejected {
+    pub fn new(job: &JobSummary, cause: impl Into<String>) -> Self {
+        Self { job: job.name.to_string(), cause: cause.into(), answer: None }
+    }
+}
+
+type ByName<'a> = BTreeMap<&'a str, &'a JobSummary>;
+
+fn by_name<'a>(jobs: impl IntoIterator<Item = &'a JobSummary>) -> ByName<'a> {
+    jobs.into_iter().map(|job| (&*job.name, job)).collect()
+}
+
+/// Plans the changes to the `existing` jobs. New jobs stay paused until the steps of [`change_marks`] enable them.
+pub fn changes<'a>(wanted: &'a [JobSummary], existing: &'a [JobSummary], goal: Goal) -> Plan<'a> {
+    let mut planner = Planner {
+        goal,
+        wanted: by_name(wanted),
+        existing: by_name(existing),
+        parents: wanted.iter().map(|job| &*job.parent).collect(),
+        saved: BTreeSet::new(),
+        plan: Plan::default(),
+    };
+    let Families { families, in_cycles } = group(wanted.iter(), &planner.wanted);
+    let in_cycles = in_cycles.into_iter().filter(|job| planner.differs(job));
+    planner.plan.rejected = in_cycles.map(|job| Rejected::new(job, "its parents form a cycle")).collect();
+    for family in families {
+        let steps: Vec<_> = family.into_iter().filter_map(|job| planner.save(job)).collect();
+        planner.plan.saves.extend(Some(steps).filter(|steps| !steps.is_empty()));
+    }
+    if goal.scope == Scope::Exact {
+        planner.order_moves();
+        planner.delete_unwanted(existing);
+    }
+    planner.plan
+}
+
+struct Planner<'a> {
+    goal: Goal,
+    wanted: ByName<'a>,
+    existing: ByName<'a>,
+    /// The parents of the wanted jobs.
+    parents: BTreeSet<&'a str>,
+    /// The jobs that the steps so far create or update.
+    saved: BTreeSet<&'a str>,
+    plan: Plan<'a>,
+}
+
+impl<'a> Planner<'a> {
+    fn differs(&self, job: &JobSummary) -> bool {
+        self.existing.get(&*job.name).is_none_or(|old| self.goal.scope == Scope::Exact && old.digest != job.digest)
+    }
+
+    /// Returns the step that saves `job`, if it needs one and can have one. Its parent must have been planned before.
+    fn save(&mut self, job: &'a JobSummary) -> Option<Step<'a>> {
+        if !self.differs(job) {
+            return None;
+        }
+        if let Some(cause) = self.find_obstacle(job) {
+            self.plan.rejected.push(Rejected::new(job, cause));
+            return None;
+        }
+        let step = match self.existing.get(&*job.name) {
+            Some(old) => {
+                let mark = old.mark.filter(|mark| *mark != Mark::Overridden).and_then(|mark| mark_for(job, mark));
+                Step { job, action: Action::Update, mark, dependents: self.remaining_dependents(old) }
+            }
+            None if self.has_finished(job) => {
+                self.plan.finished.push(&job.name);
+                return None;
+            }
+            None => self.create(job),
+        };
+        self.saved.insert(&job.name);
+        Some(step)
+    }
+
+    fn find_obstacle(&self, job: &JobSummary) -> Option<String> {
+        if let Some(field) = &job.invalid_field {
+            return Some(format!("its field {} has the wrong type", list_names([&**field])));
+        }
+        let parent = &*job.parent;
+        let has_parent = match self.wanted.get(parent) {
+            Some(wanted) => self.saved.contains(parent) || !self.differs(wanted),
+            None => parent.is_empty() || (self.goal.scope == Scope::Missing && self.existing.contains_key(parent)),
+        };
+        (!has_parent).then(|| format!("its parent {} is missing", list_names([parent])))
+    }
+
+    /// dkron only deletes an `ephemeral` job that is enabled and has no children.
+    fn has_finished(&self, job: &JobSummary) -> bool {
+        let Origin::File { now } = self.goal.origin else { return false };
+        let runs_alone = !job.disabled && job.parent.is_empty() && !self.parents.contains(&*job.name);
+        runs_alone && job.only_run.is_some_and(|due| due <= now)
+    }
+
+    fn create(&mut self, job: &'a JobSummary) -> Step<'a> {
+        // dkron adds each child to its parent's list, so a child that was already listed would run twice.
+        let is_other_job = |name: &&str| self.wanted.get(name).is_some_and(|other| other.parent != job.name);
+        let mut dependents: Vec<_> = job.dependents.iter().map(|name| &**name).filter(is_other_job).collect();
+        if self.goal.origin != Origin::Dkron {
+            self.plan.not_children.extend(dependents.drain(..));
+        }
+        // The last job of a line only runs after its paused parent. Not pausing it halves the writes for a large family.
+        let is_last = dependents.is_empty() && !self.parents.contains(&*job.name);
+        let has_new_parent = self.saved.contains(&*job.parent) && !self.existing.contains_key(&*job.parent);
+        let needs_no_pause = is_last && has_new_parent && !job.ephemeral && !job.forbids_overlap;
+        let mark = job.mark.filter(|mark| mark.is_held()).unwrap_or(self.goal.mark);
+        let mark = mark_for(job, mark).filter(|mark| mark.is_held() || !needs_no_pause);
+        Step { job, action: Action::Create, mark, dependents: dependents.into() }
+    }
+
+    /// The dependents of an existing job, without the children that earlier steps have moved to another parent.
+    fn remaining_dependents(&self, old: &'a JobSummary) -> Box<[&'a str]> {
+        let is_child = |jobs: &ByName<'_>, name: &str| jobs.get(name).is_some_and(|job| job.parent == old.name);
+        let has_moved =
+            |name| self.saved.contains(name) && is_child(&self.existing, name) && !is_child(&self.wanted, name);
+        old.dependents.iter().map(|name| &**name).filter(|name| !has_moved(*name)).collect()
+    }
+
+    /// A job that moves changes the lists of two families, so the updates are then no longer independent.
+    fn order_moves(&mut self) {
+        let moves =
+            |step: &Step<'_>| self.existing.get(&*step.job.name).is_some_and(|old| old.parent != step.job.parent);
+        if self.plan.saves.iter().flatten().any(moves) {
+            self.plan.saves = vec![self.plan.saves.drain(..).flatten().collect()];
+        }
+    }
+
+    fn delete_unwanted(&mut self, existing: &'a [JobSummary]) {
+        let is_wanted = |job: &JobSummary| self.wanted.contains_key(&*job.name);
+        let unchanged = existing.iter().filter(|job| is_wanted(job) && !self.saved.contains(&*job.name));
+        let unwanted = by_name(existing.iter().filter(|job| !is_wanted(job)));
+        let needed = by_name(unchanged.flat_map(|job| ancestors(job, &unwanted)));
+        self.plan.rejected.extend(needed.values().map(|job| Rejected::new(job, "a job that stays is its child")));
+        let deleted = by_name(unwanted.into_values().filter(|job| !needed.contains_key(&*job.name)));
+        let Families { families, in_cycles } = group(deleted.values().copied(), &deleted);
+        self.plan.rejected.extend(in_cycles.into_iter().map(|job| Rejected::new(job, "its parents form a cycle")));
+        let delete = |job| Step { job, action: Action::Delete, mark: None, dependents: Box::default() };
+        self.plan.deletions = families.into_iter().map(|jobs| jobs.into_iter().rev().map(delete).collect()).collect();
+    }
+}
+
+/// A job that its user has disabled needs no pause, but a held one is still marked, so that it can be discarded.
+fn mark_for(job: &JobSummary, mark: Mark) -> Option<Mark> {
+    match (mark.is_held(), job.disabled) {
+        (true, true) => Some(Mark::HeldDisabled),
+        (true, false) => Some(Mark::Held),
+        (false, true) => None,
+        (false, false) => Some(mark),
+    }
+}
+
+/// Plans to give the `selected` jobs, which are among the `existing` ones, the mark that `new_mark` returns. A job
+/// without a mark is enabled. The first phase has the descendants of those in the second, so that no parent runs
+/// without its children.
+pub fn change_marks<'a>(
+    existing: &'a [JobSummary],
+    selected: &[&'a JobSummary],
+    new_mark: impl Fn(&JobSummary) -> Option<Mark>,
+) -> [Phase<'a>; 2] {
+    let (all, chosen) = (by_name(existing), by_name(selected.iter().copied()));
+    let mut phases = [Phase::new(), Phase::new()];
+    for job in selected.iter().filter(|job| new_mark(job) != job.mark) {
+        let is_topmost = !ancestors(job, &all).any(|ancestor| chosen.contains_key(&*ancestor.name));
+        let dependents = job.dependents.iter().map(|name| &**name).collect();
+        let step = Step { job, action: Action::ChangeMark, mark: new_mark(job), dependents };
+        phases[usize::from(is_topmost)].push(vec![step]);
+    }
+    phases
+}
+
+/// The ancestors of `job` among `jobs`. The limit ends a cycle.
+fn ancestors<'a>(job: &JobSummary, jobs: &ByName<'a>) -> impl Iterator<Item = &'a JobSummary> {
+    successors(jobs.get(&*job.parent), |job| jobs.get(&*job.parent)).take(jobs.len()).copied()
+}
+
+struct Families<'a> {
+    /// Each has a parent before its children, and siblings in the order in which they run.
+    families: Vec<Vec<&'a JobSummary>>,
+    in_cycles: Vec<&'a JobSummary>,
+}
+
+fn group<'a>(jobs: impl Iterator<Item = &'a JobSummary>, by_name: &ByName<'a>) -> Families<'a> {
+    let mut children = BTreeMap::<&str, Vec<_>>::new();
+    let mut families = Vec::new();
+    for job in jobs {
+        if by_name.contains_key(&*job.parent) {
+            children.entry(&job.parent).or_default().push(job);
+        } else {
+            families.push(vec![job]);
+        }
+    }
+    for family in &mut families {
+        let mut visited = 0;
+        while let Some(&parent) = family.get(visited) {
+            let mut siblings = children.remove(&*parent.name).unwrap_or_default();
+            let positions: BTreeMap<_, _> = parent.dependents.iter().zip(0..).collect();
+            siblings.sort_by_key(|child| positions.get(&child.name).copied().unwrap_or(usize::MAX));
+            family.append(&mut siblings);
+            visited += 1;
+        }
+    }
+    Families { families, in_cycles: children.into_values().flatten().collect() }
+}

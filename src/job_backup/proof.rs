@@ -1,0 +1,128 @@
+//! Decides whether the jobs of a backup may be enabled without a person. Does no I/O.
+//!
+//! Enabling a job starts all its future runs. That is only right if the backup was current when its cluster ended, and
+//! if nobody ended that cluster on purpose, by deleting its StatefulSet together with its data.
+
+use std::fmt;
+
+use k8s_openapi::jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::pause::Mark;
+
+/// The UIDs of the objects around a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Installation {
+    /// `None` for servers without a StatefulSet.
+    pub set_uid: Option<String>,
+    pub secret_uid: Option<String>,
+}
+
+/// The objects around the cluster that is running now.
+#[derive(Clone, Debug, Default)]
+pub struct Surroundings {
+    pub installation: Installation,
+    pub set_created_at: Option<Timestamp>,
+    pub secret_created_at: Option<Timestamp>,
+    /// When the scheduler of the cluster before this one was last seen running.
+    pub predecessor_seen_at: Option<Timestamp>,
+    /// Whether an earlier cluster has recorded that it could not update the backup.
+    pub is_backup_outdated: bool,
+}
+
+/// Why a current backup belongs to this cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// The backed-up cluster ran in the StatefulSet that exists now, or neither cluster has one.
+    SameStatefulSet,
+    /// The Secret is itself a copy, so someone has asked for these jobs, as with a restore by Velero.
+    RestoredSecret,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Doubt {
+    Outdated,
+    Reinstalled,
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Outdated => "the backup was out of date, so later changes are lost and deleted jobs are back",
+            Self::Reinstalled => "the backup is from a StatefulSet that was deleted together with its data",
+        })
+    }
+}
+
+/// Judges a backup from `backed_up_at`. Its record names the `recorded` objects, unless 0.8.0 or earlier wrote it.
+///
+/// # Errors
+/// Returns why there is no proof.
+pub fn judge(recorded: Option<&Installation>, backed_up_at: Timestamp, now: &Surroundings) -> Result<Proof, Doubt> {
+    if now.is_backup_outdated {
+        return Err(Doubt::Outdated);
+    }
+    let last_seen = now.predecessor_seen_at.unwrap_or(backed_up_at).max(backed_up_at);
+    match recorded {
+        Some(then) if then.set_uid == now.installation.set_uid => Ok(Proof::SameStatefulSet),
+        Some(then) if then.secret_uid != now.installation.secret_uid => Ok(Proof::RestoredSecret),
+        None if now.set_created_at.is_none_or(|time| time <= last_seen) => Ok(Proof::SameStatefulSet),
+        None if now.secret_created_at.is_some_and(|time| time > backed_up_at) => Ok(Proof::RestoredSecret),
+        _ => Err(Doubt::Reinstalled),
+    }
+}
+
+/// The mark for the jobs of an automatic restore. The sidecar only ever enables those that had a proof.
+pub fn mark_for(verdict: Result<Proof, Doubt>) -> Mark {
+    if verdict.is_ok() { Mark::Automatic } else { Mark::Held }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    #[test]
+    fn only_a_new_stateful_set_beside_the_old_secret_is_a_new_installation() {
+        let uids = |set: Option<&str>, secret: &str| Installation {
+            set_uid: set.map(Into::into),
+            secret_uid: Some(secret.into()),
+        };
+        for (recorded_set, installation, expected) in [
+            (Some("a"), uids(Some("a"), "s"), Ok(Proof::SameStatefulSet)),
+            (None, uids(None, "s"), Ok(Proof::SameStatefulSet)),
+            (Some("a"), uids(Some("b"), "t"), Ok(Proof::RestoredSecret)),
+            (Some("a"), uids(None, "t"), Ok(Proof::RestoredSecret)),
+            (Some("a"), uids(Some("b"), "s"), Err(Doubt::Reinstalled)),
+            (None, uids(Some("b"), "s"), Err(Doubt::Reinstalled)),
+        ] {
+            let recorded = uids(recorded_set, "s");
+            let now = Surroundings { installation, ..Surroundings::default() };
+            assert_eq!(judge(Some(&recorded), at(0), &now), expected, "{now:?}");
+            let now = Surroundings { is_backup_outdated: true, ..now };
+            assert_eq!(judge(Some(&recorded), at(0), &now), Err(Doubt::Outdated));
+        }
+    }
+
+    #[test]
+    fn a_record_without_uids_is_judged_by_the_age_of_the_objects() {
+        for (set, secret, seen, expected) in [
+            (5, 5, None, Ok(Proof::SameStatefulSet)),
+            (20, 5, Some(30), Ok(Proof::SameStatefulSet)),
+            (20, 20, None, Ok(Proof::RestoredSecret)),
+            (20, 5, Some(15), Err(Doubt::Reinstalled)),
+        ] {
+            let now = Surroundings {
+                set_created_at: Some(at(set)),
+                secret_created_at: Some(at(secret)),
+                predecessor_seen_at: seen.map(at),
+                ..Surroundings::default()
+            };
+            assert_eq!(judge(None, at(10), &now), expected, "{now:?}");
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Reports the restored jobs that stay disabled, and enables those whose earlier run has ended. Their marks are in
+//! dkron, so this works under any leader, and whether or not the backup is on.
+
+use std::time::Duration;
+
+use super::backup;
+use super::backup_environment::PodEnvironment;
+use super::context::Context;
+use super::pods::Pods;
+use crate::common::diagnostics::{RESTORE_AWAITS_RUN, RESTORE_HELD};
+use crate::common::job_error::JobError;
+use crate::common::text::{Names, count_of};
+use crate::dkron::types::Job;
+use crate::job_backup::apply::{Distance, Progress, Writer};
+use crate::job_backup::pause::Mark;
+use crate::job_backup::restore;
+use crate::job_runs::Jobs;
+use crate::job_runs::earlier_runs::{self, Obstacle};
+
+pub(super) struct PausedJobs<'a> {
+    context: &'a Context,
+    pods: &'a Pods,
+    held: Names,
+    has_marks_to_remove: bool,
+}
+
+fn is_removed_by_sidecar(mark: Mark) -> bool {
+    matches!(mark, Mark::AwaitingRun | Mark::Overridden)
+}
+
+impl<'a> PausedJobs<'a> {
+    pub fn new(context: &'a Context, pods: &'a Pods) -> Self {
+        Self { context, pods, held: Names::default(), has_marks_to_remove: false }
+    }
+
+    pub fn record(&mut self, jobs: &[Job]) {
+        self.held = jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_held)).map(|job| &*job.name).collect();
+        self.has_marks_to_remove = jobs.iter().filter_map(Mark::of).any(is_removed_by_sidecar);
+    }
+
+    /// Acts on the recorded jobs. Returns the delay before the next list, if it should come early.
+    pub async fn follow_up(&self) -> Option<Duration> {
+        let mut problems = Vec::new();
+        if self.held.count > 0 {
+            let detail = format!("{} came back as disabled: {}", count_of(self.held.count, "job"), self.held);
+            problems.push(JobError::new(RESTORE_HELD, detail));
+        }
+        if self.has_marks_to_remove {
+            let failure = |error: JobError| Some(JobError::new(RESTORE_AWAITS_RUN, error.detail));
+            problems.extend(self.enable_waiting().await.unwrap_or_else(failure));
+        }
+        self.context.show(|status| status.paused_by_restore.clone_from(&problems));
+        for problem in &problems {
+            backup::warn(self.context, problem).await;
+        }
+        self.has_marks_to_remove.then_some(self.context.config.timing.backup_retry_delay)
+    }
+
+    /// Returns the problem of the jobs that go on waiting.
+    async fn enable_waiting(&self) -> Result<Option<JobError>, JobError> {
+        let dkron = &PodEnvironment::new(self.context, self.pods);
+        let writer = Writer { dkron, distance: Distance::Local, progress: &Progress::default() };
+        let listed = restore::list(dkron).await?;
+        let waiting = restore::enable(&writer, &listed, |mark, _| is_removed_by_sidecar(mark)).await?.waiting;
+        let is_unknown = waiting.values().any(|obstacle| matches!(obstacle, Obstacle::Unknown { .. }));
+        let code = if is_unknown { RESTORE_HELD } else { RESTORE_AWAITS_RUN };
+        Ok(earlier_runs::describe(&waiting).map(|detail| JobError::new(code, detail)))
+    }
+}
+
+/// A job that waits for an earlier run is due all the same. The audit sees it as enabled but [blocked](awaiting_runs), so
+/// that it reports the runs that the job misses, and catches them up only afterwards.
+pub(super) fn treat_waiting_as_enabled(jobs: &mut [Job]) {
+    jobs.iter_mut().filter(|job| Mark::of(job) == Some(Mark::AwaitingRun)).for_each(|job| job.disabled = false);
+}
+
+pub(super) fn awaiting_runs(jobs: &Jobs) -> impl Iterator<Item = String> {
+    let is_waiting =
+        |job: &&Job| job.restore_mark().and_then(|text| Mark::parse(text, true)) == Some(Mark::AwaitingRun);
+    jobs.all().iter().filter(is_waiting).map(|job| job.name.to_string())
+}

@@ -27,6 +27,7 @@ mod report;
 mod scenarios;
 mod servers;
 mod shell;
+mod slow_link;
 mod snapshot;
 mod suite;
 

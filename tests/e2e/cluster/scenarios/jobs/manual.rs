@@ -88,7 +88,7 @@ fn as_powershell_writes(text: &str) -> Vec<u8> {
 }
 
 /// Writes a file and runs `dkron-ha jobs restore` on it. The command may fail.
-fn restore_file(target: &Servers<'_>, name: &str, contents: &[u8]) -> Result<Output> {
+pub fn restore_file(target: &Servers<'_>, name: &str, contents: &[u8]) -> Result<Output> {
     let file = target.cluster.control_plane.state_dir.join(format!("{}-{name}", target.namespace));
     fs::write(&file, contents)?;
     let mut restore = target.kubectl.with_environment(&target.cluster.assets.dkron_ha);

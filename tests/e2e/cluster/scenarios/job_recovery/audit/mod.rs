@@ -49,6 +49,7 @@ use faults::{Disruption, Fault, wait_for_recovery};
 use reports::Missed;
 use trial::{DailyJob, Trial};
 
+pub use agents::start_far_agent;
 pub use bursts::{crash_in_a_burst, leader_killed_in_a_burst, only_server_killed_in_a_burst};
 pub use children::{failed_notification, late_results, lost_result, skip_during_a_notification};
 pub use deployments::{edited_without_a_node, one_offs_saved_again};

@@ -147,8 +147,10 @@ codes! {
     JOBS_VANISHED = 408, "jobs disappeared during a change of leader";
     ONE_OFF_JOBS_DISABLED = 409, "one-off jobs that may have run were restored as disabled";
     BACKUP_WITHOUT_CLUSTER = 410, "this cluster has no jobs, but the backup of a deleted one has";
-    RESTORE_HELD = 411, "a restore needs a person's decision";
+    RESTORE_HELD = 411, "restored jobs stay disabled until you enable or discard them";
     RESTORE_AWAITS_RUN = 412, "restored jobs stay disabled until their earlier runs have ended";
+    RESTORE_AWAITS_NODE = 413, "restored jobs stay disabled because a node cannot be asked for its runs";
+    JOBS_LOST_WITHOUT_BACKUP = 414, "the cluster has lost jobs that were not backed up";
 
     KUBERNETES_TOO_OLD = 501, "the Kubernetes version is too old";
     INSTALLATION_INCOMPLETE = 502, "part of the dkron-ha installation is missing";

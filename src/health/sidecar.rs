@@ -6,10 +6,12 @@ use super::cluster::Cluster;
 use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, Severity, explain};
 use crate::common::diagnostics::{
-    API_CHANGED, BACKUP_WITHOUT_CLUSTER, LEADER_SERVICE_WRONG, RESTORE_HELD, RUNS_NOT_CHECKED,
+    API_CHANGED, BACKUP_WITHOUT_CLUSTER, JOBS_LOST_WITHOUT_BACKUP, LEADER_SERVICE_WRONG, RESTORE_AWAITS_NODE,
+    RESTORE_HELD, RUNS_NOT_CHECKED,
 };
 use crate::common::job_error::JobError;
 use crate::common::k8s::leader_service;
+use crate::common::names::{annotation, object};
 use crate::common::text::{count_of, excerpt, list_names};
 use crate::job_runs::status::{JobsStatus, MAX_AUDIT_DELAY, OtherBackup};
 
@@ -33,14 +35,20 @@ fn describe(severity: Severity, consequence: &str, JobError { code, detail }: &J
 
 fn describe_backup_problem(Cluster { namespace, name, .. }: &Cluster, error: &JobError) -> Finding {
     let finding = describe(Warning, error.code.title(), error);
-    if error.code != RESTORE_HELD {
-        return finding;
-    }
-    let fix = format!(
-        "check them with `dkron-ha jobs list -n {namespace} {name}`, then run `dkron-ha jobs restore -n {namespace} {name} \
-         --enable`, or the same with --discard; see `{}`",
-        explain(RESTORE_HELD)
-    );
+    let fix = match error.code {
+        RESTORE_HELD => format!(
+            "check them with `dkron-ha jobs list -n {namespace} {name}`, then run `dkron-ha jobs restore -n {namespace} \
+             {name} --enable`, or the same with --discard; see `{}`",
+            explain(RESTORE_HELD)
+        ),
+        JOBS_LOST_WITHOUT_BACKUP => format!(
+            "create the jobs again; if you want none, run `kubectl -n {namespace} annotate lease {} {}{name}-`",
+            object::SCHEDULER_LEASE,
+            annotation::OUTDATED_BACKUP_PREFIX
+        ),
+        RESTORE_AWAITS_NODE => explain(RESTORE_AWAITS_NODE),
+        _ => return finding,
+    };
     Finding { severity: Error, fix, ..finding }
 }
 

@@ -216,8 +216,12 @@ impl<'a> Planner<'a> {
         let is_wanted = |job: &JobSummary| self.wanted.contains_key(&*job.name);
         let unchanged = existing.iter().filter(|job| is_wanted(job) && !self.saved.contains(&*job.name));
         let unwanted = by_name(existing.iter().filter(|job| !is_wanted(job)));
-        let needed = by_name(unchanged.flat_map(|job| ancestors(job, &unwanted)));
-        self.plan.rejected.extend(needed.values().map(|job| Rejected::new(job, "a job that stays is its child")));
+        let needed: ByName<'_> =
+            unchanged.flat_map(|child| ancestors(child, &unwanted).map(move |job| (&*job.name, child))).collect();
+        for (name, child) in &needed {
+            let cause = format!("{} runs after it, and has to be deleted first", list_names([&*child.name]));
+            self.plan.rejected.push(Rejected::new(unwanted[name], cause));
+        }
         let deleted = by_name(unwanted.into_values().filter(|job| !needed.contains_key(&*job.name)));
         let Families { families, in_cycles } = group(deleted.values().copied(), &deleted);
         self.plan.rejected.extend(in_cycles.into_iter().map(|job| Rejected::new(job, "its parents form a cycle")));

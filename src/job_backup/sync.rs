@@ -29,11 +29,11 @@ use crate::job_runs::status::OtherBackup;
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
 
-/// etcd keeps every version of the Secret until it compacts. So each write uses up time: a minute for each MiB, and at
+/// etcd keeps every version of the Secret until it compacts. So each write uses up time: 10 s for each MiB, and at
 /// least [`MIN_WRITE_COST`]. A leader may be [`WRITE_BURST`] ahead of the clock, and postpones further writes.
-const WRITE_COST_PER_KIB: Duration = Duration::from_micros(58_600);
+const WRITE_COST_PER_KIB: Duration = Duration::from_millis(10);
 const MIN_WRITE_COST: Duration = Duration::from_secs(5);
-const WRITE_BURST: Duration = Duration::from_mins(5);
+const WRITE_BURST: Duration = Duration::from_mins(1);
 
 /// The leader's access to its dkron, to the backup Secret and to the time.
 pub trait Environment: Target {
@@ -109,7 +109,7 @@ pub struct Synchronizer {
     /// Whether the cluster is empty, although the one before it had jobs that it could not back up.
     pub has_lost_jobs: bool,
     /// Whether this leader has seen the backup match its jobs. From then on, a job that disappears was deleted.
-    has_synced: bool,
+    pub has_synced: bool,
     /// The sorted names of the jobs that dkron rejected in this leader's restore. They have already been reported.
     rejected: Vec<String>,
     last_sync: Option<LastSync>,
@@ -220,7 +220,7 @@ impl Synchronizer {
         self.has_synced = true;
         // With no job to hold, the mark is all that tells the next leader of the loss.
         self.has_lost_jobs = has_lost_jobs && latest.is_none_or(|latest| latest.job_count == 0);
-        let is_settled = self.has_lost_jobs || marked_by == Ok(None) || env.write_outdated(None).await.is_ok();
+        let is_settled = !self.has_lost_jobs && (marked_by == Ok(None) || env.write_outdated(None).await.is_ok());
         self.last_sync = Some(LastSync { hash, at: if is_settled { env.now() } else { Timestamp::UNIX_EPOCH } });
         Ok(outcome)
     }

@@ -54,14 +54,18 @@ pub fn describe(obstacles: &Obstacles) -> Option<String> {
 pub fn has_unknown_run(activity: &RunActivity, dispatched: &[Execution]) -> bool {
     let is_here = |run: &&Execution| activity.node.as_deref() == Some(&run.node_name) && run.ended_at().is_none();
     let mut known: Vec<_> = dispatched.iter().filter(is_here).map(|run| run.started_at.as_millisecond()).collect();
+    let mut sockets: Vec<_> = activity.sockets.iter().map(|socket| socket.created_at).collect();
+    // The windows of runs overlap, so each socket must take the earliest run that fits.
+    known.sort_unstable();
+    sockets.sort_unstable();
     let mut is_unknown = |time: i64| match known.iter().position(|start| start_window(*start).contains(&time)) {
         Some(index) => {
-            known.swap_remove(index);
+            known.remove(index);
             false
         }
         None => activity.now - time >= MIN_RUN_AGE_MILLIS,
     };
-    activity.orphaned_plugins > 0 || activity.sockets.iter().any(|socket| socket.created_at.is_none_or(&mut is_unknown))
+    activity.orphaned_plugins > 0 || sockets.into_iter().any(|created_at| created_at.is_none_or(&mut is_unknown))
 }
 
 /// Whether the wrapper's answer about a shell job shows a process that can be its run. An orphan that names no job is an
@@ -78,16 +82,18 @@ mod tests {
 
     #[test]
     fn a_socket_is_an_unknown_run_unless_it_is_new_or_a_dispatched_run_explains_it() {
-        let run = running(10);
-        for (sockets, expected) in [(&[][..], false), (&[10], false), (&[59], false), (&[0], true), (&[10, 10], true)] {
+        let runs = [14, 10, 12].map(running);
+        for (sockets, expected) in
+            [(&[][..], false), (&[12, 14, 10], false), (&[59], false), (&[0], true), (&[10, 10], true)]
+        {
             let socket = |second: &i64| PluginSocket { created_at: Some(at(*second).as_millisecond()) };
             let activity = RunActivity {
-                node: Some(run.node_name.as_str().into()),
+                node: Some(runs[0].node_name.as_str().into()),
                 now: at(60).as_millisecond(),
                 sockets: sockets.iter().map(socket).collect(),
                 ..RunActivity::default()
             };
-            assert_eq!(has_unknown_run(&activity, std::slice::from_ref(&run)), expected, "{sockets:?}");
+            assert_eq!(has_unknown_run(&activity, &runs), expected, "{sockets:?}");
         }
     }
 }

@@ -15,8 +15,10 @@ use crate::dkron::types::Job;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum JobState {
-    /// A restore has left it disabled, until a person decides or an earlier run has ended.
+    /// A restore has left it disabled, until a person decides.
     Held,
+    /// A restore has left it disabled, until an earlier run has ended.
+    Waiting,
     Blocked,
     /// A run has [exceeded its limit](super::long_runs).
     TooLong,
@@ -42,7 +44,7 @@ pub enum JobState {
 }
 
 impl JobState {
-    /// Returns any state but `Held`, `Blocked`, `TooLong`, `Undelivered`, `NeverRuns` and `Running`, which need other facts.
+    /// Returns any state but `Held`, `Waiting`, `Blocked`, `TooLong`, `Undelivered`, `NeverRuns` and `Running`, which need other facts.
     pub fn of(job: &Job, jobs: &Jobs, has_node: bool, now: Timestamp) -> Self {
         let mut ancestors = successors(jobs.get(&job.parent_job), |job| jobs.get(&job.parent_job)).take(MAX_DEPTH);
         let has_idle_ancestor = ancestors.any(|ancestor| Self::why_idle(ancestor, now).is_some());
@@ -75,6 +77,7 @@ impl JobState {
     pub fn text(self) -> &'static str {
         match self {
             Self::Held => "held",
+            Self::Waiting => "waiting",
             Self::Blocked => "blocked",
             Self::TooLong => "runs too long",
             Self::NoNode => "no node",

@@ -93,7 +93,8 @@ impl List {
             let nodes = counter.count(job);
             let own_state = JobState::of(job, jobs, nodes > 0, jobs.read_at);
             let state = match (unfinished.blocked.contains(&*job.name), activity.is_running(&job.name)) {
-                _ if Mark::of(job).is_some_and(|mark| mark.is_held() || mark == Mark::AwaitingRun) => JobState::Held,
+                _ if Mark::of(job).is_some_and(Mark::is_held) => JobState::Held,
+                _ if Mark::of(job) == Some(Mark::AwaitingRun) => JobState::Waiting,
                 (true, _) => JobState::Blocked,
                 _ if too_long.contains(&*job.name) => JobState::TooLong,
                 (false, true) => own_state.min(JobState::Running),

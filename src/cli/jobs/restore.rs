@@ -1,5 +1,6 @@
 //! `dkron-ha jobs restore`: creates the jobs of a file, or enables or discards those that a restore has held back.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -23,10 +24,13 @@ use crate::common::job_error::JobError;
 use crate::common::k8s::manifest;
 use crate::common::names::label;
 use crate::common::text::{count_of, list_names};
+use crate::dkron::types::Member;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 use crate::health::{PodSummary, RunSearch};
 use crate::job_backup::apply::{Applied, Distance, Progress, Writer};
+use crate::job_backup::definition::JobSummary;
 use crate::job_backup::pause::Mark;
+use crate::job_backup::plan::Rejected;
 use crate::job_backup::restore::{self, Created, Enabled, ManualRestore, Target};
 use crate::job_backup::source::JobSource;
 use crate::job_runs::earlier_runs::{self, ForbidJob, Obstacles};
@@ -36,8 +40,17 @@ pub fn from_file(flags: &ClusterFlags, set: Option<&str>, file: &Path, allow_exi
     let context = || format!("{} was not restored", input.name);
     let json = manifest::decode_text(&input.bytes).with_context(context)?;
     let wanted = JobSource::from_file(json.trim_start_matches('\u{feff}')).with_context(context)?;
+    let mut held = Vec::new();
     let ManualRestore { created, enabled } = change_jobs(flags, set, async |writer, existing| {
-        let detail = format!("found {} jobs; use --missing to create only the missing ones", existing.jobs.len());
+        let marks: BTreeMap<_, _> = existing.jobs.iter().map(|job| (&job.name, job.mark)).collect();
+        let is_held = |job: &&JobSummary| marks.get(&job.name).unwrap_or(&job.mark).is_some_and(Mark::is_held);
+        held.extend(wanted.jobs.iter().filter(is_held).map(|job| &*job.name));
+        let advice = if marks.values().flatten().any(|mark| mark.is_held()) {
+            "to replace those that a restore has held, run `dkron-ha jobs restore --discard` first"
+        } else {
+            "use --missing to create only the missing ones"
+        };
+        let detail = format!("found {} jobs; {advice}", existing.jobs.len());
         ensure!(allow_existing || existing.jobs.is_empty(), JobError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
         let result = Box::pin(restore::restore_manually(writer, &wanted, existing, Timestamp::now())).await;
         result.context("the restore was interrupted")
@@ -53,6 +66,7 @@ pub fn from_file(flags: &ClusterFlags, set: Option<&str>, file: &Path, allow_exi
     };
     let existed = wanted.jobs.len().saturating_sub(applied.count + applied.rejected.len() + finished.len());
     writeln!(io::stdout(), "{} jobs created, {existed} already existed", applied.count)?;
+    note(held.into_iter(), "held by an automatic restore, and disabled until `dkron-ha jobs restore --enable`")?;
     let finished_note = "not created, because the time of such an ephemeral job has passed, and it has probably run; \
                          to run it, give it a new time";
     note(finished.iter().map(String::as_str), finished_note)?;
@@ -66,7 +80,11 @@ pub fn enable_held(flags: &ClusterFlags, set: Option<&str>) -> anyhow::Result<()
         let result = restore::enable(writer, &listed, |mark, _| mark.is_held() || mark == Mark::AwaitingRun).await;
         result.context("not all jobs were enabled; run the command again")
     })?;
-    writeln!(io::stdout(), "{} put back as in the backup", count_of(enabled.count, "held job"))?;
+    writeln!(
+        io::stdout(),
+        "{} enabled, except for any that was disabled in the backup",
+        count_of(enabled.count, "job")
+    )?;
     report_waiting(&enabled)
 }
 
@@ -81,7 +99,9 @@ pub fn discard_held(flags: &ClusterFlags, set: Option<&str>) -> anyhow::Result<(
         Ok(applied)
     })?;
     writeln!(io::stdout(), "{} deleted", count_of(applied.count, "held job"))?;
-    report_rejected(&applied)
+    let describe = |rejected: &Rejected| format!("{} stays: {}", list_names([&*rejected.job]), rejected.cause);
+    ensure!(applied.rejected.is_empty(), applied.rejected.iter().map(describe).collect::<Vec<_>>().join("; "));
+    Ok(())
 }
 
 /// Lists the leader's jobs, and runs `change` with a progress line.
@@ -92,7 +112,9 @@ fn change_jobs<T>(
 ) -> anyhow::Result<T> {
     flags.with_client(async |client| {
         let LeaderJobs { cluster, leader, jobs } = read_from_leader(&client, set).await?;
-        let (dkron, progress) = (&Leader { client: &client, cluster, proxy: leader }, &Progress::default());
+        let defers_to_sidecar = jobs.paused.values().any(|mark| mark.is_held() || *mark == Mark::AwaitingRun);
+        let (dkron, progress) =
+            (&Leader { client: &client, cluster, proxy: leader, defers_to_sidecar }, &Progress::default());
         let writer = Writer { dkron, distance: Distance::Remote, progress };
         with_progress(Count(progress), change(&writer, JobSource::from_listing(jobs)?)).await
     })
@@ -129,6 +151,8 @@ struct Leader<'a> {
     client: &'a Client,
     cluster: String,
     proxy: PodProxy<'a>,
+    /// Whether the cluster has jobs that its sidecar's restore has left disabled.
+    defers_to_sidecar: bool,
 }
 
 impl DkronTransport for Leader<'_> {
@@ -147,6 +171,15 @@ impl Target for Leader<'_> {
             Ok(pods) => pods.iter().filter_map(PodSummary::new).collect(),
             Err(error) => return earlier_runs::all_unknown(jobs, &error.message),
         };
+        // Only the sidecar can reach the agents outside of this namespace, and the lost cluster may have left them a run.
+        if self.defers_to_sidecar {
+            let is_outside =
+                |member: &Member| !pods.iter().any(|pod| member.addr.is_some_and(|ip| pod.ips.contains(&ip)));
+            let members = dkron.members().await.unwrap_or_default();
+            if members.iter().any(|member| member.is_alive() && !member.is_server() && is_outside(member)) {
+                return earlier_runs::all_unknown(jobs, "this command cannot ask the agents outside of the namespace");
+            }
+        }
         let dispatched = &dispatched.unwrap_or_default();
         let search = RunSearch { cluster: &self.cluster, pods: &pods, other_nodes: &[], dispatched };
         search.find(&ProxiedWrappers { client, namespace }, jobs).await

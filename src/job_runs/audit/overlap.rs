@@ -18,6 +18,10 @@ impl JobAudit<'_> {
             return None;
         }
         let Audit { jobs, gaps, dispatched, unfinished, .. } = *self.audit;
+        // A restored job waits for a run of the lost cluster, which has no execution here.
+        if self.job.restore_mark().is_some() && unfinished.blocked.contains(&*self.job.name) {
+            return Some(Obstacle::LostResult);
+        }
         // A run that is in `/v1/busy` counts even if its execution has been erased.
         let own = || history.own.iter().chain(self.dispatched(&self.job.name));
         let earlier = || own().filter(|run| run.has_started() && run.dispatched_at() < due.at);

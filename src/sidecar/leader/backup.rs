@@ -30,7 +30,7 @@ pub(super) struct Backup<'a> {
     pods: &'a Pods,
     /// Whether the cluster has the jobs that it is going to get from the backup.
     is_restore_over: &'a watch::Sender<bool>,
-    synchronizer: Synchronizer,
+    synchronizer: &'a mut Synchronizer,
     /// Since when every round has failed in a way that a retry may fix.
     failing_since: Option<Instant>,
     losses: Vec<Loss>,
@@ -74,9 +74,14 @@ pub(super) fn report_blocked(context: &Context) {
 }
 
 impl<'a> Backup<'a> {
-    pub fn new(context: &'a Context, pods: &'a Pods, is_restore_over: &'a watch::Sender<bool>) -> Self {
+    pub fn new(
+        context: &'a Context,
+        pods: &'a Pods,
+        is_restore_over: &'a watch::Sender<bool>,
+        synchronizer: &'a mut Synchronizer,
+    ) -> Self {
         context.show(|status| status.backup = BackupStatus::Pending);
-        let (synchronizer, losses) = (Synchronizer::default(), Vec::new());
+        let losses = Vec::new();
         Self { context, pods, is_restore_over, synchronizer, failing_since: None, losses, has_marked_as_off: false }
     }
 
@@ -133,7 +138,7 @@ impl<'a> Backup<'a> {
         self.report_losses().await;
         orphaned_backups::report(self.context, &[]).await;
         self.set_status(BackupStatus::Disabled);
-        self.synchronizer = Synchronizer::default();
+        *self.synchronizer = Synchronizer::default();
         self.is_restore_over.send_replace(true);
         if !self.has_marked_as_off && job_count > 0 {
             self.has_marked_as_off = self.environment().mark_outdated().await;
@@ -171,8 +176,6 @@ impl<'a> Backup<'a> {
             return Err(problem);
         }
         let Some(mut cluster) = environment.identify().await? else { return Ok(None) };
-        cluster.surroundings.installation.set_uid.clone_from(&pod.owner_uid);
-        cluster.surroundings.set_created_at = pod.set_created_at;
         // Only a restore needs to know when the scheduler of an earlier cluster ran.
         if !*self.is_restore_over.borrow()
             && let Ok(Some(heartbeat)) = self.context.read_heartbeat(&cluster.name).await
@@ -237,8 +240,9 @@ impl<'a> Backup<'a> {
 
     async fn report_losses(&mut self) {
         self.losses.retain(|loss| loss.found_at.elapsed() < REPEAT_INTERVAL);
-        let detail = "the cluster before this one could not back up its jobs, so they are lost; create them again";
-        let unsaved = self.synchronizer.has_lost_jobs.then(|| JobError::new(diagnostics::RESTORE_HELD, detail));
+        let detail = "the cluster before this one had jobs, but its backup was off or failing";
+        let unsaved =
+            self.synchronizer.has_lost_jobs.then(|| JobError::new(diagnostics::JOBS_LOST_WITHOUT_BACKUP, detail));
         let problems: Vec<_> = self.losses.iter().map(|loss| loss.problem.clone()).chain(unsaved).collect();
         self.context.show(|status| status.recent_losses.clone_from(&problems));
         for problem in &problems {
@@ -269,10 +273,11 @@ impl<'a> Backup<'a> {
 pub(super) async fn warn(context: &Context, problem: &JobError) {
     let reason = match problem.code {
         diagnostics::BACKUP_EXPOSED_TO_JOBS | diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
-        diagnostics::CLUSTER_HAS_JOBS | diagnostics::JOBS_REJECTED | diagnostics::ONE_OFF_JOBS_DISABLED => {
-            "JobsNotRestored"
-        }
-        diagnostics::RESTORE_HELD | diagnostics::RESTORE_AWAITS_RUN => "JobsHeld",
+        diagnostics::CLUSTER_HAS_JOBS
+        | diagnostics::JOBS_LOST_WITHOUT_BACKUP
+        | diagnostics::JOBS_REJECTED
+        | diagnostics::ONE_OFF_JOBS_DISABLED => "JobsNotRestored",
+        diagnostics::RESTORE_HELD | diagnostics::RESTORE_AWAITS_RUN | diagnostics::RESTORE_AWAITS_NODE => "JobsHeld",
         diagnostics::BACKUP_FROM_OTHER_CLUSTER | diagnostics::BACKUP_UNREADABLE => "JobsCopyRefused",
         diagnostics::JOBS_VANISHED => "JobsVanished",
         _ => "JobsCopyFailed",

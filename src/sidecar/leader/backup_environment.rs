@@ -24,6 +24,7 @@ use crate::dkron::direct::DkronSession;
 use crate::dkron::types::Tags;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 use crate::health::{PodSummary, RunSearch};
+use crate::job_backup::proof::Surroundings;
 use crate::job_backup::restore::Target;
 use crate::job_backup::sync::{self, ClusterIdentity, Environment};
 use crate::job_runs::earlier_runs::{self, ForbidJob, Obstacles};
@@ -46,11 +47,13 @@ pub(super) struct PodEnvironment<'a> {
     pods: &'a Pods,
     /// A restore sends up to four requests per job, so they share their connections.
     dkron: DkronSession<'a>,
+    /// Whether dkron has stopped its scheduler in order to leave. Its job list is complete all the same.
+    pub is_leaving: bool,
 }
 
 impl<'a> PodEnvironment<'a> {
     pub fn new(context: &'a Context, pods: &'a Pods) -> Self {
-        Self { context, pods, dkron: context.config.dkron.session() }
+        Self { context, pods, dkron: context.config.dkron.session(), is_leaving: false }
     }
 
     /// Asks the wrapper which cluster this is. Returns `None` while it has no ID.
@@ -58,13 +61,19 @@ impl<'a> PodEnvironment<'a> {
         let state = events::fetch_wrapper_state(&self.context.config).await;
         let state = state.ok_or_else(|| JobError::transient("failed to read the wrapper's state"))?;
         let Some(owner) = state.owner else { return Ok(None) };
+        let mut surroundings = Surroundings::default();
+        if let Some(pod) = &*self.context.snapshots.borrow() {
+            surroundings.installation.set_uid.clone_from(&pod.owner_uid);
+            surroundings.set_created_at = pod.set_created_at;
+        }
         Ok(owner.cluster_id.as_ref().map(|id| ClusterIdentity {
+            surroundings,
             namespace: self.context.config.namespace.clone(),
             name: owner.cluster.to_string(),
             id: id.to_string(),
             // A cluster that already ran before it was injected has no ID at first, and later takes its StatefulSet's UID.
             bootstrapped: !owner.set_uid.iter().chain(&owner.former).any(|uid| uid == id),
-            ..ClusterIdentity::default()
+            predecessor_stopped_by: None,
         }))
     }
 
@@ -173,6 +182,9 @@ impl Environment for PodEnvironment<'_> {
     }
 
     async fn confirm_leadership(&self) -> Result<(), JobError> {
+        if self.is_leaving && self.context.is_leader().await {
+            return Ok(());
+        }
         Ok(self.context.confirm_leadership().await?)
     }
 

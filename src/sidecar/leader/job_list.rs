@@ -133,7 +133,7 @@ impl<'a> JobReader<'a> {
         self.context.backup_round.send_replace(Some(finished).filter(|_| !round.is_restoring));
         let mut retry_after = round.retry_after;
         if is_monitored {
-            retry_after = retry_after.or(self.paused.follow_up().await);
+            retry_after = retry_after.or(self.paused.follow_up().await.then(|| timing.backup_interval(count)));
             self.monitor_at = Instant::now() + timing.job_list_interval(count);
         }
         let now = Instant::now();

@@ -1,5 +1,7 @@
 //! Saves the jobs when the wrapper is about to stop the leader's dkron. Without volumes, their only other copy ends with
 //! that process. The wrapper connects to a Unix socket, and waits until the sidecar closes the connection.
+//!
+//! dkron then stops its scheduler, but accepts changes until its runs have ended, so the backup goes on following it.
 
 use std::future::pending;
 use std::time::Instant;
@@ -9,7 +11,10 @@ use tokio::time::{sleep, timeout};
 use super::backup_environment::PodEnvironment;
 use super::context::Context;
 use super::pods::Pods;
+use crate::common::diagnostics::BACKUP_TOO_LARGE;
 use crate::common::names::path;
+use crate::job_backup::sync::Synchronizer;
+use crate::job_backup::{list, restore};
 use crate::sidecar::api_proxy;
 
 /// A client can change a job while a round writes the Secret, so rounds are repeated until one finds nothing to save.
@@ -53,5 +58,32 @@ async fn save(context: &Context, pods: &Pods) {
     // A leader that has not finished a round yet is still starting its scheduler, or restoring the backup.
     if has_timed_out && context.backup_round.borrow().is_some() {
         PodEnvironment::new(context, pods).mark_outdated().await;
+    }
+}
+
+/// Follows the jobs of a terminating leader whose scheduler has stopped, until dkron closes its store. That can happen at
+/// any moment, so the rounds are as frequent as their cost allows.
+pub async fn follow_leaving_leader(context: &Context, pods: &Pods, synchronizer: &mut Synchronizer) {
+    let mut environment = PodEnvironment::new(context, pods);
+    environment.is_leaving = true;
+    if !synchronizer.has_synced || !context.is_terminating() {
+        return;
+    }
+    let Ok(Some(cluster)) = environment.identify().await else { return };
+    loop {
+        let began_at = Instant::now();
+        let jobs = match restore::read_jobs(&environment, list::MAX_JSON_BYTES).await {
+            Ok(jobs) => jobs,
+            Err(error) if error.code == BACKUP_TOO_LARGE => {
+                environment.mark_outdated().await;
+                return;
+            }
+            Err(_) => return,
+        };
+        let read_time = began_at.elapsed();
+        if let Err(error) = synchronizer.sync(&environment, &cluster, jobs, false).await {
+            tracing::warn!("{error}");
+        }
+        sleep((context.config.timing.leader_poll_interval / 2).max(read_time * 4)).await;
     }
 }

@@ -1,15 +1,13 @@
 //! Reports the restored jobs that stay disabled, and enables those whose earlier run has ended. Their marks are in
 //! dkron, so this works under any leader, and whether or not the backup is on.
 
-use std::time::Duration;
-
 use super::backup;
 use super::backup_environment::PodEnvironment;
 use super::context::Context;
 use super::pods::Pods;
-use crate::common::diagnostics::{RESTORE_AWAITS_RUN, RESTORE_HELD};
+use crate::common::diagnostics::{RESTORE_AWAITS_NODE, RESTORE_AWAITS_RUN, RESTORE_HELD};
 use crate::common::job_error::JobError;
-use crate::common::text::{Names, count_of};
+use crate::common::text::Names;
 use crate::dkron::types::Job;
 use crate::job_backup::apply::{Distance, Progress, Writer};
 use crate::job_backup::pause::Mark;
@@ -38,12 +36,11 @@ impl<'a> PausedJobs<'a> {
         self.has_marks_to_remove = jobs.iter().filter_map(Mark::of).any(is_removed_by_sidecar);
     }
 
-    /// Acts on the recorded jobs. Returns the delay before the next list, if it should come early.
-    pub async fn follow_up(&self) -> Option<Duration> {
+    /// Acts on the recorded jobs. Returns whether the next list should come early.
+    pub async fn follow_up(&self) -> bool {
         let mut problems = Vec::new();
         if self.held.count > 0 {
-            let detail = format!("{} came back as disabled: {}", count_of(self.held.count, "job"), self.held);
-            problems.push(JobError::new(RESTORE_HELD, detail));
+            problems.push(JobError::new(RESTORE_HELD, self.held.to_string()));
         }
         if self.has_marks_to_remove {
             let failure = |error: JobError| Some(JobError::new(RESTORE_AWAITS_RUN, error.detail));
@@ -53,7 +50,7 @@ impl<'a> PausedJobs<'a> {
         for problem in &problems {
             backup::warn(self.context, problem).await;
         }
-        self.has_marks_to_remove.then_some(self.context.config.timing.backup_retry_delay)
+        self.has_marks_to_remove
     }
 
     /// Returns the problem of the jobs that go on waiting.
@@ -63,7 +60,7 @@ impl<'a> PausedJobs<'a> {
         let listed = restore::list(dkron).await?;
         let waiting = restore::enable(&writer, &listed, |mark, _| is_removed_by_sidecar(mark)).await?.waiting;
         let is_unknown = waiting.values().any(|obstacle| matches!(obstacle, Obstacle::Unknown { .. }));
-        let code = if is_unknown { RESTORE_HELD } else { RESTORE_AWAITS_RUN };
+        let code = if is_unknown { RESTORE_AWAITS_NODE } else { RESTORE_AWAITS_RUN };
         Ok(earlier_runs::describe(&waiting).map(|detail| JobError::new(code, detail)))
     }
 }

@@ -239,5 +239,8 @@ async fn discarding_deletes_only_the_held_jobs_that_no_other_job_needs() {
     let applied =
         restore::discard_held(&writer, &restore::list(&cluster).await.expect("a listing")).await.expect("deletions");
     assert_eq!(cluster.names(), ["needed", "new"]);
-    assert_eq!(applied.rejection().expect("a problem").detail, "needed: a job that stays is its child");
+    assert_eq!(
+        applied.rejection().expect("a problem").detail,
+        "needed: new runs after it, and has to be deleted first"
+    );
 }

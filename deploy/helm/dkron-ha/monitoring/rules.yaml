@@ -149,7 +149,7 @@ spec:
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and the fix. For the next steps, run "dkron-ha explain DkronJobsMisconfigured".
     # This covers every error that has no alert of its own.
     - alert: DkronUnhealthy
-      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(307|411|601|605|610|611|614|616|621)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(307|411|413|414|601|605|610|611|614|616|621)"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:
@@ -192,14 +192,14 @@ spec:
         description: Run "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }} --dry-run" to see which jobs have lost a run, and then "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }}" to start them. For the next steps, run "dkron-ha explain DkronRunsMissed".
     # The range bridges a change of leader.
     - alert: DkronRestoreHeld
-      expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_jobs_copy_problem{code="DKHA-411"}[2m])) > 0
+      expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_jobs_copy_problem{code=~"DKHA-(411|413|414)"}[2m])) > 0
       for: 3m
       labels: {severity: critical}
       annotations:
-        summary: Jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} do not run after a restore, until a person decides.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs, and the commands that enable or discard them. For the next steps, run "dkron-ha explain DkronRestoreHeld".
+        summary: Jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} do not run after a loss of its data, until a person acts.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and the fix. For the next steps, run "dkron-ha explain DkronRestoreHeld".
     - alert: DkronJobsNotCopied
-      expr: dkron_ha_label_jobs_copy_problem{code!="DKHA-411"} == 1
+      expr: dkron_ha_label_jobs_copy_problem{code!~"DKHA-(411|413|414)"} == 1
       for: 10m
       labels: {severity: warning}
       annotations:

@@ -26,8 +26,10 @@ use tracing::{Instrument as _, error_span};
 use super::backup::{self, Backup};
 use super::context::Context;
 use super::job_list::JobReader;
+use super::last_backup;
 use super::pods::Pods;
 use crate::dkron::DkronError;
+use crate::job_backup::sync::Synchronizer;
 use crate::job_runs::report::SchedulerStart;
 use crate::job_runs::status::SchedulerState;
 use audit::AuditLoop;
@@ -56,15 +58,22 @@ pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<
 }
 
 async fn monitor(context: &Context, pods: &Pods, is_leader: &mut watch::Receiver<bool>) {
-    let mut audit = AuditLoop::new(context);
+    let (mut audit, mut synchronizer) = (AuditLoop::new(context), Synchronizer::default());
     // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
     let has_seen_stop = tokio::select! {
-        has_seen_stop = run_term(context, &mut audit, pods, is_leader.clone()) => has_seen_stop,
+        has_seen_stop = run_term(context, &mut audit, &mut synchronizer, pods, is_leader.clone()) => has_seen_stop,
         () = findings::run(context, pods) => false,
         () = wait_for_lost_leadership(context, is_leader) => false,
     };
     context.reset();
-    audit.record_stop(has_seen_stop || has_scheduler_stopped(context).await).await;
+    let follow_jobs = async {
+        tokio::select! {
+            () = last_backup::follow_leaving_leader(context, pods, &mut synchronizer), if has_seen_stop => {}
+            () = wait_for_lost_leadership(context, is_leader), if has_seen_stop => {}
+            else => {}
+        }
+    };
+    tokio::join!(async { audit.record_stop(has_seen_stop || has_scheduler_stopped(context).await).await }, follow_jobs);
 }
 
 /// Whether dkron shows that its scheduler is not running. A term also ends if polls time out, or if the sidecar was frozen.
@@ -88,10 +97,16 @@ async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Rece
 
 /// Waits for dkron's scheduler to start, and backs up and monitors the jobs until it stops. Returns whether it
 /// was seen to stop.
-async fn run_term(context: &Context, audit: &mut AuditLoop<'_>, pods: &Pods, is_leader: watch::Receiver<bool>) -> bool {
+async fn run_term(
+    context: &Context,
+    audit: &mut AuditLoop<'_>,
+    synchronizer: &mut Synchronizer,
+    pods: &Pods,
+    is_leader: watch::Receiver<bool>,
+) -> bool {
     let term = Term::new(wait_for_scheduler(context).await);
     let unblocker = Unblocker::new(context, &pods.terminations, term.start.elected_by);
-    let backup = Backup::new(context, pods, &term.is_restore_over);
+    let backup = Backup::new(context, pods, &term.is_restore_over, synchronizer);
     // The loops run concurrently, because a restore can take minutes and must not delay the heartbeats.
     tokio::select! {
         () = unblocker.run(&term.jobs, &term.unfinished) => false,

@@ -154,6 +154,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, jobs::recreated_objects_need_no_person),
     scenario!(Release, Shared, jobs::a_change_is_saved_before_a_crash).timed(),
     scenario!(Default, Shared, jobs::a_graceful_stop_saves_last),
+    scenario!(Release, Shared, jobs::a_change_during_the_stop_is_saved),
     scenario!(Release, Shared, jobs::restores_an_edited_file),
     scenario!(Release, Shared, jobs::exports_and_restores_manually),
     scenario!(Default, Shared, job_recovery::unblocks::automatically).timed(),

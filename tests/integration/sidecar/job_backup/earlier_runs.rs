@@ -49,7 +49,7 @@ async fn each_job_waits_for_as_long_as_a_run_may_be_its_own() {
 async fn a_node_that_does_not_answer_needs_a_person_unless_it_returns() {
     let fixture = restore_beside_a_run(None).await;
     fixture.wait_for_event("JobsHeld", "dkron-0 does not answer").await;
-    fixture.wait_for_problem("DKHA-411", true).await;
+    fixture.wait_for_problem("DKHA-413", true).await;
     assert_eq!(disabled(&fixture), ["http", "shell"]);
 
     fixture.dkron().sockets = json!([]);

@@ -70,12 +70,12 @@ async fn jobs_that_were_never_backed_up_alert_until_the_cluster_has_a_job() {
     wait_until("the mark on the Lease", || fixture.is_marked_outdated()).await;
     fixture.replace_dkron(FakeDkron::empty("second")).await;
     fixture.kubernetes.state().is_secret_forbidden = false;
-    fixture.wait_for_problem("DKHA-411", true).await;
+    fixture.wait_for_problem("DKHA-414", true).await;
     fixture.replace_dkron(FakeDkron::empty("second")).await;
-    fixture.wait_for_problem("DKHA-411", true).await;
+    fixture.wait_for_problem("DKHA-414", true).await;
 
     fixture.dkron().api.jobs = make_jobs(1, "billing");
-    fixture.wait_for_problem("DKHA-411", false).await;
+    fixture.wait_for_problem("DKHA-414", false).await;
 }
 
 /// Starts a backed-up cluster whose record names another StatefulSet, as after that one has been deleted.

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use dkron_ha::job_runs::status::BackupStatus;
+use dkron_ha::job_runs::status::{BackupStatus, SchedulerState};
 use dkron_ha::sidecar::Timing;
 use serde_json::json;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 
 use super::fixture::Fixture;
-use crate::fake_dkron::make_jobs;
+use crate::fake_dkron::{Scheduler, make_jobs};
 use crate::sidecar::fast_timing;
 
 /// Does what the wrapper does before it stops dkron.
@@ -49,6 +49,17 @@ async fn marks_the_backup_as_outdated_before_it_answers_if_it_cannot_save() {
 }
 
 #[tokio::test]
+async fn follows_a_terminating_leader_that_has_stopped_its_scheduler_and_waits_for_its_runs() {
+    let fixture = Fixture::start(json!({"metadata": {"deletionTimestamp": "2027-01-01T00:00:00Z"}})).await;
+    fixture.wait_for_backup(20).await;
+    request_last_backup(&fixture).await;
+    fixture.dkron().scheduler = Scheduler::Stopped;
+    fixture.wait_for_status(|status| status.scheduler == SchedulerState::Stopped && status.count.is_none()).await;
+    fixture.dkron().api.jobs.pop_first();
+    fixture.wait_for_backup(19).await;
+}
+
+#[tokio::test]
 async fn a_stream_of_large_changes_is_postponed_and_marked_but_saved_at_the_stop() {
     let fixture = Fixture::with_backup().await;
     // Each of these lists takes about a third of the Secret.
@@ -61,7 +72,7 @@ async fn a_stream_of_large_changes_is_postponed_and_marked_but_saved_at_the_stop
     let mut count = 20;
     while !fixture.is_marked_outdated() {
         count += 1;
-        assert!(count < 40, "every change was written");
+        assert!(count < 60, "every change was written");
         change(count);
         let is_seen = |backup: &BackupStatus| matches!(backup, BackupStatus::Saved { jobs, current, .. } if *jobs == count || !current);
         fixture.wait_for_status(|status| is_seen(&status.backup)).await;

@@ -99,7 +99,10 @@ fn faulty_status(code: Code) -> Option<Value> {
             let outage = json!({"start": LONG_AGO, "end": NOW, "missedRuns": 0, "missedJobs": 0, "unknownJobs": 0});
             json!({"recentLosses": [error], "lastGap": outage})
         }
-        codes::RESTORE_HELD | codes::RESTORE_AWAITS_RUN => json!({"pausedByRestore": [error]}),
+        codes::JOBS_LOST_WITHOUT_BACKUP => json!({"recentLosses": [error]}),
+        codes::RESTORE_HELD | codes::RESTORE_AWAITS_RUN | codes::RESTORE_AWAITS_NODE => {
+            json!({"pausedByRestore": [error]})
+        }
         codes::RUN_TOO_LONG => json!({"longRuns": [{"job": "bill"}]}),
         codes::EXPECTED_DURATION_INVALID => json!({"invalidExpectedDuration": ["bill"]}),
         codes::BACKUP_WITHOUT_CLUSTER => {

@@ -12,7 +12,6 @@ use crate::cluster::Cluster;
 use crate::ledger;
 use crate::report::RowExt as _;
 use crate::scenarios::job_recovery::audit::start_far_agent;
-use crate::scenarios::job_recovery::wait_for_heartbeat;
 use crate::scenarios::job_runs::AGENTS_MANIFEST;
 use crate::scenarios::seconds;
 use crate::servers::Servers;
@@ -56,11 +55,21 @@ pub fn a_restored_forbid_job_waits_for_its_run(cluster: &Cluster) -> Result<()> 
         fixture.write_jobs(["cron", "app"].map(job))?;
         let homes = [&fixture.servers, &far];
         homes.iter().try_for_each(|home| wait_for_starts(home, 1))?;
-        wait_for_heartbeat(&fixture.servers)?;
+        let report = r"kubectl get configmap dkron-ha-missed-runs -o jsonpath='{.binaryData.dkron\.v2\.json\.gz}' | base64 -d | gunzip";
+        let far_agent = far.list_agents()?.remove(0).name;
+        wait_until("the audit to record the agent in the other namespace", seconds(120), || {
+            thread::sleep(seconds(1));
+            Ok(fixture.servers.run_shell(report).is_ok_and(|report| report.stdout.contains(&far_agent)).then_some(()))
+        })?;
 
         fixture.crash_all_pods()?;
         fixture.servers.wait_for_members(count + 2, seconds(180))?;
-        thread::sleep(seconds(10));
+        wait_until("the runs that are due meanwhile to be reported, or an overlap", seconds(180), || {
+            thread::sleep(seconds(1));
+            let is_reported =
+                fixture.servers.run_shell("dkron-ha jobs missed -o json")?.stdout.contains(r#""blocked""#);
+            Ok((is_reported || count_starts(homes[0])? > 1).then_some(()))
+        })?;
         let starts = [count_starts(homes[0])?, count_starts(homes[1])?];
         for home in homes {
             run_on_agent(home, "touch /tmp/end")?;

@@ -27,6 +27,6 @@ pub use own_account::restores_with_own_service_account;
 pub use restore_speed::restore_speed;
 pub use usage::leader_sidecar_usage;
 pub use withdrawn::{
-    a_change_is_saved_before_a_crash, a_graceful_stop_saves_last, a_new_installation_holds_the_old_jobs,
-    an_outgrown_backup_is_held, recreated_objects_need_no_person,
+    a_change_during_the_stop_is_saved, a_change_is_saved_before_a_crash, a_graceful_stop_saves_last,
+    a_new_installation_holds_the_old_jobs, an_outgrown_backup_is_held, recreated_objects_need_no_person,
 };

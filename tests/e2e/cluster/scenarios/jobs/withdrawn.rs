@@ -8,14 +8,15 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::{Value, json};
+use test_support::http;
 use test_support::pod_client::jobs::{self, EACH_SECOND};
 use test_support::report::Row;
 use test_support::wait::wait_until;
 
 use crate::cluster::Cluster;
-use crate::ledger::{self, MANIFEST_WITH_VOLUMES};
+use crate::ledger::{self, Ledger, MANIFEST_WITH_VOLUMES};
 use crate::report::RowExt as _;
-use crate::scenarios::job_recovery::run_cli;
+use crate::scenarios::job_recovery::{run_cli, scale};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 
 use super::definitions::{custom_job, names, record_run};
@@ -86,6 +87,36 @@ pub fn a_graceful_stop_saves_last(cluster: &Cluster) -> Result<()> {
         fixture.wait_for_more_runs("corrected")?;
         Row::new(cluster, &format!("jobs are changed, and {count} servers stop at once"), "only the new jobs run")
             .check(WITHDRAWN.map(|job| fixture.run_times(job)) == runs_before, "a withdrawn job ran")
+            .finish()
+    })
+}
+
+/// A stopping leader accepts changes for as long as it waits for its runs, although its scheduler has stopped.
+pub fn a_change_during_the_stop_is_saved(cluster: &Cluster) -> Result<()> {
+    with_one_and_three_servers(&ledger::manifest_without_volumes()?, |manifest, count| {
+        let command = format!("{}; until [ -e /ledger/end ]; do sleep 0.2; done", record_run("long"));
+        let long = json!({"schedule": EACH_SECOND, "concurrency": "forbid", "executor_config": {"command": command}});
+        let mut fixture = BackedUpCluster::with_jobs(cluster, manifest, [tick("deleted"), custom_job("long", &long)])?;
+        wait_until("the long run", seconds(60), || Ok(fixture.run_times("long").pop()))?;
+        let leader = wait_for_leader(&fixture.servers)?;
+        scale(&fixture.servers, 0)?;
+        wait_until("the scheduler to stop", seconds(60), || {
+            let variables = http::get((leader, DKRON_HTTP), "/debug/vars", seconds(5))?.body;
+            Ok(variables.contains(r#""scheduler_started": 0"#).then_some(()))
+        })?;
+        // The sidecar ends its term once it has noticed that.
+        thread::sleep(seconds(3));
+        fixture.delete_job("deleted")?;
+        fixture.write_jobs([tick("added")])?;
+        Ledger::for_namespace(&fixture.servers.namespace).create_file_beside("end")?;
+        wait_until("the servers to be gone", seconds(120), || Ok(fixture.servers.list()?.is_empty().then_some(())))?;
+        let runs_before = fixture.run_times("deleted");
+
+        scale(&fixture.servers, count)?;
+        fixture.wait_for_jobs()?;
+        fixture.wait_for_more_runs("added")?;
+        Row::new(cluster, &format!("jobs are changed while {count} servers wait for a run"), "only the new jobs run")
+            .check(fixture.run_times("deleted") == runs_before, "the deleted job ran")
             .finish()
     })
 }

@@ -80,7 +80,9 @@ impl Settings {
     fn normalize(&mut self) {
         let processors = self.processors.values_mut().map(Option::get_or_insert_default);
         for map in processors.chain([&mut self.tags, &mut self.metadata, &mut self.executor_config]) {
-            map.values_mut().for_each(|value| *value = value.take().filter(|text| !text.is_empty()));
+            for value in map.values_mut() {
+                *value = value.take().filter(|text| !text.is_empty());
+            }
         }
         for text in [&mut self.starts_at, &mut self.expires_at].into_iter().flatten() {
             // dkron also accepts a time in UTC without seconds.

@@ -33,7 +33,7 @@ const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
 /// least [`MIN_WRITE_COST`]. A leader may be [`WRITE_BURST`] ahead of the clock, and postpones further writes.
 const WRITE_COST_PER_KIB: Duration = Duration::from_millis(10);
 const MIN_WRITE_COST: Duration = Duration::from_secs(5);
-const WRITE_BURST: Duration = Duration::from_mins(1);
+const WRITE_BURST: Duration = Duration::from_secs(60);
 
 /// The leader's access to its dkron, to the backup Secret and to the time.
 pub trait Environment: Target {

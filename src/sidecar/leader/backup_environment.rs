@@ -36,7 +36,7 @@ use crate::sidecar::events;
 const SECRET_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node that Serf lost this long ago may only have been cut off from the servers, and may still have a run.
-const RECENT_NODE_AGE: Duration = Duration::from_mins(15);
+const RECENT_NODE_AGE: Duration = Duration::from_secs(15 * 60);
 
 /// The media type that makes the API server respond with only an object's metadata.
 const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";

@@ -36,10 +36,10 @@ impl Fixture {
 
     /// Like [`Self::start`], but the API server may refuse the pod's requests for the Secret.
     pub async fn start_with_access(pod_patch: Value, has_access: bool) -> Self {
-        Self::start_with_timing(pod_patch, has_access, fast_timing()).await
+        Self::start_with_timing(pod_patch, has_access, &fast_timing()).await
     }
 
-    pub async fn start_with_timing(pod_patch: Value, has_access: bool, timing: Timing) -> Self {
+    pub async fn start_with_timing(pod_patch: Value, has_access: bool, timing: &Timing) -> Self {
         let mut pod = server_pod("dkron-0", "10.0.0.1", true);
         pod["metadata"]["annotations"] = json!({"dkron-ha.io/jobs-copy": "secret"});
         json_patch::merge(&mut pod, &pod_patch);
@@ -49,7 +49,7 @@ impl Fixture {
         let (dkron, port) = serve(FakeDkron::with_jobs("first", make_jobs(20, "billing"))).await;
         let directory = tempfile::tempdir().expect("a temporary directory");
         let config = test_config(port, port, kubernetes.address, directory.path()).await;
-        let sidecar = TestSidecar::with_config(SidecarConfig { timing, ..config });
+        let sidecar = TestSidecar::with_config(SidecarConfig { timing: *timing, ..config });
         Self { kubernetes, dkron, sidecar, directory }
     }
 

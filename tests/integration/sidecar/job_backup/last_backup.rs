@@ -20,9 +20,9 @@ async fn request_last_backup(fixture: &Fixture) {
 
 /// Starts a sidecar that reads the jobs only once by itself.
 async fn without_polls() -> Fixture {
-    let never = Duration::from_hours(1);
+    let never = Duration::from_secs(3600);
     let timing = Timing { job_poll_interval: never, backup_poll_interval: never, ..fast_timing() };
-    let fixture = Fixture::start_with_timing(json!({}), true, timing).await;
+    let fixture = Fixture::start_with_timing(json!({}), true, &timing).await;
     fixture.wait_for_backup(20).await;
     fixture
 }

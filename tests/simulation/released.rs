@@ -9,8 +9,8 @@ use dkron_ha::common::moment::{Moment, Now};
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
 use dkron_ha::wrapper::state_machine::{
     Action, AddressPoll, DiskPreparation, DispatchedRun, DkronVersion, DkronView, Health, Input, JobTotals, Launch,
-    LocalServer, LogPosition, PeerName, PollIntervals, ProcessChange, RaftConfiguration, Reason, Reply, RunState,
-    Storage,
+    LocalServer, LogPosition, PeerName, PollIntervals, ProcessChange, RaftConfiguration, Reason, Reply, Restartable,
+    RunState, Storage,
 };
 use released::common::moment as old_time;
 use released::wrapper::state_machine as old;
@@ -70,10 +70,12 @@ fn to_old_run(
 
 fn to_old_input(input: Input) -> old::Input {
     match input {
-        // The previous release gets a tick in place of the inputs that it does not have.
-        Input::Tick
-        | Input::RestartChecked(_)
-        | Input::Dkron(ProcessChange::Gone | ProcessChange::Held | ProcessChange::Replaced) => old::Input::Tick,
+        Input::Tick => old::Input::Tick,
+        Input::RestartChecked(restartable) => old::Input::RestartChecked(match restartable {
+            Restartable::Yes => old::Restartable::Yes,
+            Restartable::IfKilled => old::Restartable::IfKilled,
+            Restartable::No => old::Restartable::No,
+        }),
         Input::Stop => old::Input::Stop,
         Input::PeerPolled { pod, started_at, results } => {
             let results = results.map(|results| results.into_iter().map(to_old_poll).collect());
@@ -83,7 +85,12 @@ fn to_old_input(input: Input) -> old::Input {
         Input::LocalPolled(view) => old::Input::LocalPolled(view.map(to_old_view)),
         Input::Desired(desired, written_at) => old::Input::Desired(via_json(&desired), old_time::Moment(written_at.0)),
         Input::DkronVersion(version) => old::Input::DkronVersion(to_old_version(version)),
-        Input::Dkron(ProcessChange::Exited(code)) => old::Input::DkronExited(code),
+        Input::Dkron(change) => old::Input::Dkron(match change {
+            ProcessChange::Exited(code) => old::ProcessChange::Exited(code),
+            ProcessChange::Gone => old::ProcessChange::Gone,
+            ProcessChange::Held => old::ProcessChange::Held,
+            ProcessChange::Replaced => old::ProcessChange::Replaced,
+        }),
         Input::StateCorrupt(error) => old::Input::StateCorrupt(error),
         Input::PeersJsonFound => old::Input::PeersJsonFound,
         Input::SnapshotSaved => old::Input::SnapshotSaved,
@@ -124,8 +131,9 @@ fn from_old_action(action: old::Action) -> Action {
         }
         old::Action::Terminate => Action::Terminate,
         old::Action::Kill => Action::Kill,
-        // The simulation ignores both.
-        old::Action::KillPlugins => Action::LinkConfig,
+        old::Action::ReleaseName { node, previous_ip, peers } => Action::ReleaseName { node, previous_ip, peers },
+        old::Action::CheckRestart => Action::CheckRestart,
+        old::Action::LinkConfig => Action::LinkConfig,
         old::Action::ListRaft(address) => Action::ListRaft(address),
         old::Action::RemovePeer { leader, id } => Action::RemovePeer { leader, id },
         old::Action::ReadLogPositions(servers) => Action::ReadLogPositions(servers),
@@ -151,6 +159,7 @@ impl Released {
             pod: local.pod,
             node: local.node,
             ip: local.ip,
+            advertised: local.advertised,
             peers: local.peers.into_iter().map(|PeerName { pod, host }| old::PeerName { pod, host }).collect(),
             storage: match local.storage {
                 Storage::Persistent => old::Storage::Persistent,

@@ -1,7 +1,7 @@
 //! Decides whether the jobs of a backup may be enabled without a person. Does no I/O.
 //!
 //! Enabling a job starts all its future runs. That is only right if the backup was current when its cluster ended, and
-//! if nobody ended that cluster on purpose, by deleting its StatefulSet together with its data.
+//! if that cluster's StatefulSet was not deleted together with its data, which would mean that its user wanted it gone.
 
 use std::fmt;
 

@@ -159,7 +159,7 @@ spec:
     reason: Forbidden
   - expression: >-
       variables.written != 'rolebindings' || (object.roleRef.kind == 'ClusterRole' && object.roleRef.name == object.metadata.name &&
-      object.roleRef.name in ['dkron-ha-server', 'dkron-ha-server-no-patch', 'dkron-ha-agent', 'dkron-ha-jobs'] &&
+      object.roleRef.name in ['dkron-ha-server', 'dkron-ha-agent', 'dkron-ha-jobs'] &&
       object.?subjects.orValue([]).all(s, s.kind == 'ServiceAccount' && s.?namespace.orValue(request.namespace) == request.namespace)) ||
       !variables.isDkronHa
     message: dkron-ha may only bind its own roles, and only to ServiceAccounts of the same namespace

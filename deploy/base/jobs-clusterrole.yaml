@@ -1,6 +1,5 @@
-# Grants access to the Secret that holds the job backup. This rule is not part of the ClusterRole dkron-ha-server,
-# because that role is also granted to ServiceAccounts whose token a dkron job can read, and jobs must not be able to
-# read the backup.
+# Grants the sidecars access to the Secret that holds the job backup. This rule is not part of the ClusterRole
+# dkron-ha-server, because pods of earlier releases have that role on an account whose token their jobs can read.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

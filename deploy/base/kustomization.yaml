@@ -6,7 +6,6 @@ resources:
 - clusterrole.yaml
 - clusterrolebinding.yaml
 - server-clusterrole.yaml
-- server-no-patch-clusterrole.yaml
 - agent-clusterrole.yaml
 - jobs-clusterrole.yaml
 - role.yaml

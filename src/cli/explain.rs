@@ -43,6 +43,7 @@ impl Explain {
         let mut out = io::stdout().lock();
         let Some(code) = self.code else {
             diagnostics::ALL.iter().try_for_each(|code| writeln!(out, "{code}  {}", code.title()))?;
+            diagnostics::RETIRED.iter().try_for_each(|code| writeln!(out, "{code}  retired: {}", code.title()))?;
             return Ok(Exit::Success);
         };
         let text = explain(&code).with_context(|| {

@@ -78,7 +78,7 @@ fn runs_dkron(engine: &Engine, document: &Document) -> bool {
     let objects = object["items"].as_array().into_iter().flatten().chain([&object]);
     let mut candidates =
         objects.flat_map(|object| pods_for_workload(object).into_iter().take(1).chain([object.clone()]));
-    candidates.any(|candidate| engine.explain("", &candidate.to_string(), None).is_some())
+    candidates.any(|candidate| engine.explain("", &candidate.to_string()).is_some())
 }
 
 /// Returns the documents to print: the document as the API server would store it, followed by the pods that Kubernetes
@@ -97,14 +97,8 @@ fn print_diagnostics<'a>(
     let mut exit = Exit::Success;
     let mut out = io::stderr().lock();
     // The pods of a workload follow it.
-    let mut workload = None;
     for record in records {
-        if !record.is_pod_preview {
-            workload = Some(&*record.submitted.json);
-        }
-        let set = workload.filter(|_| record.is_pod_preview);
-        if let Some(table) = explainer.and_then(|engine| engine.explain(&record.namespace, &record.submitted.json, set))
-        {
+        if let Some(table) = explainer.and_then(|engine| engine.explain(&record.namespace, &record.submitted.json)) {
             write!(out, "{}: {table}", record.title)?;
         }
         for warning in &record.outcome.warnings {

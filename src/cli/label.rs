@@ -12,7 +12,7 @@ use crate::webhook::server::Shutdown;
 /// Run the sidecar of a dkron server pod
 ///
 /// Keeps the pod's dkron-ha.io/leader label up to date, publishes Events and backs up the jobs, until SIGTERM or
-/// SIGINT. It is configured by the pod's environment variables, and uses the pod's service account.
+/// SIGINT. It is configured by the pod's environment variables, and uses the token in the Secret dkron-ha-token.
 #[derive(Debug, Args)]
 pub struct Label {
     #[command(flatten)]
@@ -27,6 +27,9 @@ impl Label {
         // pages.
         #[cfg(target_os = "linux")]
         let _ = rustix::thread::disable_transparent_huge_pages(true);
+        // With `shareProcessNamespace`, a job that runs as the same user could otherwise read the token through `/proc`.
+        #[cfg(target_os = "linux")]
+        rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?;
         // Install the process-wide rustls crypto provider, because kube's client uses it.
         install_provider();
         Builder::new_current_thread().enable_all().build()?.block_on(async {

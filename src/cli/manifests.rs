@@ -27,8 +27,8 @@ use crate::pki::{Bundle, ServingCert, service_names};
 /// To install, run: dkron-ha manifests --image IMAGE | kubectl apply -f -
 #[derive(Debug, Args)]
 pub struct Manifests {
-    /// Instead of the installation, print the service accounts, role bindings and job backup Secret that dkron pods
-    /// need in this namespace
+    /// Instead of the installation, print the service accounts, role bindings and Secrets that dkron pods need in this
+    /// namespace
     #[arg(long, value_name = "NAMESPACE", conflicts_with_all = ["certificates", "cert_dir", "directory"])]
     for_namespace: Option<String>,
     /// With --for-namespace: print only the network policies that dkron needs if the namespace denies this traffic by

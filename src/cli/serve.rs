@@ -24,7 +24,7 @@ use crate::injection::{ClusterLookup, Engine, NoClusters};
 use crate::pki::ca::{BuiltInCa, Reconciler, Rotation, TrustStatus};
 use crate::pki::{CertSource, Jitter, install_provider, service_names};
 use crate::webhook::cluster_cache::ClusterCache;
-use crate::webhook::server::{AccountWaiter, Config, Drain, Limits, Shutdown};
+use crate::webhook::server::{Config, Drain, Limits, Shutdown};
 
 /// Run the admission webhook and the controller
 ///
@@ -110,7 +110,9 @@ impl Serve {
         config.drain = Drain::with_delay(Duration::from_secs(self.drain));
         config.limits = Limits { max_connections: self.connections, ..Limits::default() };
         let shutdown = Shutdown::on_signals()?;
-        config.accounts = self.watch_service_accounts(client.as_ref());
+        if let Some(client) = &client {
+            tokio::spawn(controller::token_renewal::run(client.clone()));
+        }
         let controller_task = self.spawn_controller(&settings, client.clone(), &mut config.registry, shutdown.clone());
         let clusters = self.watch_clusters(client.clone()).await;
         let engine = Engine::new(settings, clusters);
@@ -177,14 +179,6 @@ impl Serve {
             return Ok(Some(ClusterFlags::default().load_route().await?.into_client()?));
         }
         Ok(kube::Config::incluster().ok().map(kube::Client::try_from).transpose()?)
-    }
-
-    /// Starts watching dkron-ha's service accounts. The returned `AccountWaiter` lets the webhook delay its response
-    /// for a pod until the controller has created that pod's service account. Returns `None` if the controller does not
-    /// run.
-    fn watch_service_accounts(&self, client: Option<&kube::Client>) -> Option<AccountWaiter> {
-        let client = client.filter(|_| self.is_controller_enabled())?;
-        Some(AccountWaiter::new(controller::account_cache::start(client)))
     }
 
     fn is_controller_enabled(&self) -> bool {

@@ -31,7 +31,7 @@ impl Code {
     /// Finds the code that is written as `text`, such as `DKHA-301`.
     pub fn parse(text: &str) -> Option<Self> {
         let number: u16 = text.strip_prefix("DKHA-")?.parse().ok()?;
-        ALL.iter().copied().find(|code| code.number == number)
+        ALL.iter().chain(RETIRED).copied().find(|code| code.number == number)
     }
 
     /// The number after `DKHA-`.
@@ -84,8 +84,6 @@ codes! {
     EXPECT_BELOW_REPLICAS = 101, "--bootstrap-expect is below the replica count, so the replica count is used";
     PROBE_KEPT = 102, "a probe was left unchanged and may fail while dkron waits for its peers";
     LEAVE_HOOK_REMOVED = 103, "a preStop hook that leaves the cluster was removed";
-    SERVICE_ACCOUNT_REPLACED = 104, "the pod's ServiceAccount token was replaced or is no longer mounted";
-    SERVICE_ACCOUNT_KEPT = 105, "the pod keeps its own ServiceAccount, which needs the dkron-ha role";
     EVEN_SIZE = 106, "the cluster has an even number of servers";
     ORDERED_READY_KEPT = 107, "the existing StatefulSet keeps OrderedReady, so its pods start one at a time";
     STATEFUL_SET_NOT_INJECTED = 108, "the StatefulSet was created before injection was enabled";
@@ -94,7 +92,6 @@ codes! {
     WINDOWS_POD = 111, "Windows pods are not injected";
     HOST_NETWORK = 112, "with hostNetwork, dkron-ha listens on ports of the node";
     ROLE_AT_RUN_TIME = 113, "the role is determined at run time from dkron's configuration";
-    AGENT_WITHOUT_TOKEN = 114, "the agent needs a ServiceAccount token to discover its servers, but none is mounted";
     ANNOTATION_IGNORED = 115, "an invalid annotation on a StatefulSet's pod was ignored";
     SIZE_OVERRIDDEN = 116, "the initial-cluster-size annotation overrides INITIAL_CLUSTER_SIZE";
     VALUE_TOO_LONG = 118, "an argument or setting is too long to be parsed";
@@ -103,8 +100,6 @@ codes! {
     UNSUPPORTED_ARCHITECTURE = 121, "the wrapper is not available for the selected CPU architecture";
     MALFORMED_COMMAND_LINE = 122, "dkron would not accept the command line as written";
     ORDERED_READY_REPLACED = 123, "podManagementPolicy was changed from OrderedReady to Parallel";
-    BACKUP_NEEDS_OPT_IN = 124, "the jobs are not backed up unless you allow them to read the backup";
-    BACKUP_READABLE_BY_JOBS = 125, "jobs can read the job backup with the token of the pod's ServiceAccount";
     API_ON_LOOPBACK = 126, "dkron's API only listens on a loopback address";
     DATA_NOT_ON_VOLUME = 127, "dkron's data directory is not on the pod's persistent volume";
     SERVICE_SHARED = 128, "another cluster already uses the StatefulSet's Service";
@@ -140,7 +135,6 @@ codes! {
     BACKUP_FROM_OTHER_CLUSTER = 401, "the job backup belongs to another cluster";
     BACKUP_UNREADABLE = 402, "the job backup cannot be read";
     BACKUP_TOO_LARGE = 403, "the jobs are too large to back up";
-    BACKUP_EXPOSED_TO_JOBS = 404, "job backup is disabled because jobs can read the ServiceAccount token";
     CLUSTER_HAS_JOBS = 405, "the backup was not restored because the cluster already has jobs";
     JOBS_REJECTED = 406, "dkron rejected some jobs during the restore";
     JOBS_INACCESSIBLE = 407, "cannot access dkron's jobs or the job backup Secret";
@@ -161,7 +155,6 @@ codes! {
     MISSING_SERVICE_ACCOUNT = 507, "a ServiceAccount or its role binding is missing";
     SERVICE_MISCONFIGURED = 508, "a Service is missing or misconfigured";
     REJECTED_BY_QUOTA = 509, "a ResourceQuota or LimitRange rejects the pod";
-    IMAGE_PULL_FAILED = 510, "an image cannot be pulled";
     REJECTED_BY_POLICY = 511, "an admission policy rejects the pod";
     WRAPPER_PORT_BLOCKED = 512, "the servers cannot reach each other on the wrapper's port";
     MONITORING_NOT_SELECTED = 513, "no Prometheus loads the monitors or the alert rules";
@@ -169,6 +162,7 @@ codes! {
     POLICY_NEEDS_INJECTION = 515, "a network policy selects a label that pods lose without injection";
     SEVERAL_BUDGETS = 516, "several disruption budgets select one server";
     AGENTS_NEED_INJECTION = 517, "agents cannot join their cluster without injection";
+    TOKEN_NOT_RENEWED = 518, "the sidecar's token is missing, or has not been renewed";
 
     JOB_BLOCKED = 601, "a job is blocked by an execution whose result was lost";
     RUNS_MISSED = 602, "runs were due but did not start";
@@ -197,8 +191,16 @@ codes! {
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.
-pub const INFORMATIONAL: &[Code] =
-    &[EXPECT_BELOW_REPLICAS, LEAVE_HOOK_REMOVED, SERVICE_ACCOUNT_KEPT, ROLE_AT_RUN_TIME, BACKUP_READABLE_BY_JOBS];
+pub const INFORMATIONAL: &[Code] = &[EXPECT_BELOW_REPLICAS, LEAVE_HOOK_REMOVED, ROLE_AT_RUN_TIME];
 
 /// Codes that only earlier releases report. Their numbers must never be reused.
-pub const RETIRED: &[Code] = &[Code { number: 117, title: "the initial cluster size exceeds the replica count" }];
+pub const RETIRED: &[Code] = &[
+    Code { number: 104, title: "the pod's ServiceAccount token was replaced or is no longer mounted" },
+    Code { number: 105, title: "the pod keeps its own ServiceAccount, which needs the dkron-ha role" },
+    Code { number: 114, title: "the agent needs a ServiceAccount token to discover its servers, but none is mounted" },
+    Code { number: 117, title: "the initial cluster size exceeds the replica count" },
+    Code { number: 124, title: "the jobs are not backed up unless you allow them to read the backup" },
+    Code { number: 125, title: "jobs can read the job backup with the token of the pod's ServiceAccount" },
+    Code { number: 404, title: "job backup is disabled because jobs can read the ServiceAccount token" },
+    Code { number: 510, title: "an image cannot be pulled" },
+];

@@ -1,7 +1,7 @@
 //! The labels, annotations, environment variables, ports, paths and object names that are part of dkron-ha's interface.
 //!
-//! Every name that appears in user manifests, or that two components must agree on, is defined here once. This file
-//! contains no logic. `docs/reference.md` documents the names for users, and a test checks that none is missing there.
+//! Every name that appears in user manifests, or that two components must agree on, is defined here once.
+//! `docs/reference.md` documents the names for users, and a test checks that none is missing there.
 
 /// The prefix of dkron-ha's labels and annotations.
 pub const DOMAIN: &str = "dkron-ha.io";
@@ -30,15 +30,12 @@ pub mod label {
     /// The dkron cluster that a server belongs to: the name of its StatefulSet, or for bare pods the common prefix of
     /// their names.
     pub const CLUSTER: &str = "dkron-ha.io/cluster";
-    /// The label that agents select on to discover their servers. It has the same value as [`CLUSTER`].
+    /// The label by which Services select a cluster's servers. It has the same value as [`CLUSTER`].
     pub const SERVER_OF: &str = "dkron-ha.io/server-of";
     /// The name that a StatefulSet has given its pod. Unlike the owner reference, this label survives a restore.
     pub const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
     /// `"true"` on the pod of the current Raft leader. The sidecar maintains this label.
     pub const LEADER: &str = "dkron-ha.io/leader";
-    /// `"true"` on a StatefulSet whose ServiceAccount may access the job backup although jobs can read its token. Users
-    /// set this label. It is not on the pods, because that token can also patch pods.
-    pub const ALLOW_BACKUP_ACCESS: &str = "dkron-ha.io/allow-backup-access";
     /// The standard Kubernetes label. Its value is [`object::CONTROLLER`](super::object::CONTROLLER) on every object
     /// that the controller creates.
     pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -89,11 +86,13 @@ pub mod annotation {
     pub const OUTDATED_BACKUP_PREFIX: &str = "outdated-backup.dkron-ha.io/";
     /// The version of the default options that a server pod template was first injected with. dkron-ha's first release
     /// did not write this annotation. An injected workload that lacks it therefore keeps that release's default, which
-    /// is to have no job backup. From version 3, servers with their own ServiceAccount can have a backup by default.
+    /// is to have no job backup.
     ///
     /// This key is not under [`DOMAIN`](super::DOMAIN), because the first release rejects unknown annotations with that
     /// prefix, and users must be able to downgrade to that release.
     pub const DEFAULTS_VERSION: &str = "stamp.dkron-ha.io/defaults";
+    /// `"true"` on a pod that needs no role for its ServiceAccount. The pods of 0.8.0 and earlier releases lack it.
+    pub const OWN_RIGHTS: &str = "stamp.dkron-ha.io/own-rights";
     /// A JSON record of the dkron-ha version and of everything that the injection added, replaced and removed.
     pub const STATUS: &str = "dkron-ha.io/status";
     /// `"true"` on a server pod whose dkron has seen a Raft leader at least once. The sidecar writes this annotation.
@@ -139,8 +138,8 @@ pub mod env {
     /// The DNS name of the servers' Service, `<service>.<namespace>.svc`. An agent's wrapper uses it to ask the servers
     /// whether the agent is still in their Serf member list.
     pub const SERVERS_HOST: &str = "DKRON_HA_SERVERS";
-    /// A fallback `--retry-join` value for an agent. The wrapper only applies it if dkron has no join setting of its
-    /// own. The webhook cannot make that decision, because the setting may be in a configuration file that it cannot
+    /// The address of the Service through which an agent joins its cluster, `<cluster>-join.<namespace>.svc:8946`. The
+    /// wrapper only applies it if dkron has no join setting of its own, which may be in a file that the webhook cannot
     /// read.
     pub const DEFAULT_JOIN: &str = "DKRON_HA_JOIN";
     /// Whether dkron's data directory outlives the pod (`persistent`) or is deleted with it (`ephemeral`).
@@ -300,7 +299,7 @@ pub mod injected {
     pub const SHARED_VOLUME: &str = "dkron-ha";
     /// The volume that only the dkron container writes to.
     pub const RUN_VOLUME: &str = "dkron-ha-run";
-    /// The projected volume with the sidecar's ServiceAccount token.
+    /// The projected volume with the token of `dkron-ha-server`, which only the sidecar mounts.
     pub const TOKEN_VOLUME: &str = "dkron-ha-token";
 }
 
@@ -319,24 +318,32 @@ pub mod object {
     pub const CONTROLLER: &str = "dkron-ha-controller";
     /// The `reportingController` of the controller's Events.
     pub const CONTROLLER_REPORTER: &str = "dkron-ha.io/controller";
-    /// The name of the servers' ServiceAccount in a workload namespace, and of its role and role binding.
+    /// The name of the sidecars' ServiceAccount in a workload namespace, and of its role and role binding.
     pub const SERVER_ACCOUNT: &str = "dkron-ha-server";
-    /// The name of the agents' ServiceAccount in a workload namespace, and of its role and role binding.
+    /// The name of a ServiceAccount that may list the pods of a workload namespace, and of its role and role binding.
+    /// Users can give it to agents with a `provider=k8s` query.
     pub const AGENT_ACCOUNT: &str = "dkron-ha-agent";
     /// The name of the job backup Secret in a workload namespace, and of the role and role binding that grant access to
     /// it.
     pub const JOB_BACKUP_SECRET: &str = "dkron-ha-jobs";
-    /// The name of a role and its role binding, for servers whose own ServiceAccount may already patch pods. It is the
-    /// role [`SERVER_ACCOUNT`] without that permission.
-    pub const SERVER_ROLE_WITHOUT_PATCH: &str = "dkron-ha-server-no-patch";
+    /// The Secret in a workload namespace that holds the token of [`SERVER_ACCOUNT`].
+    pub const TOKEN_SECRET: &str = "dkron-ha-token";
+    pub const TOKEN_SECRET_TYPE: &str = "dkron-ha.io/token";
+    /// The key of the token in [`TOKEN_SECRET`], and the name of its file in the sidecar.
+    pub const TOKEN_KEY: &str = "token";
     /// The `ClusterRole`s that the controller binds in workload namespaces. Each binding has the name of its role.
-    pub const BOUND_ROLES: [&str; 4] = [SERVER_ACCOUNT, SERVER_ROLE_WITHOUT_PATCH, AGENT_ACCOUNT, JOB_BACKUP_SECRET];
+    pub const BOUND_ROLES: [&str; 3] = [SERVER_ACCOUNT, AGENT_ACCOUNT, JOB_BACKUP_SECRET];
     /// The Lease in a workload namespace that records when each dkron cluster's scheduler was last seen running.
     pub const SCHEDULER_LEASE: &str = "dkron-ha-scheduler";
     /// The ConfigMap in a workload namespace that lists each dkron cluster's missed runs.
     pub const MISSED_RUNS_CONFIG_MAP: &str = "dkron-ha-missed-runs";
     /// The `type` of the job backup Secret.
     pub const JOB_BACKUP_SECRET_TYPE: &str = "dkron-ha.io/jobs";
+}
+
+/// The name of the Service through which agents join `cluster`.
+pub fn join_service(cluster: &str) -> String {
+    [cluster, "join"].join("-")
 }
 
 /// Namespaces in which nothing is ever injected. The webhook's own namespace is excluded as well.

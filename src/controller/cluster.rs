@@ -9,11 +9,12 @@ use kube::core::{Selector, SelectorExt as _};
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::observed::ObservedState;
+use super::observed::{ObservedState, servers_of};
+use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
-use crate::common::names::{annotation, env, label, port};
+use crate::common::names::{annotation, env, join_service, label, port};
 use crate::injection::set_of_ownerless_pod;
 
 pub type Labels = BTreeMap<String, String>;
@@ -79,6 +80,11 @@ pub(super) fn servers<'a>(observed: &'a ObservedState, cluster: &'a str) -> impl
 }
 
 impl Cluster {
+    /// The names of the headless Service, the leader Service and the Service through which agents join.
+    pub fn service_names(&self) -> [String; 3] {
+        [self.service_name.clone(), leader_service::name(&self.name), join_service(&self.name)]
+    }
+
     /// Returns the JSON skeleton of a Kubernetes object that belongs to this dkron cluster, with the
     /// `dkron-ha.io/cluster` label and, if the cluster has a StatefulSet, an owner reference. The caller adds the spec.
     pub fn new_object(&self, api_version: &str, kind: &str, namespace: &str, name: &str) -> Value {
@@ -138,9 +144,14 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
 }
 
 /// The name of the headless Service of a StatefulSet's pods. Without `serviceName`, it is the StatefulSet's own name.
-pub fn headless_service_name(set: &StatefulSet) -> &str {
+fn headless_service_name(set: &StatefulSet) -> &str {
     let service_name = set.spec.as_ref().and_then(|spec| spec.service_name.as_deref());
     service_name.filter(|name| !name.is_empty()).unwrap_or(set.metadata.name())
+}
+
+/// The Services that a StatefulSet needs even without injection. Agents that are still injected join its servers.
+pub fn services_used_by(set: &StatefulSet) -> impl Iterator<Item = String> {
+    [headless_service_name(set).to_owned()].into_iter().chain(servers_of(set).map(join_service))
 }
 
 /// Whether `selector` matches these labels. A missing selector matches everything.

@@ -1,4 +1,4 @@
-//! The controller. It creates the `ServiceAccount`s, `RoleBinding`s, Services and `PodDisruptionBudget`s that dkron
+//! The controller. It creates the `ServiceAccount`s, `RoleBinding`s, Secrets, Services and `PodDisruptionBudget`s that dkron
 //! pods need, and runs leader-last rollouts, which replace the Raft leader's pod after all other server pods. It runs
 //! in whichever webhook replica holds the leader-election Lease.
 //!
@@ -23,22 +23,18 @@
 //! | `queue` | which namespace is next, and when to retry one | no |
 //! | `failure`, `metrics` | how reconciles are reported | no |
 //! | `lease` | elects the replica that runs the controller | yes |
-//! | `account_cache` | tells the webhook whether a ServiceAccount exists yet | yes |
+//! | [`token_renewal`] | keeps the sidecars' token valid, in every replica and even with `--controller=never` | yes |
 //! | `observed` | the observed state of a namespace | no |
 //! | [`cluster`] | finds the dkron clusters in a namespace | no |
 //! | [`outage`] | which clusters have no running server | no |
-//! | [`accounts`] | `ServiceAccount`s and `RoleBinding`s | no |
-//! | `own_rights` | whether a user's own ServiceAccount may patch pods without dkron-ha | no |
+//! | `earlier_grants` | the roles that pods of earlier releases still need | no |
 //! | [`services`] | a cluster's Services, and checks of a user's own headless Service | no |
 //! | [`budget`] | a cluster's PodDisruptionBudget | no |
 //! | `takeover` | hands a Service or a budget over to the user who has applied it | no |
-//! | `backup_access` | which `ServiceAccount`s may access the job backup | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
 //! | `uninjected` | explains why a dkron StatefulSet is not injected | no |
 
-pub mod accounts;
-pub mod backup_access;
 pub mod budget;
 pub mod cluster;
 pub mod diff;
@@ -47,14 +43,14 @@ pub mod outage;
 pub mod plan;
 pub mod rollout;
 pub mod services;
+pub mod token_renewal;
 pub mod uninjected;
 
-pub mod account_cache;
 mod act;
+mod earlier_grants;
 mod failure;
 mod lease;
 mod metrics;
-mod own_rights;
 mod queue;
 mod read;
 mod reader;
@@ -64,5 +60,4 @@ mod watches;
 
 pub use act::api_resource;
 pub use metrics::Metrics;
-pub use read::other_pods_of;
 pub use run::{ControllerConfig, run};

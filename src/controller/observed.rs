@@ -1,16 +1,16 @@
 //! The observed state of one namespace, which is the only input of planning.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{Pod, Secret, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::RoleBinding;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
 
 use super::takeover::is_taken_over;
-use crate::common::k8s::metadata::MetadataExt;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{label, object};
 
@@ -31,21 +31,19 @@ pub struct ObservedState {
     /// The pods, injected or not, of each StatefulSet that uses leader-last rollouts, keyed by the StatefulSet's UID.
     /// The pods are read before `sets`, so no pod has a newer revision than its StatefulSet in `sets`.
     pub leader_last_pods: BTreeMap<String, Vec<Pod>>,
-    /// The injected pods, except those in a terminal phase. Agents with the same `AgentTraits` appear only once.
+    /// The injected pods, except those in a terminal phase. Of the agents, it has one example
+    /// for each account that `earlier_grants` has to know about, and one of all the rest.
     pub pods: Vec<Pod>,
-    /// Examples of the unfinished pods that are not injected, and that share a ServiceAccount with servers whose jobs
-    /// can read its token.
-    pub other_pods: Vec<Pod>,
     /// The managed Services, and those of users that have the name of one that a cluster needs.
     pub services: Vec<Service>,
     /// The managed `PodDisruptionBudget`s, and those of users that have the name of one or select a cluster's pods.
     pub budgets: Vec<PodDisruptionBudget>,
-    /// The managed `RoleBinding`s, those of users that have one of their names, and one for the account `default`.
+    /// The managed `RoleBinding`s, and those of users that have one of their names.
     pub role_bindings: Vec<RoleBinding>,
     /// The managed `ServiceAccount`s, and those of users that have one of their names.
     pub service_accounts: Vec<ServiceAccount>,
-    /// The servers' own `ServiceAccount`s that a user's `RoleBinding` allows to patch pods.
-    pub accounts_that_patch_pods: BTreeSet<String>,
+    /// The Secret `dkron-ha-token`, if it exists. It is the only one that the controller may read.
+    pub secrets: Vec<Secret>,
     /// When the objects were read.
     pub now: Timestamp,
 }
@@ -62,6 +60,16 @@ impl ObservedState {
     /// Whether the namespace has injected pods, or an injected StatefulSet that may create some.
     pub fn has_injected_workloads(&self) -> bool {
         !self.sets.is_empty() || !self.pods.is_empty()
+    }
+
+    /// Whether the namespace has a sidecar, or a StatefulSet that may create one.
+    pub fn has_servers(&self) -> bool {
+        self.sets.iter().any(|set| servers_of(set).is_some())
+            || self.pods.iter().any(|pod| pod.metadata.server_of().is_some())
+    }
+
+    pub fn needs_backup_secret(&self) -> bool {
+        self.pods.iter().any(|pod| pod.metadata.server_of().is_some() && pod.metadata.has_job_backup())
     }
 }
 
@@ -84,7 +92,7 @@ pub fn template_account(set: &StatefulSet) -> Option<&str> {
     set.spec.as_ref()?.template.spec.as_ref()?.service_account_name.as_deref()
 }
 
-/// Whether a StatefulSet's pod template has the label of dkron servers.
-pub fn runs_servers(set: &StatefulSet) -> bool {
-    set.template_metadata().and_then(MetadataExt::server_of).is_some()
+/// The cluster whose servers a StatefulSet runs, according to the labels of its pod template.
+pub fn servers_of(set: &StatefulSet) -> Option<&str> {
+    set.template_metadata()?.server_of()
 }

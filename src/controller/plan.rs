@@ -2,7 +2,6 @@
 
 mod rollouts;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::SignedDuration;
@@ -10,14 +9,13 @@ use kube::Resource;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::cluster::{Cluster, find_clusters, headless_service_name};
+use super::cluster::{Cluster, find_clusters, services_used_by};
 use super::diff::is_up_to_date;
 use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, template_account};
 use super::rollout::Replacement;
-use super::{accounts, backup_access, budget, services, takeover};
+use super::{budget, earlier_grants, services, takeover};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
-use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{label, object};
 use crate::install;
@@ -35,8 +33,8 @@ pub struct Plan {
     pub apply: Vec<Value>,
     /// Objects to delete only if every apply has succeeded, because one of those replaces them.
     pub superseded: Vec<Value>,
-    /// The Secret for the job backup, to be created unless it exists. The controller has no permission to read Secrets,
-    /// so planning cannot tell whether it does.
+    /// The Secret for the job backup, to be created unless it exists. The controller has no permission to read it, so
+    /// planning cannot tell whether it does. It is never deleted, because the backup must outlast everything else.
     pub backup_secret: Option<Value>,
     /// The objects that the controller manages and that are no longer needed.
     pub delete: Vec<Value>,
@@ -98,15 +96,12 @@ pub fn plan(observed: &ObservedState) -> Plan {
     for cluster in &clusters {
         plan.ensure_cluster_objects(observed, cluster, &clusters);
     }
-    plan.ensure_backup_access(observed);
+    plan.backup_secret = observed.needs_backup_secret().then(|| install::jobs_secret(&observed.namespace));
     for set in &observed.sets {
         plan.advance_rollout(observed, set);
     }
     for UninjectedSet { set, reason } in &observed.uninjected_sets {
         plan.events.push(PlannedEvent::warning(set.object_ref(&()), "NotInjected", reason.clone()));
-    }
-    for (set, note) in accounts::lost_permission_warnings(observed) {
-        plan.events.push(PlannedEvent::warning(set.object_ref(&()), "AccountReplaced", note));
     }
     plan
 }
@@ -147,7 +142,7 @@ impl Plan {
     /// servers still join each other through the headless Service, and may still run as a managed ServiceAccount.
     fn clean_up(&mut self, observed: &ObservedState) {
         let sets = || observed.other_sets.iter();
-        let is_service_used = |name: &str| sets().any(|set| headless_service_name(set) == name);
+        let is_service_used = |name: &str| sets().flat_map(services_used_by).any(|used| used == name);
         // Each managed `RoleBinding` for a ServiceAccount has the name of that account.
         let is_account_used = |name: &str| sets().any(|set| template_account(set) == Some(name));
         let may_be_restored = |object: &ObjectMeta| {
@@ -158,22 +153,30 @@ impl Plan {
         let services = observed.services.iter().filter(|service| !may_be_restored(&service.metadata));
         self.delete_managed(services.filter(|service| !is_service_used(service.metadata.name())));
         self.delete.extend(observed.budgets.iter().filter(|budget| budget::is_deletable(budget)).map(to_json));
+        self.delete_managed(&observed.secrets);
         // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
         self.delete_managed(observed.role_bindings.iter().filter(|binding| !is_account_used(binding.metadata.name())));
         let accounts = observed.service_accounts.iter().filter(|account| !may_be_restored(&account.metadata));
         self.delete_managed(accounts.filter(|account| !is_account_used(account.metadata.name())));
     }
 
+    /// Plans the objects that `dkron-ha manifests --for-namespace` prints, except the job backup. The token only exists
+    /// while a sidecar needs it.
     fn ensure_accounts(&mut self, observed: &ObservedState) {
-        for desired in accounts::desired_objects(observed) {
-            if desired["kind"] == "ServiceAccount" {
-                self.ensure(&observed.service_accounts, desired);
-            } else {
-                self.ensure(&observed.role_bindings, desired);
-            }
+        let namespace = &observed.namespace;
+        for name in [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT] {
+            self.ensure(&observed.service_accounts, install::service_account(name, namespace));
         }
-        if observed.accounts_that_patch_pods.is_empty() {
-            self.delete_managed(find_by_name(&observed.role_bindings, object::SERVER_ROLE_WITHOUT_PATCH));
+        for role in object::BOUND_ROLES {
+            let binding = install::role_binding(role, namespace, earlier_grants::kept_accounts(observed, role));
+            self.ensure(&observed.role_bindings, binding);
+        }
+        let retired = find_by_name(&observed.role_bindings, earlier_grants::RETIRED_BINDING);
+        self.superseded.extend(retired.filter(|binding| is_managed(*binding)).map(to_json));
+        if observed.has_servers() {
+            self.ensure(&observed.secrets, install::token_secret(namespace));
+        } else {
+            self.delete_managed(&observed.secrets);
         }
     }
 
@@ -181,12 +184,15 @@ impl Plan {
     /// before.
     fn ensure_cluster_objects(&mut self, observed: &ObservedState, cluster: &Cluster, clusters: &[Cluster]) {
         let mut created = Vec::new();
-        if self.claim_service(observed, &cluster.service_name, cluster, clusters) {
+        let [headless_name, leader_name, join_name] = cluster.service_names();
+        if self.claim_service(observed, &headless_name, cluster, clusters) {
             created.extend(self.ensure_headless_service(observed, cluster));
         }
-        let leader_name = leader_service::name(&cluster.name);
-        if leader_name != cluster.service_name && self.claim_service(observed, &leader_name, cluster, clusters) {
+        if leader_name != headless_name && self.claim_service(observed, &leader_name, cluster, clusters) {
             created.extend(self.ensure(&observed.services, services::leader_service(&observed.namespace, cluster)));
+        }
+        if join_name != headless_name && self.claim_service(observed, &join_name, cluster, clusters) {
+            created.extend(self.ensure(&observed.services, services::join_service(&observed.namespace, cluster)));
         }
         created.extend(self.ensure_budget(observed, cluster));
         if !created.is_empty() {
@@ -238,29 +244,6 @@ impl Plan {
             self.delete_managed(current.and(with_old_name));
         }
         created
-    }
-
-    /// Plans the Secret that stores the job backup, and the `RoleBinding` that grants access to that Secret. The
-    /// `RoleBinding` is deleted when no ServiceAccount needs the access.
-    ///
-    /// The Secret has no owner and is never deleted, because the backup must survive the loss of everything else.
-    fn ensure_backup_access(&mut self, observed: &ObservedState) {
-        let backup_access::BackupAccess { allowed: subjects, denied } = backup_access::decide(observed);
-        for denial in &denied {
-            let detail = format!("{denial}; {}", denial.fix(&observed.namespace));
-            let note = JobError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail).to_string();
-            let warn = |set: &&StatefulSet| PlannedEvent::warning(set.object_ref(&()), "JobsNotCopied", note.clone());
-            self.events.extend(denial.sets.iter().map(warn));
-        }
-        if subjects.is_empty() {
-            self.delete_managed(find_by_name(&observed.role_bindings, object::JOB_BACKUP_SECRET));
-        } else {
-            self.ensure(
-                &observed.role_bindings,
-                install::role_binding(object::JOB_BACKUP_SECRET, &observed.namespace, subjects),
-            );
-            self.backup_secret = Some(install::jobs_secret(&observed.namespace));
-        }
     }
 }
 

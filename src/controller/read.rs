@@ -8,20 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::api::rbac::v1::{ClusterRole, Role, RoleBinding};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::core::Selector;
-use kube::{Api, Client, ResourceExt as _};
+use kube::{Client, ResourceExt as _};
 
-use super::cluster::{find_clusters, headless_service_name};
-use super::observed::{ObservedState, UninjectedSet, find_by_name, has_managed_label, is_managed, template_account};
-use super::own_rights::{self, Grant};
-use super::reader::{ReadError, Reader, named};
+use super::cluster::{find_clusters, services_used_by};
+use super::observed::{ObservedState, UninjectedSet, find_by_name, has_managed_label, template_account};
+use super::reader::{ReadError, Reader};
 use super::rollout::is_leader_last;
-use super::{accounts, backup_access, budget};
+use super::{budget, earlier_grants};
 use crate::common::config::options::RolloutMode;
-use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::{label, object};
@@ -44,6 +41,7 @@ pub async fn observe(
         opted_in,
         services: reader.list(&managed, |_| true).await?,
         service_accounts: reader.list(&managed, |_| true).await?,
+        role_bindings: reader.list(&managed, |_| true).await?,
         ..ObservedState::default()
     };
     read_pods(reader, &mut observed).await?;
@@ -51,15 +49,7 @@ pub async fn observe(
     read_rollouts(reader, &mut observed, default_rollout).await?;
     read_cluster_objects(reader, &mut observed).await?;
     read_accounts(reader, &mut observed).await?;
-    read_own_rights(client, reader, &mut observed).await?;
     Ok(ObservedState { now: Timestamp::now(), ..observed })
-}
-
-/// Selects the unfinished pods that use `account` and are not injected.
-pub fn other_pods_of(account: &str) -> ListParams {
-    ListParams::default()
-        .labels(&format!("{}!=true", label::INJECTED))
-        .fields(&format!("spec.serviceAccountName={account},status.phase!=Succeeded,status.phase!=Failed"))
 }
 
 fn injected() -> ListParams {
@@ -70,7 +60,7 @@ async fn read_pods(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Res
     let mut agents = BTreeSet::new();
     let is_needed = |pod: &Pod| {
         let is_server = pod.metadata.server_of().is_some();
-        !pod.has_finished() && (is_server || agents.insert(backup_access::AgentTraits::of(pod)))
+        !pod.has_finished() && (is_server || agents.insert(earlier_grants::dependent_account(pod).map(str::to_owned)))
     };
     observed.pods = reader.list(&injected(), is_needed).await?;
     Ok(())
@@ -90,7 +80,7 @@ async fn read_sets(
             reasons.insert(set.name_any(), reason);
             return true;
         }
-        find_by_name(&observed.services, headless_service_name(set)).is_some()
+        services_used_by(set).any(|name| find_by_name(&observed.services, &name).is_some())
             || template_account(set).is_some_and(|name| find_by_name(&observed.service_accounts, name).is_some())
     };
     let sets = reader.list(&ListParams::default(), is_needed).await?;
@@ -135,8 +125,8 @@ async fn read_rollouts(
 async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
     let clusters = find_clusters(observed);
     for cluster in &clusters {
-        for name in [&cluster.service_name, &leader_service::name(&cluster.name)] {
-            reader.add_if_missing::<Service>(&mut observed.services, name).await?;
+        for name in cluster.service_names() {
+            reader.add_if_missing::<Service>(&mut observed.services, &name).await?;
         }
     }
     let mut covered = BTreeSet::new();
@@ -154,54 +144,15 @@ async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedSt
     Ok(())
 }
 
-/// Reads the `ServiceAccount`s that have the name of one of ours, and the other pods that use an account of the servers.
+/// Reads the `ServiceAccount`s, the `RoleBinding`s and the Secret that have the name of one of ours.
 async fn read_accounts(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
     for name in [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT] {
         reader.add_if_missing(&mut observed.service_accounts, name).await?;
     }
-    for account in backup_access::exposed_accounts(&observed.pods) {
-        // One pod of each injected StatefulSet is enough, and one of all the rest.
-        let owner = |pod: &Pod| observed.sets.iter().position(|set| is_owned_by(pod, &set.uid().unwrap_or_default()));
-        let mut owners = BTreeSet::new();
-        observed.other_pods.extend(reader.list(&other_pods_of(account), |pod| owners.insert(owner(pod))).await?);
+    for name in object::BOUND_ROLES {
+        reader.add_if_missing(&mut observed.role_bindings, name).await?;
     }
-    Ok(())
-}
-
-/// Reads the `RoleBinding`s, and finds the servers' own `ServiceAccount`s that one of them allows to patch pods.
-async fn read_own_rights(
-    client: &Client,
-    reader: &mut Reader<'_>,
-    observed: &mut ObservedState,
-) -> Result<(), ReadError> {
-    let own_accounts = accounts::custom_server_accounts(observed);
-    let mut grants = BTreeSet::new();
-    let mut has_default = false;
-    let is_needed = |binding: &RoleBinding| {
-        grants.extend(own_rights::grants(binding, &observed.namespace, &own_accounts));
-        let is_first_for_default = !has_default && accounts::binds_default_account(binding);
-        has_default |= is_first_for_default;
-        is_managed(binding) || object::BOUND_ROLES.contains(&binding.metadata.name()) || is_first_for_default
-    };
-    let role_bindings = reader.list(&ListParams::default(), is_needed).await?;
-
-    let mut patching = BTreeSet::new();
-    for Grant { account, role, is_cluster_role } in grants {
-        if patching.contains(account) {
-            continue;
-        }
-        let is_allowed = if is_cluster_role {
-            let allows = |role: &ClusterRole| own_rights::allow_patching_pods(role.rules.as_deref());
-            !reader.list_from(&Api::all(client.clone()), &named(&role), allows).await?.is_empty()
-        } else {
-            let allows = |role: &Role| own_rights::allow_patching_pods(role.rules.as_deref());
-            !reader.list(&named(&role), allows).await?.is_empty()
-        };
-        patching.extend(is_allowed.then(|| account.to_owned()));
-    }
-    observed.role_bindings = role_bindings;
-    observed.accounts_that_patch_pods = patching;
-    Ok(())
+    reader.add_if_missing(&mut observed.secrets, object::TOKEN_SECRET).await
 }
 
 fn is_owned_by(pod: &Pod, uid: &str) -> bool {

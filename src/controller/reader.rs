@@ -44,18 +44,6 @@ impl<'a> Reader<'a> {
         Self { client, namespace, kept_bytes: 0 }
     }
 
-    /// Returns those of the namespace's selected objects for which `is_needed` returns true.
-    pub async fn list<K>(
-        &mut self,
-        selection: &ListParams,
-        is_needed: impl FnMut(&K) -> bool,
-    ) -> Result<Vec<K>, ReadError>
-    where
-        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned,
-    {
-        self.list_from(&Api::namespaced(self.client.clone(), self.namespace), selection, is_needed).await
-    }
-
     /// Reads the object `name`, unless `objects` has it already, and adds it if it exists.
     pub async fn add_if_missing<K>(&mut self, objects: &mut Vec<K>, name: &str) -> Result<(), ReadError>
     where
@@ -67,12 +55,16 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    pub async fn list_from<K: Resource<DynamicType = ()> + Clone + DeserializeOwned>(
+    /// Returns those of the namespace's selected objects for which `is_needed` returns true.
+    pub async fn list<K>(
         &mut self,
-        api: &Api<K>,
         selection: &ListParams,
         mut is_needed: impl FnMut(&K) -> bool,
-    ) -> Result<Vec<K>, ReadError> {
+    ) -> Result<Vec<K>, ReadError>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned,
+    {
+        let api = &Api::namespaced(self.client.clone(), self.namespace);
         let mut kept = Vec::new();
         let keep_if_needed = |Measured::<K> { mut object, bytes }| {
             // On the controller's own objects, they show whether a user has taken one over.

@@ -16,7 +16,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use self::server::Server;
-use super::observed::runs_servers;
+use super::observed::servers_of;
 use crate::common::config::options::RolloutMode;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
@@ -79,7 +79,7 @@ pub fn is_leader_last(set: &StatefulSet, default_rollout: Option<RolloutMode>) -
         Some(value) => value == "leader-last",
         None => default_rollout == Some(RolloutMode::LeaderLast),
     };
-    runs_servers(set) && wants_leader_last && set.is_on_delete()
+    servers_of(set).is_some() && wants_leader_last && set.is_on_delete()
 }
 
 /// Works out the state of a StatefulSet's rollout. `pods` must include its uninjected pods.

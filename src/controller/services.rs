@@ -1,5 +1,5 @@
-//! Builds the headless Service and the leader Service of a dkron cluster, decides which cluster has a name that several
-//! need, and checks a user's own headless Service. Does no I/O.
+//! Builds the three Services of a dkron cluster, decides which cluster has a name that several need, and checks a user's
+//! own Services. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::cluster::{Cluster, ServerPorts};
 use super::observed::find_by_name;
 use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::names::{SERVICE_PORT_NAMES, label, port};
+use crate::common::names::{self, SERVICE_PORT_NAMES, label, port};
 
 /// Returns another cluster that has the Service `name`, which `cluster` needs too. A Service stays with the cluster for
 /// which it was created. Otherwise the oldest cluster has it.
@@ -21,8 +21,7 @@ pub fn find_other_owner<'a>(
     services: &[Service],
 ) -> Option<&'a Cluster> {
     let created_for = find_by_name(services, name).and_then(|service| service.metadata.label(label::CLUSTER));
-    let claimants =
-        clusters.iter().filter(|other| other.service_name == name || leader_service::name(&other.name) == name);
+    let claimants = clusters.iter().filter(|other| other.service_names().iter().any(|needed| needed == name));
     let owner = claimants.min_by_key(|other| (Some(&*other.name) != created_for, &other.created_at, &other.name));
     owner.filter(|owner| owner.name != cluster.name)
 }
@@ -54,6 +53,30 @@ pub fn leader_service(namespace: &str, cluster: &Cluster) -> Value {
         "ports": leader_ports(cluster.ports),
     });
     service
+}
+
+/// The Service through which agents join. It leads to one ready server, which tells the agent about the others.
+///
+/// The headless Service would not do: it may be the user's own and select other pods too, and DNS caches would keep its
+/// addresses, or their absence, for 30 s. An address that has passed to another cluster's pod would merge the clusters.
+pub fn join_service(namespace: &str, cluster: &Cluster) -> Value {
+    let mut service = cluster.new_object("v1", "Service", namespace, &names::join_service(&cluster.name));
+    service["spec"] = json!({
+        "type": "ClusterIP",
+        "selector": { (label::SERVER_OF): cluster.name },
+        "ports": [service_port("tcp-serf", port::DKRON_SERF, cluster.ports.serf, "TCP")],
+    });
+    service
+}
+
+/// Says why a user's Service with the name of [`join_service`] may not lead agents to exactly this cluster.
+pub fn find_join_problem(service: &Service, cluster: &Cluster) -> Option<String> {
+    let spec = service.spec.clone().unwrap_or_default();
+    let selects_servers = spec.selector.is_some_and(|selector| selector.get(label::SERVER_OF) == Some(&cluster.name));
+    let has_port = spec.ports.iter().flatten().any(|it| it.port == i32::from(port::DKRON_SERF));
+    let (selector, port) = (format!("{}={}", label::SERVER_OF, cluster.name), port::DKRON_SERF);
+    (!selects_servers || !has_port)
+        .then(|| format!("agents join through it, so it must select {selector} on port {port}"))
 }
 
 /// A headless Service translates no port. A service mesh only routes traffic between the pods on the ports that it lists.

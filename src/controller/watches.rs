@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{Namespace, Pod, Secret, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::api::ListParams;
@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 
 use super::observed::has_managed_label;
 use super::queue::{Priority, Queue};
+use super::reader::named;
 use crate::common::clock;
 use crate::common::k8s::cache::Cache;
 use crate::common::k8s::watch::watch_forever;
@@ -58,8 +59,9 @@ pub struct Watches {
 impl Watches {
     /// Runs all watches. Never returns.
     pub async fn run(&self, client: &Client) {
-        let injected = format!("{}=true", label::INJECTED);
-        let managed = format!("{}={}", label::MANAGED_BY, object::CONTROLLER);
+        let injected = ListParams::default().labels(&format!("{}=true", label::INJECTED));
+        let managed = ListParams::default().labels(&format!("{}={}", label::MANAGED_BY, object::CONTROLLER));
+        let token = ListParams { label_selector: managed.label_selector.clone(), ..named(object::TOKEN_SECRET) };
         tokio::join!(
             watch_forever(Api::all(client.clone()), ListParams::default(), |event| self.on_namespace_event(event)),
             self.watch_objects::<StatefulSet>(client, &injected),
@@ -67,6 +69,7 @@ impl Watches {
             self.watch_objects::<ServiceAccount>(client, &managed),
             self.watch_objects::<RoleBinding>(client, &managed),
             self.watch_objects::<Service>(client, &managed),
+            self.watch_objects::<Secret>(client, &token),
             watch_forever(Api::all(client.clone()), ListParams::default(), |event| self.on_budget_event(event)),
         );
     }
@@ -105,12 +108,12 @@ impl Watches {
         }
     }
 
-    async fn watch_objects<K>(&self, client: &Client, labels: &str)
+    async fn watch_objects<K>(&self, client: &Client, selection: &ListParams)
     where
         K: Resource<DynamicType = ()> + Clone,
     {
         let on_event = |event: &Event<PartialObjectMeta<K>>| self.on_object_event(event);
-        watch_forever(Api::all(client.clone()), ListParams::default().labels(labels), on_event).await;
+        watch_forever(Api::all(client.clone()), selection.clone(), on_event).await;
     }
 
     fn on_object_event(&self, event: &Event<impl Resource>) {

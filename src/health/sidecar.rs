@@ -7,20 +7,21 @@ use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, Severity, explain};
 use crate::common::diagnostics::{
     API_CHANGED, BACKUP_WITHOUT_CLUSTER, JOBS_LOST_WITHOUT_BACKUP, LEADER_SERVICE_WRONG, RESTORE_AWAITS_NODE,
-    RESTORE_HELD, RUNS_NOT_CHECKED,
+    RESTORE_HELD, RUNS_NOT_CHECKED, TOKEN_NOT_RENEWED,
 };
 use crate::common::job_error::JobError;
 use crate::common::k8s::leader_service;
 use crate::common::names::{annotation, object};
 use crate::common::text::{count_of, excerpt, list_names};
-use crate::job_runs::status::{JobsStatus, MAX_AUDIT_DELAY, OtherBackup};
+use crate::job_runs::status::{JobsStatus, MAX_AUDIT_DELAY, OtherBackup, TokenProblem};
 
 /// The leader Service follows a new leader within this time.
 const SERVICE_DELAY: SignedDuration = SignedDuration::from_secs(15);
 
 pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
     let Some(status) = cluster.jobs_status() else { return Vec::new() };
-    let mut findings = check_monitor(cluster, status);
+    let mut findings = Vec::from_iter(status.token_problem.map(describe_token_problem));
+    findings.extend(check_monitor(cluster, status));
     findings.extend(check_leader_service(cluster, status));
     findings.extend(status.backup_problems().map(|error| describe_backup_problem(cluster, error)));
     if status.count == Some(0) {
@@ -31,6 +32,18 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
 
 fn describe(severity: Severity, consequence: &str, JobError { code, detail }: &JobError) -> Finding {
     Finding::new(severity, *code, format!("{consequence}: {}", excerpt(detail, MAX_DETAIL_BYTES)), explain(*code))
+}
+
+fn describe_token_problem(problem: TokenProblem) -> Finding {
+    let (severity, state) = match problem {
+        TokenProblem::Missing => (Error, format!("has no token from the Secret {}", object::TOKEN_SECRET)),
+        TokenProblem::NotRenewed { expires_at } => {
+            (Warning, format!("has a token that is only valid until {expires_at}"))
+        }
+    };
+    let text =
+        format!("the sidecar {state}; without one, it cannot label the leader, back up jobs or report missed runs");
+    Finding::new(severity, TOKEN_NOT_RENEWED, text, explain(TOKEN_NOT_RENEWED))
 }
 
 fn describe_backup_problem(Cluster { namespace, name, .. }: &Cluster, error: &JobError) -> Finding {

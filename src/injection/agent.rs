@@ -18,20 +18,19 @@ pub enum AgentJoin {
     Injected,
     /// It has none either, unless a script or a configuration file has one.
     MaybeInjected,
-    /// Its own query lists pods, which only the injected ServiceAccount allows.
-    WithInjectedAccount,
+    /// Its own query lists pods, and it has no ServiceAccount of its own that could allow that.
+    QueryWithoutAccount,
     /// These are its join addresses and queries.
     Own(Vec<String>),
 }
 
 impl Engine {
     /// Returns `None` unless the pod in `json` is one that would be injected as an agent.
-    pub fn examine_agent(&self, namespace: &str, json: &str) -> Option<AgentJoin> {
+    pub fn examine_agent(&self, json: &str) -> Option<AgentJoin> {
         let pod: Object<'_> = serde_json::from_str(json).ok()?;
         let opt_in = inject_label(&pod.metadata.labels);
         let hints = Hints { is_opted_in: opt_in == Some(true), is_long_running: is_long_running(&pod.metadata) };
-        let workload =
-            Workload::analyze(&pod, Pointer::root(), namespace, &self.settings.options, hints).continue_value()?;
+        let workload = Workload::analyze(&pod, Pointer::root(), &self.settings.options, hints).continue_value()?;
         let role = workload.role.value;
         let is_agent = match Owner::from_metadata(&pod.metadata) {
             Owner::StatefulSet(_) => role == Some(Role::Agent),
@@ -50,8 +49,8 @@ impl AgentJoin {
         let targets: Vec<_> = container.join_targets().into_iter().flatten().collect();
         let only_lists_pods = !targets.is_empty() && targets.iter().all(|target| target.starts_with("provider=k8s"));
         let is_ours = |account| [object::AGENT_ACCOUNT, object::SERVER_ACCOUNT].contains(&account);
-        if only_lists_pods && workload.service_account.as_deref().is_none_or(is_ours) {
-            Self::WithInjectedAccount
+        if only_lists_pods && workload.spec().explicit_service_account().as_deref().is_none_or(is_ours) {
+            Self::QueryWithoutAccount
         } else {
             Self::Own(targets)
         }

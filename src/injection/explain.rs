@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 
 use serde::Deserialize;
 
-use super::analysis::backup::SharedToken;
 use super::analysis::identity::Owner;
 use super::analysis::labels::inject_label;
 use super::analysis::workload::Workload;
@@ -13,11 +12,10 @@ use super::container::find_dkron::Hints;
 use super::container::probes::ProbeTarget;
 use super::container::sourced::{Source, Sourced};
 use super::container::{dkron_pro, entry_point};
-use super::edit::service_account;
 use super::object::Object;
 use super::{Decision, Engine, Kind, Request, pod};
 use crate::common::config::options::Role;
-use crate::common::diagnostics::{BACKUP_NEEDS_OPT_IN, INFORMATIONAL};
+use crate::common::diagnostics::INFORMATIONAL;
 use crate::common::dkron_args::describe_join_target;
 use crate::common::names::label;
 use crate::common::text::leading_name;
@@ -29,25 +27,13 @@ struct Row {
     setting: Sourced<String>,
 }
 
-struct Description {
-    text: String,
-    job_backup: Option<Sourced<String>>,
-}
-
 impl Engine {
     /// Describes the Pod or StatefulSet in `json` as a table of settings. The table is followed by the informational
-    /// warnings that `kubectl apply` does not print. `set_json` is the StatefulSet from which a pod was created, if that is
-    /// known.
+    /// warnings that `kubectl apply` does not print.
     ///
     /// Returns `None` if the object cannot be analyzed as a dkron workload. `Engine::decide` reports the reason for
     /// that.
-    pub fn explain(&self, namespace: &str, json: &str, set_json: Option<&str>) -> Option<String> {
-        let set_backup = set_json.and_then(|set| self.describe(namespace, set, None)?.job_backup);
-        self.describe(namespace, json, set_backup).map(|description| description.text)
-    }
-
-    fn describe(&self, namespace: &str, json: &str, set_backup: Option<Sourced<String>>) -> Option<Description> {
-        let not_injected = |text| Some(Description { text, job_backup: None });
+    pub fn explain(&self, namespace: &str, json: &str) -> Option<String> {
         let object: Object<'_> = serde_json::from_str(json).ok()?;
         let (pod, pod_path, kind) = match &object.spec.template {
             Some(template) if is_other_workload(json) => {
@@ -61,30 +47,29 @@ impl Engine {
             is_opted_in: inject_labels.contains(&Some(true)),
             is_long_running: kind != Kind::Pod || pod::is_long_running(&object.metadata),
         };
-        let workload = Workload::analyze(pod, pod_path, namespace, &self.settings.options, hints).continue_value()?;
+        let workload = Workload::analyze(pod, pod_path, &self.settings.options, hints).continue_value()?;
         if inject_labels.contains(&Some(false)) {
-            return not_injected(format!("not injected: the label {} is \"false\"\n", label::INJECT));
+            return Some(format!("not injected: the label {} is \"false\"\n", label::INJECT));
         }
         let request = Request { kind, namespace, object: &object, old_object: None, templates: None };
         let verdict = self.decide(&request);
         match verdict.decision {
             Decision::Patch(_) | Decision::Retry => {}
             Decision::Skip(None) if kind == Kind::OtherWorkload => return None,
-            Decision::Skip(None) => return not_injected("not injected\n".into()),
-            Decision::Skip(Some(code)) => return not_injected(format!("not injected ({code}): {}\n", code.title())),
+            Decision::Skip(None) => return Some("not injected\n".into()),
+            Decision::Skip(Some(code)) => return Some(format!("not injected ({code}): {}\n", code.title())),
             Decision::Reject(_) => return None,
         }
         // Writing to a `String` cannot fail.
         let mut output = format!("dkron runs in container {:?}\n", &*workload.container.spec.name);
-        let job_backup = set_backup.unwrap_or_else(|| describe_backup(&workload, self, &request));
-        for Row { name, setting } in table_rows(&workload, self, &request, &job_backup) {
+        for Row { name, setting } in table_rows(&workload, self, &request) {
             let value = setting.value.as_deref().unwrap_or("determined at run time");
             _ = writeln!(output, "  {name:<16} {value:<24} {}", setting.source);
         }
         for warning in verdict.warnings.iter().filter(|warning| INFORMATIONAL.contains(&warning.code)) {
             _ = writeln!(output, "  {warning}");
         }
-        Some(Description { text: output, job_backup: Some(job_backup) })
+        Some(output)
     }
 }
 
@@ -94,17 +79,6 @@ fn is_other_workload(json: &str) -> bool {
         kind: String,
     }
     serde_json::from_str(json).is_ok_and(|Typed { kind }| kind != "StatefulSet")
-}
-
-fn describe_backup(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -> Sourced<String> {
-    let has_set = matches!(Owner::from_metadata(&request.object.metadata), Owner::StatefulSet(_));
-    match SharedToken::find(workload, request, engine) {
-        Some(SharedToken::BarePod) if has_set => Sourced::known("as for its StatefulSet".into(), Source::Manifest),
-        Some(SharedToken::NeedsOptIn | SharedToken::BarePod) => {
-            Sourced::known(format!("none ({BACKUP_NEEDS_OPT_IN})"), Source::Manifest)
-        }
-        Some(SharedToken::Allowed) | None => workload.job_backup().map(|backup| backup.text().to_owned()),
-    }
 }
 
 fn is_injected_as_server(workload: &Workload<'_>, request: &Request<'_>) -> bool {
@@ -119,12 +93,7 @@ fn is_injected_as_server(workload: &Workload<'_>, request: &Request<'_>) -> bool
     }
 }
 
-fn table_rows(
-    workload: &Workload<'_>,
-    engine: &Engine,
-    request: &Request<'_>,
-    job_backup: &Sourced<String>,
-) -> Vec<Row> {
+fn table_rows(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -> Vec<Row> {
     let replicas = request.object.spec.replicas.parse_or_default();
     let mut rows = Vec::new();
     let mut add_row = |name, setting| rows.push(Row { name, setting });
@@ -136,7 +105,7 @@ fn table_rows(
     if is_server && let Ok(sizes) = workload.size_sources(engine, replicas) {
         add_row("cluster size", sizes.effective().map(|size| size.to_string()));
         add_row("storage", workload.storage.clone().map(|storage| storage.text().to_owned()));
-        add_row("job backup", job_backup.clone());
+        add_row("job backup", workload.job_backup().map(|backup| backup.text().to_owned()));
     }
     let pro_sign = dkron_pro::find_sign(&workload.container, workload.options.acl_token_secret.as_deref());
     if let Some(sign) = pro_sign.filter(|_| is_server && !workload.dkron_pro_env.is_empty()) {
@@ -149,12 +118,6 @@ fn table_rows(
     let configured_join = configured_join.map(|setting| setting.map(|value| describe_join_target(&value)));
     let default_join = if is_server { "the other servers" } else { "servers in its namespace" };
     add_row("joins", configured_join.unwrap_or(Sourced::known(default_join.into(), Source::Default)));
-
-    let account = match service_account::required(workload, if is_server { Role::Server } else { Role::Agent }) {
-        Some(managed) => Sourced::known(managed.into(), Source::Default),
-        None => Sourced::known(workload.service_account.as_deref().unwrap_or("default").into(), Source::Manifest),
-    };
-    add_row("ServiceAccount", account);
 
     for probe in workload.probes.iter().filter(|_| is_server) {
         let treatment = match probe.target {

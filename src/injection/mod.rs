@@ -18,6 +18,7 @@ pub mod json;
 mod object;
 mod other_workload;
 mod pod;
+mod replaced_account;
 mod stateful_set;
 pub mod uninject;
 mod verdict;

@@ -19,7 +19,7 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Verdict {
     let opt_in = inject_label(&template.metadata.labels);
     let hints = Hints { is_opted_in: opt_in == Some(true), is_long_running: true };
     let path = Pointer::new("/spec/template");
-    match Workload::analyze(template, path, request.namespace, &engine.settings.options, hints) {
+    match Workload::analyze(template, path, &engine.settings.options, hints) {
         Continue(workload) if opt_in != Some(false) && workload.role.value == Some(Role::Server) => {
             let text = "not injected: dkron servers need stable names, so run them in a StatefulSet instead";
             Verdict::skip_with_warning(diagnostics::UNSUPPORTED_SERVER_OWNER, text)

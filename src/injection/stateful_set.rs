@@ -7,18 +7,17 @@
 use std::ops::ControlFlow::{Break, Continue};
 
 use super::analysis::annotations::Annotations;
-use super::analysis::backup::SharedToken;
 use super::analysis::labels::{self, inject_label};
 use super::analysis::workload::Workload;
 use super::analysis::{discovery, identity, join_targets};
 use super::container::entry_point;
 use super::container::find_dkron::Hints;
 use super::container::sourced::Source;
-use super::edit::{Edit, is_same_json, service_account, volumes};
+use super::edit::{Edit, is_same_json, volumes};
 use super::object::{Metadata, Object, Spec, UpdateStrategy};
 use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
-use super::{Engine, KnownClusters, Request};
+use super::{Engine, KnownClusters, Request, replaced_account};
 use crate::common::config::defaults_version;
 use crate::common::config::options::{Options, Role, RolloutMode};
 use crate::common::diagnostics;
@@ -71,7 +70,7 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     }
     let namespace = request.namespace;
     let hints = Hints { is_opted_in: inject_labels.contains(&Some(true)), is_long_running: true };
-    let mut workload = Workload::analyze(template, template_path(), namespace, &engine.settings.options, hints)?;
+    let mut workload = Workload::analyze(template, template_path(), &engine.settings.options, hints)?;
     // Report an invalid `dkron-ha.io/` annotation only now that a dkron container has been found, so that a StatefulSet
     // without dkron is never rejected because of such an annotation.
     if let Some(rejection) = workload.annotations.error.take() {
@@ -79,12 +78,8 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     }
     validate_set_annotations(&set.metadata).or_reject()?;
     let mut join_warning = None;
-    if let Some(old) = injected_template {
-        // The StatefulSet is already injected, so its labels and dkron's join addresses are not validated again. If its
-        // pods use the ServiceAccount `dkron-ha-agent`, make sure that they keep it.
-        let agent_account = service_account::managed_name(Role::Agent);
-        workload.may_discover_in_namespace |= old.spec.explicit_service_account().as_deref() == Some(agent_account);
-    } else {
+    // The labels and dkron's join addresses of an injected StatefulSet are not validated again.
+    if injected_template.is_none() {
         labels::validate(&set.metadata.labels, &Pointer::new("/metadata/labels")).or_reject()?;
         labels::validate(&template.metadata.labels, &template_path().key("metadata").key("labels")).or_reject()?;
         let name = &*set.metadata.name;
@@ -167,7 +162,6 @@ impl SetInjection<'_, '_> {
     fn inject_agents(mut self) -> Flow<Verdict> {
         let mut pinned = vec![self.pin_grace_period()];
         let cluster = self.cluster_to_pin()?;
-        let uses_injected_discovery = cluster.is_some();
         pinned.extend(cluster.map(|cluster| (annotation::CLUSTER, cluster)));
         // Remove the labels `dkron-ha.io/cluster` and `dkron-ha.io/server-of` from the pod template. If the StatefulSet
         // used to run servers, its pods must no longer be discovered as servers.
@@ -178,7 +172,7 @@ impl SetInjection<'_, '_> {
             }
         }
         self.set_metadata(&[(label::INJECTED, "true")], &pinned);
-        Continue(self.finish(RoleDetails::Agent { uses_injected_discovery }, Vec::new()))
+        Continue(self.finish(RoleDetails::Agent, Vec::new()))
     }
 
     /// Returns the cluster name to store in the annotation `dkron-ha.io/cluster` on the agents' pod template, so that
@@ -193,9 +187,7 @@ impl SetInjection<'_, '_> {
         }
         let clusters = self.engine.clusters.as_ref();
         match discovery::plan(&self.workload, self.request, clusters, template_path().key("metadata")) {
-            Continue(plan) => {
-                Continue(plan.cluster.filter(|_| plan.join_variable.is_some()).map(|cluster| cluster.name))
-            }
+            Continue(plan) => Continue(plan.cluster.filter(|_| plan.joins_by_default).map(|cluster| cluster.name)),
             // The agents' manifest does not say which cluster to join. Reject their StatefulSet only if the namespace
             // has several clusters to choose from. If it has none, one may still be created.
             Break(verdict) if matches!(verdict.decision, Decision::Reject(_)) => {
@@ -317,11 +309,10 @@ impl SetInjection<'_, '_> {
         Some(Warning::new(diagnostics::SERVICE_SHARED, text))
     }
 
-    /// Assigns the ServiceAccount, writes or preserves the annotation `dkron-ha.io/status`, and returns the verdict.
-    /// Only the first injection produces warnings, except that every update warns about dkron's settings, a
-    /// missing job backup, and a namespace that has opted out.
+    /// Writes or preserves the annotation `dkron-ha.io/status`, and returns the verdict. Only the first injection
+    /// produces warnings, except that every update warns about dkron's settings, and a namespace that has opted out.
     fn finish(mut self, details: RoleDetails<'_>, mut warnings: Vec<Warning>) -> Verdict {
-        service_account::assign(&mut self.edit, &self.workload, &template_path().key("spec"), details.role());
+        replaced_account::keep_or_restore(&mut self.edit, self.request, &template_path().key("spec"));
         let metadata = &self.request.object.metadata;
         let path = Pointer::new("/metadata");
         let was_injected = self.injected_template.is_some() || self.workload.object.metadata.is_injected();
@@ -346,10 +337,7 @@ impl SetInjection<'_, '_> {
             warnings.extend(self.workload.node_name_warning());
         }
         if details.role() == Role::Server {
-            let shared_token = SharedToken::find(&self.workload, self.request, self.engine);
             let is_update = self.injected_template.is_some();
-            let is_reported = |token: &SharedToken| !was_injected || (is_update && *token != SharedToken::Allowed);
-            warnings.extend(shared_token.filter(is_reported).map(SharedToken::warning));
             if !is_update {
                 warnings.extend(self.find_shared_service());
             }

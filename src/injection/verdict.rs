@@ -18,14 +18,11 @@ const MAX_REJECTION_PART_LENGTH: usize = 1000;
 pub struct Verdict {
     pub decision: Decision,
     pub warnings: Vec<Warning>,
-    /// The dkron-ha ServiceAccount that a pod will use. The API server rejects the pod unless that account exists.
-    pub account: Option<&'static str>,
 }
 
 impl Verdict {
-    /// Creates a verdict that needs no ServiceAccount.
     pub fn new(decision: Decision, warnings: Vec<Warning>) -> Self {
-        Self { decision, warnings, account: None }
+        Self { decision, warnings }
     }
 
     /// Admits the object unchanged, without a warning.

@@ -6,7 +6,6 @@ use super::analysis::cluster_size::SizeSources;
 use super::analysis::workload::Workload;
 use super::container::probes::ProbeTarget;
 use super::container::{Container, dkron_pro, image, storage};
-use super::edit::service_account;
 use super::verdict::Warning;
 use crate::common::config::options::{Role, Storage};
 use crate::common::config::settings::Ports;
@@ -18,17 +17,14 @@ use crate::common::names::MAX_ARG_BYTES;
 #[derive(Clone, Copy, Debug)]
 pub enum RoleDetails<'a> {
     Server(&'a SizeSources),
-    Agent {
-        /// Whether injection configures dkron to find its servers through the API server.
-        uses_injected_discovery: bool,
-    },
+    Agent,
 }
 
 impl RoleDetails<'_> {
     pub fn role(self) -> Role {
         match self {
             Self::Server(_) => Role::Server,
-            Self::Agent { .. } => Role::Agent,
+            Self::Agent => Role::Agent,
         }
     }
 }
@@ -39,17 +35,10 @@ impl Workload<'_> {
         let mut warnings = Vec::new();
         let role = details.role();
         let is_template = !self.path.as_str().is_empty();
-        // For a StatefulSet, list the warnings about dkron's role as a server or an agent before those about the pod
-        // spec. For a Pod, the order is reversed.
-        if is_template {
-            self.warn_about_role(details, &mut warnings);
-            self.warn_about_service_account(role, &mut warnings);
-            self.warn_about_pod_spec(ports, &mut warnings);
-        } else {
-            self.warn_about_pod_spec(ports, &mut warnings);
-            self.warn_about_service_account(role, &mut warnings);
-            self.warn_about_role(details, &mut warnings);
+        if let RoleDetails::Server(sizes) = details {
+            warn_about_cluster_size(sizes, &mut warnings);
         }
+        self.warn_about_pod_spec(ports, &mut warnings);
         if role == Role::Server || (is_template && self.role.value != Some(Role::Agent)) {
             self.warn_about_probes_and_hooks(&mut warnings);
         }
@@ -131,42 +120,6 @@ impl Workload<'_> {
             let text =
                 "the manifest does not show whether dkron is a server or an agent; set the annotation dkron-ha.io/role";
             warnings.push(Warning::new(diagnostics::ROLE_AT_RUN_TIME, text));
-        }
-    }
-
-    fn warn_about_service_account(&self, role: Role, warnings: &mut Vec<Warning>) {
-        let login_product = service_account::login_product(&self.object.metadata);
-        match (service_account::required(self, role), &self.service_account, login_product) {
-            (Some(managed), None, Some(product)) => {
-                let text = format!(
-                    "the pod now runs as {managed}, so its {product} login may fail; set serviceAccountName to your own"
-                );
-                warnings.push(Warning::new(diagnostics::SERVICE_ACCOUNT_REPLACED, text));
-            }
-            (Some(_), None, None) if role == Role::Agent && self.spec().containers.len() > 1 => {
-                let text = "all containers now use ServiceAccount dkron-ha-agent; \
-                            set serviceAccountName if one needs other permissions";
-                warnings.push(Warning::new(diagnostics::SERVICE_ACCOUNT_REPLACED, text));
-            }
-            (None, Some(name), _) => {
-                // The RBAC role that the user must bind has the same name as the ServiceAccount that dkron-ha manages.
-                let rbac_role = service_account::managed_name(role);
-                let text = format!("kept ServiceAccount {name:?}; it must be bound to the role {rbac_role}");
-                warnings.push(Warning::new(diagnostics::SERVICE_ACCOUNT_KEPT, text));
-            }
-            _ => {}
-        }
-    }
-
-    fn warn_about_role(&self, details: RoleDetails<'_>, warnings: &mut Vec<Warning>) {
-        match details {
-            RoleDetails::Server(sizes) => warn_about_cluster_size(sizes, warnings),
-            RoleDetails::Agent { uses_injected_discovery: true } if self.spec().automount_token.0 == "false" => {
-                let text =
-                    "the agent needs an API token to discover its servers; remove automountServiceAccountToken: false";
-                warnings.push(Warning::new(diagnostics::AGENT_WITHOUT_TOKEN, text));
-            }
-            RoleDetails::Agent { .. } => {}
         }
     }
 

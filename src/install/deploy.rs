@@ -34,7 +34,6 @@ const NAMESPACE_AND_RBAC: &[Template] = templates!(
         "clusterrole",
         "clusterrolebinding",
         "server-clusterrole",
-        "server-no-patch-clusterrole",
         "agent-clusterrole",
         "jobs-clusterrole",
         "role",
@@ -150,12 +149,12 @@ fn replace_namespace(value: &mut Value, namespace: &str) {
 }
 
 /// Removes the permissions that this installation does not need from the `ClusterRole`. This relies on the order of the
-/// rules in `deploy/base/clusterrole.yaml`: the webhook needs the first two rules, and only the controller needs the
+/// rules in `deploy/base/clusterrole.yaml`: the webhook needs the first five rules, and only the controller needs the
 /// rest. The second rule grants access to the `MutatingWebhookConfiguration`.
 fn configure_cluster_role(role: &mut Value, install: &InstallOptions) {
     let Some(rules) = role["rules"].as_array_mut() else { return };
     if !install.controller {
-        rules.truncate(2);
+        rules.truncate(5);
     }
     if install.certificates.mounts_tls_secret() {
         // Make access to the webhook configuration read-only. Only the built-in CA needs to write its `caBundle`.

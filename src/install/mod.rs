@@ -10,7 +10,7 @@ mod network_policies;
 
 use crate::common::config::settings::Settings;
 
-pub use accounts::{accounts_and_bindings, jobs_secret, namespace_objects, role_binding};
+pub use accounts::{jobs_secret, namespace_objects, role_binding, service_account, token_secret};
 pub use deploy::installation_objects;
 pub use network_policies::{AllowedTraffic, ApiServers, network_policies};
 

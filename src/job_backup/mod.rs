@@ -13,14 +13,12 @@
 //! | [`source`] | the jobs of a file, a backup or a cluster, as the planner needs them | no |
 //! | [`plan`] | the steps that turn a cluster's jobs into the wanted ones | no |
 //! | [`pause`] | the marks with which a restore keeps a job from running | no |
-//! | [`eligibility`] | which pods back up their jobs, and whether jobs can read the pod's token | no |
 //! | [`apply`] | sends the steps of a plan to dkron | yes |
 //! | [`restore`] | the two passes of a restore | yes |
 //! | [`sync`] | one round of the automatic backup | yes |
 
 pub mod apply;
 pub mod definition;
-pub mod eligibility;
 pub mod items;
 pub mod kept;
 pub mod list;

@@ -45,6 +45,7 @@ pub struct JobsStatus {
     pub gap_error: Option<JobError>,
     /// Why the leader label cannot be set on this pod, or reset on another.
     pub label_error: Option<JobError>,
+    pub token_problem: Option<TokenProblem>,
     /// `None` until the audit has begun, and from a sidecar that only reports gaps.
     pub audit: Option<AuditStatus>,
     /// `None` until the jobs and members have been read, and from the sidecar of an earlier release.
@@ -56,6 +57,14 @@ pub struct JobsStatus {
     pub paused_by_restore: Vec<JobError>,
     /// The namespace's backups whose cluster no longer exists. Only a cluster without jobs looks for them.
     pub orphaned_backups: Vec<OtherBackup>,
+}
+
+/// What is wrong with the sidecar's token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum TokenProblem {
+    Missing,
+    NotRenewed { expires_at: Timestamp },
 }
 
 /// The backup of another cluster in the namespace.

@@ -1,7 +1,7 @@
-//! The sidecar's Kubernetes client, which reads the ServiceAccount token from disk for every request.
+//! The sidecar's Kubernetes client, which reads its token from disk for every request.
 //!
 //! By default, kube caches the token for a minute. If the cached token were revoked, the sidecar could not update the
-//! pod's leader label until the cache expired.
+//! pod's leader label until the cache expired. The file can also be missing, until the kubelet has seen its Secret.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,7 +15,8 @@ use serde_json::json;
 use tower::service_fn;
 
 use super::SidecarError;
-use crate::common::names::{env, path};
+use crate::common::k8s::token::Claims;
+use crate::common::names::{env, object, path};
 
 /// Builds the client configuration from the container's environment and its mounted ServiceAccount files.
 pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) -> Result<Config, SidecarError> {
@@ -29,7 +30,7 @@ pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) 
     let ca_file = account_dir.join("ca.crt");
     let kubeconfig: Kubeconfig = serde_json::from_value(json!({
         "clusters": [{"name": "", "cluster": {"server": server, "certificate-authority": ca_file, "proxy-url": server}}],
-        "users": [{"name": "", "user": {"tokenFile": account_dir.join("token")}}],
+        "users": [{"name": "", "user": {"tokenFile": account_dir.join(object::TOKEN_KEY)}}],
         "contexts": [{"name": "", "context": {"cluster": "", "user": ""}}],
         "current-context": "",
     }))
@@ -54,7 +55,12 @@ pub(super) fn client(mut config: Config) -> kube::Result<Client> {
     let Some(token_file) = token_file else { return Ok(inner) };
     let send_with_token = move |mut request: Request<Body>| {
         let inner = inner.clone();
-        let token = std::fs::read_to_string(&token_file);
+        let token = std::fs::read_to_string(&token_file).map_err(|error| {
+            io::Error::new(
+                error.kind(),
+                format!("the sidecar has no token from the Secret {}: {error}", object::TOKEN_SECRET),
+            )
+        });
         async move {
             let header = token.and_then(|token| bearer_header(&token));
             let header = header.map_err(|error| kube::Error::Service(error.into()))?;
@@ -63,6 +69,11 @@ pub(super) fn client(mut config: Config) -> kube::Result<Client> {
         }
     };
     Ok(Client::new(service_fn(send_with_token), namespace))
+}
+
+/// Reads the claims of the sidecar's token. Returns `None` if it has none.
+pub(super) fn read_claims(config: &Config) -> Option<Claims> {
+    Claims::parse(&std::fs::read(config.auth_info.token_file.as_ref()?).ok()?)
 }
 
 fn bearer_header(token: &str) -> io::Result<HeaderValue> {

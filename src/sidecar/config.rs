@@ -136,8 +136,8 @@ pub enum SidecarError {
     MissingVariable(&'static str),
     #[error("environment variable {name} is not a port: {value:?}")]
     InvalidPort { name: &'static str, value: String },
-    /// The mounted ServiceAccount token or CA certificate is missing or unreadable.
-    #[error("failed to load the in-cluster Kubernetes configuration; check that the ServiceAccount token is mounted")]
+    /// The API server's CA certificate is missing or unreadable.
+    #[error("failed to load the in-cluster Kubernetes configuration; check that the volume dkron-ha-token is mounted")]
     InCluster(#[from] KubeconfigError),
     #[error("failed to create the Kubernetes client")]
     Client(#[source] kube::Error),

@@ -12,16 +12,17 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use k8s_openapi::jiff::Timestamp;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
-use super::SidecarConfig;
 use super::metrics::{self, Metrics};
 use super::wrapper_client::{self, WrapperResponse};
+use super::{SidecarConfig, api_server};
 use crate::common::names::path;
 use crate::common::probe_server;
-use crate::job_runs::status::JobsStatus;
+use crate::job_runs::status::{JobsStatus, TokenProblem};
 
 /// What the routes for metrics and status read.
 #[derive(Clone)]
@@ -29,6 +30,17 @@ struct Reports {
     metrics: Arc<Metrics>,
     status: watch::Receiver<JobsStatus>,
     is_leader: watch::Receiver<bool>,
+    kube_config: Arc<kube::Config>,
+}
+
+impl Reports {
+    fn token_problem(&self) -> Option<TokenProblem> {
+        // A sidecar that runs outside a pod has other credentials.
+        self.kube_config.auth_info.token_file.as_ref()?;
+        let Some(claims) = api_server::read_claims(&self.kube_config) else { return Some(TokenProblem::Missing) };
+        let expires_at = Timestamp::from_second(claims.expires_at.into()).ok()?;
+        claims.is_overdue(Timestamp::now()).then_some(TokenProblem::NotRenewed { expires_at })
+    }
 }
 
 /// What the readiness route reads.
@@ -54,7 +66,7 @@ pub(super) async fn serve(
     status: watch::Receiver<JobsStatus>,
     is_leader: watch::Receiver<bool>,
 ) {
-    let reports = Reports { metrics, status, is_leader };
+    let reports = Reports { metrics, status, is_leader, kube_config: Arc::new(config.kube_config.clone()) };
     let port = config.port;
     let retry_delay = config.timing.retry_delay;
     let router = Router::new()
@@ -106,13 +118,16 @@ async fn get_jobs_status(State(reports): State<Reports>) -> Response {
     if !*reports.is_leader.borrow() {
         return (StatusCode::SERVICE_UNAVAILABLE, "this server is not the leader\n").into_response();
     }
-    match serde_json::to_string(&*reports.status.borrow()) {
+    let mut status = reports.status.borrow().clone();
+    status.token_problem = reports.token_problem();
+    match serde_json::to_string(&status) {
         Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
 
 async fn get_metrics(State(reports): State<Reports>) -> Response {
+    reports.metrics.set_token_problem(reports.token_problem().is_some());
     reports.metrics.set_jobs_status(&reports.status.borrow());
     match reports.metrics.render() {
         Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),

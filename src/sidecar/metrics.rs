@@ -27,6 +27,7 @@ pub struct Metrics {
     backups: Counter,
     backup_size: Gauge,
     backup_problem: Family<[(&'static str, String); 1], Gauge>,
+    token_problem: Gauge,
     desired_replicas: Gauge,
     scheduler_running: Gauge,
     jobs: Gauge,
@@ -60,6 +61,7 @@ impl Default for Metrics {
                 "jobs_copy_problem",
                 "1 if the job backup or a restore has the problem with the given code",
             ),
+            token_problem: register(&mut registry, "token_problem", "1 if the token is missing, or half expired"),
             desired_replicas: register(
                 &mut registry,
                 "desired_replicas",
@@ -163,6 +165,10 @@ impl Metrics {
             let labels = [("code", code.to_string()), ("severity", severity.text().into())];
             self.findings.get_or_create(&labels).inc_by(subjects.count.max(1).try_into().unwrap_or(i64::MAX));
         }
+    }
+
+    pub fn set_token_problem(&self, has_problem: bool) {
+        self.token_problem.set(has_problem.into());
     }
 
     pub fn set_desired_replicas(&self, replicas: Option<i32>) {

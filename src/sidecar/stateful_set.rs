@@ -32,11 +32,10 @@ use crate::common::k8s::list::{self, Measured};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::watch::watch_forever;
 use crate::common::moment::Moment;
-use crate::common::names::{annotation, label, object};
+use crate::common::names::{annotation, label};
 use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::desired_file;
 use crate::health::Replicas;
-use crate::job_backup::eligibility;
 use crate::job_runs::catch_up::{self, Window};
 use crate::job_runs::repair::Request;
 use crate::job_runs::status::UnblockRequest;
@@ -58,11 +57,6 @@ pub(super) struct Snapshot {
     pub has_formed_annotation: bool,
     /// Whether the job backup is enabled for this pod.
     pub backup_enabled: bool,
-    /// The name of a container in this pod, other than the sidecar, that mounts the ServiceAccount token. That
-    /// container could read the backup Secret.
-    pub token_shared_with: Option<String>,
-    /// Whether the pod runs as the ServiceAccount `dkron-ha-server`.
-    pub uses_managed_account: bool,
     pub is_terminating: bool,
     /// `None` if the pod has no StatefulSet.
     pub replicas: Option<Replicas>,
@@ -250,9 +244,7 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         cluster: own_pod.metadata.server_of().map(str::to_owned),
         leader_label: desired::leader_label(own_pod),
         has_formed_annotation: own_pod.metadata.has_seen_leader(),
-        backup_enabled: eligibility::is_backup_enabled(own_pod),
-        token_shared_with: eligibility::find_container_with_token(own_pod).map(str::to_owned),
-        uses_managed_account: eligibility::account_name(own_pod) == Some(object::SERVER_ACCOUNT),
+        backup_enabled: own_pod.metadata.has_job_backup(),
         is_terminating: own_pod.metadata.is_terminating(),
         replicas: objects.set.as_ref().map(Replicas::of),
         unblocks_jobs: annotation(annotation::UNBLOCK_JOBS).is_none_or(|mode| mode == UnblockMode::Auto.text()),

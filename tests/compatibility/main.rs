@@ -125,13 +125,16 @@ fn module_names_in_log_directives() {
     }
 }
 
+/// A label that asked for what is now the default. It is still accepted, and the changelog says so.
+const RETIRED_NAMES: [&str; 1] = ["dkron-ha.io/allow-backup-access"];
+
 #[test]
 fn labels_variables_routes_and_object_names() {
-    assert_nothing_removed("names.txt", string_literals());
+    assert_nothing_removed("names.txt", string_literals().chain(RETIRED_NAMES.map(String::from)));
 }
 
-/// Events about actions that the current build never takes. Older pods still write them after an upgrade.
-const RETIRED_EVENTS: [&str; 1] = ["VotersDropped"];
+/// Events about actions that the current build never takes. Older programs still write them after an upgrade.
+const RETIRED_EVENTS: [&str; 2] = ["AccountReplaced", "VotersDropped"];
 
 #[test]
 fn event_reasons() {

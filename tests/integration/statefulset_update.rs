@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::config::options::{Options, RolloutMode};
 use dkron_ha::common::config::settings::Settings;
-use dkron_ha::injection::{ClusterLookup, Engine, KnownCluster, KnownClusters, NoClusters};
+use dkron_ha::injection::{Engine, NoClusters};
 use dkron_ha::webhook::admission::{Outcome, Reviewer};
 use serde_json::{Value, json};
 
@@ -86,8 +86,7 @@ fn creation_injects_only_what_cannot_be_added_to_pods_later() {
         json!({"dkron-ha.io/grace": "300", "dkron-ha.io/initial-cluster-size": "3", "dkron-ha.io/ordinals-start": "0",
             "stamp.dkron-ha.io/defaults": "3"})
     );
-    assert_eq!(template["spec"]["serviceAccountName"], "dkron-ha-server");
-    assert_eq!(template["spec"]["automountServiceAccountToken"], false);
+    assert_eq!(account_fields(&set), json!({}));
     assert_eq!(template["spec"]["terminationGracePeriodSeconds"], 300);
     // The template's containers must be unchanged. The webhook adds containers and volumes to the pods, not to the
     // template, so that upgrading dkron-ha does not start a rollout.
@@ -126,55 +125,82 @@ fn changed_webhook_defaults_never_change_the_template() {
     }
 }
 
-fn set_with_own_account() -> Value {
-    let mut set = uninjected_set();
-    set["spec"]["template"]["spec"]["serviceAccountName"] = json!("mine");
+const ACCOUNT_FIELDS: [&str; 3] = ["serviceAccountName", "serviceAccount", "automountServiceAccountToken"];
+
+fn account_fields(set: &Value) -> Value {
+    let spec = &set["spec"]["template"]["spec"];
+    Value::Object(ACCOUNT_FIELDS.iter().filter_map(|key| Some(((*key).to_owned(), spec.get(key)?.clone()))).collect())
+}
+
+fn with_pod_fields(set: &Value, fields: &Value) -> Value {
+    let mut set = set.clone();
+    json_patch::merge(&mut set["spec"]["template"]["spec"], fields);
     set
 }
 
-fn warns_about_missing_backup(admission: &Admission) -> bool {
-    admission.warnings.iter().any(|warning| warning.starts_with("DKHA-124") && warning.ends_with("access=true"))
-}
-
-#[test]
-fn an_earlier_set_with_its_own_account_keeps_its_defaults_and_is_warned_until_it_opts_in() {
-    let mut stored = create(&set_with_own_account());
-    assert!(!warns_about_missing_backup(&admit(&engine(), &set_with_own_account(), Some(&stored))));
-
-    stored["spec"]["template"]["metadata"]["annotations"]["stamp.dkron-ha.io/defaults"] = json!("2");
-    for mut new in [set_with_own_account(), stored.clone()] {
-        assert!(warns_about_missing_backup(&admit(&engine(), &new, Some(&stored))));
-        new["metadata"]["labels"]["dkron-ha.io/allow-backup-access"] = json!("true");
-        let opted_in = admit(&engine(), &new, Some(&stored));
-        assert!(opted_in.warnings.is_empty(), "{:?}", opted_in.warnings);
-        assert_eq!(opted_in.object["spec"]["template"], stored["spec"]["template"]);
-    }
-}
-
-#[test]
-fn a_new_set_with_its_own_account_is_warned_if_it_will_have_no_backup() {
-    struct OneCluster(&'static str);
-    impl ClusterLookup for OneCluster {
-        fn lookup(&self, _: &str, _: Option<&str>) -> KnownClusters {
-            KnownClusters::Found(vec![KnownCluster { name: self.0.into(), service: self.0.into() }])
+/// Returns `set` as 0.8.0 has stored it, with the account `dkron-ha-server` in place of `default`.
+fn with_replaced_account(set: &Value) -> Value {
+    let mut stored = create(set);
+    let status = &mut stored["metadata"]["annotations"]["dkron-ha.io/status"];
+    let mut record: Value = status.as_str().unwrap().parse().unwrap();
+    for key in ACCOUNT_FIELDS {
+        match set["spec"]["template"]["spec"].get(key) {
+            Some(original) if *original != false => record["was"][key] = original.clone(),
+            None if key != "serviceAccount" => record["added"].as_array_mut().unwrap().push(key.into()),
+            _ => {}
         }
     }
+    *status = record.to_string().into();
+    let name = "dkron-ha-server";
+    with_pod_fields(
+        &stored,
+        &json!({"serviceAccountName": name, "serviceAccount": name, "automountServiceAccountToken": false}),
+    )
+}
 
-    let mut pro = set_with_own_account();
-    pro["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["agent", "--server", "--username=admin"]);
-    let mut without_token = pro.clone();
-    without_token["spec"]["template"]["spec"]["automountServiceAccountToken"] = json!(false);
-    for (set, existing_cluster, lacks_backup) in [
-        (set_with_own_account(), "dkron", false),
-        (set_with_own_account(), "other", true),
-        (pro, "dkron", true),
-        (without_token, "other", false),
+fn restarted(set: &Value) -> Value {
+    let mut set = set.clone();
+    set["spec"]["template"]["metadata"]["annotations"]["kubectl.kubernetes.io/restartedAt"] = json!("now");
+    set
+}
+
+#[test]
+fn a_replaced_account_stays_until_an_update_replaces_the_pods_anyway() {
+    for original in [
+        json!({}),
+        json!({"automountServiceAccountToken": false}),
+        json!({"automountServiceAccountToken": true}),
+        json!({"serviceAccountName": "default", "serviceAccount": "default"}),
     ] {
-        let engine = Engine::new(Settings::default(), Box::new(OneCluster(existing_cluster)));
-        assert_eq!(warns_about_missing_backup(&admit(&engine, &set, None)), lacks_backup, "{set}");
-        let explanation = engine.explain("billing", &set.to_string(), None).unwrap();
-        assert_eq!(explanation.contains("none (DKHA-124)"), lacks_backup, "{explanation}");
+        let plain = with_pod_fields(&uninjected_set(), &original);
+        let stored = with_replaced_account(&plain);
+        for submitted in [&plain, &stored] {
+            let update = |set: &Value| admit(&engine(), set, Some(&stored)).object;
+            assert_eq!(update(submitted)["spec"]["template"], stored["spec"]["template"], "{original}");
+            let mut new_image = submitted.clone();
+            new_image["spec"]["template"]["spec"]["containers"][0]["image"] = json!("dkron/dkron:4.1.2");
+            for changed in [update(&restarted(submitted)), update(&new_image)] {
+                assert_eq!(account_fields(&changed), original);
+                assert_eq!(account_fields(&admit(&engine(), &changed, Some(&changed)).object), original);
+            }
+        }
     }
+}
+
+#[test]
+fn a_token_that_the_user_has_turned_off_since_the_injection_stays_off() {
+    let mut stored = with_replaced_account(&uninjected_set());
+    let without_token = json!({"automountServiceAccountToken": false});
+    let manifest = with_pod_fields(&uninjected_set(), &without_token).to_string();
+    stored["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] = manifest.into();
+    assert_eq!(account_fields(&admit(&engine(), &restarted(&stored), Some(&stored)).object), without_token);
+}
+
+#[test]
+fn an_account_of_dkron_ha_that_the_user_has_named_stays() {
+    let named = json!({"serviceAccountName": "dkron-ha-agent", "serviceAccount": "dkron-ha-agent"});
+    let stored = create(&with_pod_fields(&uninjected_set(), &named));
+    assert_eq!(account_fields(&admit(&engine(), &restarted(&stored), Some(&stored)).object), named);
 }
 
 #[test]
@@ -273,12 +299,12 @@ fn leader_last_sets_on_delete_and_keeps_it_on_update() {
 }
 
 #[test]
-fn a_stateful_set_of_agents_gets_the_agent_service_account_and_no_server_changes() {
+fn a_stateful_set_of_agents_gets_no_server_changes() {
     let mut set = uninjected_set();
     set["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["agent"]);
     let stored = create(&set);
     let template = &stored["spec"]["template"];
-    assert_eq!(template["spec"]["serviceAccountName"], "dkron-ha-agent");
+    assert_eq!(account_fields(&stored), json!({}));
     assert_eq!(template["metadata"]["labels"], json!({"app": "dkron", "dkron-ha.io/injected": "true"}));
     assert_eq!(stored["spec"]["podManagementPolicy"], "OrderedReady");
     assert_eq!(stored["spec"]["serviceName"], "");
@@ -385,18 +411,6 @@ fn injected_first_pod(set: &Value) -> Value {
 }
 
 #[test]
-fn agents_get_the_agent_service_account_only_for_discovery_in_their_own_namespace() {
-    for join in ["--retry-join=dkron", "--retry-join=provider=k8s namespace=other label_selector=\"app=dkron\""] {
-        let mut set = uninjected_set();
-        set["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["agent", join]);
-        assert_eq!(create(&set)["spec"]["template"]["spec"].get("serviceAccountName"), None, "{join}");
-        set["spec"]["template"]["spec"]["containers"][0]["args"][1] =
-            json!("--retry-join=provider=k8s namespace=billing");
-        assert_eq!(create(&set)["spec"]["template"]["spec"]["serviceAccountName"], "dkron-ha-agent");
-    }
-}
-
-#[test]
 fn a_volume_name_conflict_or_misplaced_annotation_rejects_the_stateful_set() {
     let mut set = uninjected_set();
     set["spec"]["template"]["spec"]["volumes"] = json!([{"name": "dkron-ha", "emptyDir": {}}]);
@@ -404,15 +418,4 @@ fn a_volume_name_conflict_or_misplaced_annotation_rejects_the_stateful_set() {
     let mut set = uninjected_set();
     set["metadata"]["annotations"] = json!({"dkron-ha.io/grace": "600"});
     assert_eq!(admit(&engine(), &set, None).outcome, Outcome::Rejected);
-}
-
-#[test]
-fn a_token_volume_is_kept_only_if_the_user_mounts_it() {
-    let mut set = uninjected_set();
-    let spec = &mut set["spec"]["template"]["spec"];
-    spec["volumes"] =
-        json!(["x", "y"].map(|suffix| json!({"name": format!("kube-api-access-{suffix}"), "projected": {}})));
-    spec["containers"][0]["volumeMounts"] = json!([{"name": "kube-api-access-x", "mountPath": "/token"}]);
-    let kept = json!([spec["volumes"][0]]);
-    assert_eq!(create(&set)["spec"]["template"]["spec"]["volumes"], kept);
 }

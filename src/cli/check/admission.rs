@@ -40,7 +40,7 @@ pub fn test_pods(snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<TestPo
         let engine = Engine::new(Settings::default(), Box::new(NoClusters));
         let is_dormant = |workload: &Value| workload["spec"]["replicas"] == 0 || workload["spec"]["suspend"] == true;
         let others = snapshot.other_workloads.iter().filter(|it| !is_finished_or_derived(it) && !is_dormant(it));
-        let is_agent = |pod: &TestPod| engine.examine_agent(snapshot.name, &pod.manifest.to_string()).is_some();
+        let is_agent = |pod: &TestPod| engine.examine_agent(&pod.manifest.to_string()).is_some();
         pods.extend(others.filter_map(next_pod).filter(is_agent));
     }
     pods

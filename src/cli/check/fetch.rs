@@ -30,7 +30,7 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::object::{INSTALLATION, JOB_BACKUP_SECRET};
 use crate::common::names::{label, path};
-use crate::controller::{api_resource, backup_access, other_pods_of};
+use crate::controller::api_resource;
 use crate::health::{self, Cluster};
 use crate::install;
 
@@ -236,7 +236,6 @@ async fn check_namespace(
         stateful_sets: untyped_sets.as_deref().map(parse_items).map_err(ApiError::clone),
         other_workloads,
         unlisted_kinds,
-        other_pods: list_other_pods(client, name, injected_pods.as_deref().unwrap_or_default()).await,
         injected_pods,
         service_accounts: collections.read(client, Collection::SERVICE_ACCOUNTS, name).await,
         role_bindings: collections.read(client, Collection::ROLE_BINDINGS, name).await,
@@ -251,16 +250,6 @@ async fn check_namespace(
         results.extend(explain_missing_secret(client, name).await);
     }
     results
-}
-
-async fn list_other_pods(client: &Client, namespace: &str, injected_pods: &[Pod]) -> ApiResult<Vec<Pod>> {
-    let mut pods = Vec::new();
-    for account in backup_access::exposed_accounts(injected_pods) {
-        pods.extend(
-            list::<Pod>(client, &format!("/api/v1/namespaces/{namespace}/pods"), &other_pods_of(account)).await?,
-        );
-    }
-    Ok(pods)
 }
 
 async fn check_clusters(

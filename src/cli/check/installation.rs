@@ -12,13 +12,13 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use x509_parser::pem::Pem;
 
-use super::namespace::image_pull_faults;
 use super::{CheckResult, Fault, Findings};
 use crate::cli::api_client::{ApiResult, optional_object};
 use crate::cli::status::webhook::webhook_container;
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
 use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::{Obstacle, PodExt as _};
 use crate::install::{Certificates, GuardAction, InstallOptions};
 
 pub const FIX_REINSTALL: &str = "dkron-ha manifests | kubectl apply -f -  # add your usual flags, or use helm upgrade";
@@ -229,6 +229,18 @@ pub fn check_permissions(access_reviews: Vec<ApiResult<AccessReview>>, fix: &str
         return Ok(Vec::new());
     }
     Ok(vec![Fault::new(diagnostics::MISSING_PERMISSIONS, format!("not allowed to {}", denied.join(", ")), fix)])
+}
+
+/// Returns a fault for each container of the webhook that is waiting for its image, such as with `ImagePullBackOff`.
+fn image_pull_faults(pod: &Pod) -> impl Iterator<Item = Fault> {
+    pod.obstacles().filter_map(|obstacle| match obstacle {
+        Obstacle::Waiting { container, reason, .. } if reason.contains("Image") => Some(Fault::new(
+            diagnostics::WEBHOOK_UNAVAILABLE,
+            format!("cannot pull image {}", container.image),
+            "correct the image name, or install with --image-pull-secret",
+        )),
+        _ => None,
+    })
 }
 
 #[cfg(test)]

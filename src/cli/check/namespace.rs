@@ -14,16 +14,13 @@ use super::{CheckResult, Fault, Findings, Topic};
 use crate::cli::api_client::{ApiError, ApiResult, optional_object};
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
-use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::k8s::pod::{Obstacle, PodExt as _};
-use crate::common::names::{EXCLUDED_NAMESPACES, env, label, object};
+use crate::common::names::{EXCLUDED_NAMESPACES, join_service, label, object};
 use crate::controller::cluster::{Cluster, find_clusters};
 use crate::controller::observed::{ObservedState, find_by_name};
+use crate::controller::services;
 use crate::controller::uninjected::explain_uninjected;
-use crate::controller::{backup_access, services};
 use crate::injection::{Engine, Kind, NoClusters, Warning};
-use crate::job_backup::eligibility::account_name;
 
 /// The API server's responses for one namespace and the objects in it.
 #[derive(Debug)]
@@ -38,8 +35,6 @@ pub struct NamespaceSnapshot<'a> {
     /// whose role only covers what dkron uses.
     pub unlisted_kinds: Vec<UnlistedKind>,
     pub injected_pods: ApiResult<Vec<Pod>>,
-    /// The pods that are not injected, and that use one of the [exposed accounts](backup_access::exposed_accounts).
-    pub other_pods: ApiResult<Vec<Pod>>,
     pub service_accounts: ApiResult<Vec<ServiceAccount>>,
     pub role_bindings: ApiResult<Vec<RoleBinding>>,
     pub services: ApiResult<Vec<Service>>,
@@ -68,12 +63,11 @@ impl NamespaceSnapshot<'_> {
         if self.may_run_dkron() {
             let observed = self.observed_state();
             let with_observed = |check: fn(&Self, &ObservedState) -> Findings| check(self, observed.as_ref()?);
-            let pods = self.injected_pods.as_ref().map_err(ApiError::clone);
             results.extend([
                 result(
                     "ServiceAccounts and RoleBindings exist",
                     "a ServiceAccount or RoleBinding is missing",
-                    with_observed(Self::check_service_accounts),
+                    with_observed(|it, _| it.check_service_accounts()),
                 ),
                 result(
                     "Services exist and give the servers DNS names",
@@ -94,16 +88,6 @@ impl NamespaceSnapshot<'_> {
                     self.check_sets_are_injected(),
                 )
                 .with_warnings(Vec::from_iter(describe_unlisted(self.name, &self.unlisted_kinds))),
-                result(
-                    "ServiceAccounts are safe to use for job backup",
-                    "job backup is off because jobs could read the backup Secret",
-                    with_observed(Self::check_job_backup),
-                ),
-                result(
-                    "images can be pulled",
-                    "an image cannot be pulled",
-                    pods.map(|pods| pods.iter().flat_map(image_pull_faults).collect()),
-                ),
             ]);
         }
         results
@@ -120,7 +104,7 @@ impl NamespaceSnapshot<'_> {
     }
 
     pub fn needs_backup_secret(&self) -> bool {
-        self.observed_state().is_ok_and(|observed| !backup_access::decide(&observed).allowed.is_empty())
+        self.observed_state().is_ok_and(|observed| observed.needs_backup_secret())
     }
 
     fn check_opt_in(&self) -> Findings {
@@ -147,76 +131,44 @@ impl NamespaceSnapshot<'_> {
         Ok(ObservedState {
             sets: self.stateful_sets.as_ref()?.iter().filter(|set| set.metadata.is_injected()).cloned().collect(),
             pods: self.injected_pods.clone()?,
-            other_pods: self.other_pods.clone()?,
             ..ObservedState::default()
         })
     }
 
-    fn check_service_accounts(&self, observed: &ObservedState) -> Findings {
-        let accounts = self.service_accounts.as_ref()?;
-        let bindings = self.role_bindings.as_ref()?;
-
-        // The ServiceAccounts `dkron-ha-server` and `dkron-ha-agent` must each be bound to the ClusterRole of the same
-        // name.
-        let own_accounts = [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT];
-        let mut required = BTreeSet::from(own_accounts.map(|name| Grant { account: name, role: name }));
-        for server in observed.pods.iter().filter(|pod| pod.metadata.server_of().is_some()) {
-            required.insert(Grant { account: account_name(server).unwrap_or_default(), role: object::SERVER_ACCOUNT });
-        }
-        let discovers_servers =
-            |pod: &&Pod| pod.variable(env::DKRON_RETRY_JOIN).is_some_and(|it| it.contains(label::SERVER_OF));
-        let agents = observed.pods.iter().filter(|pod| pod.metadata.server_of().is_none()).filter(discovers_servers);
-        required.extend(agents.filter_map(account_name).map(|account| Grant { account, role: object::AGENT_ACCOUNT }));
-        required.extend(
-            backup_access::decide(observed)
-                .allowed
-                .into_iter()
-                .map(|account| Grant { account, role: object::JOB_BACKUP_SECRET }),
-        );
-
+    fn check_service_accounts(&self) -> Findings {
+        let (accounts, bindings) = (self.service_accounts.as_ref()?, self.role_bindings.as_ref()?);
         let namespace = self.name;
-        let mut faults = Vec::new();
-        for Grant { account, role } in required {
-            let exists = find_by_name(accounts, account).is_some();
-            let alternative = if role == object::SERVER_ACCOUNT { object::SERVER_ROLE_WITHOUT_PATCH } else { role };
-            let is_bound = bindings
-                .iter()
-                .filter(|binding| [role, alternative].contains(&&*binding.role_ref.name))
-                .flat_map(|binding| binding.subjects.iter().flatten())
-                .any(|subject| subject.name == account);
-            if !exists {
-                let problem = format!("ServiceAccount {account} does not exist");
-                let fix = format!("dkron-ha manifests --for-namespace {namespace} | kubectl apply -f -");
-                faults.push(Fault::new(diagnostics::MISSING_SERVICE_ACCOUNT, problem, fix));
-            } else if !is_bound {
-                let problem = format!("ServiceAccount {account} lacks the role {role}");
-                let fix = format!(
-                    "kubectl -n {namespace} create rolebinding {role}:{account} --clusterrole={role} \
-                     --serviceaccount={namespace}:{account}"
-                );
-                faults.push(Fault::new(diagnostics::MISSING_SERVICE_ACCOUNT, problem, fix));
-            }
+        let account = object::SERVER_ACCOUNT;
+        if find_by_name(accounts, account).is_none() {
+            let problem = format!("ServiceAccount {account} does not exist");
+            let fix = format!("dkron-ha manifests --for-namespace {namespace} | kubectl apply -f -");
+            return Ok(vec![Fault::new(diagnostics::MISSING_SERVICE_ACCOUNT, problem, fix)]);
         }
-        Ok(faults)
-    }
-
-    /// Returns a fault for each ServiceAccount that needs the job backup Secret but is denied access to it, because
-    /// dkron jobs can read that ServiceAccount's token.
-    #[allow(clippy::unnecessary_wraps, reason = "it has the signature of the other checks")]
-    fn check_job_backup(&self, observed: &ObservedState) -> Findings {
-        let fault = |denial: &backup_access::Denial<'_>| {
-            Fault::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, denial.to_string(), denial.fix(self.name))
+        let is_missing = |role: &&str| {
+            let bindings = bindings.iter().filter(|binding| binding.role_ref.name == *role);
+            bindings.flat_map(|binding| binding.subjects.iter().flatten()).all(|subject| subject.name != account)
         };
-        Ok(backup_access::decide(observed).denied.iter().map(fault).collect())
+        let fault = |role| {
+            let fix = format!(
+                "kubectl -n {namespace} create rolebinding {role}:{account} --clusterrole={role} \
+                 --serviceaccount={namespace}:{account}"
+            );
+            Fault::new(
+                diagnostics::MISSING_SERVICE_ACCOUNT,
+                format!("ServiceAccount {account} lacks the role {role}"),
+                fix,
+            )
+        };
+        let backup_role = self.needs_backup_secret().then_some(object::JOB_BACKUP_SECRET);
+        Ok([object::SERVER_ACCOUNT].into_iter().chain(backup_role).filter(is_missing).map(fault).collect())
     }
 
-    /// Checks that each dkron cluster has its two Services: the headless one that gives the servers their DNS names,
-    /// and the one that routes to the Raft leader. Also checks that the headless Service is configured correctly.
+    /// Checks that each dkron cluster has its three Services, and that a user's own ones can do their work.
     fn check_services(&self, observed: &ObservedState) -> Findings {
         let clusters = find_clusters(observed);
         let mut faults = orphan_faults(&observed.pods, &clusters);
         for cluster in &clusters {
-            for name in [&cluster.service_name, &leader_service::name(&cluster.name)] {
+            for name in &cluster.service_names() {
                 let existing = self.services.as_ref()?;
                 match find_by_name(existing, name) {
                     // The cluster's own findings say so.
@@ -229,17 +181,17 @@ impl NamespaceSnapshot<'_> {
                             fix,
                         ));
                     }
-                    Some(service) if *name == cluster.service_name => {
+                    Some(service) => {
                         let fix = format!("kubectl -n {} edit service {name}", self.name);
-                        for problem in services::find_problems(service, cluster) {
-                            faults.push(Fault::new(
-                                diagnostics::SERVICE_MISCONFIGURED,
-                                format!("Service {name}: {problem}"),
-                                &fix,
-                            ));
+                        let fault = |problem| {
+                            Fault::new(diagnostics::SERVICE_MISCONFIGURED, format!("Service {name}: {problem}"), &fix)
+                        };
+                        if *name == cluster.service_name {
+                            faults.extend(services::find_problems(service, cluster).into_iter().map(fault));
+                        } else if *name == join_service(&cluster.name) {
+                            faults.extend(services::find_join_problem(service, cluster).map(fault));
                         }
                     }
-                    Some(_) => {}
                 }
             }
         }
@@ -295,13 +247,6 @@ fn describe_unlisted(namespace: &str, unlisted: &[UnlistedKind]) -> Option<Fault
     Some(Fault::new(diagnostics::MISSING_PERMISSIONS, problem, fix))
 }
 
-/// A ServiceAccount and a role that must be bound to it.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Grant<'a> {
-    account: &'a str,
-    role: &'a str,
-}
-
 /// Returns a fault for each cluster whose servers have lost their StatefulSet, as in a restore that stopped halfway.
 fn orphan_faults(pods: &[Pod], clusters: &[Cluster]) -> Vec<Fault> {
     let ownerless = pods.iter().filter(|pod| pod.metadata.owner_references.is_none() && !pod.metadata.is_terminating());
@@ -312,21 +257,6 @@ fn orphan_faults(pods: &[Pod], clusters: &[Cluster]) -> Vec<Fault> {
         Fault::new(diagnostics::SERVICE_MISCONFIGURED, problem, "restore or apply the StatefulSet")
     };
     names.into_iter().map(fault).collect()
-}
-
-/// Returns a fault for each container that is waiting for its image, such as with `ImagePullBackOff`.
-pub fn image_pull_faults(pod: &Pod) -> impl Iterator<Item = Fault> {
-    let secrets = pod.spec.iter().flat_map(|spec| spec.image_pull_secrets.iter().flatten());
-    let secrets: Vec<_> = secrets.map(|secret| &*secret.name).collect();
-    let secrets = if secrets.is_empty() { "none".into() } else { secrets.join(", ") };
-    pod.obstacles().filter_map(move |obstacle| match obstacle {
-        Obstacle::Waiting { container, reason, .. } if reason.contains("Image") => Some(Fault::new(
-            diagnostics::IMAGE_PULL_FAILED,
-            format!("cannot pull image {} (pull secrets: {secrets})", container.image),
-            "correct the image name, or add a pull secret to imagePullSecrets in the pod template",
-        )),
-        _ => None,
-    })
 }
 
 #[cfg(test)]
@@ -344,7 +274,6 @@ mod tests {
             other_workloads: Vec::new(),
             unlisted_kinds: ["CronJob", "Job"].map(|kind| UnlistedKind { kind, error: error.clone() }).into(),
             injected_pods: Ok(Vec::new()),
-            other_pods: Ok(Vec::new()),
             service_accounts: Ok(Vec::new()),
             role_bindings: Ok(Vec::new()),
             services: Ok(Vec::new()),

@@ -21,7 +21,7 @@ const fn rule(patterns: &'static [&'static str], template: &'static str) -> Summ
 
 /// The rules that turn an object's changes into summary lines. Each change belongs to the first rule that matches it,
 /// and the lines are printed in the order of the rules. Each line must fit an 80-column terminal.
-pub(super) const SUMMARY_RULES: [SummaryRule; 21] = [
+pub(super) const SUMMARY_RULES: [SummaryRule; 19] = [
     rule(&["/podManagementPolicy"], "podManagementPolicy {new}: all servers must be running to bootstrap"),
     rule(&["/serviceName"], "serviceName {new}: gives each server a stable DNS name"),
     rule(&["/updateStrategy"], "updateStrategy OnDelete: dkron-ha replaces the pods itself, the leader last"),
@@ -46,11 +46,6 @@ pub(super) const SUMMARY_RULES: [SummaryRule; 21] = [
         &["/terminationGracePeriodSeconds"],
         "terminationGracePeriodSeconds {new}: time to finish jobs and leave the cluster",
     ),
-    rule(&["/serviceAccountName=dkron-ha-agent"], "serviceAccountName {new}: lets the agent list pods to find servers"),
-    rule(
-        &["/serviceAccountName", "/automountServiceAccountToken"],
-        "ServiceAccount dkron-ha-server: dkron and its jobs get no Kubernetes token",
-    ),
     rule(
         &["/topologySpreadConstraints"],
         "topologySpreadConstraints: prefer a different node and zone for each server",
@@ -64,7 +59,7 @@ pub(super) const SUMMARY_RULES: [SummaryRule; 21] = [
     // the settings that must keep the values they had at the time of injection.
     rule(&["/annotations/"], ""),
     // Print nothing for changes to volumes and volume mounts, because they are only side effects of other changes: they
-    // provide the wrapper binary, or remove the mount of a ServiceAccount token.
+    // provide the wrapper binary and the sidecar's token.
     rule(&["/volumes/", "/volumeMounts"], ""),
 ];
 

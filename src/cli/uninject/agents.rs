@@ -31,10 +31,10 @@ pub fn warnings(objects: &[Value], cluster: Option<&KnownCluster>, lost_labels: 
         }
         let mut plain = object.clone();
         uninject(&mut plain);
-        let problem = match engine.examine_agent("", &first_pod(plain)?.to_string())? {
+        let problem = match engine.examine_agent(&first_pod(plain)?.to_string())? {
             AgentJoin::Injected => "has no join setting",
             AgentJoin::MaybeInjected => "has no join setting, unless a script, envFrom or a configuration file has one",
-            AgentJoin::WithInjectedAccount => "finds the servers with a ServiceAccount of dkron-ha",
+            AgentJoin::QueryWithoutAccount => "lists pods to find the servers, but has no ServiceAccount of its own",
             AgentJoin::Own(targets) if !targets.is_empty() && targets.iter().all(is_lost) => {
                 "finds the servers by the leader Service, or by a label that only injected pods have"
             }

@@ -79,6 +79,12 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).current.as_ref()?.get(&key).cloned()
     }
 
+    /// Returns the summaries of all objects.
+    pub fn all(&self) -> Vec<V> {
+        let contents = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        contents.current.iter().flat_map(BTreeMap::values).cloned().collect()
+    }
+
     /// Returns the summaries of all objects in `namespace`.
     pub fn list(&self, namespace: &str) -> Vec<V> {
         let first = Key { namespace: namespace.into(), name: String::new() };

@@ -2,6 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
+use crate::common::config::options::JobBackupMode;
 use crate::common::names::{annotation, label};
 
 /// The label with the revision of the StatefulSet's template from which a pod was created.
@@ -46,6 +47,11 @@ pub trait MetadataExt {
     /// Whether the server has known a leader at any time since its pod was created.
     fn has_seen_leader(&self) -> bool {
         self.annotation(annotation::FORMED) == Some("true")
+    }
+
+    /// Whether the server backs up its jobs. The webhook sets the annotation, and a user may change it.
+    fn has_job_backup(&self) -> bool {
+        self.annotation(annotation::JOB_BACKUP) == Some(JobBackupMode::Secret.text())
     }
 
     fn revision(&self) -> Option<&str> {

@@ -1,8 +1,7 @@
-//! Helpers for Kubernetes: ServiceAccount references, caches, errors, repeated Events, lists, manifest files,
-//! resource quantities, timeouts and watches. `metadata`, `pod` and `stateful_set` read the facts that several
+//! Helpers for Kubernetes: caches, errors, repeated Events, lists, manifest files,
+//! resource quantities, timeouts, tokens and watches. `metadata`, `pod` and `stateful_set` read the facts that several
 //! components need from those objects.
 
-pub mod account;
 pub mod cache;
 pub mod error;
 pub mod event_limiter;
@@ -14,4 +13,5 @@ pub mod pod;
 pub mod quantity;
 pub mod request;
 pub mod stateful_set;
+pub mod token;
 pub mod watch;

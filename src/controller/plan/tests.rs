@@ -57,6 +57,7 @@ fn store(observed: &mut ObservedState, objects: Vec<Value>) {
             "PodDisruptionBudget" => observed.budgets.push(from_json(object)),
             "RoleBinding" => observed.role_bindings.push(from_json(object)),
             "ServiceAccount" => observed.service_accounts.push(from_json(object)),
+            "Secret" => observed.secrets.push(from_json(object)),
             kind => panic!("unexpected kind {kind}"),
         }
     }
@@ -80,12 +81,14 @@ fn expect_applied<'a>(plan: &'a Plan, kind: &str, name: &str) -> &'a Value {
     plan.apply.iter().find(matches).unwrap_or_else(|| panic!("{kind} {name} is not applied by {plan:?}"))
 }
 
-const ACCOUNT_OBJECTS: [&str; 4] = [
+const ACCOUNT_OBJECTS: [&str; 5] = [
     "ServiceAccount/dkron-ha-server",
-    "RoleBinding/dkron-ha-server",
     "ServiceAccount/dkron-ha-agent",
+    "RoleBinding/dkron-ha-server",
     "RoleBinding/dkron-ha-agent",
+    "RoleBinding/dkron-ha-jobs",
 ];
+const TOKEN: &str = "Secret/dkron-ha-token";
 
 #[test]
 fn a_pod_that_is_restored_before_its_stateful_set_gets_no_service_or_budget() {
@@ -94,7 +97,7 @@ fn a_pod_that_is_restored_before_its_stateful_set_gets_no_service_or_budget() {
         pod["metadata"]["labels"][label::POD_NAME] = name.into();
         applied(&plan(&ObservedState { pods: vec![from_json(pod)], ..empty_namespace(true) }))
     };
-    assert_eq!(with_label("solo-0"), ACCOUNT_OBJECTS);
+    assert_eq!(with_label("solo-0"), [&ACCOUNT_OBJECTS[..], &[TOKEN]].concat());
     assert!(with_label("copied-from-0").contains(&"Service/solo".into()));
 }
 
@@ -117,8 +120,9 @@ fn ignores_a_namespace_that_is_not_opted_in() {
 #[test]
 fn creates_services_and_a_budget_owned_by_the_stateful_set() {
     let plan = plan(&namespace_with_servers());
-    let cluster_objects = ["Service/peers", "Service/dkron-leader", "PodDisruptionBudget/dkron.dkron-ha"];
-    assert_eq!(applied(&plan), [&ACCOUNT_OBJECTS[..], &cluster_objects].concat());
+    let cluster_objects =
+        ["Service/peers", "Service/dkron-leader", "Service/dkron-join", "PodDisruptionBudget/dkron.dkron-ha"];
+    assert_eq!(applied(&plan), [&ACCOUNT_OBJECTS[..], &[TOKEN], &cluster_objects].concat());
     for object in cluster_objects {
         let (kind, name) = object.split_once('/').unwrap();
         let owner = &expect_applied(&plan, kind, name)["metadata"]["ownerReferences"][0];
@@ -131,7 +135,11 @@ fn creates_services_and_a_budget_owned_by_the_stateful_set() {
     let leader = &expect_applied(&plan, "Service", "dkron-leader")["spec"];
     assert_eq!(leader["selector"], json!({ (label::CLUSTER): "dkron", (label::LEADER): "true" }));
     assert_eq!(leader["publishNotReadyAddresses"], true, "the leader Service must ignore readiness");
-    let note = "created Service peers, Service dkron-leader, PodDisruptionBudget dkron.dkron-ha";
+    assert_eq!(
+        expect_applied(&plan, "Service", "dkron-join")["spec"]["selector"],
+        json!({ (label::SERVER_OF): "dkron" })
+    );
+    let note = "created Service peers, Service dkron-leader, Service dkron-join, PodDisruptionBudget dkron.dkron-ha";
     let events: Vec<_> = plan.events.iter().map(|event| (event.reason, event.is_warning, &*event.note)).collect();
     assert_eq!(events, [("Created", false, note)]);
 }
@@ -139,10 +147,10 @@ fn creates_services_and_a_budget_owned_by_the_stateful_set() {
 #[test]
 fn updates_existing_objects_without_a_created_event() {
     let mut observed = namespace_with_servers();
-    observed.services = vec![managed_object("peers", &json!({})), managed_object("dkron-leader", &json!({}))];
+    observed.services = ["peers", "dkron-leader", "dkron-join"].map(|name| managed_object(name, &json!({}))).into();
     observed.budgets = vec![managed_object("dkron.dkron-ha", &json!({}))];
     let plan = plan(&observed);
-    assert_eq!(applied(&plan).len(), 7);
+    assert_eq!(applied(&plan).len(), 10);
     assert!(plan.events.is_empty(), "{plan:?}");
 }
 
@@ -178,20 +186,6 @@ fn warns_about_an_uninjected_stateful_set() {
 }
 
 #[test]
-fn warns_when_the_replaced_default_account_had_permissions() {
-    let warning_with_binding_for = |account: &str| {
-        let subjects = json!([{ "kind": "ServiceAccount", "name": account }]);
-        let binding = from_json(json!({ "metadata": { "name": "deployer" }, "subjects": subjects }));
-        let observed = ObservedState { role_bindings: vec![binding], ..namespace_with_servers() };
-        let events = plan(&observed).events.into_iter().filter(|event| event.reason == "AccountReplaced");
-        events.map(|event| event.note).collect::<String>()
-    };
-    let expected = "RoleBinding deployer grants permissions to the default ServiceAccount";
-    assert!(warning_with_binding_for("default").starts_with(expected));
-    assert_eq!(warning_with_binding_for("other"), "");
-}
-
-#[test]
 fn names_the_headless_service_after_a_stateful_set_without_a_service_name() {
     let mut observed = namespace_with_servers();
     observed.sets[0].spec.as_mut().unwrap().service_name = Some(String::new());
@@ -205,7 +199,10 @@ fn leaves_user_objects_alone() {
     observed.services = vec![user_object("peers", &headless), user_object("dkron-leader", &json!({}))];
     observed.service_accounts = vec![user_object(object::SERVER_ACCOUNT, &Value::Null)];
     let plan = plan(&observed);
-    assert_eq!(applied(&plan), [&ACCOUNT_OBJECTS[1..], &["PodDisruptionBudget/dkron.dkron-ha"]].concat());
+    assert_eq!(
+        applied(&plan),
+        [&ACCOUNT_OBJECTS[1..], &[TOKEN, "Service/dkron-join", "PodDisruptionBudget/dkron.dkron-ha"]].concat()
+    );
     assert!(plan.events.iter().all(|event| !event.is_warning), "{plan:?}");
 }
 
@@ -277,22 +274,38 @@ fn uses_min_available_in_the_budget_of_bare_servers() {
 }
 
 #[test]
-fn binds_custom_service_accounts_to_the_role_of_their_pods() {
-    let mut observed = namespace_with_servers();
-    let template = &mut observed.sets[0].spec.as_mut().unwrap().template;
-    template.spec.as_mut().unwrap().service_account_name = Some("billing-jobs".into());
-    let agent = json!({
-        "metadata": { "name": "w", "labels": { (label::CLUSTER): "dkron" } },
-        "spec": { "containers": [], "serviceAccountName": "workers" },
-    });
-    observed.pods = vec![from_json(bare_server("default")), from_json(agent)];
-    let plan = plan(&observed);
-    let subject_names = |binding| {
-        let subjects = expect_applied(&plan, "RoleBinding", binding)["subjects"].as_array().unwrap();
-        subjects.iter().map(|subject| subject["name"].as_str().unwrap()).collect::<Vec<_>>()
+fn a_users_account_keeps_a_role_only_while_a_pod_of_an_earlier_release_uses_it() {
+    let binding = |role: &str, account| {
+        let mut binding = install::role_binding(role, "billing", [account]);
+        binding["metadata"]["labels"][label::MANAGED_BY] = object::CONTROLLER.into();
+        binding
     };
-    assert_eq!(subject_names(object::SERVER_ACCOUNT), [object::SERVER_ACCOUNT, "billing-jobs"]);
-    assert_eq!(subject_names(object::AGENT_ACCOUNT), [object::AGENT_ACCOUNT, "workers"]);
+    let agent = json!({ "spec": { "containers": [], "serviceAccountName": "workers" } });
+    let bindings = vec![
+        binding("dkron-ha-server-no-patch", "chart"),
+        binding("dkron-ha-agent", "workers"),
+        binding("dkron-ha-jobs", "gone"),
+    ];
+    let users_accounts = |annotations: Value| {
+        let mut observed = empty_namespace(true);
+        for mut pod in [bare_server("chart"), bare_server("never-bound"), agent.clone()] {
+            pod["metadata"]["annotations"] = annotations.clone();
+            observed.pods.push(from_json(pod));
+        }
+        store(&mut observed, bindings.clone());
+        assert_eq!(kind_and_name(&plan(&observed).superseded[0]), "RoleBinding/dkron-ha-server-no-patch");
+        object::BOUND_ROLES.map(|role| Vec::from_iter(earlier_grants::kept_accounts(&observed, role)).join(","))
+    };
+    assert_eq!(users_accounts(json!({})), ["chart", "workers", ""]);
+    assert_eq!(users_accounts(json!({ "stamp.dkron-ha.io/own-rights": "true" })), ["", "", ""]);
+}
+
+#[test]
+fn deletes_the_token_when_the_last_server_is_gone() {
+    let secrets = vec![managed_object(object::TOKEN_SECRET, &Value::Null)];
+    for opted_in in [true, false] {
+        assert_eq!(deleted(&plan(&ObservedState { secrets: secrets.clone(), ..empty_namespace(opted_in) })), [TOKEN]);
+    }
 }
 
 #[test]
@@ -338,18 +351,21 @@ fn keeps_an_account_and_a_service_that_were_restored_before_their_users() {
 
 #[test]
 fn keeps_what_an_uninjected_stateful_set_still_uses() {
-    fn managed<K: DeserializeOwned>(names: [&str; 2]) -> Vec<K> {
-        names.map(|name| managed_object(name, &Value::Null)).into()
+    fn managed<K: DeserializeOwned>(names: &[&str]) -> Vec<K> {
+        names.iter().map(|name| managed_object(name, &Value::Null)).collect()
     }
 
-    let template = json!({ "spec": { "containers": [], "serviceAccountName": object::AGENT_ACCOUNT } });
+    let template = json!({
+        "metadata": { "labels": { (label::SERVER_OF): "dkron" } },
+        "spec": { "containers": [], "serviceAccountName": object::AGENT_ACCOUNT },
+    });
     let spec = json!({ "serviceName": "peers", "selector": {}, "template": template });
     let accounts = [object::AGENT_ACCOUNT, object::SERVER_ACCOUNT];
     let observed = ObservedState {
         other_sets: vec![user_object("dkron", &spec)],
-        services: managed(["peers", "dkron-leader"]),
-        role_bindings: managed(accounts),
-        service_accounts: managed(accounts),
+        services: managed(&["peers", "dkron-leader", "dkron-join"]),
+        role_bindings: managed(&accounts),
+        service_accounts: managed(&accounts),
         ..empty_namespace(false)
     };
     let expected = ["Service/dkron-leader", "RoleBinding/dkron-ha-server", "ServiceAccount/dkron-ha-server"];
@@ -368,6 +384,7 @@ fn the_services_target_the_ports_that_the_servers_use() {
         ports.map(|port| format!("{}:{}", port["port"], port["targetPort"])).collect()
     };
     assert_eq!(ports("solo-leader"), ["8080:9080", "6868:6969"]);
+    assert_eq!(ports("solo-join"), ["8946:7946"]);
     assert_eq!(ports("solo"), ["9080:9080", "6969:6969", "7946:7946", "7946:7946", "8947:8947"]);
 }
 
@@ -408,7 +425,7 @@ fn a_shared_service_stays_with_its_cluster_and_the_other_gets_a_warning() {
     let copy = to_json(&observed.sets[0]).to_string().replace(r#""dkron""#, r#""blue""#);
     observed.sets.push(serde_json::from_str(&copy).unwrap());
     let plan = plan(&observed);
-    assert_eq!(applied(&plan), ["Service/blue-leader", "PodDisruptionBudget/blue.dkron-ha"]);
+    assert_eq!(applied(&plan), ["Service/blue-leader", "Service/blue-join", "PodDisruptionBudget/blue.dkron-ha"]);
     let warnings = plan.events.iter().filter(|event| event.is_warning);
     let warnings: Vec<_> = warnings.map(|event| (event.reason, event.regarding.name.as_deref())).collect();
     assert_eq!(warnings, [("ServiceShared", Some("blue"))]);

@@ -1,11 +1,10 @@
-//! Decides which cluster an agent joins, and how the agent discovers that cluster's servers.
+//! Decides which cluster an agent joins.
 
 use std::ops::ControlFlow::{Break, Continue};
 
 use super::workload::Workload;
 use crate::common::config::options::Options;
 use crate::common::diagnostics;
-use crate::common::names::{env, label};
 use crate::injection::Request;
 use crate::injection::clusters::{ClusterLookup, KnownCluster, KnownClusters};
 use crate::injection::json::Pointer;
@@ -14,18 +13,10 @@ use crate::injection::verdict::{Decision, Flow, Rejection, Verdict};
 /// How an agent joins its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JoinPlan {
-    /// The environment variable that tells the agent how to find its servers. `None` if joining is left to the user's
-    /// own configuration.
-    pub join_variable: Option<JoinVariable>,
+    /// Whether the wrapper makes dkron join `cluster`, unless it finds a join setting that the manifest does not show.
+    pub joins_by_default: bool,
     /// The cluster that the agent names, or else the only cluster in its namespace.
     pub cluster: Option<KnownCluster>,
-}
-
-/// An environment variable that makes an agent discover its servers through the API server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JoinVariable {
-    pub name: &'static str,
-    pub value: String,
 }
 
 /// Decides which cluster the agent joins, and how.
@@ -43,29 +34,16 @@ pub fn plan(
     let known = clusters.lookup(request.namespace, options.cluster.as_deref());
     let cluster = select_cluster(options, &known);
     if container.has_join_setting() {
-        return Continue(JoinPlan { join_variable: None, cluster });
+        return Continue(JoinPlan { joins_by_default: false, cluster });
     }
-    let may_have_hidden_join = container.may_have_hidden_settings();
     let cluster = match (cluster, known) {
         (Some(cluster), _) => cluster,
-        (None, _) if may_have_hidden_join => return Continue(JoinPlan::default()),
+        (None, _) if container.may_have_hidden_settings() => return Continue(JoinPlan::default()),
         (None, KnownClusters::NotSynced) => return Break(Verdict::new(Decision::Retry, Vec::new())),
         (None, KnownClusters::Found(found)) => return Break(reject_unknown_cluster(metadata_path, &found)),
         (None, KnownClusters::NotWatched) => return Break(reject_unknown_cluster(metadata_path, &[])),
     };
-    // The label selector in the discovery query can only have one label, because dkron splits environment values at
-    // commas. That label must identify the servers of this cluster alone, since a wider selector would merge two
-    // clusters.
-    let value = format!(
-        "provider=k8s namespace={} label_selector=\"{}={}\"",
-        request.namespace,
-        label::SERVER_OF,
-        cluster.name
-    );
-    // `DKRON_RETRY_JOIN` would override a join setting in dkron's configuration file. If there may be such a setting,
-    // pass the discovery query in `DKRON_HA_JOIN` instead, which the wrapper only applies if dkron has no join setting.
-    let name = if may_have_hidden_join { env::DEFAULT_JOIN } else { env::DKRON_RETRY_JOIN };
-    Continue(JoinPlan { join_variable: Some(JoinVariable { name, value }), cluster: Some(cluster) })
+    Continue(JoinPlan { joins_by_default: true, cluster: Some(cluster) })
 }
 
 /// Returns the cluster named by `options.cluster` (the annotation `dkron-ha.io/cluster`), even if it does not exist

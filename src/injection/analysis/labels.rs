@@ -26,9 +26,7 @@ pub fn validate(labels: &StringMap<'_>, labels_path: &Pointer) -> Result<(), Rej
     for (key, value) in labels.iter() {
         let Some(name) = key.strip_prefix(DOMAIN).and_then(|rest| rest.strip_prefix('/')) else { continue };
         let fix = match key {
-            label::INJECT | label::ALLOW_BACKUP_ACCESS if !["true", "false"].contains(&value) => {
-                r#"use "true" or "false""#
-            }
+            label::INJECT if !["true", "false"].contains(&value) => r#"use "true" or "false""#,
             // Allow `dkron-ha.io/cluster` as a label. Other options are only valid as annotations, but injection itself
             // adds a label with this name.
             label::CLUSTER => continue,

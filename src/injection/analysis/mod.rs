@@ -3,7 +3,6 @@
 //! [`workload`] collects the result, which injection, the warnings and `inject --explain` all read.
 
 pub mod annotations;
-pub mod backup;
 pub mod cluster_size;
 pub mod discovery;
 pub mod identity;

@@ -1,6 +1,5 @@
 //! Analyzes a pod or pod template that runs dkron. Injection, warnings and `inject --explain` all read the result.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 
@@ -43,10 +42,6 @@ pub struct Workload<'a> {
     pub http_port: Sourced<u16>,
     /// The liveness, readiness and startup probes of the dkron container.
     pub probes: [Probe<'a>; 3],
-    /// Whether dkron may list the pods of its own namespace to find servers. The agent ServiceAccount allows that.
-    pub may_discover_in_namespace: bool,
-    /// The ServiceAccount that the pod spec names, unless that is `default`.
-    pub service_account: Option<Cow<'a, str>>,
     /// The `env` entries, as JSON, that the sidecar needs to call dkron Pro. Empty if plain HTTP is enough.
     pub dkron_pro_env: Vec<Box<RawValue>>,
     pub leave_hook: Option<LeaveHook<'a>>,
@@ -67,13 +62,7 @@ impl<'a> Workload<'a> {
     /// Returns `Break` with a verdict if the analysis ends early. The verdict skips a pod that does not run dkron or
     /// cannot be injected. It rejects the pod if it is unclear which container runs dkron, or if a container name is
     /// invalid.
-    pub fn analyze(
-        object: &'a Object<'a>,
-        path: Pointer,
-        namespace: &str,
-        defaults: &Options,
-        hints: Hints,
-    ) -> Flow<Self> {
+    pub fn analyze(object: &'a Object<'a>, path: Pointer, defaults: &Options, hints: Hints) -> Flow<Self> {
         let spec = &object.spec;
         let annotations = Annotations::parse(&object.metadata.annotations, &path);
         let options = annotations.options.clone().with_defaults(defaults);
@@ -101,8 +90,6 @@ impl<'a> Workload<'a> {
             probes: probes::analyze(&container, http_port.value),
             http_port,
             leave_hook: leave_hook.map(|raw| LeaveHook { raw, has_siblings: hooks.len() > 1 }),
-            may_discover_in_namespace: container.may_discover_in(namespace),
-            service_account: spec.explicit_service_account(),
             dkron_pro_env: dkron_pro::sidecar_env(&container, options.acl_token_secret.as_deref()),
             object,
             path,

@@ -163,19 +163,6 @@ impl<'a> Container<'a> {
         values.iter().flat_map(to_targets).take(MAX_JOIN_TARGETS).collect()
     }
 
-    /// Whether dkron may list the pods of `namespace` to find servers, through a `provider=k8s` query in `join` or
-    /// `retry-join`. That is also assumed if neither setting is configured, or if the manifest does not show a value.
-    pub fn may_discover_in(&self, namespace: &str) -> bool {
-        let settings = ["join", "retry-join"].map(|name| self.setting(name));
-        let queries_namespace = |value: &str| {
-            let value = value.replace('"', "");
-            let queried = value.split_once("namespace=").and_then(|(_, rest)| rest.split(' ').next());
-            value.contains("provider=k8s") && queried.is_none_or(|queried| queried == namespace)
-        };
-        let mut configured = settings.iter().filter(|setting| setting.is_configured()).peekable();
-        configured.peek().is_none() || configured.any(|setting| setting.value.as_deref().is_none_or(queries_namespace))
-    }
-
     /// Returns the port of dkron's HTTP API.
     pub fn http_port(&self) -> Sourced<u16> {
         self.port_from_setting("http-addr", port::DKRON_HTTP)

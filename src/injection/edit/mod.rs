@@ -1,6 +1,5 @@
 //! Builds the injection patch, and records each change for the annotation `dkron-ha.io/status`.
 
-pub mod service_account;
 mod status;
 pub mod values;
 pub mod volumes;
@@ -9,9 +8,9 @@ use serde::{Serialize, Serializer};
 
 use super::object::Metadata;
 use crate::common::names::{annotation, env};
-use crate::injection::json::{Operation, Patch, Pointer, Raw, StringMap, WithRaw, to_raw};
-pub use status::ORIGINALS_LOCATION;
+use crate::injection::json::{Operation, Patch, Pointer, Raw, StringMap, to_raw};
 use status::Record;
+pub use status::{ORIGINALS_LOCATION, StoredRecord};
 use values::{EnvEntry, Named};
 
 /// If two JSON texts together have at least this many bytes, they are compared as text and not parsed, because a parsed
@@ -81,31 +80,6 @@ impl Edit {
     pub fn remove(&mut self, parent: &Pointer, member: &str, record_key: &[&str], old: Raw<'_>) {
         self.record.replace(record_key, old);
         self.patch.push(Operation::Remove, parent.key(member).into_string(), &());
-    }
-
-    /// Removes the items of `list` that match `should_remove`, and records each of them under `record_key` in the
-    /// annotation `dkron-ha.io/status`.
-    pub fn remove_items<T>(
-        &mut self,
-        list_path: impl Fn() -> Pointer,
-        record_key: &[&str],
-        list: &[WithRaw<'_, T>],
-        should_remove: impl Fn(&T) -> bool,
-    ) {
-        let removed: Vec<_> = list.iter().enumerate().filter(|(_, item)| should_remove(item)).collect();
-        match removed.as_slice() {
-            [] => {}
-            [(index, item)] => self.remove(&list_path(), &index.to_string(), record_key, item.raw),
-            // To remove several items, replace the whole list, because each single removal would shift the indexes of
-            // all later items.
-            several => {
-                for (_, item) in several {
-                    self.record.replace(record_key, item.raw);
-                }
-                let kept: Vec<_> = list.iter().filter(|item| !should_remove(item)).map(|item| item.raw).collect();
-                self.patch.push(Operation::Replace, list_path().into_string(), &kept);
-            }
-        }
     }
 
     /// Sets `entries` in `map`, which is the member `field` (`labels` or `annotations`) of the metadata at

@@ -11,7 +11,9 @@
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use crate::injection::json::{Raw, to_raw};
+use crate::common::names::annotation;
+use crate::injection::json::{List, Raw, Text, objects, to_raw};
+use crate::injection::object::{Metadata, Spec};
 
 /// What the annotation has in place of each original value of the dkron container. Releases up to 0.3.0 take it for the
 /// value, and print a pod that the API server rejects, because none of those fields can be a string.
@@ -20,6 +22,25 @@ pub const ORIGINALS_LOCATION: &str = "initContainers/dkron-ha-install/env/DKRON_
 /// The maximum total size of the replaced and removed values that are stored for `uninject`. Kubernetes limits all
 /// annotations of an object to 256 KiB in total, and Linux limits a variable to 128 KiB.
 const MAX_RECORDED_BYTES: usize = 64 * 1024;
+
+objects! {
+    /// The annotation of an earlier injection.
+    StoredRecord {
+        added: List<Text<'a>> = "added",
+        was: Spec<'a> = "was",
+    }
+}
+
+impl<'a> StoredRecord<'a> {
+    /// The record is empty if the annotation is missing or invalid.
+    pub fn read(metadata: &'a Metadata<'_>) -> Self {
+        metadata.annotations.get(annotation::STATUS).map_or(Raw::ABSENT, Raw).parse_or_default()
+    }
+
+    pub fn has_added(&self, record_key: &str) -> bool {
+        self.added.iter().any(|key| **key == *record_key)
+    }
+}
 
 #[derive(Debug, Default)]
 pub struct Record {

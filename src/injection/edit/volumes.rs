@@ -8,7 +8,7 @@ use super::Edit;
 use super::values::{Mount, Serialized};
 use crate::common::config::options::Role;
 use crate::common::diagnostics;
-use crate::common::names::{injected, path};
+use crate::common::names::{injected, object, path};
 use crate::injection::container::Container;
 use crate::injection::json::{Pointer, to_raw};
 use crate::injection::object::Spec;
@@ -22,7 +22,7 @@ static SHARED_VOLUME: LazyLock<Serialized> = LazyLock::new(|| empty_dir(injected
 /// The volume to which the wrapper writes the merged dkron configuration file.
 static RUN_VOLUME: LazyLock<Serialized> = LazyLock::new(|| empty_dir(injected::RUN_VOLUME, "4Mi"));
 
-/// The volume with the ServiceAccount token, which only the sidecar mounts.
+/// The volume with the token of `dkron-ha-server`, which only the sidecar mounts.
 static TOKEN_VOLUME: LazyLock<Serialized> = LazyLock::new(token_volume);
 
 /// The dkron container's mounts. The volume that holds the wrapper is read-only, because jobs run in that container and
@@ -39,12 +39,13 @@ fn empty_dir(name: &'static str, size_limit: &str) -> Serialized {
     Serialized { name, json: to_raw(&json!({"name": name, "emptyDir": {"sizeLimit": size_limit}})) }
 }
 
-/// The CA certificate comes from the `ConfigMap` `kube-root-ca.crt`, which Kubernetes creates in every namespace.
+/// The Secret is optional, so that dkron starts without it. The CA certificate comes from the `ConfigMap`
+/// `kube-root-ca.crt`, which Kubernetes creates in every namespace.
 fn token_volume() -> Serialized {
     let name = injected::TOKEN_VOLUME;
     let namespace = json!({"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}});
     let sources = json!([
-        {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
+        {"secret": {"name": object::TOKEN_SECRET, "items": [{"key": object::TOKEN_KEY, "path": object::TOKEN_KEY}], "optional": true}},
         {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
         {"downwardAPI": {"items": [namespace]}},
     ]);
@@ -57,6 +58,17 @@ pub fn add_volumes(edit: &mut Edit, spec: &Spec<'_>, spec_path: &Pointer, role: 
     let exists = |name: &str| spec.volumes.iter().any(|volume| *volume.name == *name);
     let missing = [&*SHARED_VOLUME, &*RUN_VOLUME].into_iter().chain(token).filter(|volume| !exists(volume.name));
     edit.append(spec_path, "volumes", spec.volumes.is_empty(), "volumes", missing);
+}
+
+/// Updates the token volume of a pod that an earlier release has injected, and that is created again from a backup or a
+/// file. It would give the sidecar the token of the pod's own account, which has none of dkron-ha's roles.
+pub fn update_token_volume(edit: &mut Edit, spec: &Spec<'_>) {
+    let mut volumes = spec.volumes.iter().enumerate();
+    if let Some((index, old)) = volumes.find(|(_, volume)| *volume.name == *injected::TOKEN_VOLUME)
+        && old.raw.0.contains(r#""serviceAccountToken""#)
+    {
+        edit.overwrite(old.raw, &Pointer::new("/spec/volumes"), &index.to_string(), &[], &*TOKEN_VOLUME);
+    }
 }
 
 /// Returns the value of the cluster autoscaler's annotation `safe-to-evict-local-volumes`: the user's `existing` list,

@@ -8,7 +8,6 @@ mod spread;
 use std::borrow::Cow;
 use std::ops::ControlFlow::{Break, Continue};
 
-use super::analysis::backup::SharedToken;
 use super::analysis::discovery::{self, JoinPlan};
 use super::analysis::identity::{self, Owner, ServerIdentity, split_ordinal};
 use super::analysis::join_targets;
@@ -19,7 +18,7 @@ use super::container::find_dkron::Hints;
 use super::container::probes::{self, ProbeTarget};
 use super::container::role;
 use super::edit::values::{EnvEntry, HttpGet};
-use super::edit::{Edit, service_account, volumes};
+use super::edit::{Edit, volumes};
 use super::object::Metadata;
 use super::stateful_set::{grace_period_seconds, raise_grace_period, validate_service_annotation};
 use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
@@ -29,7 +28,7 @@ use crate::common::config::defaults_version;
 use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, UnblockMode, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::dkron_args::OwnNames;
-use crate::common::names::{annotation, env, label, path, port};
+use crate::common::names::{annotation, env, join_service, label, path, port};
 use crate::injection::json::Pointer;
 use injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_port};
 use resources::ResourcePolicy;
@@ -57,7 +56,7 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     let owner = Owner::from_metadata(metadata);
     let hints = Hints { is_opted_in: opt_in == Some(true), is_long_running: is_long_running(metadata) };
     let namespace = request.namespace;
-    let analysis = Workload::analyze(request.object, Pointer::root(), namespace, &engine.settings.options, hints);
+    let analysis = Workload::analyze(request.object, Pointer::root(), &engine.settings.options, hints);
     if let Owner::StatefulSet(set) = &owner
         && !metadata.is_injected()
     {
@@ -230,8 +229,6 @@ impl PodInjection<'_, '_> {
         }
         self.warnings.extend(self.workload.warnings(RoleDetails::Server(&sizes), self.engine.settings.ports));
         if is_bare_pod {
-            self.warnings
-                .extend(SharedToken::find(&self.workload, self.request, self.engine).map(SharedToken::warning));
             self.warnings.extend(self.workload.setting_warnings());
         }
         let labels =
@@ -240,23 +237,24 @@ impl PodInjection<'_, '_> {
     }
 
     fn inject_agent(mut self) -> Flow<Verdict> {
-        let JoinPlan { join_variable, cluster } = if self.is_reinjection {
+        let JoinPlan { joins_by_default, cluster } = if self.is_reinjection {
             // The pod is already injected, so it already has the variables that tell the agent which cluster to join.
             JoinPlan::default()
         } else {
             discovery::plan(&self.workload, self.request, self.engine.clusters.as_ref(), Pointer::new("/metadata"))?
         };
         let mut edit = self.inject_common(Role::Agent).or_reject()?;
-        let details = RoleDetails::Agent { uses_injected_discovery: join_variable.is_some() };
-        self.warnings.extend(self.workload.warnings(details, self.engine.settings.ports));
-        let servers = cluster.as_ref().map(|cluster| format!("{}.{}.svc", cluster.service, self.request.namespace));
-        let join_entry = join_variable.as_ref().map(|variable| (variable.name, Some(&*variable.value)));
-        let mut agent_env = Vec::from_iter(join_entry);
-        agent_env.extend([
+        self.warnings.extend(self.workload.warnings(RoleDetails::Agent, self.engine.settings.ports));
+        let namespace = self.request.namespace;
+        let servers = cluster.as_ref().map(|cluster| format!("{}.{namespace}.svc", cluster.service));
+        let join_service = cluster.as_ref().filter(|_| joins_by_default).map(|cluster| join_service(&cluster.name));
+        let default_join = join_service.map(|service| format!("{service}.{namespace}.svc:{}", port::DKRON_SERF));
+        let agent_env = [
+            (env::DEFAULT_JOIN, default_join.as_deref()),
             (env::CLUSTER, cluster.as_ref().map(|cluster| &*cluster.name)),
             (env::SERVERS_HOST, servers.as_deref()),
             (env::REPORT_RUNS, self.may_need_wrapper_port().then_some("false")),
-        ]);
+        ];
         self.add_env(&mut edit, &agent_env, None);
         if !self.is_reinjection {
             probes::add_join_probe(&mut edit, &self.workload.container);
@@ -273,8 +271,8 @@ impl PodInjection<'_, '_> {
         spec.host_network.parse_or_default() || ports.any(|port| wrapper_port == port.number.parse_or_default())
     }
 
-    /// Starts the patch with the changes that servers and agents share: the ServiceAccount, volumes, mounts, wrapped
-    /// command, injected containers and grace period.
+    /// Starts the patch with the changes that servers and agents share: the volumes, mounts, wrapped command,
+    /// injected containers and grace period.
     fn inject_common(&self, role: Role) -> Result<Edit, Rejection> {
         let Workload { container, options, .. } = &self.workload;
         let spec = self.workload.spec();
@@ -284,10 +282,8 @@ impl PodInjection<'_, '_> {
             volumes::check_conflicts(spec, &spec_path, container)?;
         }
         let mut edit = Edit::default();
-        // Assigning the ServiceAccount must be the first edit. It removes volumes and mounts by index, and any earlier
-        // insertion would shift the indexes.
-        service_account::assign(&mut edit, &self.workload, &spec_path, role);
         if self.is_reinjection {
+            volumes::update_token_volume(&mut edit, spec);
             repair::restore_restart_policy(&mut edit, &self.workload);
             repair::update_namespace(&mut edit, &self.workload, self.request.namespace);
         }
@@ -429,6 +425,7 @@ impl PodInjection<'_, '_> {
             metadata.annotations.get(annotation::SAFE_TO_EVICT_VOLUMES).filter(|names| !names.is_empty());
         let evictable = volumes::safe_to_evict_volumes(user_evictable);
         let mut annotations = vec![(annotation::SAFE_TO_EVICT_VOLUMES, &*evictable)];
+        annotations.extend((!self.is_reinjection).then_some((annotation::OWN_RIGHTS, "true")));
         // If a server's Serf port is not the default, publish it in `consul.hashicorp.com/auto-join-port`. dkron's
         // Kubernetes discovery needs that annotation to join the server.
         let serf_port = self.workload.container.serf_port().value;
@@ -455,8 +452,7 @@ impl PodInjection<'_, '_> {
             edit.write_status(metadata, &metadata_path, &self.workload.container.spec.name);
             self.warnings
         };
-        let account = service_account::required(&self.workload, role);
-        Verdict { decision: Decision::Patch(edit.into_patch()), warnings, account }
+        Verdict::new(Decision::Patch(edit.into_patch()), warnings)
     }
 }
 

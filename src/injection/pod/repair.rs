@@ -1,17 +1,9 @@
 //! Corrects a pod that was injected before, and has since passed through another webhook or a backup tool.
 
-use serde::Deserialize;
-
-use crate::common::names::{annotation, env, injected};
+use crate::common::names::{env, injected};
 use crate::injection::analysis::workload::Workload;
-use crate::injection::edit::Edit;
-use crate::injection::json::{List, Pointer, Text};
-
-#[derive(Deserialize)]
-struct RecordedStatus<'a> {
-    #[serde(borrow)]
-    added: List<Text<'a>>,
-}
+use crate::injection::edit::{Edit, StoredRecord};
+use crate::injection::json::Pointer;
 
 /// Makes the sidecar a native sidecar again. A webhook that was built for Kubernetes 1.27 or older drops the
 /// `restartPolicy` of init containers, and the API server then rejects the pod because of the sidecar's probe.
@@ -33,24 +25,20 @@ pub fn restore_restart_policy(edit: &mut Edit, workload: &Workload<'_>) {
 /// original cluster, and run its jobs. Variables that the user has set are not changed.
 pub fn update_namespace(edit: &mut Edit, workload: &Workload<'_>, namespace: &str) {
     let container = &workload.container;
-    let status = || {
-        serde_json::from_str::<RecordedStatus<'_>>(workload.object.metadata.annotations.get(annotation::STATUS)?).ok()
-    };
     for name in [env::PEERS, env::SERVERS_HOST, env::DKRON_RETRY_JOIN, env::DEFAULT_JOIN] {
         let Some(index) = container.spec.env.iter().rposition(|variable| *variable.name == *name) else { continue };
         let old = &*container.spec.env[index].value;
         let Some(new) = with_namespace(old, namespace).filter(|new| !namespace.is_empty() && new != old) else {
             continue;
         };
-        let is_this_variable = |key: &Text<'_>| key.strip_prefix("container/env/") == Some(name);
-        if status().is_some_and(|status| status.added.iter().any(is_this_variable)) {
+        if StoredRecord::read(&workload.object.metadata).has_added(&format!("container/env/{name}")) {
             edit.add(&container.path.key("env").index(index), "value", &[name], &new);
         }
     }
 }
 
-/// Replaces the namespace in a discovery query, or in a list of names that end in `.NAMESPACE.svc`. Returns `None` for
-/// any other value.
+/// Replaces the namespace in a discovery query, or in a list of names that end in `.NAMESPACE.svc` and an optional
+/// port. Returns `None` for any other value.
 fn with_namespace(value: &str, namespace: &str) -> Option<String> {
     const QUERY_START: &str = "provider=k8s namespace=";
     if let Some(rest) = value.strip_prefix(QUERY_START) {
@@ -59,8 +47,9 @@ fn with_namespace(value: &str, namespace: &str) -> Option<String> {
     }
     let mut hosts = String::new();
     for host in value.split(',') {
+        let (host, port) = host.split_at(host.find(':').unwrap_or(host.len()));
         let (name, _) = host.strip_suffix(".svc")?.rsplit_once('.').filter(|(name, _)| !name.is_empty())?;
-        hosts.extend([if hosts.is_empty() { "" } else { "," }, name, ".", namespace, ".svc"]);
+        hosts.extend([if hosts.is_empty() { "" } else { "," }, name, ".", namespace, ".svc", port]);
     }
     Some(hosts)
 }

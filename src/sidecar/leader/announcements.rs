@@ -4,56 +4,83 @@
 //! cluster existed. So the leader's sidecar sends it the leader's address. It does not decide which agents belong to this
 //! cluster: only their wrappers know dkron's join settings.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use hyper::Method;
+use k8s_openapi::jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::context::Context;
 use super::pods::Pods;
-use crate::common::protocol::announcement::Announcement;
 use crate::health::PodSummary;
-use crate::sidecar::{SidecarConfig, wrapper_client};
+use crate::sidecar::wrapper_client;
 
-/// A new leader repeats its announcement after this time. The interval then doubles, up to [`MAX_INTERVAL`].
+/// The first announcement to an agent is repeated after this time. The interval then doubles, up to [`MAX_INTERVAL`].
 const FIRST_INTERVAL: Duration = Duration::from_secs(2);
 
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
 const CONCURRENT_REQUESTS: usize = 8;
 
+/// Changes of pods come in bursts, and this delay lets one round of announcements cover a whole burst.
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
+
+/// One start of an agent's container.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Agent {
+    ip: IpAddr,
+    running_since: Option<Timestamp>,
+}
+
+struct NextAnnouncement {
+    at: Instant,
+    interval: Duration,
+}
+
 /// Announces this pod whenever its dkron leads, forever.
 pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<bool>) {
     while is_leader.wait_for(|leads| *leads).await.is_ok() {
-        let announce_repeatedly = async {
-            let mut interval = FIRST_INTERVAL;
-            loop {
-                let own_pod = context.snapshots.borrow().as_ref().and_then(|snapshot| snapshot.announcement.clone());
-                let Some((own_pod, pods)) = own_pod.zip(pods.list(context)) else {
-                    sleep(context.config.timing.retry_delay).await;
-                    continue;
-                };
-                announce(pods, &context.config, &own_pod).await;
-                sleep(interval).await;
-                interval = MAX_INTERVAL.min(interval * 2);
-            }
-        };
         tokio::select! {
-            () = announce_repeatedly => {}
+            () = announce_repeatedly(context, pods) => {}
             _ = is_leader.wait_for(|leads| !leads) => {}
         }
     }
 }
 
-/// Sends `own_pod` to every agent. An agent that cannot be reached is skipped: it can still find the servers by itself.
-async fn announce(pods: Vec<PodSummary>, config: &SidecarConfig, own_pod: &Announcement) {
-    let path = own_pod.to_request_path();
-    let addresses: Vec<_> = pods.into_iter().filter_map(|pod| agent_address(&pod)).collect();
-    let send = |ip| wrapper_client::request(config, ip, Method::POST, &path).map(drop);
-    stream::iter(addresses).for_each_concurrent(CONCURRENT_REQUESTS, send).await;
+/// A new agent hears of the leader at once, because it may have no other way to join. One that cannot be reached is
+/// skipped until its next turn.
+async fn announce_repeatedly(context: &Context, pods: &Pods) {
+    let mut changes = pods.changes();
+    let mut schedule = BTreeMap::new();
+    loop {
+        let own_pod = context.snapshots.borrow().as_ref().and_then(|snapshot| snapshot.announcement.clone());
+        let Some((own_pod, pods)) = own_pod.zip(pods.list(context)) else {
+            sleep(context.config.timing.retry_delay).await;
+            continue;
+        };
+        let now = Instant::now();
+        let agents =
+            pods.iter().filter_map(|pod| Some(Agent { ip: agent_address(pod)?, running_since: pod.running_since }));
+        let first = || NextAnnouncement { at: now, interval: FIRST_INTERVAL };
+        schedule = agents.map(|agent| (agent, schedule.remove(&agent).unwrap_or_else(first))).collect();
+        let mut due = Vec::new();
+        for (agent, next) in schedule.iter_mut().filter(|(_, next)| next.at <= now) {
+            *next = NextAnnouncement { at: now + next.interval, interval: MAX_INTERVAL.min(next.interval * 2) };
+            due.push(agent.ip);
+        }
+        let path = own_pod.to_request_path();
+        let send = |ip| wrapper_client::request(&context.config, ip, Method::POST, &path).map(drop);
+        stream::iter(due).for_each_concurrent(CONCURRENT_REQUESTS, send).await;
+        tokio::select! {
+            () = sleep_until(schedule.values().map(|next| next.at).min().unwrap_or(now + MAX_INTERVAL)) => {}
+            _ = changes.changed() => {}
+        }
+        sleep(DEBOUNCE_DELAY).await;
+    }
 }
 
 /// The address of an agent's wrapper, if the agent is running and its wrapper listens. Otherwise the port may belong to
@@ -64,8 +91,6 @@ fn agent_address(pod: &PodSummary) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::jiff::Timestamp;
-
     use super::*;
 
     #[test]

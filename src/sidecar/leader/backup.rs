@@ -97,7 +97,7 @@ impl<'a> Backup<'a> {
         let retry = Round { retry_after: Some(timing.backup_retry_delay), ..Round::default() };
         let is_unlisted = jobs.is_err();
         let result = match jobs {
-            Ok(Some(jobs)) => self.sync(snapshot, jobs, is_last).await,
+            Ok(Some(jobs)) => self.sync(jobs, is_last).await,
             Err(problem) if snapshot.backup_enabled => Err(problem),
             _ => {
                 self.turn_off(job_count).await;
@@ -113,8 +113,7 @@ impl<'a> Backup<'a> {
         self.report_losses().await;
 
         // A refusal may be transient too, because the controller grants access only once the first pod exists.
-        let is_transient =
-            [diagnostics::JOBS_INACCESSIBLE, diagnostics::BACKUP_EXPOSED_TO_JOBS].contains(&problem.code);
+        let is_transient = problem.code == diagnostics::JOBS_INACCESSIBLE;
         self.failing_since = is_transient.then(|| self.failing_since.unwrap_or_else(Instant::now));
         let is_recent = self.failing_since.is_some_and(|since| since.elapsed() < timing.backup_failure_delay);
         // A crashing dkron cannot list its jobs either, and changes none.
@@ -168,13 +167,8 @@ impl<'a> Backup<'a> {
     }
 
     /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
-    async fn sync(&mut self, pod: &Snapshot, jobs: JobList, is_last: bool) -> Result<Option<SyncOutcome>, JobError> {
+    async fn sync(&mut self, jobs: JobList, is_last: bool) -> Result<Option<SyncOutcome>, JobError> {
         let environment = self.environment();
-        // Without the controller, dkron-ha's own ServiceAccount always has access, so RBAC cannot be relied on here.
-        if let Some(problem) = environment.exposure().filter(|_| pod.uses_managed_account) {
-            environment.mark_outdated().await;
-            return Err(problem);
-        }
         let Some(mut cluster) = environment.identify().await? else { return Ok(None) };
         // Only a restore needs to know when the scheduler of an earlier cluster ran.
         if !*self.is_restore_over.borrow()
@@ -272,7 +266,7 @@ impl<'a> Backup<'a> {
 /// Logs the problem and publishes a warning Event, unless a problem with the same code was reported recently.
 pub(super) async fn warn(context: &Context, problem: &JobError) {
     let reason = match problem.code {
-        diagnostics::BACKUP_EXPOSED_TO_JOBS | diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
+        diagnostics::BACKUP_TOO_LARGE => "JobsNotCopied",
         diagnostics::CLUSTER_HAS_JOBS
         | diagnostics::JOBS_LOST_WITHOUT_BACKUP
         | diagnostics::JOBS_REJECTED

@@ -14,7 +14,6 @@ use serde::de::IgnoredAny;
 
 use super::context::Context;
 use super::pods::Pods;
-use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::k8s::error::root_cause;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -84,13 +83,6 @@ impl<'a> PodEnvironment<'a> {
         result.inspect_err(|error| tracing::warn!("failed to mark the backup as out of date: {error}")).is_ok()
     }
 
-    /// Returns the problem to report if jobs can read the ServiceAccount's token.
-    pub fn exposure(&self) -> Option<JobError> {
-        let container = self.context.snapshots.borrow().as_ref()?.token_shared_with.clone()?;
-        let detail = format!("container {container} mounts the ServiceAccount token");
-        Some(JobError::new(diagnostics::BACKUP_EXPOSED_TO_JOBS, detail))
-    }
-
     fn cluster(&self) -> Result<String, JobError> {
         let cluster = self.context.snapshots.borrow().as_ref().and_then(|pod| pod.cluster.clone());
         cluster.ok_or_else(|| JobError::transient("the pod lacks the label dkron-ha.io/server-of"))
@@ -122,10 +114,7 @@ impl<'a> PodEnvironment<'a> {
     async fn send<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, JobError> {
         match within(SECRET_REQUEST_TIMEOUT, request).await {
             Ok(response) => Ok(response),
-            Err(kube::Error::Api(status)) => {
-                let lacks_role = status.code == 403 && status.message.contains("cannot ");
-                Err(self.exposure().filter(|_| lacks_role).unwrap_or_else(|| JobError::transient(status.message)))
-            }
+            Err(kube::Error::Api(status)) => Err(JobError::transient(status.message)),
             Err(error) => Err(JobError::transient(format!("cannot reach the API server: {}", root_cause(&error)))),
         }
     }

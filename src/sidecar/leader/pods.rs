@@ -34,6 +34,11 @@ impl Pods {
         watch_forever(pods, filter, record).await;
     }
 
+    /// Returns a receiver that is notified of each change of a pod.
+    pub fn changes(&self) -> watch::Receiver<Terminations> {
+        self.terminations.subscribe()
+    }
+
     /// Returns `None` until the pods have been listed.
     pub fn list(&self, context: &Context) -> Option<Vec<PodSummary>> {
         self.summaries.has_synced().then(|| self.summaries.list(&context.config.namespace))

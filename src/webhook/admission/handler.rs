@@ -10,7 +10,6 @@ use serde_json::json;
 
 use super::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer, managed_fields};
 use crate::common::diagnostics::{self, INFORMATIONAL};
-use crate::common::k8s::account::ServiceAccountRef;
 use crate::common::names::{annotation, label};
 use crate::injection::json::{Patch, Pointer, Raw, Text, objects, to_raw, type_mismatch};
 use crate::injection::{Decision, Engine, Kind, Object, Rejection, Request, Verdict, Warning};
@@ -144,9 +143,9 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
     let old = request.old_object.as_deref().filter(|_| operation == "UPDATE");
     let update = old.map(|_| Raw(text).parse_or_default::<UpdateReview<'_>>().request);
     let templates = update.map(|update| (update.old.spec.template.0, update.new.spec.template.0));
-    let Verdict { decision, warnings, account } =
+    let Verdict { decision, warnings } =
         engine.decide(&Request { kind, namespace: &request.namespace, object, old_object: old, templates });
-    let response = match decision {
+    Ok(match decision {
         Decision::Patch(patch) if patch.is_empty() => allow(uid, None, &warnings, labels(Outcome::Unchanged, None)),
         Decision::Patch(patch) => {
             // Check that the patch applies to the object. If it does not, that is a bug in dkron-ha, so report an
@@ -162,9 +161,7 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
             return Err(ReviewError::Internal("the list of dkron clusters has not arrived yet; try again".into()));
         }
         Decision::Reject(rejection) => reject(uid, &rejection, labels(Outcome::Rejected, Some(rejection.code))),
-    };
-    let account = account.map(|name| ServiceAccountRef { namespace: request.namespace.to_string(), name });
-    Ok(ReviewResponse { required_account: account, ..response })
+    })
 }
 
 fn metric_labels(
@@ -204,7 +201,7 @@ fn allow(uid: &str, patch: Option<Patch>, warnings: &[Warning], labels: ReviewLa
         body.push(b'"');
     }
     body.extend(b"}}");
-    ReviewResponse { body, labels, required_account: None }
+    ReviewResponse { body, labels }
 }
 
 fn append_base64(output: &mut Vec<u8>, input: &[u8]) {
@@ -227,7 +224,7 @@ fn reject(uid: &str, rejection: &Rejection, labels: ReviewLabels) -> ReviewRespo
         "auditAnnotations": {"code": rejection.code.to_string()}
     });
     let review = json!({"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response});
-    ReviewResponse { body: review.to_string().into_bytes(), labels, required_account: None }
+    ReviewResponse { body: review.to_string().into_bytes(), labels }
 }
 
 #[cfg(test)]

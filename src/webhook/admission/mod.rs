@@ -6,7 +6,6 @@ mod handler;
 mod managed_fields;
 
 use crate::common::diagnostics::Code;
-use crate::common::k8s::account::ServiceAccountRef;
 
 /// The response to an admission request.
 #[derive(Debug)]
@@ -14,8 +13,6 @@ pub struct ReviewResponse {
     /// The `AdmissionReview` to send back, as JSON.
     pub body: Vec<u8>,
     pub labels: ReviewLabels,
-    /// A ServiceAccount that must exist before the API server can accept the patched object.
-    pub required_account: Option<ServiceAccountRef>,
 }
 
 /// The metric labels of one admission request. Each has a small, fixed set of values.

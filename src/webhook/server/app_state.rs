@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 
-use super::accounts::AccountWaiter;
 use super::body::BodyBudget;
 use super::concurrency::ReviewLimiter;
 use super::http_error::HttpError;
@@ -16,8 +15,6 @@ pub struct AppState {
     pub limits: Limits,
     pub body_budget: BodyBudget,
     pub limiter: ReviewLimiter,
-    /// Delays a response until the pod's ServiceAccount exists. `None` if there is no controller to create it.
-    pub accounts: Option<AccountWaiter>,
     pub metrics: Arc<Metrics>,
 }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use prometheus_client::registry::Registry;
 
-use super::accounts::AccountWaiter;
 use super::limits::Limits;
 use super::metrics::new_registry;
 use crate::common::names::port;
@@ -25,8 +24,6 @@ pub struct Config {
     /// The last observed state of the CA and the webhook configuration. The replica is only ready if the `caBundle` of
     /// that configuration trusts the served certificate. `None` when running without Kubernetes.
     pub ca_status: Option<Arc<TrustStatus>>,
-    /// Delays a response until the pod's ServiceAccount exists. `None` if there is no controller to create it.
-    pub accounts: Option<AccountWaiter>,
     /// The metrics that `/metrics` exports beside the server's own.
     pub registry: Registry,
     pub limits: Limits,
@@ -94,7 +91,6 @@ impl Config {
             certificates,
             certificate_poll_interval: Duration::from_secs(10),
             ca_status: None,
-            accounts: None,
             registry: new_registry(),
             limits: Limits::default(),
             drain: Drain::default(),

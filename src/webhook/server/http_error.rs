@@ -6,7 +6,6 @@
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
 
-use crate::common::k8s::account::ServiceAccountRef;
 use crate::common::names::path;
 use crate::webhook::admission::ReviewError;
 
@@ -39,13 +38,6 @@ pub enum HttpError {
     /// The `Reviewer` was still processing the request at the request's deadline.
     #[error("timed out handling the admission request; try again")]
     ReviewTimeout,
-    /// The ServiceAccount that the pod needs was not created in time.
-    #[error(
-        "ServiceAccount {} does not exist in namespace {}; the dkron-ha controller creates it in namespaces that have \
-         opted in; try again",
-        .0.name, .0.namespace
-    )]
-    ServiceAccountMissing(ServiceAccountRef),
     /// The `Reviewer` failed to process the admission request because of an error in the webhook, not in the request.
     #[error("{0}")]
     Internal(String),
@@ -63,7 +55,7 @@ impl HttpError {
             Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
             Self::IncompleteBody | Self::Malformed(_) => StatusCode::BAD_REQUEST,
             Self::BodyBudgetExhausted | Self::Overloaded | Self::ReviewTimeout => StatusCode::SERVICE_UNAVAILABLE,
-            Self::ServiceAccountMissing(_) | Self::Internal(_) | Self::Panicked => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Internal(_) | Self::Panicked => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 
@@ -78,12 +70,7 @@ impl HttpError {
             | Self::BodyTimeout
             | Self::IncompleteBody
             | Self::BodyBudgetExhausted => true,
-            Self::Malformed(_)
-            | Self::Overloaded
-            | Self::ReviewTimeout
-            | Self::ServiceAccountMissing(_)
-            | Self::Internal(_)
-            | Self::Panicked => false,
+            Self::Malformed(_) | Self::Overloaded | Self::ReviewTimeout | Self::Internal(_) | Self::Panicked => false,
         }
     }
 
@@ -116,7 +103,7 @@ impl HttpError {
                 status,
                 "panicked while handling an admission request; report this bug and include the manifest"
             ),
-            Self::BodyBudgetExhausted | Self::Overloaded | Self::ReviewTimeout | Self::ServiceAccountMissing(_) => {
+            Self::BodyBudgetExhausted | Self::Overloaded | Self::ReviewTimeout => {
                 tracing::warn!(status, reason = %self, "request failed");
             }
             _ => tracing::info!(status, reason = %self, "request failed"),

@@ -129,20 +129,11 @@ impl Server {
     pub async fn run(self, mut shutdown: Shutdown) -> Result<ShutdownOutcome, ServeError> {
         let Self { webhook_listener, admin_listener, acceptor, served_certificate: served, metrics, reviewer, config } =
             self;
-        let Config {
-            certificates,
-            certificate_poll_interval: certificate_poll,
-            ca_status,
-            accounts,
-            limits,
-            drain,
-            ..
-        } = config;
+        let Config { certificates, certificate_poll_interval: certificate_poll, ca_status, limits, drain, .. } = config;
         let (phase_tx, phase) = watch::channel(Phase::Serving);
         let state = AppState {
             body_budget: BodyBudget::new(limits.body_budget_bytes),
             limiter: ReviewLimiter::new(reviewer, &limits),
-            accounts,
             metrics: Arc::clone(&metrics),
             limits: limits.clone(),
         };

@@ -12,13 +12,11 @@
 //! | [`accept`], [`tls`], [`connection`] | TCP, TLS and HTTP/1.1 |
 //! | [`router`], [`mutate`], [`app_state`] | routes, the admission handler, and its shared state |
 //! | [`deadline`], [`body`], [`concurrency`] | limits on the time, memory and CPU that requests use |
-//! | [`accounts`] | waiting for the ServiceAccount that a pod needs |
 //! | [`http_error`] | all responses other than an `AdmissionReview` |
 //! | [`admin`], [`readiness`], [`metrics`] | probes and Prometheus metrics |
 //! | [`renewal`] | reloading certificates from files |
 
 pub mod accept;
-pub mod accounts;
 pub mod admin;
 pub mod app_state;
 pub mod body;
@@ -38,7 +36,6 @@ pub mod router;
 pub mod shutdown;
 pub mod tls;
 
-pub use accounts::AccountWaiter;
 pub use config::{Config, Drain, ServeError};
 pub use lifecycle::{Server, ShutdownOutcome};
 pub use limits::Limits;

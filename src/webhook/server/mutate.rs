@@ -41,11 +41,7 @@ async fn handle(state: &AppState, request: Request, started: Instant) -> Result<
     }
     let deadline = started + deadline::request_timeout(request.uri().query(), state.limits.request_timeout);
     let (body, permit) = state.body_budget.read(request.into_body(), &state.limits, deadline).await?;
-    let review = state.limiter.review(body, permit, deadline).await?;
-    if let (Some(accounts), Some(account)) = (&state.accounts, &review.required_account) {
-        accounts.wait(account, deadline).await?;
-    }
-    Ok(review)
+    state.limiter.review(body, permit, deadline).await
 }
 
 fn log_review(review: &ReviewResponse, micros: u128) {

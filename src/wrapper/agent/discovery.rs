@@ -29,7 +29,7 @@ impl DiscoveryQuery {
         is_kubernetes.then_some(query)
     }
 
-    /// Whether this query selects the servers of exactly this cluster, as the one that the webhook injects does.
+    /// Whether this query selects the servers of exactly this cluster.
     pub fn names_cluster(&self, namespace: &str, cluster: &str) -> bool {
         self.namespace == namespace && self.selector.split_once('=') == Some((label::SERVER_OF, cluster))
     }

@@ -19,7 +19,8 @@ pub struct LocalAgent {
     /// The values of dkron's settings `retry-join` and `join`.
     pub joins: Vec<String>,
     /// Whether the servers that the wrapper polls are known to be the ones that this agent joins. They are if their
-    /// addresses come from dkron's join setting, or if that setting selects their cluster's pods by label.
+    /// addresses come from dkron's join setting, if that setting selects their cluster's pods by label, or if dkron joins
+    /// their cluster by default.
     pub servers_confirmed: bool,
     /// The dkron cluster that this agent should belong to, if the webhook has named it.
     pub cluster: Option<ClusterRef>,
@@ -56,6 +57,8 @@ impl MemberReport {
 pub struct Membership {
     /// Whether dkron accepts runs. It does once its first attempt to join has succeeded, or has been given up.
     pub has_started: bool,
+    /// Whether dkron has logged that its Kubernetes query has failed.
+    pub has_discovery_failed: bool,
     /// Whether dkron's Serf lists a live server. `None` if the list cannot be read.
     pub knows_server: Option<bool>,
     /// The IP that dkron advertises, or will advertise.

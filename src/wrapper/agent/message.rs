@@ -21,6 +21,8 @@ pub enum AgentMessage {
     Disconnected(Obstacle),
     /// The agent is missing from the cluster, so dkron is restarted to join again.
     Restarting,
+    /// dkron has not found the servers by itself, so it is restarted to join this one.
+    RestartingToJoin(SocketAddr),
     Fault(Fault),
     /// dkron is restarted to get a plugin back.
     RestartingForPlugin,
@@ -70,6 +72,9 @@ impl fmt::Display for AgentMessage {
             Self::Disconnected(obstacle) => write_with_code(f, diagnostics::AGENT_DISCONNECTED, &obstacle.to_string()),
             Self::Restarting => {
                 f.write_str("the servers do not see this agent and no job is running: restarting dkron to rejoin")
+            }
+            Self::RestartingToJoin(server) => {
+                write!(f, "dkron does not reach the servers with its join setting: restarting it to join {server}")
             }
             Self::Fault(fault) => fault.fmt(f),
             Self::RestartingForPlugin => f.write_str("no job is running: restarting dkron to get its plugin back"),

@@ -4,6 +4,9 @@
 //! finds a server again. The wrapper therefore checks the agent's membership, and introduces the agent to a server if it
 //! is missing. If that does not help and no job is running, it restarts dkron. It does the same if a plugin has exited.
 //!
+//! A dkron that never gets through its first join, as when its query may not list pods, cannot be introduced, because it
+//! accepts no runs. It is restarted with the address of a server that its join setting selects.
+//!
 //! Like the [`state_machine`](super::state_machine) of a server, this module does no I/O: [`Input`]s and the current
 //! time go in, and [`Action`]s come out.
 
@@ -163,6 +166,10 @@ pub struct Agent {
     missing: ConditionTimer,
     /// Since when a server has been known to which the agent should be introduced.
     needs_introduction: ConditionTimer,
+    /// The Serf address of a server that the agent may join, according to the latest check.
+    server: Option<SocketAddr>,
+    /// Whether dkron's own join setting has proved unable to reach the servers.
+    needs_address: bool,
     /// Whether the agent has been a member since the wrapper started.
     has_been_member: bool,
     /// The same for the current dkron. Each start makes a new copy of the configuration file.
@@ -190,6 +197,8 @@ impl Agent {
             standing_since: Moment::default(),
             missing: ConditionTimer::default(),
             needs_introduction: ConditionTimer::default(),
+            server: None,
+            needs_address: false,
             has_been_member: false,
             has_reported_join: false,
             logged: Vec::new(),
@@ -328,6 +337,11 @@ impl Agent {
         }
     }
 
+    /// The server that dkron joins at its next start, in place of its own join setting.
+    pub fn server_to_join(&self) -> Option<SocketAddr> {
+        self.server.filter(|_| self.needs_address)
+    }
+
     /// The leader to ask first about the agent's membership.
     pub fn announced_leader(&self) -> Option<&Announcement> {
         self.servers.announced.as_ref()
@@ -366,7 +380,7 @@ impl Agent {
     }
 
     fn on_polled(&mut self, now: Moment, membership: Membership) {
-        let Membership { has_started, knows_server, own_ip, report } = membership;
+        let Membership { has_started, has_discovery_failed, knows_server, own_ip, report } = membership;
         let knows_no_server = knows_server == Some(false);
         // A server without a leader may be partitioned itself, so its list says nothing about the agent.
         let report = report.and_then(|report| {
@@ -407,8 +421,8 @@ impl Agent {
         // A dkron that has not finished starting is still trying to join, and could not execute a run. An agent can be seen
         // and yet know no server, because it rejects servers with the names of failed ones for half a minute.
         let is_stranger = has_started && (standing == Standing::Unseen || knows_no_server);
-        let server = report.as_ref().ok().and_then(|report| report.gossip);
-        let server = server.filter(|_| is_stranger && self.servers.may_be_joined());
+        self.server = report.as_ref().ok().and_then(|report| report.gossip).filter(|_| self.servers.may_be_joined());
+        let server = self.server.filter(|_| is_stranger);
         if self.needs_introduction.track(server.is_some(), now) >= Some(INTRODUCTION_DELAY) {
             self.actions.extend(server.map(Action::Introduce));
         }
@@ -418,7 +432,9 @@ impl Agent {
                 report.map_or_else(Obstacle::NoServerAnswers, |_| Obstacle::UnknownToServers),
             ));
         }
-        if self.is_restart_due(now, has_started) {
+        let is_stuck = !has_started && standing == Standing::Unseen && self.server.is_some();
+        if self.is_restart_due(now, has_started) || (is_stuck && has_discovery_failed && self.start_attempts == 1) {
+            self.needs_address |= is_stuck;
             self.try_restart();
         }
     }
@@ -439,13 +455,15 @@ impl Agent {
 
     /// Whether the agent has been missing for so long that dkron should be restarted, unless a job is running.
     fn is_restart_due(&self, now: Moment, has_started: bool) -> bool {
+        let LocalAgent { joins, servers_confirmed, .. } = &self.local;
+        let joins_by_default = joins.is_empty() && *servers_confirmed;
+        let has_query = joins.iter().any(|join| join.contains("provider="));
         let timeout = match self.standing {
             Standing::Unseen => UNSEEN_TIMEOUT,
-            // The wrapper cannot repeat a discovery query, but dkron does when it starts. The wrapper does ask the hosts
-            // that dkron joins, so a restart would not find them either, and dkron would forget the servers that it knew.
-            Standing::Alone if has_started && self.local.joins.iter().any(|join| join.contains("provider=")) => {
-                NO_SERVER_TIMEOUT
-            }
+            // The wrapper cannot repeat a discovery query or the default join, but dkron does when it starts. The wrapper
+            // does ask the hosts that the user has named, so a restart would not find them either, and dkron would forget
+            // the servers that it knew.
+            Standing::Alone if has_started && (joins_by_default || has_query) => NO_SERVER_TIMEOUT,
             _ => return false,
         };
         let failed_restarts = self.start_attempts.saturating_sub(1);
@@ -471,8 +489,11 @@ impl Agent {
         match self.stage {
             Stage::Running if jobs == 0 => {
                 self.stage = Stage::Restarting { since: now };
-                let message =
-                    if self.is_member() { AgentMessage::RestartingForPlugin } else { AgentMessage::Restarting };
+                let message = match self.server_to_join() {
+                    _ if self.is_member() => AgentMessage::RestartingForPlugin,
+                    Some(server) => AgentMessage::RestartingToJoin(server),
+                    None => AgentMessage::Restarting,
+                };
                 self.actions.extend([Action::Log(message), Action::Terminate]);
             }
             Stage::Running if self.is_member() => {}

@@ -57,6 +57,7 @@ fn report(status: Option<MemberStatus>) -> MemberReport {
 fn seen() -> Membership {
     Membership {
         has_started: true,
+        has_discovery_failed: false,
         own_ip: None,
         knows_server: Some(true),
         report: Ok(report(Some(MemberStatus::Alive))),
@@ -65,7 +66,7 @@ fn seen() -> Membership {
 
 /// dkron knows no server, and the servers have never heard of it.
 fn unseen() -> Membership {
-    Membership { has_started: true, own_ip: None, knows_server: Some(false), report: Ok(report(None)) }
+    Membership { knows_server: Some(false), report: Ok(report(None)), ..seen() }
 }
 
 /// dkron knows no server, and the wrapper finds none.
@@ -212,6 +213,52 @@ fn an_agent_that_joined_only_other_agents_is_introduced_to_the_leader_that_its_q
     assert_eq!(harness.take_actions(), [Action::PollNow, Action::Introduce(SERVER)]);
 }
 
+/// dkron is still in its first join, and has logged that its query has failed.
+fn refused() -> Membership {
+    Membership { has_started: false, has_discovery_failed: true, ..unseen() }
+}
+
+#[test]
+fn a_dkron_whose_query_fails_is_restarted_at_once_with_the_address_of_a_selected_leader() {
+    let mut harness = Harness::new(discovering_agent(QUERY));
+    harness.send(announcement("a"));
+    harness.advance(1, &refused());
+    let message = AgentMessage::RestartingToJoin(SERVER);
+    assert_eq!(harness.take_actions(), [Action::PollNow, Action::Log(message), Action::Terminate]);
+    harness.send(Input::Dkron(ProcessChange::Exited(SIGTERM_EXIT_CODE)));
+    assert_eq!((harness.take_actions(), harness.agent.server_to_join()), (vec![Action::Start], Some(SERVER)));
+    harness.advance(25, &refused());
+    assert!(!harness.take_restart(), "a restart that has not helped is not repeated at once");
+}
+
+#[test]
+fn a_dkron_that_is_only_slow_to_join_gets_the_usual_time() {
+    let mut harness = Harness::new(discovering_agent(QUERY));
+    harness.send(announcement("a"));
+    let waiting = Membership { has_discovery_failed: false, ..refused() };
+    harness.advance(14, &waiting);
+    assert_eq!((harness.take_restart(), harness.agent.server_to_join()), (false, None));
+    harness.advance(25, &waiting);
+    assert_eq!((harness.take_restart(), harness.agent.server_to_join()), (true, Some(SERVER)));
+}
+
+#[test]
+fn a_failed_query_is_never_replaced_by_a_server_that_it_would_not_select() {
+    let mut harness = Harness::new(discovering_agent("provider=k8s namespace=n label_selector=app=other"));
+    harness.send(announcement("a"));
+    harness.advance(3600, &refused());
+    assert_eq!((harness.take_restart(), harness.agent.server_to_join()), (false, None));
+}
+
+#[test]
+fn an_agent_without_a_join_setting_follows_only_the_leader_of_its_cluster() {
+    let mut harness = Harness::new(LocalAgent { joins: Vec::new(), ..local_agent() });
+    harness.send(announcement("b"));
+    assert_eq!(harness.agent.announced_leader(), None);
+    harness.send(announcement("a"));
+    assert!(harness.agent.announced_leader().is_some());
+}
+
 #[test]
 fn an_announcement_never_redirects_an_agent() {
     let other_selector = discovering_agent("provider=k8s namespace=n label_selector=app=other");
@@ -289,11 +336,13 @@ fn does_not_restart_if_the_servers_are_unreachable_leaderless_or_of_another_clus
 
 #[test]
 fn restarts_a_lone_agent_so_that_dkron_repeats_its_discovery() {
-    let mut harness = Harness::new(discovering_agent(QUERY));
-    harness.advance(55, &alone());
-    assert!(!harness.take_restart());
-    harness.advance(30, &alone());
-    assert!(harness.take_restart());
+    for local in [discovering_agent(QUERY), LocalAgent { joins: Vec::new(), ..local_agent() }] {
+        let mut harness = Harness::new(local);
+        harness.advance(55, &alone());
+        assert!(!harness.take_restart());
+        harness.advance(30, &alone());
+        assert!(harness.take_restart());
+    }
 }
 
 #[test]

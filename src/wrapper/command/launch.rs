@@ -1,7 +1,7 @@
 //! Builds the arguments and environment variables with which the wrapper starts dkron.
 
 use std::ffi::OsString;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,15 @@ impl ServerStart {
     }
 }
 
+/// How one start of an agent finds its cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AgentJoin {
+    /// The `retry-join` setting, unless the user has configured `join` or `retry-join`.
+    ByDefault(String),
+    /// A server to join, whatever the user has configured.
+    Instead(SocketAddr),
+}
+
 /// The command for the wrapper's child process, and the changes to the environment that it inherits.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ChildCommand {
@@ -59,26 +68,27 @@ impl ChildCommand {
         Self { argv: command.argv().to_vec(), set_env: Vec::new(), unset_env: environment.service_links().to_vec() }
     }
 
-    /// The command for an agent. `default_join` is only used if the user has not configured `join` or `retry-join`.
+    /// The command for an agent.
     ///
     /// dkron chooses an IPv4 address by itself, but fails on an IPv6 address. So it is only bound to `pod_ip` if that is
     /// an IPv6 address.
     pub fn for_agent(
         command: &DkronCommand<'_>,
         sources: &SettingSources<'_>,
-        default_join: Option<&str>,
+        join: Option<&AgentJoin>,
         pod_ip: Option<IpAddr>,
         merged_config: Option<&Path>,
     ) -> Self {
         let mut overrides = bind_overrides(sources, pod_ip.filter(IpAddr::is_ipv6));
         overrides.extend(config_override(merged_config));
+        if let Some(AgentJoin::Instead(server)) = join {
+            overrides.extend(join_overrides(command, vec![server.to_string()], pod_ip));
+        }
         let mut child = Self::with_overrides(command, sources, overrides, rpc_addr_tag(sources, pod_ip));
-        if let Some(join) = default_join
+        if let Some(AgentJoin::ByDefault(join)) = join
             && !sources.has_join_setting()
         {
-            // Set `retry-join` through the environment. A flag would not work, because dkron parses flag values as CSV,
-            // and rejects the quotes in a label selector.
-            child.set_env.push((env::DKRON_RETRY_JOIN.into(), join.to_owned()));
+            child.set_env.push((env::DKRON_RETRY_JOIN.into(), join.clone()));
         }
         if sources.value(flag::RETRY_INTERVAL) == FlagValue::Absent {
             child.set_env.push((env_var_name(flag::RETRY_INTERVAL), AGENT_RETRY_INTERVAL.to_owned()));
@@ -94,7 +104,7 @@ impl ChildCommand {
         start: &ServerStart,
         merged_config: Option<&Path>,
     ) -> Self {
-        let mut overrides = join_overrides(command, start);
+        let mut overrides = join_overrides(command, start.join.iter().map(ToString::to_string).collect(), start.pod_ip);
         overrides.push(FlagOverride { name: flag::RETRY_MAX, values: Vec::new() });
         let bootstrap_expect = start.bootstrap_expect.iter().map(ToString::to_string).collect();
         overrides.push(FlagOverride { name: flag::BOOTSTRAP_EXPECT, values: bootstrap_expect });
@@ -202,9 +212,8 @@ fn bind_overrides(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Vec<F
     overrides
 }
 
-/// The overrides that make a server join the peers in `start`, and no others.
-fn join_overrides(command: &DkronCommand<'_>, start: &ServerStart) -> Vec<FlagOverride> {
-    let mut peers: Vec<String> = start.join.iter().map(ToString::to_string).collect();
+/// The overrides that make dkron join `peers`, and no others.
+fn join_overrides(command: &DkronCommand<'_>, mut peers: Vec<String>, pod_ip: Option<IpAddr>) -> Vec<FlagOverride> {
     if command.override_method() == OverrideMethod::Arguments {
         return vec![
             FlagOverride { name: flag::JOIN, values: peers },
@@ -217,7 +226,7 @@ fn join_overrides(command: &DkronCommand<'_>, start: &ServerStart) -> Vec<FlagOv
     if peers.is_empty() {
         // With no peers to join, use the server's own address, because `retry-join` only overrides `join` if it has a
         // value. Joining its own address succeeds at once and adds no peer. Without a port, dkron uses its own.
-        peers.extend(start.pod_ip.map(|ip| ip.to_string()));
+        peers.extend(pod_ip.map(|ip| ip.to_string()));
     }
     vec![
         FlagOverride { name: flag::RETRY_JOIN, values: peers },

@@ -19,6 +19,19 @@ pub fn fully_qualify(name: &str, domain: Option<&str>) -> String {
     if without_domain.ends_with(SERVICE_SUFFIX) { format!("{without_domain}.{domain}.") } else { name.to_owned() }
 }
 
+/// Returns the addresses at which dkron reaches the Service `address`, which is `SERVICE.NAMESPACE.svc:PORT`.
+///
+/// A pod without the cluster's DNS, as is usual with `hostNetwork`, also gets the IP from the Service's variable. Other pods
+/// do not, because that variable keeps its value when the Service is replaced.
+pub fn service_addresses(address: &str, domain: Option<&str>, variable: impl Fn(&str) -> Option<String>) -> String {
+    let Some((host, port)) = address.rsplit_once(':') else { return address.to_owned() };
+    let service = host.split('.').next().unwrap_or(host).to_uppercase().replace('-', "_");
+    match variable(&format!("{service}_SERVICE_HOST")).filter(|_| domain.is_none()) {
+        Some(ip) => format!("[{ip}]:{port},{address}"),
+        None => format!("{}:{port}", fully_qualify(host, domain)),
+    }
+}
+
 /// Converts the entries of `DKRON_HA_PEERS` to pod names and fully qualified hosts, in the same order.
 ///
 /// The pod name is the first label of the DNS name. An IP address also serves as its own pod name.
@@ -81,6 +94,14 @@ mod tests {
         for (name, domain, expected) in cases {
             assert_eq!(fully_qualify(name, domain), expected);
         }
+    }
+
+    #[test]
+    fn uses_the_variable_of_a_service_only_without_cluster_dns() {
+        let variable = |name: &str| (name == "A_JOIN_SERVICE_HOST").then(|| "10.96.0.7".to_owned());
+        let addresses = |domain| service_addresses("a-join.n.svc:8946", domain, variable);
+        assert_eq!(addresses(Some("cluster.local")), "a-join.n.svc.cluster.local.:8946");
+        assert_eq!(addresses(None), "[10.96.0.7]:8946,a-join.n.svc:8946");
     }
 
     #[test]

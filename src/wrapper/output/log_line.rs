@@ -35,6 +35,12 @@ pub fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
     }
 }
 
+/// Whether dkron says that it could not run its `provider=k8s` query, as when it has no token or may not list pods.
+pub fn is_failed_discovery(line: &str) -> bool {
+    field(line, "msg") == Some("agent: Error Joining")
+        && field(line, "error").is_some_and(|error| error.contains("discover-k8s"))
+}
+
 /// Splits the text after an opening `"` into the quoted part and the rest.
 pub fn split_at_closing_quote(text: &str) -> (&str, &str) {
     let mut is_escaped = false;

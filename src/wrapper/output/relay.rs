@@ -4,13 +4,14 @@
 
 use std::io::{self, ErrorKind, PipeReader, Read as _, Write};
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use time::OffsetDateTime;
 
 use super::error_line::find_error;
-use super::log_line::{LINE_START, ParsedLine, RunLineReader, field};
+use super::log_line::{LINE_START, ParsedLine, RunLineReader, field, is_failed_discovery};
 use super::origin::{Origin, StreamName};
 use super::recorder::RunRecorder;
 use crate::wrapper::dkron::storage_error::StorageErrorFinder;
@@ -41,6 +42,8 @@ pub struct Errors {
 #[derive(Debug, Default)]
 pub struct Output {
     pub runs: RunRecorder,
+    /// Whether dkron has ever logged that its Kubernetes query has failed.
+    pub has_discovery_failed: AtomicBool,
     /// See [`super::log_line::hidden_levels`]. A start script runs before dkron's level is known.
     pub hidden_levels: OnceLock<&'static [&'static str]>,
 }
@@ -172,6 +175,7 @@ impl<'a> Stream<'a> {
         let is_own = self.origin.accept(parsed, OffsetDateTime::now_utc());
         if is_own {
             self.reader.read(parsed).for_each(|line| self.output.runs.record(line));
+            self.output.has_discovery_failed.fetch_or(is_failed_discovery(&text), Ordering::Relaxed);
         } else if let Some(line) = self.origin.find_doubtful_run(&text) {
             self.output.runs.record(line);
         }

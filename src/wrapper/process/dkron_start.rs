@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::dkron_args::{Environment, flag};
 use crate::wrapper::command::{
-    ChildCommand, DkronCommand, EffectiveConfig, ServerStart, SettingSources, TagSetting, rpc_addr_tag,
+    AgentJoin, ChildCommand, DkronCommand, EffectiveConfig, ServerStart, SettingSources, TagSetting, rpc_addr_tag,
 };
 use crate::wrapper::config::{self, MergedFileError, RECONCILE_INTERVAL, Setting, UserFile};
 use crate::wrapper::log::info;
@@ -24,8 +24,7 @@ const HOSTNAME_FILE: &str = "/proc/sys/kernel/hostname";
 pub enum Changes {
     None,
     Agent {
-        /// The `retry-join` setting for an agent that has none of its own.
-        default_join: Option<String>,
+        join: Option<AgentJoin>,
         pod_ip: Option<IpAddr>,
         config_dir: Option<PathBuf>,
     },
@@ -73,11 +72,11 @@ impl DkronStart {
     pub fn apply(&self, changes: &Changes, command: &DkronCommand<'_>) -> ChildCommand {
         self.with_sources(|sources| match changes {
             Changes::None => ChildCommand::unmodified(command, &self.environment),
-            Changes::Agent { default_join, pod_ip, config_dir } => {
+            Changes::Agent { join, pod_ip, config_dir } => {
                 let tag = rpc_addr_tag(sources, *pod_ip);
                 let copy =
                     config_dir.as_deref().and_then(|directory| self.write_copy(directory, None, tag.as_ref()).ok());
-                ChildCommand::for_agent(command, sources, default_join.as_deref(), *pod_ip, copy.as_deref())
+                ChildCommand::for_agent(command, sources, join.as_ref(), *pod_ip, copy.as_deref())
             }
             Changes::Server { start, config_dir } => {
                 let tag = rpc_addr_tag(sources, start.tagged_ip());

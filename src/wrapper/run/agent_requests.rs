@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use crate::wrapper::dkron::exit_delay::ExitDelay;
 use crate::wrapper::dkron::gossip::Gossip;
 use crate::wrapper::dkron::gossip::message::Member;
 use crate::wrapper::dkron::local::{accepts_connections, stringify_error};
+use crate::wrapper::output::relay::Output;
 use crate::wrapper::polling::PollSchedule;
 use crate::wrapper::polling::membership::MembershipChecker;
 use crate::wrapper::sys::threads;
@@ -33,6 +35,7 @@ struct Clients {
     predicted_ip: IpAddr,
     gossip: Gossip,
     checker: MembershipChecker,
+    output: Arc<Output>,
     events: Sender<Event>,
 }
 
@@ -58,7 +61,8 @@ impl Clients {
         } else {
             Err("dkron's node name is unknown".into())
         };
-        Membership { has_started, knows_server, own_ip, report }
+        let has_discovery_failed = self.output.has_discovery_failed.load(Ordering::Relaxed);
+        Membership { has_started, has_discovery_failed, knows_server, own_ip, report }
     }
 }
 
@@ -73,6 +77,7 @@ impl AgentRequests {
             rpc_address: context.dkron.rpc_address(ip),
             predicted_ip: context.advertised_address(ip).ip(),
             gossip: Gossip::new(context.dkron.gossip_key.as_deref()),
+            output: Arc::clone(&context.container.status.output),
             events,
         };
         Self { clients: Arc::new(clients), schedule: PollSchedule::default() }

@@ -14,7 +14,9 @@ use crate::common::protocol::diagnosis::DkronSettings;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::agent;
-use crate::wrapper::command::{EffectiveConfig, Host, WrapperSettings, fully_qualify, parse_join_hosts};
+use crate::wrapper::command::{
+    EffectiveConfig, Host, WrapperSettings, fully_qualify, parse_join_hosts, service_addresses,
+};
 use crate::wrapper::disk::DataDir;
 use crate::wrapper::dkron::gossip::message::Key;
 use crate::wrapper::dkron::http::ApiProxy;
@@ -46,11 +48,7 @@ impl<'a> RunContext<'a> {
     /// Returns the configuration of an agent's state machine, and the hosts of the servers that should see the agent.
     pub fn agent_config(&self) -> (agent::LocalAgent, Vec<Name>) {
         let settings = self.settings;
-        let joins = if self.dkron.joins.is_empty() {
-            Vec::from_iter(settings.default_join.clone())
-        } else {
-            self.dkron.joins.clone()
-        };
+        let joins = self.dkron.joins.clone();
         let mut hosts = parse_join_hosts(&self.dkron.joins);
         // Whether it is certain that `hosts`, the servers that are asked whether they see this agent, are the servers
         // that the agent joins.
@@ -61,11 +59,12 @@ impl<'a> RunContext<'a> {
         {
             hosts.extend(settings.servers_host.as_deref());
             expected_cluster = Some(ClusterRef { namespace: namespace.into(), cluster: cluster.into() });
-            // It is certain that the agent joins this cluster's servers only if its join setting selects them by label.
-            // The webhook may have assigned the agent to this cluster only because it knew no other, so an agent with a
+            // It is certain that the agent joins this cluster's servers only if it does so by default, or if its join
+            // setting selects them by label. The webhook may have assigned the agent to this cluster only because it knew no other, so an agent with a
             // different label selector may join another cluster.
             let mut queries = joins.iter().filter_map(|join| agent::DiscoveryQuery::parse(join));
-            joins_these_hosts = queries.any(|query| query.names_cluster(namespace, cluster));
+            joins_these_hosts = (joins.is_empty() && settings.default_join.is_some())
+                || queries.any(|query| query.names_cluster(namespace, cluster));
         }
         let hosts: Vec<Name> =
             hosts.into_iter().map(|host| fully_qualify(host, self.container.domain.as_deref()).into()).collect();
@@ -78,6 +77,12 @@ impl<'a> RunContext<'a> {
             grace_period: self.grace_period(),
         };
         (config, hosts)
+    }
+
+    /// The `retry-join` setting for an agent that has no join setting of its own.
+    pub fn default_join(&self) -> Option<String> {
+        let address = self.settings.default_join.as_deref()?;
+        Some(service_addresses(address, self.container.domain.as_deref(), |name| std::env::var(name).ok()))
     }
 
     /// Whether the node name is not derived from the pod's name, so that another pod could have it too.

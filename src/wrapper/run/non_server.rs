@@ -17,6 +17,7 @@ use super::launcher::Launcher;
 use super::mode::Mode;
 use crate::common::clock;
 use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
+use crate::wrapper::command::AgentJoin;
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
@@ -221,12 +222,11 @@ impl NonServerSupervisor<'_> {
 
     fn start_child(&mut self) -> Result<(), FatalError> {
         let changes = if self.mode == Mode::Agent {
-            let default_join = self.context.settings.default_join.clone();
-            Changes::Agent {
-                default_join,
-                pod_ip: self.agent_ip,
-                config_dir: Some(self.context.settings.run_dir.clone()),
-            }
+            let join = match self.state_machine.server_to_join() {
+                Some(server) => Some(AgentJoin::Instead(server)),
+                None => self.context.default_join().map(AgentJoin::ByDefault),
+            };
+            Changes::Agent { join, pod_ip: self.agent_ip, config_dir: Some(self.context.settings.run_dir.clone()) }
         } else {
             Changes::None
         };

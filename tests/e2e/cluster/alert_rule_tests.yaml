@@ -319,3 +319,15 @@ tests:
     exp_samples:
     - {labels: '{alertname="DkronSidecarNotScraped", dkron_cluster="down"}', value: 1}
     - {labels: '{alertname="DkronSidecarNotScraped", dkron_cluster="no-target"}', value: 1}
+
+- name: a token that is not renewed
+  interval: 1m
+  input_series:
+  - *webhook
+  - {series: 'dkron_ha_label_token_problem{namespace="a", dkron_cluster="old", pod="old-0"}', values: 0x20}
+  - {series: 'dkron_ha_label_token_problem{namespace="a", dkron_cluster="old", pod="old-1"}', values: 1x20}
+  # A new token takes a minute or two to reach the pod.
+  - {series: 'dkron_ha_label_token_problem{namespace="a", dkron_cluster="revoked", pod="revoked-0"}', values: 1 1 0x20}
+  promql_expr_test:
+  - {eval_time: 4m, expr: *firing, exp_samples: []}
+  - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="DkronTokenNotRenewed", dkron_cluster="old"}', value: 1}]}

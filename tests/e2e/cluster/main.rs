@@ -174,7 +174,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let real_dkron_only = [
         "adoption::opts_out_with_kubernetes_discovery",
         "agent_discovery::official_chart",
-        "agent_discovery::without_dns",
+        "agent_discovery::query_without_rights",
         "findings::faults::full_volumes",
         "findings::jobs::mistakes",
         "findings::jobs::out_of_memory",

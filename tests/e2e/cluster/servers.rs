@@ -137,14 +137,16 @@ impl<'c> Servers<'c> {
     ) -> Result<Self> {
         let namespace = cluster.new_namespace_name(namespace_prefix);
         let kubectl = cluster.kubectl().in_namespace(&namespace)?;
-        let mut manifest = manifest.replace(EXAMPLE_NAMESPACE, &namespace);
-        for image in OLDER_DKRON_IMAGES {
-            manifest = manifest.replace(image, DKRON);
-        }
+        let manifest = adapt_manifest(manifest, &namespace);
         let documents = format!("{}\n---\n{manifest}", Cluster::namespace_manifest(&namespace, labels));
         let applied_at = Instant::now();
         kubectl.apply(&documents, &[])?.ok()?;
         Ok(Self { cluster, kubectl, namespace, set_name: "dkron".to_owned(), applied_at })
+    }
+
+    /// Applies another manifest in the servers' namespace.
+    pub fn apply_more(&self, manifest: &str) -> Result<()> {
+        self.kubectl.apply(&adapt_manifest(manifest, &self.namespace), &[])?.ok().map(drop)
     }
 
     /// Refers to the StatefulSet `dkron` in a namespace that the caller creates. Nothing is applied.
@@ -440,6 +442,11 @@ impl<'c> Servers<'c> {
         let agent = pods.iter().find(|pod| pod["metadata"]["labels"]["role"] == "agent").context("no agent pod")?;
         Ok(agent["metadata"]["name"].as_str().context("the agent pod has no name")?.to_owned())
     }
+}
+
+fn adapt_manifest(manifest: &str, namespace: &str) -> String {
+    let manifest = manifest.replace(EXAMPLE_NAMESPACE, namespace);
+    OLDER_DKRON_IMAGES.iter().fold(manifest, |manifest, image| manifest.replace(image, DKRON))
 }
 
 fn count_restarts(container_statuses: &Value) -> u64 {

@@ -53,10 +53,10 @@ fn explain_lists_no_server_settings_for_a_pod_that_does_not_get_them() {
         inject_object(&pod).stderr
     };
     let skipped = explain(&["agent", "--server"]);
-    assert!(skipped.contains("not injected (DKHA-110)") && !skipped.contains("ServiceAccount"), "{skipped}");
+    assert!(skipped.contains("not injected (DKHA-110)") && !skipped.contains("entry point"), "{skipped}");
     let unknown_role = explain(&["agent", "--config=/etc/dkron.yml"]);
-    assert!(unknown_role.contains("ServiceAccount"), "{unknown_role}");
-    assert!(!unknown_role.contains("dkron-ha-server") && !unknown_role.contains("job backup"), "{unknown_role}");
+    assert!(unknown_role.contains("entry point"), "{unknown_role}");
+    assert!(!unknown_role.contains("cluster size") && !unknown_role.contains("job backup"), "{unknown_role}");
 }
 
 fn fixture(name: &str) -> String {

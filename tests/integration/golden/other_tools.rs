@@ -59,17 +59,13 @@ fn tells_how_to_debug_without_copying_the_pod() {
 }
 
 #[test]
-fn warns_if_another_injector_logs_in_as_the_replaced_service_account() {
-    let warns = |metadata: Value, account: Option<&str>| {
-        let mut pod = server();
-        json_patch::merge(&mut pod, &json!({"metadata": metadata, "spec": {"serviceAccountName": account}}));
-        inject_object(&pod).stderr.lines().any(|line| line.contains("DKHA-104") && line.contains("serviceAccountName"))
-    };
-    let vault = |value: &str| json!({"annotations": {"vault.hashicorp.com/agent-inject": value}});
-    assert!(warns(vault("true"), None));
-    assert!(warns(json!({"labels": {"azure.workload.identity/use": "true"}}), Some("default")));
-    assert!(!warns(vault("false"), None));
-    assert!(!warns(vault("true"), Some("billing")));
+fn a_restored_server_of_an_earlier_release_gets_the_token_from_the_secret() {
+    let current = inject_object(&server()).object;
+    let is_token_volume = |volume: &&mut Value| volume["name"] == "dkron-ha-token";
+    let mut earlier = current.clone();
+    let volume = earlier["spec"]["volumes"].as_array_mut().expect("volumes").iter_mut().find(is_token_volume);
+    volume.expect("the token volume")["projected"]["sources"][0] = json!({"serviceAccountToken": {"path": "token"}});
+    assert_eq!(inject_object(&earlier).object["spec"], current["spec"]);
 }
 
 #[test]

@@ -65,7 +65,6 @@ fn objects_are_listed_in_apply_order() {
             "clusterrole",
             "clusterrolebinding",
             "server-clusterrole",
-            "server-no-patch-clusterrole",
             "agent-clusterrole",
             "jobs-clusterrole",
             "role",

@@ -27,7 +27,13 @@ fn without_a_controller_only_the_rules_of_the_webhook_and_its_ca_remain() {
     let options = options_without_controller();
     assert_eq!(
         webhook_rules(&options, "ClusterRole"),
-        ["list,watch statefulsets", "get,list,watch,patch mutatingwebhookconfigurations dkron-ha"]
+        [
+            "list,watch statefulsets",
+            "get,list,watch,patch mutatingwebhookconfigurations dkron-ha",
+            "list,watch serviceaccounts dkron-ha-server",
+            "create serviceaccounts/token dkron-ha-server",
+            "list,watch,patch secrets dkron-ha-token",
+        ]
     );
     assert_eq!(webhook_rules(&options, "Role"), ["create secrets", "get,update,delete secrets dkron-ha-ca"]);
 }
@@ -39,15 +45,6 @@ fn with_certificate_files_the_webhook_loses_the_rights_of_its_ca() {
     expected[1] = "get,list,watch mutatingwebhookconfigurations dkron-ha".into();
     assert_eq!(webhook_rules(&options, "ClusterRole"), expected);
     assert_eq!(webhook_rules(&options, "Role"), ["create leases", "get,update leases dkron-ha"]);
-}
-
-#[test]
-fn the_role_without_patch_differs_from_the_server_role_in_nothing_else() {
-    let mut expected = cluster_role_rules(object::SERVER_ACCOUNT);
-    expected[0]["verbs"].as_array_mut().expect("the verbs for pods").retain(|verb| verb != "patch");
-    let status_rule = expected.as_array_mut().expect("the rules").remove(1);
-    assert_eq!(status_rule["resources"], json!(["pods/status"]));
-    assert_eq!(cluster_role_rules(object::SERVER_ROLE_WITHOUT_PATCH), expected);
 }
 
 /// An API server lists only the sum of an account's roles, and the servers' account has both of these.
@@ -68,6 +65,7 @@ fn dkron_service_accounts_are_bound_to_their_roles_in_their_own_namespace() {
     };
 
     assert!(find("Secret", object::JOB_BACKUP_SECRET).get("data").is_none());
+    assert!(find("Secret", object::TOKEN_SECRET).get("data").is_none());
     assert_eq!(find("ServiceAccount", object::SERVER_ACCOUNT)["automountServiceAccountToken"], false);
     assert!(find("ServiceAccount", object::AGENT_ACCOUNT).get("automountServiceAccountToken").is_none());
     for name in [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT] {

@@ -83,7 +83,7 @@ fn is_allowed_path(path: &str) -> bool {
         ["metadata", "labels" | "annotations"] => true,
         ["metadata", "annotations", "cluster-autoscaler.kubernetes.io~1safe-to-evict-local-volumes"] => true,
         ["metadata", "annotations", "consul.hashicorp.com~1auto-join-port"] => true,
-        ["metadata", "annotations", "stamp.dkron-ha.io~1defaults"] => true,
+        ["metadata", "annotations", "stamp.dkron-ha.io~1defaults" | "stamp.dkron-ha.io~1own-rights"] => true,
         ["metadata", "labels" | "annotations", key] => key.starts_with("dkron-ha.io~1"),
         ["spec", "containers" | "initContainers", _, rest @ ..] => match rest {
             [] => true,
@@ -96,9 +96,6 @@ fn is_allowed_path(path: &str) -> bool {
         },
         ["spec", "initContainers" | "volumes"] | ["spec", "volumes", _] => true,
         ["spec", field] => [
-            "serviceAccountName",
-            "serviceAccount",
-            "automountServiceAccountToken",
             "terminationGracePeriodSeconds",
             "hostname",
             "subdomain",

@@ -38,18 +38,13 @@ fn all_have_names(list: &[Value]) -> bool {
 }
 
 fn may_be_removed(path: &str) -> bool {
-    path.contains("kube-api-access-")
-        || ["/tcpSocket", "/preStop", "/lifecycle"].iter().any(|suffix| path.ends_with(suffix))
-        || may_change(path)
+    ["/tcpSocket", "/preStop", "/lifecycle"].iter().any(|suffix| path.ends_with(suffix)) || may_change(path)
 }
 
 fn may_change(path: &str) -> bool {
     let is_in_http_probe = path.contains("Probe/httpGet");
     let fields = [
         "/command",
-        "/serviceAccountName",
-        "/serviceAccount",
-        "/automountServiceAccountToken",
         "/terminationGracePeriodSeconds",
         "/podManagementPolicy",
         "/serviceName",

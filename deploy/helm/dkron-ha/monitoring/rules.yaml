@@ -149,7 +149,7 @@ spec:
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and the fix. For the next steps, run "dkron-ha explain DkronJobsMisconfigured".
     # This covers every error that has no alert of its own.
     - alert: DkronUnhealthy
-      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(307|411|413|414|601|605|610|611|614|616|621)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(307|411|413|414|518|601|605|610|611|614|616|621)"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:
@@ -205,6 +205,13 @@ spec:
       annotations:
         summary: The jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} cannot be backed up or restored, or some are missing.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the cause, and "dkron-ha explain {{ $labels.code }}" for the fix. For the next steps, run "dkron-ha explain DkronJobsNotCopied".
+    - alert: DkronTokenNotRenewed
+      expr: max by (namespace, dkron_cluster) (dkron_ha_label_token_problem) == 1
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: The sidecars of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} have no token, or one that is not being renewed.
+        description: Run "dkron-ha check -n {{ $labels.namespace }}" to see why, and when the token expires. For the next steps, run "dkron-ha explain DkronTokenNotRenewed".
     - alert: DkronHaWebhookDown
       expr: absent(up{job="dkron-ha-webhook"} == 1 unless on (pod) dkron_ha_not_ready == 1)
       for: 5m

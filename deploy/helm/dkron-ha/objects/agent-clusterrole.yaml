@@ -1,5 +1,5 @@
-# Lets a dkron agent find the servers with dkron's own Kubernetes discovery. It is granted per namespace by a
-# RoleBinding.
+# Lets an agent run its own provider=k8s query. The controller grants it only to the ServiceAccount dkron-ha-agent,
+# which a pod has to name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -2,11 +2,12 @@
 # The admission policies dkron-ha-controller, dkron-ha-deletions and dkron-ha-jobs restrict the writes. Never install
 # this role without them.
 #
-# The first two rules are for the webhook. It watches StatefulSets to find dkron clusters, and reads its webhook
+# The first five rules are for the webhook. It watches StatefulSets to find dkron clusters, and reads its webhook
 # configuration to check that the API server trusts its certificate. With the built-in CA, it also patches caBundle
-# there. All other rules are for the controller.
+# there. It keeps a token of the sidecars' ServiceAccount in their Secret. All other rules are for the controller.
 #
-# Keep the first two rules in place: `dkron-ha manifests` and the cert-manager overlay refer to them by position.
+# Keep the first five rules in place: `dkron-ha manifests`, the chart and the cert-manager overlay refer to them by
+# position.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -30,6 +31,33 @@ rules:
   - dkron-ha
   verbs:
   - get
+  - list
+  - watch
+  - patch
+- apiGroups:
+  - ""
+  resources:
+  - serviceaccounts
+  resourceNames:
+  - dkron-ha-server
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - serviceaccounts/token
+  resourceNames:
+  - dkron-ha-server
+  verbs:
+  - create
+- apiGroups:
+  - ""
+  resources:
+  - secrets
+  resourceNames:
+  - dkron-ha-token
+  verbs:
   - list
   - watch
   - patch
@@ -90,18 +118,10 @@ rules:
   - clusterroles
   resourceNames:
   - dkron-ha-server
-  - dkron-ha-server-no-patch
   - dkron-ha-agent
   - dkron-ha-jobs
   verbs:
   - bind
-- apiGroups:
-  - rbac.authorization.k8s.io
-  resources:
-  - roles
-  - clusterroles
-  verbs:
-  - list
 - apiGroups:
   - events.k8s.io
   resources:
@@ -115,3 +135,11 @@ rules:
   - secrets
   verbs:
   - create
+- apiGroups:
+  - ""
+  resources:
+  - secrets
+  resourceNames:
+  - dkron-ha-token
+  verbs:
+  - delete

@@ -36,6 +36,17 @@ spec:
       - DELETE
       scope: Namespaced
     - apiGroups:
+      - ""
+      apiVersions:
+      - "*"
+      resources:
+      - secrets
+      resourceNames:
+      - dkron-ha-token
+      operations:
+      - DELETE
+      scope: Namespaced
+    - apiGroups:
       - policy
       apiVersions:
       - "*"

@@ -1,10 +1,10 @@
-# Outside its own namespace, the controller may only create the empty Secret dkron-ha-jobs, of type dkron-ha.io/jobs,
-# for the job backup. In its own namespace, the webhook may only create the Secret of its built-in CA. This needs an
-# admission policy, because RBAC cannot restrict create by name or type.
+# Restricts the Secrets and the tokens of the webhook and the controller. Outside their own namespace, they may only
+# create two empty Secrets: dkron-ha-jobs for the job backup, and dkron-ha-token for the sidecars' token. In their own,
+# they may only create the Secret of the built-in CA. This needs an admission policy, because RBAC cannot restrict create
+# by name or type.
 #
-# Restricting the type prevents token theft. If the Secret had the type kubernetes.io/service-account-token, Kubernetes
-# would fill it with the token of any ServiceAccount that it names, and the ClusterRole dkron-ha-jobs would then allow
-# reading that token.
+# Restricting the type prevents token theft. If a Secret had the type kubernetes.io/service-account-token, Kubernetes
+# would fill it with the token of any ServiceAccount that it names, and dkron-ha's roles would allow reading that token.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -28,6 +28,28 @@ spec:
       operations:
       - CREATE
       scope: Namespaced
+    - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      resources:
+      - secrets
+      resourceNames:
+      - dkron-ha-token
+      operations:
+      - UPDATE
+      scope: Namespaced
+    - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      resources:
+      - serviceaccounts/token
+      resourceNames:
+      - dkron-ha-server
+      operations:
+      - CREATE
+      scope: Namespaced
   matchConditions:
   - name: dkron-ha.io/own-account
     expression: request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith(':dkron-ha')
@@ -42,13 +64,26 @@ spec:
       !authorizer.group('admissionregistration.k8s.io').resource('mutatingwebhookconfigurations').name('dkron-ha').check('delete').allowed()
   - name: inOwnNamespace
     expression: request.userInfo.username == 'system:serviceaccount:' + request.namespace + ':dkron-ha'
+  - name: isToken
+    expression: request.resource.resource == 'serviceaccounts'
+  - name: createsSecret
+    expression: "!variables.isToken && request.operation == 'CREATE'"
   validations:
   - expression: >-
-      variables.inOwnNamespace || (object.metadata.name == 'dkron-ha-jobs' && object.type == 'dkron-ha.io/jobs' && !has(object.data)) ||
-      !variables.isDkronHa
-    message: dkron-ha may only create an empty Secret named dkron-ha-jobs with the type dkron-ha.io/jobs
+      !variables.createsSecret || variables.inOwnNamespace || (!has(object.data) && (object.metadata.name + ' ' + object.type) in
+      ['dkron-ha-jobs dkron-ha.io/jobs', 'dkron-ha-token dkron-ha.io/token']) || !variables.isDkronHa
+    message: dkron-ha may only create an empty Secret named dkron-ha-jobs with the type dkron-ha.io/jobs, or dkron-ha-token with the type dkron-ha.io/token
     reason: Forbidden
   - expression: >-
-      !variables.inOwnNamespace || (object.metadata.name == 'dkron-ha-ca' && object.type == 'Opaque') || !variables.isDkronHa
+      !variables.createsSecret || !variables.inOwnNamespace || (object.metadata.name == 'dkron-ha-ca' && object.type == 'Opaque') || !variables.isDkronHa
     message: in its own namespace, dkron-ha may only create the Secret dkron-ha-ca with the type Opaque
+    reason: Forbidden
+  - expression: >-
+      request.operation != 'UPDATE' || oldObject.type == 'dkron-ha.io/token' || !variables.isDkronHa
+    message: dkron-ha may only change the Secret dkron-ha-token if it has the type dkron-ha.io/token
+    reason: Forbidden
+  - expression: >-
+      !variables.isToken || (object.spec.?boundObjectRef.?kind.orValue('') == 'Secret' &&
+      object.spec.?boundObjectRef.?name.orValue('') == 'dkron-ha-token' && object.spec.expirationSeconds <= 604800) || !variables.isDkronHa
+    message: dkron-ha may only request a token that is bound to the Secret dkron-ha-token, for at most seven days
     reason: Forbidden

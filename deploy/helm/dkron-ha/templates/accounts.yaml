@@ -4,14 +4,8 @@
 {{- $role := include "dkron-ha.object" (list . "role") | fromYaml }}
 {{- /* Without the controller, keep only the webhook's rules. */}}
 {{- if eq .Values.controller "never" }}
+{{- $_ := set $clusterRole "rules" (slice $clusterRole.rules 0 5) }}
 {{- $rules := list }}
-{{- range $clusterRole.rules }}
-{{- if or (has "statefulsets" .resources) (has "mutatingwebhookconfigurations" .resources) }}
-{{- $rules = append $rules . }}
-{{- end }}
-{{- end }}
-{{- $_ := set $clusterRole "rules" $rules }}
-{{- $rules = list }}
 {{- range $role.rules }}
 {{- if not (has "leases" .resources) }}
 {{- $rules = append $rules . }}
@@ -39,8 +33,6 @@
 {{ include "dkron-ha.object" (list . "clusterrolebinding") }}
 ---
 {{ include "dkron-ha.object" (list . "server-clusterrole") }}
----
-{{ include "dkron-ha.object" (list . "server-no-patch-clusterrole") }}
 ---
 {{ include "dkron-ha.object" (list . "agent-clusterrole") }}
 ---

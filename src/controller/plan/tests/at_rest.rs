@@ -5,7 +5,7 @@ use fastrand::Rng;
 use super::*;
 
 const CLUSTERS: [&str; 4] = ["a", "b", "a-leader", "c"];
-const SERVICES: [&str; 6] = ["a", "b", "peers", "a-leader", "b-leader", "a-leader-leader"];
+const SERVICES: [&str; 7] = ["a", "b", "peers", "a-join", "a-leader", "b-leader", "a-leader-leader"];
 const BUDGETS: [&str; 5] = ["a", "b", "a.dkron-ha", "b.dkron-ha", "own"];
 
 #[test]
@@ -17,7 +17,7 @@ fn a_second_plan_writes_nothing() {
         let mut objects: Vec<Value> = Vec::new();
         let mut plan_again = |objects: &[Value]| {
             (observed.services, observed.budgets) = Default::default();
-            (observed.role_bindings, observed.service_accounts) = Default::default();
+            (observed.role_bindings, observed.service_accounts, observed.secrets) = Default::default();
             store(&mut observed, objects.to_vec());
             plan(&observed)
         };

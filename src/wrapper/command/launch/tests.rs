@@ -222,11 +222,14 @@ fn advertises_a_non_default_serf_port() {
 
 #[test]
 fn uses_the_default_join_only_if_the_agent_has_none() {
-    let join = "provider=k8s label_selector=\"a=b\"";
+    let join = "a-join.n.svc:8946";
+    let default = AgentJoin::ByDefault(join.into());
     let agent_env = |argv: &[OsString], variables: &[(&str, &str)], config: Values| {
         let setup = Setup { variables, config, ..Setup::default() };
-        with_sources(argv, &setup, |sources| ChildCommand::for_agent(sources.command, sources, Some(join), None, None))
-            .set_env
+        with_sources(argv, &setup, |sources| {
+            ChildCommand::for_agent(sources.command, sources, Some(&default), None, None)
+        })
+        .set_env
     };
     let interval_only = env_vars(&[("DKRON_RETRY_INTERVAL", "5s")]);
     let join_and_interval = env_vars(&[("DKRON_RETRY_JOIN", join), ("DKRON_RETRY_INTERVAL", "5s")]);
@@ -249,6 +252,16 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
         interval_only
     );
     assert_eq!(agent_env(&split("dkron agent --join=a --retry-interval 9s"), &[], Values::default()), []);
+}
+
+#[test]
+fn a_server_from_the_wrapper_replaces_the_join_settings_of_an_agent() {
+    let join = AgentJoin::Instead("10.0.0.1:8946".parse().unwrap());
+    let setup = Setup { config: config_file(&[("retry-join", scalar("provider=k8s"))]), ..Setup::default() };
+    let child = with_sources(&split("dkron agent --retry-join=provider=k8s"), &setup, |sources| {
+        ChildCommand::for_agent(sources.command, sources, Some(&join), None, None)
+    });
+    assert_eq!(child.argv, split("dkron agent --join=10.0.0.1:8946 --retry-join="));
 }
 
 #[test]

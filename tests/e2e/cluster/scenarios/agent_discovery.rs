@@ -52,7 +52,7 @@ pub fn servers_replaced(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// The same for agents that find the servers through the Kubernetes API, and cannot resolve any name.
+/// The same for agents that have no join setting, and cannot resolve any name.
 pub fn without_dns(cluster: &Cluster) -> Result<()> {
     let (servers, agents) = PLAIN_MANIFEST.rsplit_once("      containers:\n").context("the manifest has no agents")?;
     let no_dns = "      dnsPolicy: None\n      dnsConfig: {nameservers: [127.0.0.1]}\n      containers:\n";
@@ -61,6 +61,55 @@ pub fn without_dns(cluster: &Cluster) -> Result<()> {
     servers.wait_for_members(5, STARTUP_TIMEOUT)?;
     let workload = servers.start_workload(ticks())?;
     replace_servers(&servers, &workload, "all servers are replaced, and the agents have no DNS")?.finish()
+}
+
+/// The user's headless Service selects the servers of two clusters. The agents must join only the one that they name.
+pub fn beside_a_second_cluster(cluster: &Cluster) -> Result<()> {
+    let agent_labels = "      labels: {app: dkron, role: agent}";
+    let annotated = format!("      annotations: {{dkron-ha.io/cluster: dkron}}\n{agent_labels}");
+    let second_set = PLAIN_MANIFEST.split("\n---\n").nth(1).context("the manifest has no StatefulSet")?;
+    let second_set = second_set
+        .replace("  name: dkron\nspec:\n  serviceName: dkron", "  name: other\nspec:\n  serviceName: other")
+        .replace("role: server}", "role: server, set: other}");
+    let servers = Servers::apply(cluster, "second", &second_set)?;
+    let other = Servers::in_namespace(cluster, &servers.namespace)?.with_set_name("other");
+    other.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    servers.apply_more(&PLAIN_MANIFEST.replace(agent_labels, &annotated))?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    servers.wait_for_members(5, STARTUP_TIMEOUT)?;
+    servers.run_kubectl(&["scale", "deployment/dkron-agent", "--replicas=6"])?;
+    servers.wait_for_members(9, STARTUP_TIMEOUT)?;
+    other.wait_for_members(3, seconds(5)).context("the second cluster has gained members")
+}
+
+/// An agent's own query fails if its account may not list pods, or if it has no token. The agent must join all the same,
+/// even if only the wrapper can see the query.
+pub fn query_without_rights(cluster: &Cluster) -> Result<()> {
+    let (servers, agents) = PLAIN_MANIFEST.rsplit_once("\n---\n").context("the manifest has no agents")?;
+    let servers = Servers::apply(cluster, "query", servers)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let query = format!("provider=k8s namespace={} label_selector=role=server", servers.namespace);
+    servers.run_kubectl(&["create", "configmap", "join", &format!("--from-literal=DKRON_RETRY_JOIN={query}")])?;
+    let visible = agents.replace("cron]", &format!("cron, '--retry-join={query}']"));
+    let hidden = format!(
+        "{agents}        envFrom: [{{configMapRef: {{name: join}}}}]\n      automountServiceAccountToken: false\n"
+    );
+    let mut times = Times::default();
+    for (members, manifest) in
+        [(5, visible), (7, hidden.replace("dkron-agent", "hidden").replace("role: agent", "role: hidden"))]
+    {
+        let applied_at = Instant::now();
+        servers.apply_more(&manifest)?;
+        servers.wait_for_members(members, STARTUP_TIMEOUT)?;
+        times.push(applied_at.elapsed());
+    }
+    let mut workload = servers.start_workload(ticks())?;
+    wait_until("runs on the agents", seconds(30), || Ok((workload.starts("on-agent") >= 5).then_some(())))?;
+    Row::new(cluster, "agents whose own query may not list pods", "members <= 10 s after they are applied; no run lost")
+        .measure("members after", &times)
+        .at_most(times.longest(), seconds(10), "joining")
+        .no_run_lost(&workload.report()?)
+        .finish()
 }
 
 fn ticks() -> Vec<Job> {

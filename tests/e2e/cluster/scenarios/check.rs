@@ -117,22 +117,13 @@ const CASES_WITH_WEBHOOK: &[Case] = &[
         repair: Repair::Script("kubectl delete validatingadmissionpolicy,validatingadmissionpolicybinding p"),
     },
     Case {
-        code: 510,
-        message: "absent:1 (pull secrets:",
+        code: 312,
+        message: "absent:1",
         cause: Some(
             "kubectl run x --image $DKRON --annotations dkron-ha.io/image=absent:1 \
              --annotations dkron-ha.io/image-pull-policy=Never -- agent",
         ),
         repair: Repair::Script("kubectl delete pod x --force"),
-    },
-    Case {
-        code: 404,
-        message: "the token of ServiceAccount own",
-        cause: Some(
-            r#"kubectl create sa own
-            kubectl run y --image $DKRON --overrides '{"spec": {"serviceAccountName": "own"}}' -- agent --server"#,
-        ),
-        repair: Repair::Script("kubectl delete pod y --force"),
     },
     Case {
         code: 108,
@@ -150,10 +141,12 @@ const CASES_WITH_WEBHOOK: &[Case] = &[
         repair: Repair::Script("kubectl delete sts odd"),
     },
     Case {
-        code: 507,
-        message: "lacks the role dkron-ha-agent",
-        cause: Some("kubectl patch rolebinding dkron-ha-agent -p 'metadata: {labels: null}\nsubjects: null'"),
-        repair: Repair::Suggested,
+        code: 508,
+        message: "must select dkron-ha.io/server-of=dkron",
+        cause: Some(
+            "kubectl patch service dkron-join -p 'metadata: {labels: null}\nspec: {selector: {app: x, dkron-ha.io/server-of: null}}'",
+        ),
+        repair: Repair::Script("kubectl delete service dkron-join"),
     },
 ];
 
@@ -178,8 +171,8 @@ const CASES_WITHOUT_WEBHOOK: &[Case] = &[
     },
     Case {
         code: 507,
-        message: "ServiceAccount dkron-ha-agent does not exist",
-        cause: Some("kubectl delete serviceaccount dkron-ha-agent"),
+        message: "ServiceAccount dkron-ha-server does not exist",
+        cause: Some("kubectl delete serviceaccount dkron-ha-server"),
         repair: Repair::Suggested,
     },
     Case {

@@ -28,6 +28,7 @@ mod production;
 mod quick_start;
 mod restart;
 mod restore;
+mod rights;
 mod scale;
 mod shapes;
 mod sizing;
@@ -112,6 +113,8 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, stops::children_beyond_the_grace_period),
     scenario!(Release, Shared, agent_discovery::servers_replaced).timed(),
     scenario!(Release, Shared, agent_discovery::without_dns).timed(),
+    scenario!(Release, Shared, agent_discovery::beside_a_second_cluster),
+    scenario!(Release, Shared, agent_discovery::query_without_rights).timed(),
     scenario!(Release, Shared, job_recovery::crashes::leader).timed(),
     scenario!(Release, Shared, job_recovery::crashes::follower).timed(),
     scenario!(Release, Shared, job_recovery::crashes::agent).timed(),
@@ -167,7 +170,10 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, pro::starts_and_restarts).timed(),
     scenario!(Release, Shared, scale::deleted_and_applied_again).timed(),
     scenario!(Default, Shared, plain::forms_a_cluster).timed(),
-    scenario!(Default, Shared, plain::limits_service_account_tokens),
+    scenario!(Default, Shared, rights::jobs_of_the_default_account),
+    scenario!(Release, Shared, rights::jobs_of_other_manifests),
+    scenario!(Release, Shared, rights::token::is_replaced_without_a_restart),
+    scenario!(Release, Shared, rights::token::is_not_needed_to_run_jobs),
     scenario!(Default, Shared, production::passes_check),
     scenario!(Release, Shared, job_runs::kill_is_reported),
     scenario!(Default, Shared, scale::to_zero_and_back).timed(),
@@ -245,6 +251,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Extended, Alone, upgrade::mixed_wrappers_and_sidecars),
     scenario!(Release, Alone, upgrade::from_the_previous_release).timed(),
     scenario!(Release, Alone, upgrade::from_the_previous_release_with_reports),
+    scenario!(Release, Alone, upgrade::from_the_previous_release_with_own_accounts),
     scenario!(Extended, Alone, upgrade::from_the_previous_release_with_faults).timed(),
     scenario!(Default, Alone, upgrade::uninstall_leaves_nothing).timed(),
 ];
@@ -257,6 +264,9 @@ pub const RECORD_VARIABLE: &str = "DKRON_HA_RECORD";
 
 /// A typical dkron cluster of three servers and two agents, with nothing specific to dkron-ha.
 const PLAIN_MANIFEST: &str = include_str!("../manifests/plain.yaml");
+
+/// Three servers and an agent that share the ServiceAccount `scheduler`, which may list pods.
+const OWN_ACCOUNT_MANIFEST: &str = include_str!("../manifests/own-account.yaml");
 
 /// How long scenarios wait for a new dkron cluster to become healthy. A scenario that measures this time checks a
 /// tighter limit itself.
@@ -280,10 +290,7 @@ const fn seconds(count: u64) -> Duration {
 fn start_with_agents<'a>(cluster: &'a Cluster, name: &str) -> Result<Servers<'a>> {
     let servers = Servers::apply(cluster, name, PLAIN_MANIFEST)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    // The fake dkron has no Kubernetes discovery, so its agents never join.
-    if cluster.assets.is_real_dkron {
-        servers.wait_for_members(5, STARTUP_TIMEOUT)?;
-    }
+    servers.wait_for_members(5, STARTUP_TIMEOUT)?;
     Ok(servers)
 }
 

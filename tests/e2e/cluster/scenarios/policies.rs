@@ -65,8 +65,7 @@ pub fn default_deny(cluster: &Cluster) -> Result<()> {
     let open_to_agent = reachable_ports(&servers, &agent, leader)?;
     let open_to_unrelated_pod = reachable_ports(&servers, UNRELATED_POD, leader)?;
     // Test directly that an agent pod can reach DNS and the Kubernetes API, because the dkron cluster can be healthy
-    // without them. Wrappers only need DNS when the Kubernetes API is unavailable, and the fake dkron has no Kubernetes
-    // discovery.
+    // without them. Wrappers only need DNS when the Kubernetes API is unavailable.
     let peer_service = format!("dkron.{}.svc.cluster.local", servers.namespace);
     let dns_lookup = servers.kubectl.run(&["exec", &agent, "-c=dkron", "--", "nslookup", &peer_service], None)?;
     let reaches_api_server = can_connect(&servers, &agent, API_SERVICE_IP.parse()?, 443)?;
@@ -161,15 +160,10 @@ fn webhook_address(cluster: &Cluster) -> Result<Ipv4Addr> {
     Ok(pod["status"]["podIP"].as_str().context("the webhook pod has no IP address")?.parse()?)
 }
 
-/// Runs a job once, and waits until its success is recorded. The job runs on an agent with real dkron, and otherwise on
-/// a server, because the fake dkron's agents cannot discover their servers.
+/// Runs a job once on an agent, and waits until its success is recorded.
 fn run_job(servers: &Servers<'_>, name: &str) -> Result<()> {
-    let tags = if servers.cluster.assets.is_real_dkron {
-        servers.wait_for_members(5, seconds(60))?;
-        json!({"worker": "cron:1"})
-    } else {
-        json!({"server": "true:1"})
-    };
+    servers.wait_for_members(5, seconds(60))?;
+    let tags = json!({"worker": "cron:1"});
     let leader = servers.leader_service()?;
     jobs::create(leader, name, &jobs::in_two_seconds()?, "true", &tags)?;
     wait_until("the job's run to be recorded", seconds(30), || {

@@ -23,14 +23,10 @@ pub fn starts_and_restarts(cluster: &Cluster) -> Result<()> {
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let startup_time = servers.applied_at.elapsed();
     let logs = |selector: &str| servers.run_kubectl(&["logs", "--selector", selector, "--all-containers", "--tail=-1"]);
-    // Only check the agents with real dkron. They find their servers through Kubernetes discovery, which the fake dkron
-    // does not have.
-    if cluster.assets.is_real_dkron {
-        wait_until("both agents to join the servers", seconds(60), || {
-            let joined = logs("role=agent")?.stdout.lines().filter(|line| reports_agent_joined(line)).count();
-            Ok((joined >= 2).then_some(()))
-        })?;
-    }
+    wait_until("both agents to join the servers", seconds(60), || {
+        let joined = logs("role=agent")?.stdout.lines().filter(|line| reports_agent_joined(line)).count();
+        Ok((joined >= 2).then_some(()))
+    })?;
 
     let old_leader = servers.leader()?;
     let started_at = Instant::now();

@@ -19,7 +19,7 @@ use super::{IDLE_SCHEDULE, PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 /// The name of a job that must survive while no server is running.
 const IDLE_JOB: &str = "kept";
 
-/// Creates a job, and scales the servers to zero and back. The job must still exist afterwards, and with real dkron the
+/// Creates a job, and scales the servers to zero and back. The job must still exist afterwards, and the
 /// agents must rejoin.
 pub fn to_zero_and_back(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "zero", PLAIN_MANIFEST)?;
@@ -37,9 +37,6 @@ pub fn to_zero_and_back(cluster: &Cluster) -> Result<()> {
         .measure_time("healthy again after", startup_time)
         .check(has_job, "the job was lost")
         .at_most(startup_time, seconds(20), "scaling up");
-    if !cluster.assets.is_real_dkron {
-        return row.finish();
-    }
     let healthy_at = Instant::now();
     servers.wait_for_members(5, seconds(180))?;
     let rejoin_time = healthy_at.elapsed();

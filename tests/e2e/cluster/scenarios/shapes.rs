@@ -90,14 +90,13 @@ pub fn automount_disabled(cluster: &Cluster) -> Result<()> {
     check_startup(&Servers::apply(cluster, "automount", AUTOMOUNT_DISABLED)?, "`automountServiceAccountToken: false`")
 }
 
-/// The servers use a non-default Serf port, which the agents must learn through Kubernetes discovery.
+/// The servers use a non-default Serf port, to which the Service for the agents must lead.
 pub fn custom_serf_port(cluster: &Cluster) -> Result<()> {
     let manifest =
         PLAIN_MANIFEST.replace("        - --server\n", "        - --server\n        - --bind-addr=0.0.0.0:7946\n");
     let servers = Servers::apply(cluster, "port", &manifest)?;
     check_startup(&servers, "a custom Serf port")?;
-    // The fake dkron has no Kubernetes discovery, so its agents never join.
-    servers.wait_for_members(if cluster.assets.is_real_dkron { 5 } else { 3 }, seconds(60))
+    servers.wait_for_members(5, seconds(60))
 }
 
 /// After the label that enables injection is removed from the namespace, new pods of a StatefulSet that was already

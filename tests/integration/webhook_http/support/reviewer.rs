@@ -66,6 +66,6 @@ impl Reviewer for MockReviewer {
             _ => pod_labels(Outcome::Unchanged, None),
         };
         let body = format!("{{\"length\":{}}}", body.len()).into_bytes();
-        Ok(ReviewResponse { body, labels: metric_labels, required_account: None })
+        Ok(ReviewResponse { body, labels: metric_labels })
     }
 }

@@ -93,7 +93,6 @@ fn faulty_status(code: Code) -> Option<Value> {
         codes::BACKUP_FROM_OTHER_CLUSTER
         | codes::BACKUP_UNREADABLE
         | codes::BACKUP_TOO_LARGE
-        | codes::BACKUP_EXPOSED_TO_JOBS
         | codes::JOBS_INACCESSIBLE => json!({"backup": {"state": "failed", "error": error}}),
         codes::CLUSTER_HAS_JOBS | codes::JOBS_REJECTED | codes::JOBS_VANISHED | codes::ONE_OFF_JOBS_DISABLED => {
             let outage = json!({"start": LONG_AGO, "end": NOW, "missedRuns": 0, "missedJobs": 0, "unknownJobs": 0});
@@ -103,6 +102,7 @@ fn faulty_status(code: Code) -> Option<Value> {
         codes::RESTORE_HELD | codes::RESTORE_AWAITS_RUN | codes::RESTORE_AWAITS_NODE => {
             json!({"pausedByRestore": [error]})
         }
+        codes::TOKEN_NOT_RENEWED => json!({"tokenProblem": "missing"}),
         codes::RUN_TOO_LONG => json!({"longRuns": [{"job": "bill"}]}),
         codes::EXPECTED_DURATION_INVALID => json!({"invalidExpectedDuration": ["bill"]}),
         codes::BACKUP_WITHOUT_CLUSTER => {

@@ -6,7 +6,7 @@ use dkron_ha::common::diagnostics::{self as codes, Code};
 pub enum Coverage {
     /// A finding, and an alert on the metrics of the leader's sidecar.
     Complete,
-    /// A finding, and this alert on the metrics of the wrappers or the controller, which needs no leader.
+    /// A finding, and this alert on the metrics of the wrappers, of all sidecars or of the controller, which needs no leader.
     OutsideAlert(&'static str),
     /// If the fault lasts or does harm, it leads to this finding and its alert.
     ReportedAs(Code),
@@ -39,6 +39,7 @@ pub fn of_code(code: Code) -> Coverage {
         508 => NoFinding("the sidecar may not read Services; `check` reports it, and the servers use pod addresses"),
         514 => NoFinding("running servers are not affected, and `check` reports an object that is missing"),
         516 => NoAlert("the sidecar may not read budgets; the jobs run, and the drain that fails names the cause"),
+        518 => OutsideAlert("DkronTokenNotRenewed"),
         603 | 606 => NoFinding("it is the answer to a command"),
         604 => NoAlert("it is advice; a run that the restarted period costs is DKHA-602"),
         610 => OutsideAlert("DkronNoLeader"),
@@ -61,12 +62,11 @@ const OTHER_WORDS: &str = "AddressesReplaced Created FoundingCluster JobsRestore
     Replacing RolloutDone RunCaughtUp SurplusRemoved \
     CatchingUp CopyingJobs MonitoringJobs Reconciling Watching \
     AlwaysAllow Apply ClusterRole Failed Group None OnDelete OrderedReady Parallel Pending Pod \
-    PodDisruptionBudget RoleBinding Running Service ServiceAccount StatefulSet Succeeded User";
+    PodDisruptionBudget RoleBinding Running Secret Service ServiceAccount StatefulSet Succeeded User";
 
 pub fn of_event(reason: &str) -> Option<Event> {
     use Event::{NoWarning, Reports, Uncovered};
     Some(match reason {
-        "AccountReplaced" => Reports(codes::SERVICE_ACCOUNT_REPLACED),
         "NotInjected" => Reports(codes::STATEFUL_SET_NOT_INJECTED),
         "ServiceShared" => Reports(codes::SERVICE_SHARED),
         "DiskOfAnotherCluster" => Reports(codes::DISK_FROM_OTHER_CLUSTER),

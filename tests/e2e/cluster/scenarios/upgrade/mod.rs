@@ -1,5 +1,6 @@
 //! Upgrades, downgrades and uninstalls dkron-ha while a dkron cluster is running.
 
+mod own_accounts;
 mod previous_release;
 mod record;
 mod reports;
@@ -22,6 +23,7 @@ use crate::servers::{Server, Servers, job_names};
 use super::adoption::{IDLE_JOB_COUNT, create_idle_jobs};
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
+pub use own_accounts::from_the_previous_release_with_own_accounts;
 pub use previous_release::from_the_previous_release;
 pub use record::record_stored_data;
 pub use reports::{from_the_previous_release_with_faults, from_the_previous_release_with_reports};

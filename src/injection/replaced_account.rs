@@ -1,0 +1,69 @@
+//! Gives a StatefulSet its own ServiceAccount back, without causing a rollout.
+//!
+//! Up to 0.8.0, injection replaced the account `default` in the pod template, and turned off a server's token. Those
+//! fields stay as they are until an update replaces the pods anyway.
+
+use super::Request;
+use super::edit::{Edit, StoredRecord};
+use super::json::{Pointer, Raw, objects};
+use super::object::{Object, Spec};
+use crate::common::names::{DOMAIN, annotation, object};
+
+const NAME: &str = "serviceAccountName";
+/// The API server copies the name to this alias, and would copy it back from there.
+const ALIAS: &str = "serviceAccount";
+const AUTOMOUNT: &str = "automountServiceAccountToken";
+
+objects! {
+    RawTemplate { spec: RawSpec<'a> = "spec", }
+    RawSpec { containers: Raw<'a> = "containers", }
+}
+
+pub fn keep_or_restore(edit: &mut Edit, request: &Request<'_>, spec_path: &Pointer) {
+    let Some(old_set) = request.old_object else { return };
+    let (Some(old), Some(new)) = (&old_set.spec.template, &request.object.spec.template) else { return };
+    let account = old.spec.explicit_service_account();
+    let is_ours = account.as_deref().is_some_and(|it| [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT].contains(&it));
+    let names_other = new.spec.explicit_service_account().is_some_and(|name| Some(name) != account);
+    if !old.metadata.is_injected() || !is_ours || names_other {
+        return;
+    }
+    let record = StoredRecord::read(&old_set.metadata);
+    let last_applied = request.object.metadata.annotations.get(annotation::LAST_APPLIED).unwrap_or_default();
+    let rolls = replaces_pods(request, old, new);
+    for key in [NAME, ALIAS, AUTOMOUNT] {
+        let [stored, submitted, original] = [&old.spec, &new.spec, &record.was].map(|spec| field(spec, key));
+        let is_added = record.has_added(if key == ALIAS { NAME } else { key });
+        // The user may have written the injected value into the manifest since.
+        let is_users = last_applied.contains(&format!(r#""{key}":{}"#, stored.0));
+        let wanted = match (rolls, submitted.0 == stored.0 && !is_users) {
+            (false, _) if key == AUTOMOUNT && account.as_deref() == Some(object::AGENT_ACCOUNT) => submitted,
+            (false, _) => stored,
+            (true, true) if !original.is_absent() => original,
+            (true, true) if is_added => Raw::ABSENT,
+            (true, _) => submitted,
+        };
+        if !wanted.is_absent() {
+            edit.set(submitted, spec_path, key, &wanted);
+        } else if rolls && !submitted.is_absent() {
+            edit.remove(spec_path, key, &[key], submitted);
+        }
+    }
+}
+
+fn field<'a>(spec: &Spec<'a>, key: &str) -> Raw<'a> {
+    match key {
+        NAME => spec.service_account_name,
+        ALIAS => spec.deprecated_service_account,
+        _ => spec.automount_token,
+    }
+}
+
+/// Whether the update changes the containers, or an annotation as `kubectl rollout restart` does. Comparing the whole
+/// templates would not do, because a manifest that is applied again can lack what injection has added.
+fn replaces_pods(request: &Request<'_>, old: &Object<'_>, new: &Object<'_>) -> bool {
+    let containers = |template| Raw(template).parse_or_default::<RawTemplate<'_>>().spec.containers.0;
+    let mut annotations = new.metadata.annotations.iter().filter(|(key, _)| !key.contains(DOMAIN));
+    request.templates.is_some_and(|(old, new)| containers(old) != containers(new))
+        || annotations.any(|(key, value)| old.metadata.annotations.get(key) != Some(value))
+}

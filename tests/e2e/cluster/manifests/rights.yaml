@@ -1,5 +1,5 @@
 # One server, and an agent whose join setting the webhook cannot see. The ServiceAccounts `default` and `own` each have
-# a role and a pull secret. The scenarios replace the line `hostPID: false` with other fields of the pods.
+# a role and a pull secret. The scenarios put other fields of the pods in place of hostPID.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: default}

@@ -172,7 +172,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, Shared, plain::forms_a_cluster).timed(),
     scenario!(Default, Shared, rights::jobs_of_the_default_account),
     scenario!(Release, Shared, rights::jobs_of_other_manifests),
-    scenario!(Release, Shared, rights::token::is_replaced_without_a_restart),
+    scenario!(Release, Shared, rights::token::is_replaced_without_a_restart).timed(),
     scenario!(Release, Shared, rights::token::is_not_needed_to_run_jobs),
     scenario!(Default, Shared, production::passes_check),
     scenario!(Release, Shared, job_runs::kill_is_reported),

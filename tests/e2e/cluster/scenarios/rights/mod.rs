@@ -94,6 +94,7 @@ fn apply_and_read_rights(empty: Servers<'_>, case: &Case<'_>) -> Result<BTreeMap
     })?;
     if servers.list()?.iter().any(Server::is_injected) {
         servers.wait_until_healthy(case.servers, STARTUP_TIMEOUT)?;
+        servers.create_tick_job("tick")?;
         wait_until("a backup", STARTUP_TIMEOUT, || {
             let secret = servers.kubectl.find("secret", &servers.namespace, "dkron-ha-jobs")?;
             Ok(secret.filter(|secret| secret["data"].is_object()))

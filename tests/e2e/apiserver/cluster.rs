@@ -144,7 +144,7 @@ impl Cluster {
     }
 
     /// Applies the output of `dkron-ha manifests --for-namespace`: each ServiceAccount of dkron pods, with its RBAC
-    /// objects.
+    /// objects, and the empty Secrets.
     pub fn create_service_accounts(&self, namespace: &str) -> Result<()> {
         let rendered = dkron_ha(&["manifests", "--for-namespace", namespace], "")?.ok()?.stdout;
         // The dkron-ha controller also creates these service accounts and RBAC objects. If it creates one between

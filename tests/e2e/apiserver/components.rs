@@ -26,9 +26,9 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Runs all the default controllers, as a real cluster does.
+    /// Runs all the default controllers, as a real cluster does. Each dkron cluster of a run keeps two cluster IPs.
     pub const FULL: Self =
-        Self { service_prefix_length: 24, controllers: "*", audit_policy: AuditPolicy::ServiceAccounts };
+        Self { service_prefix_length: 22, controllers: "*", audit_policy: AuditPolicy::ServiceAccounts };
 
     /// Uses as little CPU time as possible. Its only controller creates the `default` ServiceAccount of a namespace.
     pub fn minimal(service_prefix_length: u32) -> Self {

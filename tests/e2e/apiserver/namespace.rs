@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
+use dkron_ha::common::names::object::{TOKEN_KEY, TOKEN_SECRET};
 use serde_json::{Value, json};
 use test_support::kubernetes::command::{self, Output};
 use test_support::kubernetes::kubectl::Kubectl;
@@ -41,6 +44,13 @@ impl Namespace {
     /// Fetches an object from this namespace.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
         self.kubectl.get_json(kind, &self.name, name)
+    }
+
+    /// The token that the kubelet would mount into a sidecar now, if there is one.
+    pub fn sidecar_token(&self) -> Result<Option<String>> {
+        let secret = self.kubectl.find("secret", &self.name, TOKEN_SECRET)?.unwrap_or_default();
+        let Some(encoded) = secret["data"][TOKEN_KEY].as_str() else { return Ok(None) };
+        Ok(Some(String::from_utf8(STANDARD.decode(encoded)?)?))
     }
 
     /// Waits until exactly `count` pods have this `app` label and none of them is terminating. Returns those pods.

@@ -1,7 +1,7 @@
 //! The fixture for the sidecar scenarios: a StatefulSet of three dkron servers in a namespace of its own.
 //!
-//! No kubelet runs the pods. Instead, each pod's sidecar runs as a local process, with a token that is bound to the
-//! pod, next to a mock dkron and a mock wrapper.
+//! No kubelet runs the pods. Instead, each pod's sidecar runs as a local process, with the token from the Secret
+//! `dkron-ha-token`, next to a mock dkron and a mock wrapper.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -19,6 +19,7 @@ use dkron_ha::wrapper::state_machine::Reason;
 use serde_json::json;
 use tempfile::TempDir;
 use test_support::mock_server::{MockServer, Request, respond};
+use test_support::wait::wait_until;
 
 use crate::audit::RequestCounts;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
@@ -33,8 +34,6 @@ pub const SERVER_COUNT: usize = 3;
 /// The StatefulSet, with the local processes and mocks that take the place of its containers.
 pub struct ServerSet<'c> {
     cluster: &'c Cluster,
-    /// The servers' ServiceAccount.
-    account: &'static str,
     pub namespace: Namespace,
     /// Every sidecar reaches the API server through this proxy.
     pub proxy: FaultProxy,
@@ -74,21 +73,8 @@ impl<'c> ServerSet<'c> {
     /// Applies the StatefulSet in a new namespace, waits for its pods, and starts their sidecars. There is no leader
     /// yet, so this returns once every pod's leader label is `false`.
     pub fn start(cluster: &'c Cluster, namespace_prefix: &str) -> Result<Self> {
-        Self::start_with_account(cluster, namespace_prefix, SERVER_ACCOUNT)
-    }
-
-    pub fn start_with_account(cluster: &'c Cluster, namespace_prefix: &str, account: &'static str) -> Result<Self> {
         let namespace = cluster.new_opted_in_namespace(namespace_prefix)?;
-        let mut manifest = SERVERS.to_owned();
-        if account != SERVER_ACCOUNT {
-            namespace.run(&["create", "serviceaccount", account])?;
-            let (role, subject) =
-                (format!("--clusterrole={SERVER_ACCOUNT}"), format!("--serviceaccount={}:{account}", namespace.name));
-            namespace.run(&["create", "rolebinding", account, &role, &subject])?;
-            manifest = manifest
-                .replace("      containers:", &format!("      serviceAccountName: {account}\n      containers:"));
-        }
-        namespace.apply(&manifest)?;
+        namespace.apply(SERVERS)?;
         namespace.wait_for_pods("dkron", SERVER_COUNT)?;
         let config = namespace.kubectl.config()?;
         let url = config["clusters"][0]["cluster"]["server"].as_str().context("the kubeconfig has no server")?;
@@ -98,8 +84,7 @@ impl<'c> ServerSet<'c> {
         let leader = Arc::default();
         let members =
             (0..SERVER_COUNT).map(|ordinal| start_mocks(&namespace.name, ordinal, &leader)).collect::<Result<_>>()?;
-        let mut servers =
-            Self { cluster, account, namespace, proxy: FaultProxy::start(api_server)?, labels, members, leader };
+        let mut servers = Self { cluster, namespace, proxy: FaultProxy::start(api_server)?, labels, members, leader };
         for ordinal in 0..SERVER_COUNT {
             servers.start_sidecar(ordinal)?;
         }
@@ -119,15 +104,12 @@ impl<'c> ServerSet<'c> {
         self.labels.wait_until(timeout, |labels| *labels == expected)
     }
 
-    /// Starts a pod's sidecar as the kubelet would: with the cluster's CA, and a token bound to the pod's current UID.
+    /// Starts a pod's sidecar as the kubelet would: with the cluster's CA, and the token from the Secret.
     pub fn start_sidecar(&mut self, ordinal: usize) -> Result<()> {
         let member = self.members.get(ordinal).context("there is no server with this ordinal")?;
         let directory = member.directory.path();
-        let uid = self.namespace.get("pod", &member.name)?["metadata"]["uid"].as_str().map(str::to_owned);
-        let uid = uid.context("the pod has no UID")?;
-        let name_flag = format!("--bound-object-name={}", member.name);
-        let uid_flag = format!("--bound-object-uid={uid}");
-        self.write_token(directory, &["--bound-object-kind=Pod", &name_flag, &uid_flag])?;
+        let token = wait_until("the sidecars' token", CONTROLLER_TIMEOUT, || self.namespace.sidecar_token())?;
+        replace_token_file(directory, &token)?;
         fs::copy(self.ca_file()?, directory.join("ca.crt")).context("copying the cluster's CA certificate")?;
         let context = PodContext {
             pod: &member.name,
@@ -142,16 +124,10 @@ impl<'c> ServerSet<'c> {
         Ok(())
     }
 
-    /// Writes a new token for the servers' ServiceAccount into `directory`. `flags` go to `kubectl create token`.
+    /// Writes a new token for the sidecars' ServiceAccount into `directory`. `flags` go to `kubectl create token`.
     pub fn write_token(&self, directory: &Path, flags: &[&str]) -> Result<()> {
-        let arguments = [&["create", "token", self.account, "--duration=1h"], flags].concat();
-        let token = self.namespace.run(&arguments)?.stdout;
-        // Replace the file atomically, as the kubelet does, so that the sidecar never reads a partial token.
-        let temp_file = directory.join("token.new");
-        let token_file = directory.join("token");
-        fs::write(&temp_file, token.trim())
-            .and_then(|()| fs::rename(&temp_file, &token_file))
-            .context("writing the ServiceAccount token")
+        let arguments = [&["create", "token", SERVER_ACCOUNT, "--duration=1h"], flags].concat();
+        replace_token_file(directory, self.namespace.run(&arguments)?.stdout.trim())
     }
 
     /// Counts the requests that all sidecars together have sent to the API server so far.
@@ -169,6 +145,14 @@ impl<'c> ServerSet<'c> {
 /// The leader label that each pod should have while the server with this ordinal is the leader.
 pub fn expected_labels(leader: Option<usize>) -> LabelsByPod {
     (0..SERVER_COUNT).map(|ordinal| (pod_name(ordinal), Some(leader == Some(ordinal)))).collect()
+}
+
+/// Replaces the file atomically, as the kubelet does, so that the sidecar never reads a partial token.
+fn replace_token_file(directory: &Path, token: &str) -> Result<()> {
+    let temp_file = directory.join("token.new");
+    fs::write(&temp_file, token)
+        .and_then(|()| fs::rename(&temp_file, directory.join("token")))
+        .context("writing the ServiceAccount token")
 }
 
 fn pod_name(ordinal: usize) -> String {

@@ -1,7 +1,7 @@
 //! A benchmark: a rolling restart of the webhook in a cluster with many opted-in namespaces.
 //!
 //! Each namespace has one injected StatefulSet. The Service range is too small, so between one and two thirds of the
-//! namespaces cannot get their leader Service, and the controller keeps retrying them.
+//! namespaces cannot get all their Services, and the controller keeps retrying them.
 //!
 //! | module | responsibility |
 //! | --- | --- |
@@ -9,7 +9,7 @@
 //! | `populate` | fills the cluster, and waits for the controller |
 //! | `restart` | replaces the webhook replica while the following modules measure |
 //! | `traffic` | a steady stream of admission requests |
-//! | `first_pod` | the time until the first pod of a new namespace is admitted |
+//! | `first_pod` | the time until the first pod of a new namespace is admitted, and has its token |
 //! | `resync` | the progress of the new controller's first pass |
 //! | `usage` | the peak number of open files |
 

@@ -2,8 +2,7 @@
 
 use std::sync::LazyLock;
 
-use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED, MANAGED_BY};
-use dkron_ha::common::names::object::{CONTROLLER, SERVER_ACCOUNT};
+use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
 use test_support::kubernetes::api::ApiRequest;
 
@@ -32,12 +31,6 @@ pub fn new_namespace(index: usize) -> String {
 pub fn create_namespace(name: &str) -> ApiRequest {
     let metadata = json!({"name": name, "labels": {(INJECTION): INJECTION_ENABLED}});
     ApiRequest::post("/api/v1/namespaces".to_owned(), json!({"metadata": metadata}))
-}
-
-/// Creates the servers' ServiceAccount with the label that makes the controller treat it as its own.
-pub fn create_server_account(namespace: &str) -> ApiRequest {
-    let metadata = json!({"name": SERVER_ACCOUNT, "labels": {(MANAGED_BY): CONTROLLER}});
-    ApiRequest::post(format!("/api/v1/namespaces/{namespace}/serviceaccounts"), json!({"metadata": metadata}))
 }
 
 pub fn create_stateful_set(namespace: &str) -> ApiRequest {

@@ -1,5 +1,6 @@
 //! Fills the cluster with namespaces, and waits until the controller has reconciled them.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ const BATCH_SIZE: usize = 100;
 const BATCH_TIMEOUT: Duration = Duration::from_secs(120);
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// The Services that exist without any dkron cluster: `kubernetes`, and the webhook's.
-const OTHER_SERVICES: usize = 2;
+/// The Services of a dkron cluster that need an address. The third one is headless.
+const SERVICES_WITH_ADDRESS: [&str; 2] = ["dkron-leader", "dkron-join"];
 
 /// The webhook's own PodDisruptionBudget.
 const OTHER_BUDGETS: usize = 1;
@@ -36,7 +37,7 @@ pub struct Population {
 impl Population {
     /// The prefix length of the largest Service range that has addresses for at most two thirds of the namespaces.
     pub fn service_prefix_length(self) -> u32 {
-        u32::BITS - (self.namespaces * 2 / 3).ilog2()
+        u32::BITS - (SERVICES_WITH_ADDRESS.len() * self.namespaces * 2 / 3).ilog2()
     }
 
     pub fn names(self) -> impl Iterator<Item = String> {
@@ -53,7 +54,6 @@ impl Population {
             interrupt::check()?;
             let for_each_namespace = |request: fn(&str) -> ApiRequest| batch.iter().map(|name| request(name)).collect();
             create_all(api, for_each_namespace(objects::create_namespace))?;
-            create_all(api, for_each_namespace(objects::create_server_account))?;
             let sets = create_all(api, for_each_namespace(objects::create_stateful_set))?;
             ensure!(sets.iter().all(is_injected_set), "a StatefulSet was not injected");
             let pods_of = |set| (0..self.pods_per_set).map(move |ordinal| objects::create_pod(set, ordinal));
@@ -71,12 +71,20 @@ impl Population {
         })
     }
 
-    /// Counts the namespaces that have no leader Service. Their other Service is headless, and needs no address.
+    /// Counts the namespaces that lack a Service because no address is left.
     pub fn count_failing(self, api: &ApiClient) -> Result<usize> {
-        let missing = 2 * self.namespaces + OTHER_SERVICES - count(api, "/api/v1/services")?;
-        ensure!(missing >= self.namespaces / 3, "only {missing} Services are missing, so the range is not full");
-        Ok(missing)
+        let [with_leader, with_join] = SERVICES_WITH_ADDRESS.map(|name| namespaces_with_service(api, name));
+        let failing = self.namespaces - with_leader?.intersection(&with_join?).count();
+        ensure!(failing >= self.namespaces / 3, "only {failing} namespaces lack a Service, so the range is not full");
+        Ok(failing)
     }
+}
+
+fn namespaces_with_service(api: &ApiClient, name: &str) -> Result<BTreeSet<String>> {
+    let path = format!("/api/v1/services?fieldSelector=metadata.name%3D{name}");
+    let response = api.call(&ApiRequest::get(path.clone()))?;
+    let items = response.body["items"].as_array().with_context(|| format!("GET {path}: {}", response.message()))?;
+    Ok(items.iter().map(|service| service["metadata"]["namespace"].to_string()).collect())
 }
 
 /// Creates objects concurrently, and returns them in any order. Repeats the requests that fail, as they do until the

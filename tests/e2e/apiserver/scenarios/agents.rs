@@ -2,12 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::diagnostics;
-use dkron_ha::common::names::object::AGENT_ACCOUNT;
 use dkron_ha::common::names::{annotation, env, injected, label, path};
 use serde_json::{Value, json};
 use test_support::wait::wait_until;
 
 use super::samples::{SERVERS, agent_deployment, agent_pod, agent_template, servers_with_name};
+use super::stateful_set::ensure_dkron_keeps_the_default_account;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::{ensure_json_eq, env_value, find_named, is_injected_pod, item_names};
 use crate::namespace::Namespace;
@@ -86,23 +86,19 @@ fn ensure_agent_joins(pod: &Value, namespace: &str, dkron_cluster: &str) -> Resu
     ensure!(is_injected_pod(pod), "the pod is not injected");
     let container = find_named(&spec["containers"], "dkron");
     ensure_json_eq("the command", &container["command"], json!([path::WRAPPER, "run", "--", "/usr/local/bin/dkron"]))?;
-    let discovery =
-        format!("provider=k8s namespace={namespace} label_selector=\"{}={dkron_cluster}\"", label::SERVER_OF);
-    ensure_json_eq("the join address", env_value(container, env::DKRON_RETRY_JOIN), discovery)?;
+    let address = format!("{dkron_cluster}-join.{namespace}.svc:8946");
+    ensure_json_eq("the join address", env_value(container, env::DEFAULT_JOIN), address)?;
+    ensure_json_eq("dkron's own join setting", env_value(container, env::DKRON_RETRY_JOIN), Value::Null)?;
     ensure_json_eq("the cluster name", env_value(container, env::CLUSTER), dkron_cluster)?;
     ensure_json_eq("the role", env_value(container, env::ROLE), "agent")?;
-    ensure_json_eq("the ServiceAccount", &spec["serviceAccountName"], AGENT_ACCOUNT)?;
+    ensure_dkron_keeps_the_default_account(pod)?;
     ensure_json_eq(
         "the list of init containers",
         &json!(item_names(&spec["initContainers"])),
         json!([injected::INSTALL_CONTAINER]),
     )?;
-
-    // In an agent pod, unlike in a server pod, the dkron container keeps the ServiceAccount token, because it lists the
-    // server pods through the Kubernetes API.
-    let mounts = container["volumeMounts"].as_array().into_iter().flatten();
-    let token_mounts = mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT_DIR).count();
-    ensure!(token_mounts == 1, "dkron has {token_mounts} token mounts, expected 1");
+    let volumes = item_names(&spec["volumes"]);
+    ensure!(!volumes.contains(&injected::TOKEN_VOLUME), "the agent has the sidecars' token: {volumes:?}");
 
     // An agent must not have the labels and annotations of a server, or other pods would discover it as a server.
     ensure_json_eq("the server-of label", &metadata["labels"][label::SERVER_OF], Value::Null)?;

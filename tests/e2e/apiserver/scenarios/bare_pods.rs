@@ -5,12 +5,11 @@ use dkron_ha::common::names::{annotation, env, label, path};
 use serde_json::{Value, json};
 
 use super::samples::server_pod;
-use super::stateful_set::ensure_only_sidecar_has_token;
+use super::stateful_set::ensure_only_sidecar_has_our_token;
 use crate::cluster::Cluster;
 use crate::inspect::{ensure_json_eq, env_value, find_named, is_injected_pod};
 
-/// The webhook configures the bare pods `x-0` to `x-2` as one dkron cluster of three servers. It also removes the
-/// ServiceAccount token from the dkron container, where the API server had mounted it before calling the webhook.
+/// The webhook configures the bare pods `x-0` to `x-2` as one dkron cluster of three servers.
 pub fn injects_bare_server_pods(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("bare-pods")?;
     let manifest = ["x-0", "x-1", "x-2"].map(server_pod).join("---");
@@ -35,7 +34,7 @@ fn ensure_pod_is_injected(pod: &Value, peers: &str) -> Result<()> {
     ensure_json_eq("the subdomain", &spec["subdomain"], "x")?;
     ensure_json_eq("the cluster label", &metadata["labels"][label::CLUSTER], "x")?;
     ensure_json_eq("the grace period", &spec["terminationGracePeriodSeconds"], 300)?;
-    ensure_only_sidecar_has_token(pod)?;
+    ensure_only_sidecar_has_our_token(pod)?;
     let container = find_named(&spec["containers"], "dkron");
     ensure_json_eq("the command", &container["command"], json!([path::WRAPPER, "run", "--", "/usr/local/bin/dkron"]))?;
     ensure_json_eq("the peer list", env_value(container, env::PEERS), peers)?;
@@ -44,10 +43,5 @@ fn ensure_pod_is_injected(pod: &Value, peers: &str) -> Result<()> {
     // The `dkron-ha.io/status` annotation records the values that the injection replaced or removed.
     let status = metadata["annotations"][annotation::STATUS].as_str().context("the pod has no status annotation")?;
     let original = &serde_json::from_str::<Value>(status)?["was"];
-    ensure_json_eq("the recorded ServiceAccount", &original["serviceAccountName"], "default")?;
-    ensure!(
-        original["volumes/kube-api-access"]["projected"].is_object(),
-        "the removed token volume is not recorded: {original}"
-    );
-    Ok(())
+    ensure_json_eq("the recorded grace period", &original["terminationGracePeriodSeconds"], 30)
 }

@@ -79,9 +79,9 @@ fn uninject_and_verify(namespace: &Namespace, has_status_annotation: bool, expec
     Ok(())
 }
 
-/// After `uninject` and the removal of the namespace's label, the controller deletes its objects, except for the headless
-/// Service through which the servers still join each other. It also keeps that Service if a restore creates it before
-/// the StatefulSet.
+/// After `uninject` and the removal of the namespace's label, the controller deletes its objects, except for the Services
+/// through which servers and agents still join. It also keeps the headless Service if a restore creates it before the
+/// StatefulSet.
 pub fn uninjected_servers_keep_their_headless_service(cluster: &Cluster) -> Result<()> {
     let namespace = new_controller_managed_namespace(cluster, "uninject")?;
     let wait_for = |what: &str, is_reached: &dyn Fn(&str) -> bool| {
@@ -98,7 +98,7 @@ pub fn uninjected_servers_keep_their_headless_service(cluster: &Cluster) -> Resu
     namespace.opt_out()?;
     // The controller deletes its RoleBindings after its Services.
     let names = wait_for("the controller to clean up", &|names| !names.contains("k8s.io/dkron-ha"))?;
-    ensure!(names.contains("service/dkron-peers") && !names.contains("dkron-leader"), "what remains: {names}");
+    ensure!(names.lines().eq(["service/dkron-join", "service/dkron-peers"]), "what remains: {names}");
 
     let service = namespace.get("service", "dkron-peers")?;
     let metadata = json!({"name": "dkron-peers", "labels": service["metadata"]["labels"]});

@@ -6,33 +6,41 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED, MANAGED_BY};
-use dkron_ha::common::names::object::{AGENT_ACCOUNT, CONTROLLER, INSTALLATION, SERVER_ACCOUNT};
+use dkron_ha::common::names::object::{
+    AGENT_ACCOUNT, CONTROLLER, INSTALLATION, JOB_BACKUP_SECRET, SERVER_ACCOUNT, TOKEN_SECRET,
+};
 use serde_json::{Value, json};
 use test_support::wait::wait_until;
 
-use super::samples::{SERVERS, agent_deployment, server_pod, servers_with_name};
+use super::samples::{SERVERS, agent_deployment, servers_with_name};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::{ensure_json_eq, is_injected_pod};
 use crate::namespace::Namespace;
 use crate::webhook::Webhook;
 
-/// The kind and name of each object that the controller creates for an opted-in namespace.
-const NAMESPACE_OBJECTS: [(&str, &str); 4] = [
+/// The kind and name of each object that the controller manages in an opted-in namespace with servers.
+const NAMESPACE_OBJECTS: [(&str, &str); 6] = [
     ("serviceaccount", SERVER_ACCOUNT),
     ("rolebinding", SERVER_ACCOUNT),
     ("serviceaccount", AGENT_ACCOUNT),
     ("rolebinding", AGENT_ACCOUNT),
+    ("rolebinding", JOB_BACKUP_SECRET),
+    ("secret", TOKEN_SECRET),
 ];
 
 /// The kind and name of each object that the controller creates for the StatefulSet in [`SERVERS`].
-const STATEFUL_SET_OBJECTS: [(&str, &str); 3] =
-    [("service", "dkron-peers"), ("service", "dkron-leader"), ("poddisruptionbudget", "dkron.dkron-ha")];
+const STATEFUL_SET_OBJECTS: [(&str, &str); 4] = [
+    ("service", "dkron-peers"),
+    ("service", "dkron-leader"),
+    ("service", "dkron-join"),
+    ("poddisruptionbudget", "dkron.dkron-ha"),
+];
 
 /// How long to wait before concluding that the controller will not act. It normally acts in less than a second.
 pub const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
-/// A single `kubectl apply` of a labelled namespace and a plain StatefulSet results in injected pods, their service
-/// accounts, two Services and a PodDisruptionBudget. An Event on the StatefulSet lists the Services and the
+/// A single `kubectl apply` of a labelled namespace and a plain StatefulSet results in injected pods, the sidecars'
+/// account, three Services and a PodDisruptionBudget. An Event on the StatefulSet lists the Services and the
 /// PodDisruptionBudget.
 pub fn one_apply_creates_a_complete_cluster(cluster: &Cluster) -> Result<()> {
     let name = "controller-one-apply";
@@ -44,7 +52,7 @@ pub fn one_apply_creates_a_complete_cluster(cluster: &Cluster) -> Result<()> {
     let elapsed = started.elapsed();
     ensure!(pods.iter().all(is_injected_pod), "not all pods are injected: {pods:?}");
     for pod in &pods {
-        ensure!(pod["spec"]["serviceAccountName"] == SERVER_ACCOUNT, "the pod has the wrong ServiceAccount: {pod}");
+        ensure!(pod["spec"]["serviceAccountName"] == "default", "the pod has the wrong ServiceAccount: {pod}");
     }
     wait_for_all_managed(&namespace)?;
     let set_uid = &namespace.get("statefulset", "dkron")?["metadata"]["uid"];
@@ -55,25 +63,13 @@ pub fn one_apply_creates_a_complete_cluster(cluster: &Cluster) -> Result<()> {
     }
     wait_until("an Event that lists the created objects", CONTROLLER_TIMEOUT, || {
         let description = namespace.run(&["describe", "statefulset", "dkron"])?.stdout;
-        Ok(description.contains("created Service dkron-peers, Service dkron-leader, PodDisruptionBudget").then_some(()))
+        let note = "created Service dkron-peers, Service dkron-leader, Service dkron-join, PodDisruptionBudget";
+        Ok(description.contains(note).then_some(()))
     })?;
     cluster.add_summary_note(format!(
         "one `kubectl apply` of a namespace and a plain StatefulSet created three injected pods in {:.2} s",
         elapsed.as_secs_f64()
     ));
-    Ok(())
-}
-
-/// A bare pod can be applied together with its namespace. No controller would retry a rejected bare pod, so the webhook
-/// must delay its response until the pod's ServiceAccount exists. This is a race, so the scenario tries five times.
-pub fn bare_pod_waits_for_its_service_account(cluster: &Cluster) -> Result<()> {
-    for attempt in 0..5 {
-        let name = format!("controller-bare-{attempt}");
-        let pod = server_pod("x-0").replace("  name: x-0\n", &format!("  name: x-0\n  namespace: {name}\n"));
-        cluster.kubectl().apply(&format!("{}\n---{pod}", labelled_namespace_manifest(&name)), &[])?.ok()?;
-        let stored = cluster.kubectl().get_json("pod", &name, "x-0")?;
-        ensure!(is_injected_pod(&stored), "the pod is not injected: {stored}");
-    }
     Ok(())
 }
 
@@ -94,14 +90,21 @@ pub fn restores_deleted_and_modified_objects(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// A pull secret that a user adds to the managed accounts survives the controller's next apply, and reaches the pods of
-/// servers and agents. `docs/install.md` relies on this for a private registry.
-pub fn keeps_the_pull_secrets_of_its_service_accounts(cluster: &Cluster) -> Result<()> {
+/// Servers and agents get the pull secrets of `default`, as they would without injection. A pull secret on a managed
+/// account survives the controller's next apply, because a template that an earlier release injected still names it.
+pub fn pods_get_the_pull_secrets_of_their_own_account(cluster: &Cluster) -> Result<()> {
     let namespace = new_controller_managed_namespace(cluster, "controller-pull")?;
     namespace.apply(SERVERS)?;
     wait_for_all_managed(&namespace)?;
     namespace.wait_for_pods("dkron", 3)?;
-    let secrets = json!([{"name": "registry"}]);
+    let (secrets, own_secrets) = (json!([{"name": "registry"}]), json!([{"name": "own-registry"}]));
+    namespace.run(&[
+        "patch",
+        "serviceaccount",
+        "default",
+        "-p",
+        &json!({"imagePullSecrets": own_secrets}).to_string(),
+    ])?;
     // Changing one of the controller's own fields makes it apply the server's account again.
     let server_patch = json!({"imagePullSecrets": secrets, "automountServiceAccountToken": true});
     for (account, patch) in [(AGENT_ACCOUNT, json!({"imagePullSecrets": secrets})), (SERVER_ACCOUNT, server_patch)] {
@@ -110,12 +113,20 @@ pub fn keeps_the_pull_secrets_of_its_service_accounts(cluster: &Cluster) -> Resu
     wait_until("the controller to repair the ServiceAccount", CONTROLLER_TIMEOUT, || {
         Ok((namespace.get("serviceaccount", SERVER_ACCOUNT)?["automountServiceAccountToken"] == false).then_some(()))
     })?;
+    for account in [AGENT_ACCOUNT, SERVER_ACCOUNT] {
+        let stored = namespace.get("serviceaccount", account)?;
+        ensure_json_eq(
+            &format!("the list of pull secrets of {account}"),
+            &stored["imagePullSecrets"],
+            secrets.clone(),
+        )?;
+    }
 
     namespace.apply(&servers_with_name("nightly"))?;
     namespace.apply(&agent_deployment("{dkron-ha.io/cluster: nightly}"))?;
     for pod in [namespace.wait_for_pods("nightly", 3)?, namespace.wait_for_pods("agents", 2)?].concat() {
         let what = format!("the list of pull secrets of {}", pod["metadata"]["name"]);
-        ensure_json_eq(&what, &pod["spec"]["imagePullSecrets"], secrets.clone())?;
+        ensure_json_eq(&what, &pod["spec"]["imagePullSecrets"], own_secrets.clone())?;
     }
     Ok(())
 }
@@ -172,7 +183,7 @@ pub fn cleans_up_after_opt_out(cluster: &Cluster) -> Result<()> {
     namespace.run(&["delete", "statefulset", "dkron"])?;
     let selector = format!("{MANAGED_BY}={CONTROLLER}");
     wait_until("the managed objects to be deleted", CONTROLLER_TIMEOUT, || {
-        let kinds = "rolebindings,services,poddisruptionbudgets";
+        let kinds = "rolebindings,secrets,services,poddisruptionbudgets";
         let remaining = namespace.run(&["get", kinds, "-l", &selector, "-o", "name"])?.stdout;
         Ok(remaining.trim().is_empty().then_some(()))
     })?;
@@ -257,7 +268,7 @@ pub fn wait_for_all_managed(namespace: &Namespace) -> Result<()> {
 }
 
 /// Waits until the object exists, is labelled as managed by the controller, and is not being deleted.
-fn wait_for_managed(namespace: &Namespace, kind: &str, name: &str) -> Result<()> {
+pub fn wait_for_managed(namespace: &Namespace, kind: &str, name: &str) -> Result<()> {
     let is_live_and_managed = |object: &Value| {
         let metadata = &object["metadata"];
         metadata["deletionTimestamp"].is_null() && metadata["labels"][MANAGED_BY] == CONTROLLER

@@ -102,9 +102,10 @@ impl Fixture<'_> {
         self.wait_for_metric(FAILING_NAMESPACES, |count| count == 1)?;
         self.ensure_one_warning(namespace, &["Service dkron-leader", RANGE_IS_FULL])?;
 
-        self.run(&["delete", "service", "filler-0"])?;
+        self.run(&["delete", "service", "filler-0", "filler-1"])?;
         self.wait_for_recovery(namespace)?;
         self.kubectl.get_json("service", namespace, "dkron-leader")?;
+        self.kubectl.get_json("service", namespace, "dkron-join")?;
         let log = self.replica.log()?;
         let recoveries = log.matches(RECOVERY_MESSAGE).count();
         ensure!(recoveries == 2, "two namespaces recovered, but the log reports {recoveries} recoveries");

@@ -39,10 +39,12 @@ pub fn skips_workloads_other_than_dkron(cluster: &Cluster) -> Result<()> {
         ensure_untouched(&namespace.wait_for_pods("front", 1)?)?;
         ensure_untouched(&[namespace.get("statefulset", "web")?, namespace.get("pod", "standalone")?])
     })?;
-    // As a control, create one dkron pod and check that its admission request is counted. That shows that requests for
+    // As a control, create one dkron pod and check that its admission requests are counted. That shows that requests for
     // the other workloads would have been counted too.
     let (_, counts) = cluster.webhook().count_during(|| namespace.apply(&server_pod("x-0")))?;
-    ensure!(counts.total() == 1, "expected one admission request: {counts}");
+    // The API server mounts the pod's token into the injected init container, and then calls the webhook again.
+    let outcomes = ["patched", "unchanged"].map(|outcome| counts.matching(&[("outcome", outcome)]));
+    ensure!(outcomes == [1, 1] && counts.total() == 2, "expected one patch and one reinvocation: {counts}");
     Ok(())
 }
 

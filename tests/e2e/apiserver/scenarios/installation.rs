@@ -64,8 +64,8 @@ pub fn reapplying_namespace_objects_changes_nothing(cluster: &Cluster) -> Result
     let namespace = cluster.new_opted_in_namespace("accounts")?;
     let applied = namespace.apply(&manifests_yaml(&["--for-namespace", &namespace.name])?)?;
     ensure!(
-        applied.stdout.lines().count() == 6 && applied.stdout.lines().all(|line| line.ends_with(" unchanged")),
-        "expected 6 unchanged objects: {applied}"
+        applied.stdout.lines().count() == 7 && applied.stdout.lines().all(|line| line.ends_with(" unchanged")),
+        "expected 7 unchanged objects: {applied}"
     );
     let bindings: Vec<Value> = namespace.kubectl.list_json("rolebindings", &namespace.name)?;
     ensure!(bindings.len() == 3, "expected 3 RoleBindings: {bindings:?}");

@@ -37,6 +37,7 @@ mod scale;
 mod secrets;
 mod sidecar;
 mod stateful_set;
+mod token;
 mod warnings;
 mod webhook_down;
 
@@ -80,22 +81,26 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, installation::webhook_pod_meets_the_restricted_standard),
     scenario!(Default, permissions::service_accounts_have_only_the_documented_permissions),
     scenario!(Default, permissions::sidecar_may_change_only_its_label_and_annotation),
-    scenario!(Default, permissions::dkron_container_has_no_token_and_cannot_write_the_shared_volume),
+    scenario!(Default, permissions::dkron_container_lacks_the_sidecars_token_and_cannot_write_its_volume),
     scenario!(Default, rights::every_write_to_a_foreign_object_is_refused_or_documented),
     scenario!(Default, rights::controller_writes_only_the_shapes_that_it_creates),
-    scenario!(Default, rights::own_account_gains_only_the_label_and_annotation),
-    scenario!(Release, rights::own_account_keeps_the_rights_from_its_owner),
+    scenario!(Default, rights::controller_gets_only_the_sidecars_token),
+    scenario!(Default, rights::own_account_is_bound_to_nothing),
+    scenario!(Default, rights::earlier_grant_lasts_as_long_as_its_pod),
     scenario!(Release, rights::policies_do_not_affect_other_users),
     scenario!(Default, rights::pod_that_outlives_its_namespace_can_be_deleted),
     scenario!(Release, rights::allowed_writes_cause_no_further_authorization),
+    scenario!(Default, token::works_and_expires_and_goes_with_the_last_server),
+    scenario!(Default, token::is_revoked_and_replaced_with_its_secret_or_account),
+    scenario!(Default, token::is_replaced_after_a_restore_into_another_namespace),
+    scenario!(Default, token::is_issued_without_the_controller),
     scenario!(Default, job_backup::only_sidecars_can_read_the_backup),
     scenario!(Default, job_backup::controller_cannot_create_other_secrets),
     scenario!(Default, stateful_set::injects_a_plain_set_and_its_pods),
     scenario!(Default, bare_pods::injects_bare_server_pods),
     scenario!(Default, controller::one_apply_creates_a_complete_cluster),
-    scenario!(Default, controller::bare_pod_waits_for_its_service_account),
     scenario!(Default, controller::restores_deleted_and_modified_objects),
-    scenario!(Default, controller::keeps_the_pull_secrets_of_its_service_accounts),
+    scenario!(Default, controller::pods_get_the_pull_secrets_of_their_own_account),
     scenario!(Default, controller::does_not_modify_user_objects),
     scenario!(Default, controller::cleans_up_after_opt_out),
     scenario!(Default, controller::exports_a_series_while_a_cluster_has_no_server),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use dkron_ha::common::names::{annotation, env, path};
+use dkron_ha::common::names::{annotation, env};
 use serde_json::{Value, json};
 
 /// The API server names a pod's token volume with this prefix and a random suffix.
@@ -73,14 +73,10 @@ fn normalize_status_annotation(object: &mut Value) {
 ///
 /// The annotation's lists of added and of replaced fields are merged, because they differ for a field that Kubernetes
 /// gives a default: the webhook sees the default and records the field as replaced, whereas `dkron-ha inject` records
-/// it as added. Fields that only the API server writes, and that `inject` therefore never sees, are omitted: the
-/// ServiceAccount token's volume and mounts, and the deprecated `serviceAccount`.
+/// it as added.
 fn summarize_status(status: &Value) -> Value {
     let added = status["added"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let replaced = status["was"].as_object().into_iter().flat_map(|originals| originals.keys()).map(String::as_str);
-    let is_set_by_api_server = |field: &str| {
-        field.ends_with(path::SERVICE_ACCOUNT_DIR) || ["volumes/kube-api-access", "serviceAccount"].contains(&field)
-    };
-    let fields: BTreeSet<_> = added.chain(replaced).filter(|field| !is_set_by_api_server(field)).collect();
+    let fields: BTreeSet<_> = added.chain(replaced).collect();
     json!({"version": status["version"], "container": status["container"], "fields": fields})
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::object::{
     AGENT_ACCOUNT, BOUND_ROLES, INSTALLATION, JOB_BACKUP_SECRET, MISSED_RUNS_CONFIG_MAP, SCHEDULER_LEASE,
-    SERVER_ACCOUNT,
+    SERVER_ACCOUNT, TOKEN_SECRET,
 };
 use dkron_ha::common::names::{annotation, injected, label, path};
 use test_support::kubernetes::api::ApiRequest;
@@ -14,6 +14,7 @@ use test_support::wait::wait_until;
 
 use super::rights::{Verdict, client_of, dry_run};
 use super::samples::{SERVERS, server_pod};
+use super::stateful_set::ensure_only_sidecar_has_our_token;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::find_named;
 use crate::namespace::Namespace;
@@ -74,7 +75,7 @@ pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) 
 
 /// The permissions that the webhook and the controller have in every namespace. The verbs for the webhook configuration
 /// are a parameter, because `patch` is granted only in installations that use the built-in CA.
-pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 14] {
+pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 15] {
     let manage = "list watch create patch delete";
     [
         on_all("statefulsets.apps", "list watch"),
@@ -83,13 +84,14 @@ pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 14] {
         on_all("pods", "list watch delete"),
         on_all("statefulsets.apps/status", "patch"),
         on_all("serviceaccounts", manage),
+        on_named("serviceaccounts", &[SERVER_ACCOUNT], "list watch"),
+        on_named("serviceaccounts/token", &[SERVER_ACCOUNT], "create"),
         on_all("services", manage),
         on_all("poddisruptionbudgets.policy", manage),
         on_all("rolebindings.rbac.authorization.k8s.io", manage),
-        on_all("roles.rbac.authorization.k8s.io", "list"),
-        on_all("clusterroles.rbac.authorization.k8s.io", "list"),
         on_named("clusterroles.rbac.authorization.k8s.io", &BOUND_ROLES, "bind"),
         on_all("secrets", "create"),
+        on_named("secrets", &[TOKEN_SECRET], "list watch patch delete"),
         on_all("events.events.k8s.io", "create patch"),
     ]
 }
@@ -107,7 +109,7 @@ pub fn ensure_permissions(cluster: &Cluster, user: &str, namespace: &str, expect
     Ok(())
 }
 
-/// RBAC lets the servers' ServiceAccount patch pods, but an admission policy limits it to the leader label and the
+/// RBAC lets the sidecars' ServiceAccount patch pods, but an admission policy limits it to the leader label and the
 /// `dkron-ha.io/formed` annotation. The agents' ServiceAccount cannot patch pods at all.
 pub fn sidecar_may_change_only_its_label_and_annotation(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("permissions")?;
@@ -166,7 +168,7 @@ pub fn sidecar_may_change_only_its_label_and_annotation(cluster: &Cluster) -> Re
 
 /// Jobs run in the dkron container. In the stored pod, that container must have no access to the sidecar's token, and
 /// must be unable to write `desired.json`, in which the sidecar passes the StatefulSet's state to the wrapper.
-pub fn dkron_container_has_no_token_and_cannot_write_the_shared_volume(cluster: &Cluster) -> Result<()> {
+pub fn dkron_container_lacks_the_sidecars_token_and_cannot_write_its_volume(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("permissions")?;
     namespace.apply(&format!("{SERVERS}---{}", server_pod("x-0")))?;
     let mut pods = namespace.wait_for_pods("dkron", 4)?;
@@ -179,13 +181,8 @@ pub fn dkron_container_has_no_token_and_cannot_write_the_shared_volume(cluster: 
             find_named(mounts, injected::SHARED_VOLUME)["readOnly"] == true,
             "{name}: dkron can write desired.json: {mounts}"
         );
-        ensure!(find_named(mounts, injected::TOKEN_VOLUME).is_null(), "{name}: dkron mounts the token: {mounts}");
+        ensure_only_sidecar_has_our_token(pod).with_context(|| pod.to_string())?;
 
-        let volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
-        let token_volumes = volumes.filter(|volume| volume["projected"].to_string().contains("serviceAccountToken"));
-        for volume in token_volumes {
-            ensure!(volume["name"] == injected::TOKEN_VOLUME, "{name}: unexpected token volume: {volume}");
-        }
         // The dkron container must not be privileged, or it could reach the sidecar's token and write to the volume
         // that it shares with the sidecar, whatever its mounts allow.
         ensure!(dkron["securityContext"]["privileged"] != true, "{name}: dkron is privileged: {dkron}");

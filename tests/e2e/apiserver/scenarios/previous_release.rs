@@ -70,6 +70,8 @@ pub fn upgrades_goes_back_and_uninstalls_with_every_method(cluster: &Cluster) ->
             uninstall_release(cluster, kubectl)?;
         }
         uninstall(kubectl)?;
+        // The previous release is the one that is installed now, and it may have objects that this one lacks.
+        kubectl.run(&["delete", "--ignore-not-found", "-f", "-"], Some(&old_manifests))?.ok()?;
     }
     Ok(())
 }

@@ -113,8 +113,7 @@ pub fn conflicting_manifest_needs_force_to_switch_to_server_side_apply(cluster: 
     let output = send(&namespace, SSA, &conflicting_manifest())?;
     ensure_unchanged(&namespace, &before, &output)?;
     let error = output.expect_failure()?;
-    let expected_fields =
-        ["podManagementPolicy", "template.spec.serviceAccountName", "template.spec.terminationGracePeriodSeconds"];
+    let expected_fields = ["podManagementPolicy", "template.spec.terminationGracePeriodSeconds"];
     let listed_fields: Vec<_> = error.lines().filter_map(|line| line.strip_prefix("- .spec.")).collect();
     ensure!(
         error.contains("conflict") && listed_fields == expected_fields,
@@ -130,8 +129,9 @@ pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<(
     let manual = include_str!("../../../../docs/operations.md");
     let ignored_paths = manual.lines().filter_map(|line| line.trim().strip_prefix("- /"));
     let documented_paths: Vec<_> = ignored_paths.chain(["spec/template/spec/terminationGracePeriodSeconds"]).collect();
-    let with_all_conflicts = conflicting_manifest()
-        .replace("      serviceAccountName", "      automountServiceAccountToken: true\n      serviceAccountName");
+    // Injection leaves these two fields alone, so they must cause no drift.
+    let account = "      automountServiceAccountToken: true\n      serviceAccountName: default\n      containers";
+    let with_all_conflicts = conflicting_manifest().replace("      containers", account);
     for (manifest, expected_paths) in [(servers_without_claims(), &[][..]), (with_all_conflicts, &documented_paths)] {
         let argo = cluster.new_opted_in_namespace("argo")?;
         let applied = send(&argo, APPLY, &manifest)?.ok()?;
@@ -160,12 +160,11 @@ pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<(
     Ok(())
 }
 
-/// A manifest that spells out Kubernetes' default values for three fields that dkron-ha sets to other values.
+/// A manifest that spells out Kubernetes' default values for two fields that dkron-ha sets to other values.
 fn conflicting_manifest() -> String {
-    servers_without_claims().replace("  replicas: 3", "  replicas: 3\n  podManagementPolicy: OrderedReady").replace(
-        "    spec:\n      containers",
-        "    spec:\n      terminationGracePeriodSeconds: 30\n      serviceAccountName: default\n      containers",
-    )
+    servers_without_claims()
+        .replace("  replicas: 3", "  replicas: 3\n  podManagementPolicy: OrderedReady")
+        .replace("    spec:\n      containers", "    spec:\n      terminationGracePeriodSeconds: 30\n      containers")
 }
 
 fn send(namespace: &Namespace, command: Command, manifest: &str) -> Result<Output> {

@@ -1,7 +1,7 @@
 //! Checks the main use case: a plain StatefulSet of dkron servers is created with `kubectl apply`.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::common::names::object::SERVER_ACCOUNT;
+use dkron_ha::common::names::object::TOKEN_SECRET;
 use dkron_ha::common::names::{annotation, env, injected, label, path};
 use serde_json::{Value, json};
 
@@ -50,8 +50,8 @@ fn ensure_set_is_injected(set: &Value) -> Result<()> {
     });
     ensure_json_eq("template.metadata.annotations", &template["metadata"]["annotations"], annotations)?;
     ensure_json_eq("the grace period", &template["spec"]["terminationGracePeriodSeconds"], 300)?;
-    ensure_json_eq("the ServiceAccount", &template["spec"]["serviceAccountName"], SERVER_ACCOUNT)?;
-    ensure_json_eq("automountServiceAccountToken", &template["spec"]["automountServiceAccountToken"], false)?;
+    ensure_json_eq("the ServiceAccount", &template["spec"]["serviceAccountName"], Value::Null)?;
+    ensure_json_eq("automountServiceAccountToken", &template["spec"]["automountServiceAccountToken"], Value::Null)?;
     // Injection changes containers only in the pods, never in the StatefulSet's pod template.
     ensure_json_eq("the list of containers", &json!(item_names(&template["spec"]["containers"])), json!(["dkron"]))?;
     ensure_json_eq("the command", &template["spec"]["containers"][0]["command"], Value::Null)
@@ -84,7 +84,7 @@ fn ensure_pod_is_injected(pod: &Value, namespace: &Namespace, ordinal: usize) ->
     ensure_json_eq("the list of init containers", &json!(item_names(init_containers)), expected_names)?;
     let sidecar = find_named(init_containers, injected::SIDECAR_CONTAINER);
     ensure_json_eq("the sidecar's restart policy", &sidecar["restartPolicy"], "Always")?;
-    ensure_only_sidecar_has_token(pod)?;
+    ensure_only_sidecar_has_our_token(pod)?;
 
     let status = metadata["annotations"][annotation::STATUS].as_str().context("the pod has no status annotation")?;
     let status: Value = serde_json::from_str(status).context("parsing the status annotation")?;
@@ -92,25 +92,48 @@ fn ensure_pod_is_injected(pod: &Value, namespace: &Namespace, ordinal: usize) ->
     ensure_json_eq("the status annotation's version", &status["version"], env!("CARGO_PKG_VERSION"))
 }
 
-/// Fails unless the sidecar is the only container of a server pod that mounts a ServiceAccount token. dkron must not
-/// have one, because it runs users' jobs.
-pub fn ensure_only_sidecar_has_token(pod: &Value) -> Result<()> {
+/// Fails unless the sidecar is the only container of a server pod that has the token of `dkron-ha-server`. dkron must not
+/// have it, because it runs users' jobs.
+pub fn ensure_only_sidecar_has_our_token(pod: &Value) -> Result<()> {
+    ensure_dkron_keeps_the_default_account(pod)?;
     let spec = &pod["spec"];
-    ensure_json_eq("the ServiceAccount", &spec["serviceAccountName"], SERVER_ACCOUNT)?;
-    ensure_json_eq("the deprecated field serviceAccount", &spec["serviceAccount"], SERVER_ACCOUNT)?;
-    ensure_json_eq("automountServiceAccountToken", &spec["automountServiceAccountToken"], false)?;
-    let automounted: Vec<_> =
-        item_names(&spec["volumes"]).into_iter().filter(|name| name.starts_with("kube-api-access")).collect();
-    ensure!(automounted.is_empty(), "the pod still has an automounted token volume: {automounted:?}");
+    let sources = &find_named(&spec["volumes"], injected::TOKEN_VOLUME)["projected"]["sources"];
+    ensure_json_eq("the token's Secret", &sources[0]["secret"]["name"], TOKEN_SECRET)?;
+    ensure_json_eq("whether the token is optional", &sources[0]["secret"]["optional"], true)?;
     for list in ["containers", "initContainers"] {
         for container in spec[list].as_array().into_iter().flatten() {
             let name = &container["name"];
-            let mounts = container["volumeMounts"].as_array().into_iter().flatten();
-            let token_mounts = mounts.filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT_DIR);
-            let volumes: Vec<_> = token_mounts.map(|mount| &mount["name"]).collect();
-            let expected: &[&str] = if name == injected::SIDECAR_CONTAINER { &[injected::TOKEN_VOLUME] } else { &[] };
-            ensure!(volumes == expected, "container {name} mounts the tokens {volumes:?}, expected {expected:?}");
+            if name == injected::SIDECAR_CONTAINER {
+                let volumes = token_volumes(container);
+                ensure!(volumes == [injected::TOKEN_VOLUME], "the sidecar mounts the tokens {volumes:?}");
+            } else {
+                let volumes = item_names(&container["volumeMounts"]);
+                ensure!(!volumes.contains(&injected::TOKEN_VOLUME), "container {name} mounts the sidecar's token");
+            }
         }
     }
     Ok(())
+}
+
+/// Fails unless a pod whose manifest names no ServiceAccount has the account and the token that Kubernetes gives it.
+pub fn ensure_dkron_keeps_the_default_account(pod: &Value) -> Result<()> {
+    let spec = &pod["spec"];
+    ensure_json_eq("the ServiceAccount", &spec["serviceAccountName"], "default")?;
+    ensure_json_eq("the deprecated field serviceAccount", &spec["serviceAccount"], "default")?;
+    ensure_json_eq("automountServiceAccountToken", &spec["automountServiceAccountToken"], Value::Null)?;
+    let volumes = token_volumes(find_named(&spec["containers"], "dkron"));
+    ensure!(
+        matches!(volumes[..], [name] if name.starts_with("kube-api-access")),
+        "dkron mounts the tokens {volumes:?}, expected only the automounted one"
+    );
+    Ok(())
+}
+
+/// The names of the volumes that a container mounts where Kubernetes clients look for a token.
+fn token_volumes(container: &Value) -> Vec<&str> {
+    let mounts = container["volumeMounts"].as_array().into_iter().flatten();
+    mounts
+        .filter(|mount| mount["mountPath"] == path::SERVICE_ACCOUNT_DIR)
+        .filter_map(|it| it["name"].as_str())
+        .collect()
 }

@@ -5,6 +5,7 @@ mod foreign_objects;
 mod others;
 mod own_account;
 mod shapes;
+mod tokens;
 mod writes;
 
 use anyhow::{Context, Result, bail};
@@ -20,8 +21,9 @@ use crate::dedicated_cluster::DedicatedCluster;
 
 pub use foreign_objects::ForeignObject;
 pub use others::{pod_that_outlives_its_namespace_can_be_deleted, policies_do_not_affect_other_users};
-pub use own_account::{own_account_gains_only_the_label_and_annotation, own_account_keeps_the_rights_from_its_owner};
+pub use own_account::{earlier_grant_lasts_as_long_as_its_pod, own_account_is_bound_to_nothing};
 pub use shapes::{allowed_writes_cause_no_further_authorization, controller_writes_only_the_shapes_that_it_creates};
+pub use tokens::controller_gets_only_the_sidecars_token;
 pub use writes::every_write_to_a_foreign_object_is_refused_or_documented;
 
 /// The namespace of an application that has nothing to do with dkron.

@@ -1,136 +1,158 @@
-//! Checks the rights of a ServiceAccount that a user has chosen for the servers, as dkron's official chart does.
+//! Checks the rights of the ServiceAccount that a dkron pod runs as, whose token its jobs can read.
 
-use anyhow::{Result, ensure};
-use dkron_ha::common::names::object::{SERVER_ACCOUNT, SERVER_ROLE_WITHOUT_PATCH};
+use anyhow::{Context, Result, ensure};
+use dkron_ha::common::names::object::{AGENT_ACCOUNT, BOUND_ROLES, CONTROLLER, JOB_BACKUP_SECRET, SERVER_ACCOUNT};
 use dkron_ha::common::names::{annotation, label};
 use serde_json::{Value, json};
-use test_support::kubernetes::api::{ApiClient, ApiRequest};
+use test_support::kubernetes::api::ApiRequest;
 use test_support::wait::wait_until;
 
-use super::{Verdict, client_of, dry_run, wait_until_refused};
+use super::shapes::managed;
+use super::{Verdict, client_of, dry_run};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
+use crate::inspect::{ensure_json_eq, item_names};
 use crate::namespace::Namespace;
-use crate::scenarios::controller::new_controller_managed_namespace;
-use crate::scenarios::samples::{SERVERS, web_pod};
+use crate::scenarios::controller::{new_controller_managed_namespace, wait_for_managed};
+use crate::scenarios::permissions::{ensure_permissions, user_name};
+use crate::scenarios::samples::{SERVERS, agent_pod, server_pod, web_pod};
 
-const ACCOUNT: &str = "own";
+/// 0.8.0 bound this role to the servers' account if its owner had already allowed it to patch pods.
+const RETIRED_ROLE: &str = "dkron-ha-server-no-patch";
 
-/// RBAC visits the bindings of a namespace in a random order, so one request proves little.
-const REPETITIONS: usize = 50;
+/// The bindings of a namespace in which no user's account has one of dkron-ha's roles.
+const ONLY_OUR_ACCOUNTS: [(&str, &[&str]); 3] =
+    [(AGENT_ACCOUNT, &[AGENT_ACCOUNT]), (JOB_BACKUP_SECRET, &[SERVER_ACCOUNT]), (SERVER_ACCOUNT, &[SERVER_ACCOUNT])];
 
-/// Servers with their own ServiceAccount, which may list pods, beside the pod `neighbour`.
-struct Fixture {
-    namespace: Namespace,
-    client: ApiClient,
-}
-
-/// The account may set the sidecar's label and annotation on the servers, and change nothing else in any pod.
-pub fn own_account_gains_only_the_label_and_annotation(cluster: &Cluster) -> Result<()> {
-    let fixture = Fixture::start(cluster)?;
-    let formed = json!({"metadata": {"annotations": {(annotation::FORMED): "true"}}});
-    fixture.ensure_always_allowed(&fixture.patch("dkron-0", leader_label()))?;
-    fixture.ensure_always_allowed(&fixture.patch("dkron-0", formed))?;
-    fixture.ensure_always_allowed(&fixture.patch("dkron-0/status", leader_label()))?;
-    let other_label = json!({"metadata": {"labels": {"app": "other"}}});
-    for request in [
-        fixture.change_image("neighbour"),
-        fixture.change_image("dkron-0"),
-        fixture.patch("neighbour", leader_label()),
-        fixture.patch("neighbour/status", leader_label()),
-        fixture.patch("dkron-0/status", json!({"status": {"phase": "Failed"}})),
-        fixture.patch("dkron-0/status", other_label.clone()),
-        fixture.patch("dkron-0", other_label),
-    ] {
-        ensure!(dry_run(&fixture.client, &request)? != Verdict::Allowed, "allowed: {request:?}");
+/// Servers and agents keep their account, whether it is their own or `default`. It gains no right, and no policy
+/// restricts the rights that its owner gives it.
+pub fn own_account_is_bound_to_nothing(cluster: &Cluster) -> Result<()> {
+    let namespace = new_controller_managed_namespace(cluster, "own-account")?;
+    namespace.run(&["create", "serviceaccount", "own"])?;
+    for account in ["own", "default"] {
+        create_pod(&namespace, &agent(&format!("{account}-agent")), account)?;
+        create_pod(&namespace, &server_pod(&format!("{account}-0")), account)?;
     }
-    Ok(())
-}
+    namespace.apply(&SERVERS.replace("      containers:", "      serviceAccountName: own\n      containers:"))?;
+    namespace.wait_for_pods("dkron", 5)?;
+    // The reconcile that restores a binding has seen every pod.
+    wait_for_managed(&namespace, "service", "dkron-leader")?;
+    for role in BOUND_ROLES {
+        namespace.run(&["delete", "rolebinding", role])?;
+    }
+    wait_for_bindings(&namespace, &ONLY_OUR_ACCOUNTS)?;
+    for account in ["own", "default"] {
+        ensure_permissions(cluster, &user_name(&namespace.name, account), &namespace.name, &[])?;
+    }
 
-/// However the owner has allowed the account to change pods, that keeps working, and so does the sidecar. When the owner
-/// takes it back, the account is restricted again.
-pub fn own_account_keeps_the_rights_from_its_owner(cluster: &Cluster) -> Result<()> {
-    let fixture = Fixture::start(cluster)?;
-    let namespace = &fixture.namespace;
-    let change_image = fixture.change_image("neighbour");
-    let subject = format!("--serviceaccount={}:{ACCOUNT}", namespace.name);
-    let group = format!("--group=system:serviceaccounts:{}", namespace.name);
-    let cluster_role = format!("--clusterrole={}", namespace.name);
     namespace.run(&["create", "role", "patch", "--verb=patch", "--resource=pods"])?;
-    namespace.run(&["create", "clusterrole", &namespace.name, "--verb=patch", "--resource=pods"])?;
+    let subject = format!("--serviceaccount={}:own", namespace.name);
+    namespace.run(&["create", "rolebinding", "patch", "--role=patch", &subject])?;
+    let client = client_of(cluster.kubectl(), &namespace.name, "own")?;
+    let verdict = dry_run(&client, &change_image(&namespace, "dkron-0"))?;
+    ensure!(verdict == Verdict::Allowed, "the owner's right is restricted: {verdict:?}");
+    Ok(())
+}
 
-    for (kind, role, subject, expected_role) in [
-        ("rolebinding", "--role=patch", &subject, SERVER_ROLE_WITHOUT_PATCH),
-        ("rolebinding", &cluster_role, &group, SERVER_ROLE_WITHOUT_PATCH),
-        ("rolebinding", "--clusterrole=cluster-admin", &subject, SERVER_ROLE_WITHOUT_PATCH),
-        ("clusterrolebinding", &cluster_role, &subject, SERVER_ACCOUNT),
+/// An account that an earlier release has bound keeps its role while a pod of that release uses it. The policy
+/// `dkron-ha-server` still restricts it. It loses the role with that pod, even though a newer pod uses the account.
+pub fn earlier_grant_lasts_as_long_as_its_pod(cluster: &Cluster) -> Result<()> {
+    let namespace = new_controller_managed_namespace(cluster, "earlier-grant")?;
+    let old_pods = [("old-0", "server"), ("old-1", "patching"), ("old-2", "never-bound"), ("old-agent", "agent")];
+    for (name, account) in old_pods {
+        let manifest = if account == "agent" { agent } else { server_pod };
+        namespace.run(&["create", "serviceaccount", account])?;
+        create_pod(&namespace, &manifest(name), account)?;
+        create_pod(&namespace, &manifest(&name.replace("old", "new")), account)?;
+        namespace.run(&["annotate", "pod", name, &format!("{}-", annotation::OWN_RIGHTS)])?;
+    }
+    namespace.apply(&web_pod("neighbour"))?;
+    wait_for_bindings(&namespace, &ONLY_OUR_ACCOUNTS)?;
+
+    // No pod uses the account `unused`. Its removal shows that the controller has judged each binding.
+    bind_as_earlier_release(&namespace, SERVER_ACCOUNT, &[SERVER_ACCOUNT, "server", "unused"])?;
+    bind_as_earlier_release(&namespace, RETIRED_ROLE, &["patching", "unused"])?;
+    bind_as_earlier_release(&namespace, JOB_BACKUP_SECRET, &["server", "unused"])?;
+    bind_as_earlier_release(&namespace, AGENT_ACCOUNT, &[AGENT_ACCOUNT, "agent", "unused"])?;
+    let agents = (AGENT_ACCOUNT, &[AGENT_ACCOUNT, "agent"][..]);
+    let backup = (JOB_BACKUP_SECRET, &[SERVER_ACCOUNT, "server"][..]);
+    wait_for_bindings(&namespace, &[agents, backup, (SERVER_ACCOUNT, &[SERVER_ACCOUNT, "patching", "server"])])?;
+    for account in ["server", "patching"] {
+        ensure_may_only_label_servers(cluster, &namespace, account)
+            .with_context(|| format!("the account {account}"))?;
+    }
+
+    namespace.run(&["delete", "pod", "old-1"])?;
+    wait_for_bindings(&namespace, &[agents, backup, (SERVER_ACCOUNT, &[SERVER_ACCOUNT, "server"])])?;
+    namespace.run(&["delete", "pod", "old-0", "old-agent"])?;
+    wait_for_bindings(&namespace, &ONLY_OUR_ACCOUNTS)
+}
+
+fn agent(name: &str) -> String {
+    agent_pod(name).replace("labels:", "annotations: {dkron-ha.io/cluster: dkron}\n  labels:")
+}
+
+/// Fails unless the stored pod has `account`, and the stamp of this release.
+fn create_pod(namespace: &Namespace, manifest: &str, account: &str) -> Result<()> {
+    let manifest = manifest.replacen("\nspec:\n", &format!("\nspec:\n  serviceAccountName: {account}\n"), 1);
+    let pod = namespace.kubectl.apply(&manifest, &["-o=json"])?.ok()?.json()?;
+    ensure_json_eq("the ServiceAccount", &pod["spec"]["serviceAccountName"], account)?;
+    ensure_json_eq("the stamp", &pod["metadata"]["annotations"][annotation::OWN_RIGHTS], "true")
+}
+
+fn bind_as_earlier_release(namespace: &Namespace, role: &str, accounts: &[&str]) -> Result<()> {
+    let subject = |name| json!({"kind": "ServiceAccount", "namespace": namespace.name, "name": name});
+    let fields = json!({"roleRef": {"name": role}, "subjects": accounts.iter().map(subject).collect::<Value>()});
+    let binding = managed("rbac.authorization.k8s.io", "rolebindings", &namespace.name, role)?.with(&fields);
+    let flags = ["--server-side", &format!("--field-manager={CONTROLLER}")];
+    namespace.kubectl.apply(&binding.body.to_string(), &flags)?.ok().map(drop)
+}
+
+/// Waits until the namespace has exactly these `RoleBinding`s, given as their names and their subjects' names.
+fn wait_for_bindings(namespace: &Namespace, expected: &[(&str, &[&str])]) -> Result<()> {
+    let mut actual = Value::Null;
+    let result = wait_until(&format!("the bindings {expected:?}"), CONTROLLER_TIMEOUT, || {
+        let bindings = namespace.kubectl.list_json("rolebindings", &namespace.name)?;
+        actual = bindings.iter().map(|it| json!([it["metadata"]["name"], item_names(&it["subjects"])])).collect();
+        Ok((actual == json!(expected)).then_some(()))
+    });
+    result.with_context(|| format!("the last poll found {actual}"))
+}
+
+/// The account may set the sidecar's label and annotation on a server, and change nothing else in any pod.
+fn ensure_may_only_label_servers(cluster: &Cluster, namespace: &Namespace, account: &str) -> Result<()> {
+    let client = client_of(cluster.kubectl(), &namespace.name, account)?;
+    let patch = |pod, change: &Value| patch_pod(namespace, pod, change.clone());
+    let leader_label = json!({"metadata": {"labels": {(label::LEADER): "true"}}});
+    let formed = json!({"metadata": {"annotations": {(annotation::FORMED): "true"}}});
+    for request in [patch("old-0", &leader_label), patch("old-0", &formed), patch("old-0/status", &leader_label)] {
+        let verdict = dry_run(&client, &request)?;
+        ensure!(verdict == Verdict::Allowed, "{request:?}: {verdict:?}");
+    }
+    let other_label = json!({"metadata": {"labels": {"app": "other"}}});
+    // Without the stamp, a newer pod would keep the grant alive.
+    let remove_stamp = json!({"metadata": {"annotations": {(annotation::OWN_RIGHTS): null}}});
+    for request in [
+        change_image(namespace, "neighbour"),
+        change_image(namespace, "old-0"),
+        patch("neighbour", &leader_label),
+        patch("neighbour/status", &leader_label),
+        patch("old-0/status", &json!({"status": {"phase": "Failed"}})),
+        patch("old-0/status", &other_label),
+        patch("old-0", &other_label),
+        patch("new-0", &remove_stamp),
     ] {
-        namespace.run(&["create", kind, &namespace.name, role, subject])?;
-        fixture.wait_until_bound_to(expected_role)?;
-        wait_until("the owner's right to work every time", CONTROLLER_TIMEOUT, || {
-            Ok(fixture.ensure_always_allowed(&change_image).ok())
-        })?;
-        fixture.ensure_always_allowed(&fixture.patch("dkron-0", leader_label()))?;
-
-        namespace.run(&["delete", kind, &namespace.name])?;
-        fixture.wait_until_bound_to(SERVER_ACCOUNT)?;
-        wait_until_refused(&fixture.client, &change_image)?;
+        let verdict = dry_run(&client, &request)?;
+        let is_refused = matches!(&verdict, Verdict::Refused(message) if message.contains("Policy 'dkron-ha-server'"));
+        ensure!(is_refused, "{request:?}: {verdict:?}");
     }
     Ok(())
 }
 
-fn leader_label() -> Value {
-    json!({"metadata": {"labels": {(label::LEADER): "true"}}})
+fn patch_pod(namespace: &Namespace, pod: &str, patch: Value) -> ApiRequest {
+    ApiRequest::merge_patch(format!("/api/v1/namespaces/{}/pods/{pod}", namespace.name), patch)
 }
 
-impl Fixture {
-    fn start(cluster: &Cluster) -> Result<Self> {
-        let namespace = new_controller_managed_namespace(cluster, "own-account")?;
-        let subject = format!("--serviceaccount={}:{ACCOUNT}", namespace.name);
-        namespace.run(&["create", "serviceaccount", ACCOUNT])?;
-        namespace.run(&["create", "role", "discovery", "--verb=list", "--resource=pods"])?;
-        namespace.run(&["create", "rolebinding", "discovery", "--role=discovery", &subject])?;
-        let with_account = format!("      serviceAccountName: {ACCOUNT}\n      containers:");
-        namespace.apply(&format!(
-            "{}---{}",
-            SERVERS.replace("      containers:", &with_account),
-            web_pod("neighbour")
-        ))?;
-        namespace.wait_for_pods("dkron", 3)?;
-        let fixture = Self { client: client_of(cluster.kubectl(), &namespace.name, ACCOUNT)?, namespace };
-        fixture.wait_until_bound_to(SERVER_ACCOUNT)?;
-        Ok(fixture)
-    }
-
-    /// Waits until the account has `role`, and not the other role for servers.
-    fn wait_until_bound_to(&self, role: &str) -> Result<()> {
-        let Namespace { name, kubectl } = &self.namespace;
-        // The controller does not watch the users' bindings. Changing the namespace saves waiting for its next pass.
-        self.namespace.run(&["annotate", "--overwrite", "namespace", name, &format!("example.com/role={role}")])?;
-        wait_until(&format!("the account to have only the role {role}"), CONTROLLER_TIMEOUT, || {
-            let mut roles = Vec::new();
-            for binding in [SERVER_ACCOUNT, SERVER_ROLE_WITHOUT_PATCH] {
-                let found = kubectl.find("rolebinding", name, binding)?.unwrap_or_default();
-                let mut subjects = found["subjects"].as_array().into_iter().flatten();
-                roles.extend(subjects.any(|subject| subject["name"] == ACCOUNT).then_some(binding));
-            }
-            Ok((roles == [role]).then_some(()))
-        })
-    }
-
-    fn patch(&self, pod: &str, patch: Value) -> ApiRequest {
-        ApiRequest::merge_patch(format!("/api/v1/namespaces/{}/pods/{pod}", self.namespace.name), patch)
-    }
-
-    fn change_image(&self, pod: &str) -> ApiRequest {
-        let patch = json!({"spec": {"containers": [{"name": "dkron", "image": "registry.example/other:1"}]}});
-        ApiRequest { content_type: "application/strategic-merge-patch+json", ..self.patch(pod, patch) }
-    }
-
-    fn ensure_always_allowed(&self, request: &ApiRequest) -> Result<()> {
-        for _ in 0..REPETITIONS {
-            let verdict = dry_run(&self.client, request)?;
-            ensure!(verdict == Verdict::Allowed, "{request:?}: {verdict:?}");
-        }
-        Ok(())
-    }
+fn change_image(namespace: &Namespace, pod: &str) -> ApiRequest {
+    let patch = json!({"spec": {"containers": [{"name": "dkron", "image": "registry.example/other:1"}]}});
+    ApiRequest { content_type: "application/strategic-merge-patch+json", ..patch_pod(namespace, pod, patch) }
 }

@@ -14,9 +14,9 @@ use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 const RBAC: &str = "rbac.authorization.k8s.io";
 const WEBHOOKS: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/dkron-ha";
 
-struct Fixture<'a> {
-    admin: &'a ApiClient,
-    controller: ApiClient,
+pub(super) struct Fixture<'a> {
+    pub admin: &'a ApiClient,
+    pub controller: ApiClient,
 }
 
 /// Each rule of the policies `dkron-ha-controller`, `dkron-ha-deletions` and `dkron-ha-jobs` allows the controller's own
@@ -69,7 +69,7 @@ pub fn allowed_writes_cause_no_further_authorization(shared: &Cluster) -> Result
     Ok(())
 }
 
-fn managed(group: &str, resource: &str, namespace: &str, name: &str) -> Result<ForeignObject> {
+pub(super) fn managed(group: &str, resource: &str, namespace: &str, name: &str) -> Result<ForeignObject> {
     let labels = json!({(label::MANAGED_BY): CONTROLLER});
     Ok(ForeignObject::new(group, resource, namespace, name)?.with(&json!({"metadata": {"labels": labels}})))
 }
@@ -79,26 +79,26 @@ fn create(object: &ForeignObject) -> ApiRequest {
 }
 
 impl Fixture<'_> {
-    fn allows(&self, request: &ApiRequest) -> Result<()> {
+    pub fn allows(&self, request: &ApiRequest) -> Result<()> {
         let verdict = dry_run(&self.controller, request)?;
         ensure!(verdict == Verdict::Allowed, "{request:?}: {verdict:?}");
         Ok(())
     }
 
     /// `rule` is a part of the message of the rule that must refuse the request.
-    fn refuses(&self, request: &ApiRequest, rule: &str) -> Result<()> {
+    pub fn refuses(&self, request: &ApiRequest, rule: &str) -> Result<()> {
         let verdict = dry_run(&self.controller, request)?;
         ensure!(matches!(&verdict, Verdict::Refused(message) if message.contains(rule)), "{request:?}: {verdict:?}");
         Ok(())
     }
 
     /// The controller may create `object`, but not after any of these merge patches.
-    fn creates_only(&self, object: &ForeignObject, rule: &str, variations: &[Value]) -> Result<()> {
+    pub fn creates_only(&self, object: &ForeignObject, rule: &str, variations: &[Value]) -> Result<()> {
         self.allows(&create(object))?;
         variations.iter().try_for_each(|patch| self.refuses(&create(&object.clone().with(patch)), rule))
     }
 
-    fn store(&self, object: &ForeignObject) -> Result<()> {
+    pub fn store(&self, object: &ForeignObject) -> Result<()> {
         // The API server may still call the webhook for a moment after its configuration was deleted.
         wait_until("the object to be stored", CONTROLLER_TIMEOUT, || {
             let response = self.admin.call(&create(object))?;
@@ -251,7 +251,7 @@ impl Fixture<'_> {
             json!({"status": {"replicas": 9}}),
             json!({"metadata": {"annotations": {"note": null}}}),
             json!({"metadata": {"annotations": {"other": "x"}}}),
-            json!({"metadata": {"labels": {(label::ALLOW_BACKUP_ACCESS): "true"}}}),
+            json!({"metadata": {"labels": {(label::INJECT): "false"}}}),
         ];
         changes.into_iter().try_for_each(|change| self.refuses(&patch(&injected, change), rule))
     }

@@ -126,7 +126,7 @@ impl Write {
         let (resource, subresource) = self.resource.split_at(self.resource.find('/').unwrap_or(self.resource.len()));
         let object = ForeignObject::new(&self.group, resource, self.namespace, name)?;
         let path = format!("{}{subresource}", object.path());
-        if self.verb == "create" {
+        if self.verb == "create" && subresource.is_empty() {
             // Only server-side apply tells RBAC the name of a new object.
             let apply = ApiRequest::apply(&path, object.body.clone());
             return Ok(if self.name.is_some() { apply } else { ApiRequest::post(object.collection, object.body) });
@@ -135,6 +135,7 @@ impl Write {
         ensure!(created.is_success() || created.status == 409, "creating {path}: {}", created.message());
         let change = json!({"metadata": {"labels": {"changed": "true"}}});
         Ok(match self.verb.as_str() {
+            "create" if subresource == "/token" => ApiRequest::post(path, json!({"spec": {}})),
             "patch" => ApiRequest::merge_patch(path, change),
             "update" => {
                 let stored = ForeignObject { body: admin.call(&ApiRequest::get(path.clone()))?.body, ..object };

@@ -8,7 +8,6 @@ use std::{fs, thread};
 use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::common::names::object::SERVER_ACCOUNT;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -23,34 +22,31 @@ const LABEL: &str = "added-by-the-platform";
 /// The rule comes after the pods, so it adds its label to their next update. The sidecar may not add that label.
 pub fn labels_the_leader_despite_a_webhook_that_labels_pods(cluster: &Cluster) -> Result<()> {
     let port = start_webhook(cluster)?;
-    for account in [SERVER_ACCOUNT, "own"] {
-        let servers = ServerSet::start_with_account(cluster, "label-rule", account)?;
-        let namespace = &servers.namespace;
-        let ca = STANDARD.encode(fs::read(cluster.installation().cert_dir.join("ca.crt"))?);
-        let webhook = json!({
-            "name": "labels.example.com",
-            "admissionReviewVersions": ["v1"],
-            "sideEffects": "None",
-            "clientConfig": {"url": format!("https://127.0.0.1:{port}/"), "caBundle": ca},
-            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace.name}},
-            "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["UPDATE"]}],
-        });
-        let kind = "MutatingWebhookConfiguration";
-        let metadata = json!({"name": namespace.name});
-        let rule = json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": metadata, "webhooks": [webhook]});
-        namespace.apply(&rule.to_string())?;
-        wait_until("the rule to apply", CONTROLLER_TIMEOUT, || {
-            let pod = namespace.run(&["annotate", "pod/dkron-0", "a=b", "--dry-run=server", "-o=json"])?.json()?;
-            Ok(pod["metadata"]["labels"].get(LABEL).map(drop))
-        })?;
-        let result = [0, 1].into_iter().try_for_each(|leader| {
-            servers.set_leader(Some(leader));
-            servers.wait_for_leader_label(Some(leader), CONTROLLER_TIMEOUT).map(drop)
-        });
-        namespace.run(&["delete", kind, &namespace.name])?;
-        result.with_context(|| format!("with the ServiceAccount {account}"))?;
-    }
-    Ok(())
+    let servers = ServerSet::start(cluster, "label-rule")?;
+    let namespace = &servers.namespace;
+    let ca = STANDARD.encode(fs::read(cluster.installation().cert_dir.join("ca.crt"))?);
+    let webhook = json!({
+        "name": "labels.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"url": format!("https://127.0.0.1:{port}/"), "caBundle": ca},
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace.name}},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["UPDATE"]}],
+    });
+    let kind = "MutatingWebhookConfiguration";
+    let metadata = json!({"name": namespace.name});
+    let rule = json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": metadata, "webhooks": [webhook]});
+    namespace.apply(&rule.to_string())?;
+    wait_until("the rule to apply", CONTROLLER_TIMEOUT, || {
+        let pod = namespace.run(&["annotate", "pod/dkron-0", "a=b", "--dry-run=server", "-o=json"])?.json()?;
+        Ok(pod["metadata"]["labels"].get(LABEL).map(drop))
+    })?;
+    let result = [0, 1].into_iter().try_for_each(|leader| {
+        servers.set_leader(Some(leader));
+        servers.wait_for_leader_label(Some(leader), CONTROLLER_TIMEOUT).map(drop)
+    });
+    namespace.run(&["delete", kind, &namespace.name])?;
+    result
 }
 
 /// Returns the port of a webhook that adds [`LABEL`] to every object.

@@ -24,13 +24,16 @@ pub fn keep_or_restore(edit: &mut Edit, request: &Request<'_>, spec_path: &Point
     let (Some(old), Some(new)) = (&old_set.spec.template, &request.object.spec.template) else { return };
     let account = old.spec.explicit_service_account();
     let is_ours = account.as_deref().is_some_and(|it| [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT].contains(&it));
-    let names_other = new.spec.explicit_service_account().is_some_and(|name| Some(name) != account);
-    if !old.metadata.is_injected() || !is_ours || names_other {
+    let record = StoredRecord::read(&old_set.metadata);
+    // The first release wrote no record.
+    let was_replaced = record.has_added(NAME) || !field(&record.was, NAME).is_absent() || record.added.is_empty();
+    if !old.metadata.is_injected() || !is_ours || !was_replaced {
         return;
     }
-    let record = StoredRecord::read(&old_set.metadata);
     let last_applied = request.object.metadata.annotations.get(annotation::LAST_APPLIED).unwrap_or_default();
-    let rolls = replaces_pods(request, old, new);
+    let names_other = new.spec.explicit_service_account().is_some_and(|name| Some(name) != account);
+    let [was, is, will_be] = [&record.was, &old.spec, &new.spec].map(|spec| spec.automount_token.0);
+    let rolls = names_other || ![Raw::ABSENT.0, was, is].contains(&will_be) || replaces_pods(request, old, new);
     for key in [NAME, ALIAS, AUTOMOUNT] {
         let [stored, submitted, original] = [&old.spec, &new.spec, &record.was].map(|spec| field(spec, key));
         let is_added = record.has_added(if key == ALIAS { NAME } else { key });

@@ -201,6 +201,18 @@ fn an_account_of_dkron_ha_that_the_user_has_named_stays() {
     let named = json!({"serviceAccountName": "dkron-ha-agent", "serviceAccount": "dkron-ha-agent"});
     let stored = create(&with_pod_fields(&uninjected_set(), &named));
     assert_eq!(account_fields(&admit(&engine(), &restarted(&stored), Some(&stored)).object), named);
+    let default = json!({"serviceAccountName": "default", "serviceAccount": "default"});
+    assert_eq!(account_fields(&admit(&engine(), &with_pod_fields(&stored, &default), Some(&stored)).object), default);
+}
+
+#[test]
+fn a_change_of_a_replaced_account_or_its_token_takes_effect_and_restores_the_other() {
+    let stored = with_replaced_account(&uninjected_set());
+    for change in
+        [json!({"serviceAccountName": "own", "serviceAccount": "own"}), json!({"automountServiceAccountToken": true})]
+    {
+        assert_eq!(account_fields(&admit(&engine(), &with_pod_fields(&stored, &change), Some(&stored)).object), change);
+    }
 }
 
 #[test]

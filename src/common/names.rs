@@ -138,6 +138,8 @@ pub mod env {
     /// The DNS name of the servers' Service, `<service>.<namespace>.svc`. An agent's wrapper uses it to ask the servers
     /// whether the agent is still in their Serf member list.
     pub const SERVERS_HOST: &str = "DKRON_HA_SERVERS";
+    /// The labels of those servers' pods, from which the wrapper can tell whether dkron's own query selects them.
+    pub const SERVER_LABELS: &str = "DKRON_HA_SERVER_LABELS";
     /// The address of the Service through which an agent joins its cluster, `<cluster>-join.<namespace>.svc:8946`. The
     /// wrapper only applies it if dkron has no join setting of its own, which may be in a file that the webhook cannot
     /// read.

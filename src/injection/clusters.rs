@@ -41,21 +41,25 @@ impl KnownClusters {
 }
 
 /// A dkron cluster whose servers belong to an injected StatefulSet.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KnownCluster {
     /// The name of the cluster, which is also the name of the StatefulSet.
     pub name: String,
     /// The headless Service that gives the servers their DNS names.
     pub service: String,
+    /// The labels of the servers' pods, as `key=value` with commas between them. Empty if they are unknown.
+    pub labels: String,
 }
 
 impl KnownCluster {
     /// Returns the cluster that `set` runs, or `None` if the StatefulSet is uninjected or runs agents.
     pub fn from_stateful_set(set: &StatefulSet) -> Option<Self> {
         let spec = set.spec.as_ref()?;
-        let name = spec.template.metadata.as_ref()?.labels.as_ref()?.get(label::SERVER_OF)?.clone();
+        let labels = spec.template.metadata.as_ref()?.labels.as_ref()?;
+        let name = labels.get(label::SERVER_OF)?.clone();
+        let labels = labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
         let service = spec.service_name.clone().filter(|service| !service.is_empty());
-        Some(Self { service: service.unwrap_or_else(|| name.clone()), name })
+        Some(Self { service: service.unwrap_or_else(|| name.clone()), name, labels })
     }
 }
 

@@ -98,7 +98,11 @@ mod tests {
             cache.lookup("billing", None)
         };
         let service = |name: &str| if name == "a" { "s".to_owned() } else { name.to_owned() };
-        let cluster = |name: &&str| KnownCluster { name: (*name).to_owned(), service: service(name) };
+        let cluster = |name: &&str| KnownCluster {
+            name: (*name).to_owned(),
+            service: service(name),
+            labels: format!("dkron-ha.io/server-of={name}"),
+        };
         let clusters = |names: &[&str]| KnownClusters::Found(names.iter().map(cluster).collect());
         assert_eq!(apply(Event::Init), KnownClusters::NotSynced);
         assert_eq!(apply(Event::InitApply(set("a", true))), KnownClusters::NotSynced);

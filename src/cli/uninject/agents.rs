@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn warns_only_about_agents_whose_way_to_the_servers_ends() {
         let query = |label| format!("--retry-join=provider=k8s label_selector={label}=cron");
-        let cluster = KnownCluster { name: "cron".into(), service: "peers".into() };
+        let cluster = KnownCluster { name: "cron".into(), service: "peers".into(), ..KnownCluster::default() };
         for (flag, account, is_warned) in [
             ("--tag=kind=join", "own", true),
             ("--retry-join=cron-leader.billing:8946", "own", true),

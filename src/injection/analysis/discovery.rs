@@ -54,8 +54,8 @@ fn select_cluster(options: &Options, known: &KnownClusters) -> Option<KnownClust
         return if let [only] = found { Some(only.clone()) } else { None };
     };
     let existing = found.iter().find(|cluster| cluster.name == *name).cloned();
-    let assumed = || KnownCluster { name: name.clone(), service: options.service.as_ref().unwrap_or(name).clone() };
-    Some(existing.unwrap_or_else(assumed))
+    let service = options.service.as_ref().unwrap_or(name).clone();
+    Some(existing.unwrap_or(KnownCluster { name: name.clone(), service, labels: String::new() }))
 }
 
 fn reject_unknown_cluster(path: Pointer, candidates: &[KnownCluster]) -> Verdict {

@@ -249,10 +249,12 @@ impl PodInjection<'_, '_> {
         let servers = cluster.as_ref().map(|cluster| format!("{}.{namespace}.svc", cluster.service));
         let join_service = cluster.as_ref().filter(|_| joins_by_default).map(|cluster| join_service(&cluster.name));
         let default_join = join_service.map(|service| format!("{service}.{namespace}.svc:{}", port::DKRON_SERF));
+        let may_have_query = !joins_by_default || self.workload.container.may_have_hidden_settings();
         let agent_env = [
             (env::DEFAULT_JOIN, default_join.as_deref()),
             (env::CLUSTER, cluster.as_ref().map(|cluster| &*cluster.name)),
             (env::SERVERS_HOST, servers.as_deref()),
+            (env::SERVER_LABELS, cluster.as_ref().map(|it| &*it.labels).filter(|it| may_have_query && !it.is_empty())),
             (env::REPORT_RUNS, self.may_need_wrapper_port().then_some("false")),
         ];
         self.add_env(&mut edit, &agent_env, None);

@@ -1,7 +1,8 @@
 //! Reads dkron's `provider=k8s` discovery queries, to tell whether one of them selects a given server.
 
+use std::collections::BTreeMap;
+
 use crate::common::names::label;
-use crate::common::protocol::announcement::Announcement;
 
 /// A query for the pods of one namespace that match a label selector.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,9 +35,9 @@ impl DiscoveryQuery {
         self.namespace == namespace && self.selector.split_once('=') == Some((label::SERVER_OF, cluster))
     }
 
-    /// Whether dkron would find the announced server with this query.
-    pub fn selects(&self, server: &Announcement) -> bool {
-        let label = |key: &str| server.labels.get(key).map(String::as_str);
+    /// Whether dkron would find a server with these labels with this query.
+    pub fn selects(&self, namespace: &str, labels: &BTreeMap<String, String>) -> bool {
+        let label = |key: &str| labels.get(key).map(String::as_str);
         let is_met = |requirement: &str| match requirement.split_once('=') {
             Some((key, value)) => match key.strip_suffix('!') {
                 Some(key) => label(key) != Some(value),
@@ -44,22 +45,17 @@ impl DiscoveryQuery {
             },
             None => requirement.strip_prefix('!').map_or(label(requirement).is_some(), |key| label(key).is_none()),
         };
-        *server.cluster.namespace == *self.namespace && self.selector.split_terminator(',').all(is_met)
+        namespace == self.namespace && self.selector.split_terminator(',').all(is_met)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::protocol::announcement::ClusterRef;
 
     fn selects(join: &str) -> bool {
-        let server = Announcement {
-            cluster: ClusterRef { namespace: "n".into(), cluster: "a".into() },
-            ip: [10, 0, 0, 1].into(),
-            labels: [("app".into(), "cron".into()), ("role".into(), "server".into())].into(),
-        };
-        DiscoveryQuery::parse(join).is_some_and(|query| query.selects(&server))
+        let labels = [("app".into(), "cron".into()), ("role".into(), "server".into())].into();
+        DiscoveryQuery::parse(join).is_some_and(|query| query.selects("n", &labels))
     }
 
     #[test]

@@ -43,8 +43,9 @@ impl Servers {
     /// Records an announcement if it comes from this agent's servers. Returns whether it names a new leader.
     pub fn record_announcement(&mut self, announcement: Announcement) -> bool {
         let cluster = Some(&announcement.cluster);
-        let is_selected = self.queries.iter().any(|query| query.selects(&announcement))
-            || (self.are_selected && self.cluster.as_ref() == cluster);
+        let is_selected =
+            self.queries.iter().any(|query| query.selects(&announcement.cluster.namespace, &announcement.labels))
+                || (self.are_selected && self.cluster.as_ref() == cluster);
         if is_selected && self.cluster.as_ref() == cluster {
             self.are_selected = true;
         } else if is_selected && !(self.cluster.is_some() && self.may_be_joined()) {

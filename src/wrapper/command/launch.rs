@@ -44,6 +44,8 @@ impl ServerStart {
 pub enum AgentJoin {
     /// The `retry-join` setting, unless the user has configured `join` or `retry-join`.
     ByDefault(String),
+    /// A further value for the user's `retry-join`.
+    Also(String),
     /// A server to join, whatever the user has configured.
     Instead(SocketAddr),
 }
@@ -81,8 +83,12 @@ impl ChildCommand {
     ) -> Self {
         let mut overrides = bind_overrides(sources, pod_ip.filter(IpAddr::is_ipv6));
         overrides.extend(config_override(merged_config));
-        if let Some(AgentJoin::Instead(server)) = join {
-            overrides.extend(join_overrides(command, vec![server.to_string()], pod_ip));
+        match join {
+            Some(AgentJoin::Instead(server)) => {
+                overrides.extend(join_overrides(command, vec![server.to_string()], pod_ip));
+            }
+            Some(AgentJoin::Also(address)) => overrides.push(longer_retry_join(command, sources, address)),
+            _ => {}
         }
         let mut child = Self::with_overrides(command, sources, overrides, rpc_addr_tag(sources, pod_ip));
         if let Some(AgentJoin::ByDefault(join)) = join
@@ -210,6 +216,16 @@ fn bind_overrides(sources: &SettingSources<'_>, pod_ip: Option<IpAddr>) -> Vec<F
     }
     overrides.push(FlagOverride { name: flag::BIND_ADDR, values });
     overrides
+}
+
+fn longer_retry_join(command: &DkronCommand<'_>, sources: &SettingSources<'_>, address: &str) -> FlagOverride {
+    let mut values = sources.values(flag::RETRY_JOIN);
+    // dkron reads a flag as CSV, but not a variable or its configuration file.
+    if command.override_method() == OverrideMethod::Arguments && command.value(flag::RETRY_JOIN) == FlagValue::Absent {
+        values.iter_mut().for_each(|value| *value = format!("\"{}\"", value.replace('"', "\"\"")));
+    }
+    values.push(address.to_owned());
+    FlagOverride { name: flag::RETRY_JOIN, values }
 }
 
 /// The overrides that make dkron join `peers`, and no others.

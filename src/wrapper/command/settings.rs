@@ -1,5 +1,6 @@
 //! The wrapper's own settings, which the webhook passes as environment variables of the dkron container.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -54,6 +55,8 @@ pub struct WrapperSettings {
     pub default_join: Option<String>,
     /// The DNS name at which an agent's wrapper reaches the servers of its cluster.
     pub servers_host: Option<String>,
+    /// The labels of those servers' pods.
+    pub server_labels: Option<BTreeMap<String, String>>,
     /// Whether the wrapper logs JSON instead of text.
     pub json_log: bool,
     /// The port on which the wrapper serves its probes, state and metrics.
@@ -137,6 +140,10 @@ impl WrapperSettings {
             cluster_domain: environment.get(env::CLUSTER_DOMAIN).map(|domain| domain.trim_matches('.').to_owned()),
             default_join: string(env::DEFAULT_JOIN),
             servers_host: string(env::SERVERS_HOST),
+            server_labels: environment.get(env::SERVER_LABELS).map(|labels| {
+                let pairs = labels.split(',').filter_map(|label| label.split_once('='));
+                pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+            }),
             reports_runs: environment.get(env::REPORT_RUNS) != Some("false"),
             is_query_accepted: environment.get(env::QUERY_ACCEPTED) == Some("true"),
             json_log: match environment.get(env::LOG_FORMAT) {
@@ -216,6 +223,7 @@ mod tests {
             ("DKRON_HA_CLUSTER_DOMAIN", "corp.example."),
             ("DKRON_HA_JOIN", "provider=k8s"),
             ("DKRON_HA_SERVERS", "s.n.svc"),
+            ("DKRON_HA_SERVER_LABELS", "app=cron,tier="),
             ("STATEFULSET_NAMESPACE", "n"),
             ("STATEFULSET_NAME", "old"),
             ("DKRON_HA_CLUSTER", "a"),
@@ -243,6 +251,7 @@ mod tests {
             cluster_domain: Some("corp.example".into()),
             default_join: Some("provider=k8s".into()),
             servers_host: Some("s.n.svc".into()),
+            server_labels: Some([("app".into(), "cron".into()), ("tier".into(), String::new())].into()),
             json_log: true,
             reports_runs: true,
             is_query_accepted: false,

@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::container::{Container, name_or_empty};
 use super::requests::read_dkron_version;
 use crate::common::clock;
+use crate::common::names::{join_service, port};
 use crate::common::protocol::announcement::ClusterRef;
 use crate::common::protocol::cluster_id;
 use crate::common::protocol::desired::find_pod_ip;
@@ -15,7 +16,7 @@ use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::agent;
 use crate::wrapper::command::{
-    EffectiveConfig, Host, WrapperSettings, fully_qualify, parse_join_hosts, service_addresses,
+    AgentJoin, EffectiveConfig, Host, WrapperSettings, fully_qualify, parse_join_hosts, service_addresses,
 };
 use crate::wrapper::disk::DataDir;
 use crate::wrapper::dkron::gossip::message::Key;
@@ -79,10 +80,20 @@ impl<'a> RunContext<'a> {
         (config, hosts)
     }
 
-    /// The `retry-join` setting for an agent that has no join setting of its own.
-    pub fn default_join(&self) -> Option<String> {
-        let address = self.settings.default_join.as_deref()?;
-        Some(service_addresses(address, self.container.domain.as_deref(), |name| std::env::var(name).ok()))
+    /// How an agent joins through its cluster's Service: if it has no join setting, or if its own query selects those
+    /// servers, because that query fails without the right to list pods.
+    pub fn service_join(&self) -> Option<AgentJoin> {
+        let settings = self.settings;
+        let resolve = |address: &str| {
+            service_addresses(address, self.container.domain.as_deref(), |name| std::env::var(name).ok())
+        };
+        if self.dkron.joins.is_empty() {
+            return settings.default_join.as_deref().map(resolve).map(AgentJoin::ByDefault);
+        }
+        let (namespace, labels) = settings.namespace.as_deref().zip(settings.server_labels.as_ref())?;
+        let address = format!("{}.{namespace}.svc:{}", join_service(settings.cluster.as_deref()?), port::DKRON_SERF);
+        let mut queries = self.dkron.joins.iter().filter_map(|join| agent::DiscoveryQuery::parse(join));
+        queries.any(|query| query.selects(namespace, labels)).then(|| AgentJoin::Also(resolve(&address)))
     }
 
     /// Whether the node name is not derived from the pod's name, so that another pod could have it too.

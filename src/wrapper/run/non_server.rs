@@ -31,6 +31,9 @@ use crate::wrapper::{config, join_probe};
 /// How often the wrapper checks whether an unmanaged server listens on its HTTP port.
 const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The kubelet sets this in every container.
+const API_SERVER_VARIABLE: &str = "KUBERNETES_SERVICE_HOST";
+
 struct NonServerSupervisor<'a> {
     context: &'a RunContext<'a>,
     launcher: Launcher<'a>,
@@ -222,10 +225,20 @@ impl NonServerSupervisor<'_> {
 
     fn start_child(&mut self) -> Result<(), FatalError> {
         let changes = if self.mode == Mode::Agent {
-            let join = match self.state_machine.server_to_join() {
-                Some(server) => Some(AgentJoin::Instead(server)),
-                None => self.context.default_join().map(AgentJoin::ByDefault),
-            };
+            let join = self.state_machine.server_to_join().map(AgentJoin::Instead);
+            let join = join.or_else(|| self.context.service_join());
+            let needs_variable = self.context.container.domain.is_none()
+                && self.context.container.start.environment.get(API_SERVER_VARIABLE).is_some();
+            if needs_variable
+                && self.counters.dkron_starts > 0
+                && matches!(join, Some(AgentJoin::ByDefault(_) | AgentJoin::Also(_)))
+            {
+                warn(
+                    "exiting the container: without the cluster's DNS, only a new one learns the servers' current address",
+                );
+                self.command.final_exit = Some(Exit::Code(1));
+                return Ok(());
+            }
             Changes::Agent { join, pod_ip: self.agent_ip, config_dir: Some(self.context.settings.run_dir.clone()) }
         } else {
             Changes::None

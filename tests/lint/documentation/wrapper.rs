@@ -196,6 +196,7 @@ fn the_page_names_every_code_variable_and_path() {
         env::CLUSTER_DOMAIN,
         env::DEFAULT_JOIN,
         env::SERVERS_HOST,
+        env::SERVER_LABELS,
         env::LOG_FORMAT,
         env::WRAPPER_PORT,
         env::DKRON_HTTP_PORT,

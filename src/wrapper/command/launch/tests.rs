@@ -265,6 +265,19 @@ fn a_server_from_the_wrapper_replaces_the_join_settings_of_an_agent() {
 }
 
 #[test]
+fn a_query_stays_beside_the_address_that_the_wrapper_adds() {
+    let argv = |line: &str, setup: &Setup<'_>| {
+        let join = AgentJoin::Also("a-join:8946".into());
+        with_sources(&split(line), setup, |it| ChildCommand::for_agent(it.command, it, Some(&join), None, None).argv)
+    };
+    let with_flag = r#"dkron agent --retry-join="q=""a=b""""#;
+    let expected = split(&format!("{with_flag} --retry-join=a-join:8946"));
+    assert_eq!(argv(with_flag, &Setup::default()), expected);
+    let with_variable = Setup { variables: &[("DKRON_RETRY_JOIN", r#"q="a=b""#)], ..Setup::default() };
+    assert_eq!(argv("dkron agent", &with_variable), expected);
+}
+
+#[test]
 fn sets_the_rpc_addr_tag_of_an_agent() {
     let agent = |argv: &[OsString]| {
         with_sources(argv, &Setup::default(), |sources| {

@@ -63,6 +63,21 @@ pub fn without_dns(cluster: &Cluster) -> Result<()> {
     replace_servers(&servers, &workload, "all servers are replaced, and the agents have no DNS")?.finish()
 }
 
+/// Such an agent has no cluster DNS, and gets no announcements. The Service through which it joins gets a new IP.
+pub fn on_the_host_network(cluster: &Cluster) -> Result<()> {
+    let (set, agents) = PLAIN_MANIFEST.rsplit_once("\n---\n").context("the manifest has no agents")?;
+    let servers = Servers::apply(cluster, "host", set)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    let agent = agents.replace("replicas: 2", "replicas: 1");
+    servers.apply_more(&agent.replace("      containers:", "      hostNetwork: true\n      containers:"))?;
+    servers.wait_for_members(4, STARTUP_TIMEOUT)?;
+    servers.run_kubectl(&["delete", "statefulset", "dkron", "--cascade=foreground"])?;
+    servers.run_kubectl(&["delete", "service", "dkron-join", "--ignore-not-found"])?;
+    servers.apply_more(set)?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    servers.wait_for_members(4, seconds(180))
+}
+
 /// The user's headless Service selects the servers of two clusters. The agents must join only the one that they name.
 pub fn beside_a_second_cluster(cluster: &Cluster) -> Result<()> {
     let agent_labels = "      labels: {app: dkron, role: agent}";
@@ -88,12 +103,16 @@ pub fn query_without_rights(cluster: &Cluster) -> Result<()> {
     let (servers, agents) = PLAIN_MANIFEST.rsplit_once("\n---\n").context("the manifest has no agents")?;
     let servers = Servers::apply(cluster, "query", servers)?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
-    let query = format!("provider=k8s namespace={} label_selector=role=server", servers.namespace);
+    let query = format!(r#"provider=k8s namespace={} label_selector="role=server""#, servers.namespace);
     servers.run_kubectl(&["create", "configmap", "join", &format!("--from-literal=DKRON_RETRY_JOIN={query}")])?;
-    let visible = agents.replace("cron]", &format!("cron, '--retry-join={query}']"));
+    // dkron reads the flag's value as CSV.
+    let visible = agents.replace("cron]", &format!(r#"cron, '--retry-join="{}"']"#, query.replace('"', r#""""#)));
     let hidden = format!(
         "{agents}        envFrom: [{{configMapRef: {{name: join}}}}]\n      automountServiceAccountToken: false\n"
     );
+    // Beside an application, the wrapper cannot restart dkron.
+    let hidden =
+        hidden.replace("args: [agent, --tag=worker=cron]", "command: [sh, -c, 'dkron agent & exec sleep 9999']");
     let mut times = Times::default();
     for (members, manifest) in
         [(5, visible), (7, hidden.replace("dkron-agent", "hidden").replace("role: agent", "role: hidden"))]

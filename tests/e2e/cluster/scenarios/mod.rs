@@ -114,6 +114,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, agent_discovery::servers_replaced).timed(),
     scenario!(Release, Shared, agent_discovery::without_dns).timed(),
     scenario!(Release, Shared, agent_discovery::beside_a_second_cluster),
+    scenario!(Release, Alone, agent_discovery::on_the_host_network),
     scenario!(Release, Shared, agent_discovery::query_without_rights).timed(),
     scenario!(Release, Shared, job_recovery::crashes::leader).timed(),
     scenario!(Release, Shared, job_recovery::crashes::follower).timed(),
@@ -251,7 +252,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Extended, Alone, upgrade::mixed_wrappers_and_sidecars),
     scenario!(Release, Alone, upgrade::from_the_previous_release).timed(),
     scenario!(Release, Alone, upgrade::from_the_previous_release_with_reports),
-    scenario!(Release, Alone, upgrade::from_the_previous_release_with_own_accounts),
+    scenario!(Release, Alone, upgrade::from_the_previous_release_with_own_accounts).timed(),
     scenario!(Extended, Alone, upgrade::from_the_previous_release_with_faults).timed(),
     scenario!(Default, Alone, upgrade::uninstall_leaves_nothing).timed(),
 ];

@@ -84,24 +84,27 @@ impl ClusterView {
         LeaveImpact::BreaksQuorum { remaining, required: majority(voters) }
     }
 
-    /// Decides whether this server can leave while there is no leader, and so no authoritative Raft configuration. It
-    /// must stay for the election if its own or any peer's Raft configuration lists it, or if the last leader has just
-    /// re-added it to Raft. Its own configuration is outdated if a majority of the servers have a leader without it, for
-    /// example because it has restarted in another region.
+    /// Decides whether this server can leave while its dkron knows no leader, and so no authoritative Raft configuration.
+    /// It must stay for the election if the last leader has just re-added it to Raft, or if its own or any peer's
+    /// configuration lists it and has no working majority without it. Its own is outdated if a majority of the servers
+    /// have a leader without it, for example because it has restarted in another region.
     fn leave_impact_without_leader(&self, local_configuration: &[RaftServer], was_readded: bool) -> LeaveImpact {
         if was_readded {
             return LeaveImpact::BreaksQuorum { remaining: 0, required: 1 };
         }
-        let has_leader =
-            |peer: &&Peer| !self.is_stopping(peer) && peer.dkron().is_some_and(|dkron| dkron.leader.is_some());
-        let own = (!self.is_member_majority(self.peers().filter(has_leader))).then_some(local_configuration);
+        let staying = || self.peers().filter(|peer| !self.is_stopping(peer));
+        let has_leader = |peer: &&Peer| peer.dkron().is_some_and(|dkron| dkron.leader.is_some());
+        let leader = staying().filter_map(Peer::dkron).find(|dkron| dkron.is_leader).and_then(|it| it.leader.as_ref());
+        let followers = || staying().filter(|peer| leader.is_some_and(|leader| peer.follows(leader)));
+        let own = (!self.is_member_majority(staying().filter(has_leader))).then_some(local_configuration);
         let configurations = self.peers().filter_map(Peer::raft_configuration).chain(own);
-        let most_voters =
-            configurations.filter(|servers| contains_server(servers, &self.local.node)).map(<[RaftServer]>::len).max();
-        match most_voters {
-            Some(voters) => LeaveImpact::BreaksQuorum { remaining: 0, required: majority(voters) },
-            None => LeaveImpact::Safe,
-        }
+        let mut with_local = configurations.filter(|servers| contains_server(servers, &self.local.node));
+        let lacks_quorum = |servers: &[RaftServer]| {
+            let remaining = followers().filter(|peer| contains_server(servers, peer.node())).count();
+            let required = majority(servers.len());
+            (remaining < required).then_some(LeaveImpact::BreaksQuorum { remaining, required })
+        };
+        with_local.find_map(lacks_quorum).unwrap_or(LeaveImpact::Safe)
     }
 
     /// Whether the peers whose dkron API answers form a quorum without this server, according to the last known Raft

@@ -66,7 +66,9 @@ fn a_server_without_a_leader_stays_unless_the_others_have_a_leader_without_it() 
         after_sigterm(harness, 5_000).take_actions()
     };
     assert_eq!(actions(healthy_peer(1, 0, &[0, 1])), [Action::Leave]);
-    assert_eq!(actions(healthy_peer(1, 0, &[0, 1, 2])), [], "a peer counts on its vote");
+    assert_eq!(actions(healthy_peer(1, 0, &[0, 1, 2])), [Action::Leave], "two of three are a quorum");
+    assert_eq!(actions(WrapperState { leader: None, ..healthy_peer(1, 0, &[0, 1, 2]) }), [], "a peer needs its vote");
+    assert_eq!(actions(healthy_peer(1, 2, &[0, 1, 2])), [], "a peer still takes this server for the leader");
     assert_eq!(actions(WrapperState { phase: Phase::Leaving, ..healthy_peer(1, 0, &[0, 1]) }), []);
 }
 

@@ -66,6 +66,10 @@ const MAX_JITTER_MILLIS: u32 = 15_000;
 /// period is shorter.
 const MIN_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// dkron accepts runs before it handles SIGTERM, which would end it in the middle of them. In between it gossips its tags,
+/// which takes up to 0.8 s.
+const SIGNAL_HANDLER_DELAY: Duration = Duration::from_millis(1200);
+
 /// How often the wrapper looks for a moment without jobs, in which it can restart a dkron that has lost a plugin.
 const IDLE_SEARCH_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -116,6 +120,8 @@ enum Stage {
         since: Moment,
         is_restart: bool,
     },
+    /// The wrapper has received SIGTERM, and dkron gets it at this moment.
+    StoppingAt(Moment),
     /// The wrapper has received SIGTERM, and exits when dkron does.
     Stopping,
 }
@@ -156,6 +162,8 @@ pub struct Agent {
     stage: Stage,
     /// When dkron was last started.
     started_at: Moment,
+    /// From when that dkron waits for its jobs on SIGTERM. `None` until it has been seen to accept runs.
+    handles_signals_at: Option<Moment>,
     /// One for the original start of dkron, plus the number of restarts since the agent was last a member. The wait
     /// before the next restart doubles with each of those restarts.
     start_attempts: u32,
@@ -192,6 +200,7 @@ impl Agent {
             fault: None,
             stage: Stage::NotStarted,
             started_at: Moment::default(),
+            handles_signals_at: None,
             start_attempts: 0,
             standing: Standing::Unknown,
             standing_since: Moment::default(),
@@ -246,9 +255,10 @@ impl Agent {
             }
             // On SIGTERM, dkron itself stops taking new jobs and waits for the running ones.
             (Input::ExitDelayed(outcome), Stage::Stopping) => {
+                self.record_accepting_runs(now, outcome.is_ok());
                 let error = outcome.err().filter(|_| self.is_member());
                 self.actions.extend(error.map(|error| Action::Log(AgentMessage::ExitNotDelayed(error))));
-                self.actions.push(Action::Terminate);
+                self.stage = Stage::StoppingAt(self.handles_signals_at.unwrap_or(now));
             }
             // Do not signal dkron again. It has already been sent SIGTERM for the restart, and a second signal would
             // change its exit code.
@@ -269,6 +279,10 @@ impl Agent {
             (Input::Dkron(ProcessChange::Replaced), Stage::Gone { .. }) => self.record_start(now),
             (Input::Dkron(ProcessChange::Exited(code)), _) => self.actions.push(Action::Exit(code)),
             _ => {}
+        }
+        if matches!(self.stage, Stage::StoppingAt(at) if now >= at) {
+            self.stage = Stage::Stopping;
+            self.actions.push(Action::Terminate);
         }
         self.update_fault(now);
         mem::take(&mut self.actions)
@@ -317,6 +331,7 @@ impl Agent {
     pub fn next_tick(&self, now: Moment) -> Moment {
         match self.stage {
             Stage::Restarting { since } => since + self.exit_timeout(),
+            Stage::StoppingAt(at) => at,
             Stage::Running if self.awaits_idle_moment() => now + IDLE_SEARCH_INTERVAL,
             _ => now + IDLE_TICK_INTERVAL,
         }
@@ -371,7 +386,7 @@ impl Agent {
 
     fn record_start(&mut self, now: Moment) {
         self.stage = Stage::Running;
-        self.started_at = now;
+        (self.started_at, self.handles_signals_at) = (now, None);
         self.plugins.retain(|plugin| !plugin.starts_with("dkron-"));
         self.exited_plugins.clear();
         self.has_reported_join = false;
@@ -379,8 +394,13 @@ impl Agent {
         self.start_attempts += 1;
     }
 
+    fn record_accepting_runs(&mut self, now: Moment, accepts_runs: bool) {
+        self.handles_signals_at = self.handles_signals_at.or(accepts_runs.then_some(now + SIGNAL_HANDLER_DELAY));
+    }
+
     fn on_polled(&mut self, now: Moment, membership: Membership) {
         let Membership { has_started, has_discovery_failed, knows_server, own_ip, report } = membership;
+        self.record_accepting_runs(now, has_started);
         let knows_no_server = knows_server == Some(false);
         // A server without a leader may be partitioned itself, so its list says nothing about the agent.
         let report = report.and_then(|report| {
@@ -487,6 +507,7 @@ impl Agent {
     /// if it has already failed to exit after SIGTERM. While a job is running, sends no signal.
     fn on_jobs_counted(&mut self, now: Moment, jobs: usize) {
         match self.stage {
+            Stage::Running if self.handles_signals_at.is_some_and(|at| now < at) => {}
             Stage::Running if jobs == 0 => {
                 self.stage = Stage::Restarting { since: now };
                 let message = match self.server_to_join() {

@@ -93,6 +93,7 @@ impl Harness {
         let mut harness = Self::new(local_agent());
         harness.send(Input::Polled(seen()));
         assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::SeenByServers(None)), Action::ReportJoined]);
+        harness.second += 2;
         harness
     }
 
@@ -400,6 +401,18 @@ fn forwards_sigterm_once_and_only_after_delaying_the_exit() {
     assert_eq!(harness.take_actions(), [], "dkron waits for its jobs, and the kubelet for dkron");
     harness.send(Input::Dkron(ProcessChange::Exited(0)));
     assert_eq!(harness.take_actions(), [Action::Exit(0)]);
+}
+
+#[test]
+fn a_dkron_that_has_only_just_begun_to_accept_runs_gets_sigterm_later() {
+    let mut harness = Harness::new(local_agent());
+    harness.send(Input::Stop);
+    harness.send(Input::ExitDelayed(Ok(())));
+    assert!(!harness.take_restart());
+    assert_eq!(harness.agent.next_tick(harness.now()), harness.now() + SIGNAL_HANDLER_DELAY);
+    harness.second += 2;
+    harness.send(Input::Tick);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
 }
 
 #[test]

@@ -19,6 +19,11 @@ pub enum UnmanagedServer {
     ScriptClearsEnvironment,
     /// A script starts dkron without the shim, as a user whose processes the wrapper may not signal.
     CannotSignal,
+    /// A script starts dkron without the shim, and running it again would kill an application.
+    BesideApplication {
+        /// Whether dkron has join or bootstrap settings of its own.
+        can_form_cluster: bool,
+    },
     /// dkron has the setting that this text describes.
     Unsupported(&'static str),
 }
@@ -29,9 +34,10 @@ impl UnmanagedServer {
             Self::Unsupported(_) => diagnostics::SETTING_UNSUPPORTED,
             Self::AdmittedAsAgent => diagnostics::SERVER_ADMITTED_AS_AGENT,
             Self::JoinsOtherServers(_) => diagnostics::JOINS_OTHER_SERVERS,
-            Self::ScriptSets(_) | Self::ScriptClearsEnvironment | Self::CannotSignal => {
-                diagnostics::START_NOT_CONTROLLED
-            }
+            Self::ScriptSets(_)
+            | Self::ScriptClearsEnvironment
+            | Self::CannotSignal
+            | Self::BesideApplication { .. } => diagnostics::START_NOT_CONTROLLED,
         }
     }
 }
@@ -56,6 +62,9 @@ impl fmt::Display for UnmanagedServer {
                 f,
                 "its start script sets {setting} and does not look up dkron in the wrapper's PATH; \
                  run `dkron` without a directory, or remove the join and bootstrap settings from the script"
+            ),
+            Self::BesideApplication { .. } => f.write_str(
+                "its start script runs it by its path beside an application; run `dkron` without a directory",
             ),
             Self::Unsupported(setting) => f.write_str(setting),
             Self::ScriptClearsEnvironment => {

@@ -98,9 +98,9 @@ pub fn pipe_id(pipe: impl AsFd) -> Option<String> {
     rustix::fs::fstat(pipe).ok().as_ref().map(file_id)
 }
 
-/// The [`pipe_id`] of a process's standard error. That of another user's process cannot be read.
-pub fn stderr_id(pid: rustix::process::Pid) -> Option<String> {
-    rustix::fs::stat(format!("/proc/{}/fd/2", pid.as_raw_nonzero())).ok().as_ref().map(file_id)
+/// The [`pipe_id`] of a process's file descriptor. That of another user's process cannot be read.
+pub fn output_id(pid: rustix::process::Pid, descriptor: u8) -> Option<String> {
+    rustix::fs::stat(format!("/proc/{}/fd/{descriptor}", pid.as_raw_nonzero())).ok().as_ref().map(file_id)
 }
 
 fn file_id(file: &rustix::fs::Stat) -> String {

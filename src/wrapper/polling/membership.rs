@@ -26,29 +26,27 @@ pub struct MembershipChecker {
     /// The DNS names or IP addresses of the servers.
     hosts: Vec<Name>,
     ports: Ports,
-    /// The node name of this agent.
-    node: Name,
     /// A round-robin counter that selects the server to query first.
     rotation: AtomicUsize,
 }
 
 impl MembershipChecker {
-    pub fn new(hosts: Vec<Name>, ports: Ports, node: &Name) -> Self {
-        // Start the round-robin over the servers at a hash of the node name, so that agents that start together query
+    pub fn new(hosts: Vec<Name>, ports: Ports, pod: &str) -> Self {
+        // Start the round-robin over the servers at a hash of the pod's name, so that agents that start together query
         // different servers.
-        let hash = node.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-        Self { hosts, ports, node: Name::clone(node), rotation: AtomicUsize::new(hash) }
+        let hash = pod.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+        Self { hosts, ports, rotation: AtomicUsize::new(hash) }
     }
 
-    /// Asks the servers, one at a time, whether they see this agent in Serf. Returns the response of the first server
+    /// Asks the servers, one at a time, whether they see the agent `node` in Serf. Returns the response of the first server
     /// that knows a leader, or else of the last server that responded. The `announced` leader is asked first.
     ///
     /// # Errors
     /// No server could be resolved or queried.
-    pub fn check(&self, announced: Option<&Announcement>) -> Outcome<MemberReport> {
+    pub fn check(&self, node: &str, announced: Option<&Announcement>) -> Outcome<MemberReport> {
         // The announced address may belong to another pod by now.
         let from_leader = announced.and_then(|leader| {
-            self.query_server(leader.ip).ok().filter(|report| report.cluster.as_ref() == Some(&leader.cluster))
+            self.query_server(leader.ip, node).ok().filter(|report| report.cluster.as_ref() == Some(&leader.cluster))
         });
         let mut fallback = match from_leader {
             Some(report) if report.has_leader => return Ok(report),
@@ -66,7 +64,7 @@ impl MembershipChecker {
         let first = self.rotation.fetch_add(1, Ordering::Relaxed) % addresses.len().max(1);
         addresses.rotate_left(first);
         for ip in addresses.into_iter().take(MAX_SERVERS_PER_CHECK) {
-            match self.query_server(ip) {
+            match self.query_server(ip, node) {
                 Ok(membership) if membership.has_leader => return Ok(membership),
                 Ok(membership) => fallback = Ok(membership),
                 Err(error) if fallback.is_err() => fallback = Err(error.to_string().into()),
@@ -78,13 +76,13 @@ impl MembershipChecker {
 
     /// Asks the server at `ip` whether it sees this agent. Queries the server's wrapper first, whose response is short,
     /// and falls back to fetching dkron's full Serf member list.
-    fn query_server(&self, ip: IpAddr) -> io::Result<MemberReport> {
+    fn query_server(&self, ip: IpAddr, node: &str) -> io::Result<MemberReport> {
         let deadline = Instant::now() + SERVER_TIMEOUT;
         // Query the server's dkron instead of its wrapper if this agent's node name would need percent-encoding in the
         // wrapper's URL. Such names are rare.
-        let is_url_safe = self.node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
+        let is_url_safe = node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
         if is_url_safe {
-            let member_path = [path::MEMBER, &self.node].concat();
+            let member_path = [path::MEMBER, node].concat();
             match http::request(SocketAddr::new(ip, self.ports.wrapper), http::Method::Get, &member_path, deadline) {
                 Ok(response) if response.status == 200 => {
                     if let Ok(membership) = serde_json::from_slice(&response.body) {
@@ -99,7 +97,7 @@ impl MembershipChecker {
                 _ => {}
             }
         }
-        api::fetch_membership(SocketAddr::new(ip, self.ports.dkron), &self.node, deadline)
+        api::fetch_membership(SocketAddr::new(ip, self.ports.dkron), node, deadline)
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Only the main loop's thread calls these functions, so a PID is never used after its process has been reaped.
 
+use std::ffi::OsString;
 use std::io::{self, PipeWriter};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -53,9 +54,15 @@ pub fn adopt_orphans() -> io::Result<()> {
 }
 
 /// Starts `program`, which inherits the wrapper's working directory and process group. It also inherits the standard
-/// streams, except for those in `output`.
-pub fn start(program: &Path, prepared: &ChildCommand, output: Option<Streams>) -> Result<Pid, StartError> {
-    let mut command = build_command(program, prepared);
+/// streams, except for those in `output`. The changes in `prepared` apply to `variables`.
+pub fn start(
+    program: &Path,
+    prepared: &ChildCommand,
+    variables: &[(OsString, OsString)],
+    output: Option<Streams>,
+) -> Result<Pid, StartError> {
+    let mut command = Command::new(program);
+    prepare(command.env_clear().envs(variables.iter().cloned()), prepared);
     if let Some(Streams { stdout, stderr }) = output {
         command.stdout(stdout).stderr(stderr);
     }
@@ -67,19 +74,17 @@ pub fn start(program: &Path, prepared: &ChildCommand, output: Option<Streams>) -
 
 /// Replaces the current process with `program`. Returns only on failure.
 pub fn exec(program: &Path, prepared: &ChildCommand) -> StartError {
-    StartError { program: program.to_owned(), source: build_command(program, prepared).exec() }
+    StartError { program: program.to_owned(), source: prepare(&mut Command::new(program), prepared).exec() }
 }
 
-fn build_command(program: &Path, prepared: &ChildCommand) -> Command {
-    let mut args = prepared.argv.iter();
-    let arg0 = args.next().map_or(program.as_os_str(), |arg| arg.as_os_str());
-    let mut command = Command::new(program);
-    command.arg0(arg0).args(args);
+fn prepare<'a>(command: &'a mut Command, prepared: &ChildCommand) -> &'a mut Command {
+    if let Some((arg0, args)) = prepared.argv.split_first() {
+        command.arg0(arg0).args(args);
+    }
     for name in &prepared.unset_env {
         command.env_remove(name);
     }
-    command.envs(prepared.set_env.iter().map(|(name, value)| (name, value)));
-    command
+    command.envs(prepared.set_env.iter().map(|(name, value)| (name, value)))
 }
 
 /// Whether the wrapper is allowed to signal `pid`. It needs the capability `KILL` for a process of another user.

@@ -5,6 +5,9 @@
 //! | `find` | locates executables |
 //! | `dkron_start` | reads the settings of one execution of dkron, and applies the wrapper's changes |
 //! | `child`, `signals` | start and reap the child; receive signals |
+//! | `exit_watch` | waits for the exit of any other process |
+//! | `kill` | kills processes with their descendants |
+//! | `takeover` | reads what a script has prepared for a dkron that bypasses the shim |
 //! | `dkron_cli` | runs dkron subcommands such as `raft list-peers` |
 //! | `proc_fs` | reads the process table |
 //! | `table` | identifies dkron, its plugins, its jobs and an application in one reading of that table |
@@ -16,12 +19,15 @@
 pub mod child;
 pub mod dkron_cli;
 pub mod dkron_start;
+pub mod exit_watch;
 pub mod find;
 pub mod jobs;
+pub mod kill;
 pub mod proc_fs;
 pub mod run_activity;
 pub mod signals;
 pub mod table;
+pub mod takeover;
 pub mod time_zones;
 pub mod tracker;
 

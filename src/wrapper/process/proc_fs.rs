@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
-use std::os::unix::ffi::OsStringExt as _;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,7 +25,7 @@ const JOB_NAME_VARIABLE: &str = "ENV_JOB_NAME";
 /// The unit of the times in `/proc/PID/stat`. It is the same on all supported architectures.
 const MILLIS_PER_TICK: u64 = 10;
 
-fn path(pid: Pid, file: &str) -> PathBuf {
+pub fn path(pid: Pid, file: &str) -> PathBuf {
     format!("/proc/{}/{file}", pid.as_raw_pid()).into()
 }
 
@@ -86,6 +86,14 @@ fn read_list(pid: Pid, file: &str) -> Option<Vec<OsString>> {
     Some(fs::read(path(pid, file)).ok()?.split_inclusive(|byte| *byte == 0).map(entry).collect())
 }
 
+pub fn read_variables(pid: Pid) -> Option<Vec<(OsString, OsString)>> {
+    let split = |entry: &OsString| {
+        let mut parts = entry.as_bytes().splitn(2, |byte| *byte == b'=').map(|part| OsString::from_vec(part.into()));
+        parts.next().zip(parts.next())
+    };
+    Some(read_list(pid, "environ")?.iter().filter_map(split).collect())
+}
+
 fn find_variable(variables: &[OsString], name: &str) -> Option<String> {
     variables.iter().find_map(|entry| Some(entry.to_string_lossy().strip_prefix(name)?.strip_prefix('=')?.to_owned()))
 }
@@ -119,15 +127,11 @@ pub struct RunningDkron {
 impl RunningDkron {
     pub fn read(dkron: Dkron) -> Option<Self> {
         let pid = dkron.id().pid;
-        let parse = |entries: Vec<OsString>| {
-            let variables = entries.iter().filter_map(|entry| entry.to_str()?.split_once('='));
-            Environment::from_vars(variables.map(|(name, value)| (name.into(), value.into())))
-        };
         Some(Self {
             pid,
             argv: read_list(pid, "cmdline").filter(|argv| !argv.is_empty())?,
             executable: fs::read_link(path(pid, "exe")).ok(),
-            environment: read_list(pid, "environ").map(parse),
+            environment: read_variables(pid).map(Environment::from_vars),
             working_dir: fs::read_link(path(pid, "cwd")).ok(),
             runs_as_wrapper_user: fs::metadata(path(pid, "")).is_ok_and(|it| it.uid() == geteuid().as_raw()),
         })

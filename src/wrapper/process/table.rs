@@ -1,7 +1,7 @@
 //! One reading of the wrapper's descendants, and the queries that tell dkron, its plugins, its jobs and a team's
 //! application apart. Does no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::ops::Range;
 use std::time::Duration;
@@ -86,6 +86,11 @@ impl Process {
         SUPERVISORS.contains(&self.name.as_str())
     }
 
+    /// Whether this reads dkron's log from a pipe, as `tee` does. It ends by itself, after passing on dkron's last lines.
+    pub fn is_log_filter(&self) -> bool {
+        self.details.input_pipe.is_some() && self.details.has_script_variable && !self.details.has_plugin_variable
+    }
+
     fn has_dkrons_name(&self) -> bool {
         self.program().starts_with(DKRON_BINARY)
     }
@@ -143,6 +148,15 @@ impl ProcessTable {
         successors(self.get(pid), |process| self.get(process.parent))
     }
 
+    /// The processes that `is_root` selects, and their descendants. Each comes after its parent.
+    pub fn trees(&self, is_root: impl Fn(&Process) -> bool) -> impl Iterator<Item = ProcessId> {
+        let mut members = BTreeSet::new();
+        let is_member = move |it: &&Process| {
+            (members.contains(&it.parent.as_raw_pid()) || is_root(it)) && members.insert(it.id.pid.as_raw_pid())
+        };
+        self.all().filter(is_member).map(|process| process.id)
+    }
+
     /// The name of the plugin that `process` is, such as `http` or `dkron-executor-kafka`.
     pub fn plugin_name<'a>(&self, process: &'a Process) -> Option<&'a str> {
         if PLUGIN_PREFIXES.iter().any(|prefix| process.program().starts_with(prefix)) {
@@ -167,11 +181,16 @@ impl ProcessTable {
             && (process.has_dkrons_name() || self.children(process.id.pid).any(|child| self.is_plugin(child)))
     }
 
-    /// Finds a running `dkron agent`, even a detached one, that is neither the shim nor a job.
-    pub fn find_dkron(&self) -> Option<Dkron> {
+    /// Lists each running `dkron agent`, even a detached one, that is neither the shim nor a job.
+    pub fn dkrons(&self) -> impl Iterator<Item = Dkron> {
         // The shim has dkron's command line, but only one thread. A Go program has several from its first milliseconds.
-        let mut candidates = self.all().filter(|process| process.threads > 1 && !process.details.has_plugin_variable);
-        candidates.find(|process| self.is_dkron_agent(process)).map(|process| Dkron(process.id))
+        let candidates = self.all().filter(|process| process.threads > 1 && !process.details.has_plugin_variable);
+        candidates.filter(|process| self.is_dkron_agent(process)).map(|process| Dkron(process.id))
+    }
+
+    /// The first of them to have started.
+    pub fn find_dkron(&self) -> Option<Dkron> {
+        self.dkrons().min_by_key(|Dkron(id)| (id.started_after_boot, id.pid.as_raw_pid()))
     }
 
     /// Finds the dkron that the wrapper or the shim has executed as the process `pid`. An image's `dkron` can be a
@@ -179,7 +198,8 @@ impl ProcessTable {
     pub fn find_executed(&self, pid: Pid) -> Option<Dkron> {
         let process = self.get(pid)?;
         let is_script = !process.details.argv.is_empty() && !self.is_dkron_agent(process);
-        self.find_dkron().filter(|_| is_script).or(Some(Dkron(process.id)))
+        let is_below = |Dkron(id): &Dkron| is_script && self.lineage(id.pid).any(|it| it.id.pid == pid);
+        self.dkrons().find(is_below).or(Some(Dkron(process.id)))
     }
 
     /// Finds a dkron from an earlier reading, unless it has exited.
@@ -187,14 +207,20 @@ impl ProcessTable {
         self.get(id.pid).filter(|process| process.id == id).and_then(|_| self.find_executed(id.pid))
     }
 
-    /// Counts the grandchildren of dkron. These are its jobs, because dkron starts only plugins, and they only jobs.
-    pub fn count_jobs(&self, Dkron(id): Dkron) -> usize {
-        self.children(id.pid).flat_map(|plugin| self.children(plugin.id.pid)).count()
+    /// Whether this is one of the plugins of that dkron, or will be one in a moment. Any other child is an application.
+    pub fn is_plugin_of(&self, Dkron(id): Dkron, process: &Process) -> bool {
+        let is_fork = || self.get(id.pid).is_some_and(|dkron| dkron.details.argv == process.details.argv);
+        process.parent == id.pid && (self.is_plugin(process) || is_fork())
+    }
+
+    /// The children of dkron's plugins.
+    pub fn jobs(&self, dkron: Dkron) -> impl Iterator<Item = &Process> {
+        self.all().filter(move |it| self.is_plugin_of(dkron, it)).flat_map(|plugin| self.children(plugin.id.pid))
     }
 
     /// The plugins that the wrapper has adopted because their dkron has exited.
-    pub fn orphaned_plugins(&self) -> impl Iterator<Item = Pid> {
-        self.children(self.wrapper).filter(|process| self.is_plugin(process)).map(|process| process.id.pid)
+    pub fn orphaned_plugins(&self) -> impl Iterator<Item = ProcessId> {
+        self.children(self.wrapper).filter(|process| self.is_plugin(process)).map(|process| process.id)
     }
 
     /// The process that receives a signal which is sent to `command`.

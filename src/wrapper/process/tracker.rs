@@ -2,6 +2,8 @@
 //!
 //! The command may be dkron itself, a script, a supervisor, or an application that has started dkron in the background.
 //! It gets no signal before the container does. Jobs may need the application, so even then dkron is stopped first.
+//!
+//! Only the first dkron and its replacements are followed. Any other counts as an application.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -22,12 +24,22 @@ const PIPELINE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for a script to end, or to start dkron again, after the wrapper has stopped dkron for a restart.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The wrapper learns of dkron's exit within this time. A dkron that is older by then has run beside it.
+const EXIT_NOTICE_TIME: Duration = Duration::from_secs(1);
+
 /// The container's first stop signal.
 #[derive(Clone, Copy, Debug)]
 pub struct StopRequest {
     pub signal: Signal,
     pub at: Moment,
     pub grace_period: Duration,
+}
+
+impl StopRequest {
+    /// When the command gets the signal even if jobs are running.
+    fn deadline(self) -> Moment {
+        self.at + (self.grace_period - COMMAND_RESERVE.min(self.grace_period / 3))
+    }
 }
 
 /// Everything that one decision is based on.
@@ -48,10 +60,29 @@ pub enum Effect {
     SignalDkron(Dkron, Signal),
     /// Pass on a signal that the container has received.
     SignalCommand(Pid, Signal),
-    KillOrphanedPlugin(Pid),
+    /// Kill dkron together with its plugins and jobs. The leader takes those runs for ended, and may start the next.
+    KillDkron(Dkron),
+    /// Kill a plugin that has lost its dkron, together with its jobs.
+    KillPlugin(ProcessId),
+    /// Kill what the end of plain dkron's container would have killed. If any of it survives, exit the container.
+    KillRemains(Exit),
     Report(ProcessChange),
     /// Only a new container can start dkron again, for this reason.
     ExitContainer(Exit, &'static str),
+    /// Someone else has asked dkron to exit, so the container ends as it would without the wrapper.
+    FollowExit(Exit),
+}
+
+/// What has to happen before the next [`Tracker::observe`] can have an effect, apart from a new shim or a signal.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Awaited {
+    /// The exit of any of these.
+    pub exits: Vec<ProcessId>,
+    pub deadline: Option<Moment>,
+    /// The end of an agent's runs that have no process, which only its connections show.
+    pub last_connection: bool,
+    /// The start of a dkron that bypasses the shim, which only the process table shows.
+    pub new_dkron: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,15 +116,34 @@ pub struct Tracker {
     process: ProcessId,
     command: CommandState,
     dkron: DkronState,
-    /// The time since the node's boot at which the command first executed dkron or the shim.
-    first_dkron_at: Option<Duration>,
+    setup: Range<Duration>,
     has_replaced_dkron: bool,
+    /// Whether the wrapper has asked the current dkron to exit.
+    has_signalled_dkron: bool,
+    /// Whether the command has executed the shim, through which any replacement will then come too.
+    uses_shim: bool,
+    /// The dkrons that have run beside the one that is followed.
+    others: Vec<Dkron>,
 }
 
 impl Tracker {
-    pub fn new(process: ProcessId) -> Self {
-        let (command, dkron) = (CommandState::Running, DkronState::Expected);
-        Self { process, command, dkron, first_dkron_at: None, has_replaced_dkron: false }
+    /// `setup` is given if the process takes the place of a script's dkron.
+    pub fn new(process: ProcessId, setup: Option<Range<Duration>>) -> Self {
+        Self {
+            process,
+            setup: setup.unwrap_or(process.started_after_boot..process.started_after_boot),
+            command: CommandState::Running,
+            dkron: DkronState::Expected,
+            has_replaced_dkron: false,
+            has_signalled_dkron: false,
+            uses_shim: false,
+            others: Vec::new(),
+        }
+    }
+
+    /// From the command's start until it first executed dkron or the shim, in time since the node's boot.
+    pub fn setup(&self) -> Range<Duration> {
+        self.setup.clone()
     }
 
     /// The command's process, until it has been reaped.
@@ -118,14 +168,9 @@ impl Tracker {
 
     /// Records that the wrapper or the shim executes `dkron agent` as the process `pid`.
     pub fn record_execution(&mut self, pid: Pid, reading: Reading<'_>) -> Vec<Effect> {
-        self.first_dkron_at.get_or_insert(self.process.started_after_boot);
         let found = reading.table.find_executed(pid);
         self.dkron = found.map_or(DkronState::Gone { since: reading.now, was_awaited: false }, DkronState::Running);
         Vec::from_iter(found.is_none().then_some(Effect::Report(ProcessChange::Gone)))
-    }
-
-    fn setup(&self) -> Range<Duration> {
-        self.process.started_after_boot..self.first_dkron_at.unwrap_or_default()
     }
 
     /// The dkron that has been followed so far, and never its replacement.
@@ -134,7 +179,7 @@ impl Tracker {
     }
 
     pub fn restartable(&self, table: &ProcessTable) -> Restartable {
-        match self.find_dkron(table).map(|dkron| table.restartable(self.process.pid, dkron, &self.setup())) {
+        match self.find_dkron(table).map(|dkron| table.restartable(self.process.pid, dkron, &self.setup)) {
             Some(Restartable::No) if self.has_replaced_dkron => Restartable::IfKilled,
             restartable => restartable.unwrap_or(Restartable::No),
         }
@@ -144,13 +189,16 @@ impl Tracker {
     pub fn stop_dkron(&mut self, signal: Signal, reading: Reading<'_>) -> Vec<Effect> {
         let dkron = self.find_dkron(reading.table);
         if let Some(dkron) = dkron {
+            self.others = reading.table.dkrons().filter(|other| *other != dkron).collect();
+            self.has_signalled_dkron = true;
             self.dkron =
                 DkronState::Signalled { dkron, is_awaited: self.restartable(reading.table) == Restartable::Yes };
         } else if reading.stop.is_some() && self.dkron().is_none() {
             self.dkron = DkronState::Gone { since: Moment::default(), was_awaited: false };
         }
         // The command comes first. A script that waits for dkron would otherwise exit with it, before its trap has run.
-        self.pass_on_stop(reading).into_iter().chain(dkron.map(|dkron| Effect::SignalDkron(dkron, signal))).collect()
+        let stop = |it| if signal == Signal::KILL { Effect::KillDkron(it) } else { Effect::SignalDkron(it, signal) };
+        self.pass_on_stop(reading).into_iter().chain(dkron.map(stop)).collect()
     }
 
     /// Passes a signal to the command if that has a handler for it or has yet to execute dkron, and otherwise to dkron.
@@ -172,15 +220,15 @@ impl Tracker {
         let mut effects = Vec::from_iter(self.follow_dkron(reading));
         if let DkronState::Gone { since, was_awaited } = self.dkron {
             let Reading { table, has_shim, .. } = reading;
-            let replacement = table.find_dkron();
+            let replacement = self.find_replacement(table);
             if reading.stop.is_some() {
-                effects.extend(replacement.map(|dkron| Effect::SignalDkron(dkron, Signal::KILL)));
+                effects.extend(replacement.map(Effect::KillDkron));
             } else if has_shim || replacement.is_some() {
                 self.dkron = replacement.filter(|_| !has_shim).map_or(DkronState::Held, DkronState::Running);
-                self.has_replaced_dkron = true;
+                (self.has_replaced_dkron, self.has_signalled_dkron) = (true, false);
                 // Without the wrapper, a job would outlive its dkron here, and it needs its plugin to read its output.
-                let idle = table.orphaned_plugins().filter(|plugin| table.children(*plugin).next().is_none());
-                effects.extend(idle.map(Effect::KillOrphanedPlugin));
+                let idle = table.orphaned_plugins().filter(|plugin| table.children(plugin.pid).next().is_none());
+                effects.extend(idle.map(Effect::KillPlugin));
                 effects.push(Effect::Report(if has_shim { ProcessChange::Held } else { ProcessChange::Replaced }));
             } else if was_awaited && reading.now.since(since) >= SCRIPT_TIMEOUT {
                 effects.push(Effect::ExitContainer(Exit::Code(1), "has neither ended nor started dkron again"));
@@ -190,16 +238,48 @@ impl Tracker {
         effects
     }
 
+    fn find_replacement(&self, table: &ProcessTable) -> Option<Dkron> {
+        table.dkrons().find(|dkron| !self.uses_shim && !self.others.contains(dkron))
+    }
+
+    /// Call this after each decision, with the same reading.
+    pub fn awaited(&self, reading: Reading<'_>) -> Awaited {
+        let Reading { table, now, .. } = reading;
+        let pending_stop = reading.stop.filter(|_| self.command == CommandState::Running);
+        let mut exits = Vec::from_iter(self.dkron().map(Dkron::id));
+        let mut deadlines = Vec::from_iter(pending_stop.map(StopRequest::deadline));
+        let (mut last_connection, mut new_dkron) = (false, false);
+        match self.dkron {
+            // No job has outlasted this one until it has ended, so there is no need to watch them all.
+            DkronState::Signalled { dkron, .. } if pending_stop.is_some() => {
+                let job = table.jobs(dkron).max_by_key(|job| job.id.started_after_boot);
+                exits.extend(job.map(|job| job.id));
+                last_connection = job.is_none() && reading.connected_runs > Some(0);
+            }
+            DkronState::Gone { since, .. } => {
+                exits.extend(table.find_dkron().map(Dkron::id));
+                deadlines.extend([since + PIPELINE_TIMEOUT, since + SCRIPT_TIMEOUT]);
+                new_dkron = !self.uses_shim;
+            }
+            DkronState::Expected => new_dkron = true,
+            _ => {}
+        }
+        let deadline = deadlines.into_iter().filter(|deadline| *deadline > now).min();
+        Awaited { exits, deadline, last_connection, new_dkron }
+    }
+
     fn follow_dkron(&mut self, reading: Reading<'_>) -> Option<Effect> {
         match (self.find_dkron(reading.table), &mut self.dkron) {
             (Some(found), DkronState::Running(dkron) | DkronState::Signalled { dkron, .. }) => *dkron = found,
             (None, DkronState::Running(_) | DkronState::Signalled { .. }) => {
                 self.dkron = DkronState::Gone { since: reading.now, was_awaited: self.is_awaited() };
+                let is_older = |it: &Dkron| it.id().started_after_boot + EXIT_NOTICE_TIME < reading.since_boot;
+                self.others.extend(reading.table.dkrons().filter(is_older));
                 return Some(Effect::Report(ProcessChange::Gone));
             }
             (found, DkronState::Expected) if found.is_some() || reading.has_shim => {
-                self.dkron = found.map_or(DkronState::Held, DkronState::Running);
-                self.first_dkron_at = Some(reading.since_boot);
+                self.dkron = found.filter(|_| !reading.has_shim).map_or(DkronState::Held, DkronState::Running);
+                (self.setup.end, self.uses_shim) = (reading.since_boot, reading.has_shim);
             }
             _ => {}
         }
@@ -218,44 +298,58 @@ impl Tracker {
             // dkron may still finish its jobs.
             return Vec::new();
         }
-        if self.dkron == DkronState::Held || (stop.is_none() && table.has_leftovers(&self.setup())) {
+        if self.dkron == DkronState::Held || (stop.is_none() && table.has_leftovers(&self.setup)) {
             return vec![Effect::ExitContainer(exit, "has exited, and has left other processes running")];
         }
-        let kills = table.orphaned_plugins().map(Effect::KillOrphanedPlugin);
-        kills.chain([Effect::Report(ProcessChange::Exited(exit.code()))]).collect()
+        // The code of a pipeline is not dkron's, but a dkron that shuts down stops its plugins.
+        let has_crashed = match exit.code() {
+            0 => table.orphaned_plugins().next().is_some(),
+            code => ![Signal::TERM, Signal::INT].iter().any(|signal| Exit::Signal(signal.as_raw()).code() == code),
+        };
+        let report = Effect::Report(ProcessChange::Exited(exit.code()));
+        if self.dkron == DkronState::Expected && !has_crashed {
+            vec![report]
+        } else if has_crashed {
+            vec![Effect::KillRemains(exit), report]
+        } else if self.has_signalled_dkron || stop.is_some() {
+            table.orphaned_plugins().map(Effect::KillPlugin).chain([report]).collect()
+        } else {
+            vec![Effect::FollowExit(exit)]
+        }
     }
 
     /// Gives the command the container's stop signal, if that is due.
     fn pass_on_stop(&mut self, reading: Reading<'_>) -> Option<Effect> {
         let Reading { table, now, .. } = reading;
-        let StopRequest { signal, at, grace_period } =
-            reading.stop.filter(|_| self.command == CommandState::Running)?;
+        let stop = reading.stop.filter(|_| self.command == CommandState::Running)?;
         if self.dkron().map(Dkron::id) == Some(table.signal_receiver(self.process.pid)?.id) {
             self.command = CommandState::Signalled;
             return None;
         }
-        let is_out_of_time = now.since(at) + COMMAND_RESERVE.min(grace_period / 3) >= grace_period;
-        let has_handler = table.has_handler(self.process.pid, signal);
+        let is_out_of_time = now >= stop.deadline();
+        let has_handler = table.has_handler(self.process.pid, stop.signal);
         let is_due = match self.dkron {
             // Without a handler, the signal kills the command. A script that only waited for dkron may have more to do.
             DkronState::Gone { since, was_awaited } => {
-                let is_restarting = reading.has_shim || table.find_dkron().is_some();
+                let is_restarting = reading.has_shim || self.find_replacement(table).is_some();
                 let ends_by_itself = was_awaited && !table.has_log_viewer();
-                has_handler || is_restarting || (!ends_by_itself && now.since(since) >= PIPELINE_TIMEOUT)
+                // Another dkron would have had the whole grace period for its jobs.
+                let is_stuck = !ends_by_itself && table.find_dkron().is_none() && now.since(since) >= PIPELINE_TIMEOUT;
+                has_handler || is_restarting || is_stuck
             }
             // The run that delays an agent's exit is a connected one, so an idle agent has also left. A server's HTTP jobs
             // cannot be seen, so an application or a supervisor has to wait for its exit.
             DkronState::Signalled { dkron, is_awaited } => {
                 let is_script = is_awaited && !table.all().any(Process::is_supervisor);
                 let is_idle =
-                    table.count_jobs(dkron) == 0 && reading.connected_runs.map_or(is_script, |runs| runs == 0);
+                    table.jobs(dkron).next().is_none() && reading.connected_runs.map_or(is_script, |runs| runs == 0);
                 has_handler && (is_idle || is_out_of_time)
             }
             _ => has_handler && is_out_of_time,
         };
         is_due.then(|| {
             self.command = CommandState::Signalled;
-            Effect::SignalCommand(self.process.pid, signal)
+            Effect::SignalCommand(self.process.pid, stop.signal)
         })
     }
 }

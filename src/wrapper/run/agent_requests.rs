@@ -14,7 +14,7 @@ use crate::common::protocol::state::Name;
 use crate::wrapper::agent::{Input, Membership};
 use crate::wrapper::dkron::exit_delay::ExitDelay;
 use crate::wrapper::dkron::gossip::Gossip;
-use crate::wrapper::dkron::gossip::message::Member;
+use crate::wrapper::dkron::gossip::message::{Member, MemberList, MemberLiveness};
 use crate::wrapper::dkron::local::{accepts_connections, stringify_error};
 use crate::wrapper::output::relay::Output;
 use crate::wrapper::polling::PollSchedule;
@@ -28,11 +28,12 @@ pub struct AgentRequests {
 
 /// What the worker threads share.
 struct Clients {
-    /// dkron's node name, if it is known. With a wrong name, the servers would always report the agent as missing.
+    /// dkron's node name, if it is the same at every start. With a wrong name, the servers would report the agent as missing.
     node: Option<Name>,
     serf_address: SocketAddr,
     rpc_address: SocketAddr,
-    predicted_ip: IpAddr,
+    /// The address at which dkron is expected to advertise its Serf port.
+    advertised: SocketAddr,
     gossip: Gossip,
     checker: MembershipChecker,
     output: Arc<Output>,
@@ -45,22 +46,24 @@ impl Clients {
         drop(self.events.send(Event::AgentInput(input)));
     }
 
+    /// Otherwise the name is that of the only live member at dkron's address.
+    fn node_name<'a>(&'a self, list: Option<&'a MemberList>) -> Option<&'a str> {
+        let is_local = |it: &&Member| it.address == self.advertised && it.liveness == MemberLiveness::Alive;
+        let mut local = list.into_iter().flat_map(|list| &list.members).filter(is_local).map(|member| &*member.name);
+        self.node.as_deref().or(local.next().filter(|_| local.next().is_none()))
+    }
+
     fn check_membership(&self, announced: Option<&Announcement>) -> Membership {
         let has_started = accepts_connections(self.rpc_address);
         let members = self.gossip.read_members(self.serf_address);
+        let node = self.node_name(members.as_ref().ok());
         let own_ip = match &members {
-            Ok(list) => {
-                list.members.iter().find(|it| Some(&*it.name) == self.node.as_deref()).map(|it| it.address.ip())
-            }
+            Ok(list) => list.members.iter().find(|it| Some(&*it.name) == node).map(|it| it.address.ip()),
             // dkron has not started, or has shut Serf down after losing a conflict over its name.
-            Err(error) => (error.kind() == ErrorKind::ConnectionRefused).then_some(self.predicted_ip),
+            Err(error) => (error.kind() == ErrorKind::ConnectionRefused).then_some(self.advertised.ip()),
         };
-        let knows_server = members.ok().map(|list| list.members.iter().any(Member::is_live_server));
-        let report = if self.node.is_some() {
-            self.checker.check(announced)
-        } else {
-            Err("dkron's node name is unknown".into())
-        };
+        let knows_server = members.as_ref().ok().map(|list| list.members.iter().any(Member::is_live_server));
+        let report = node.ok_or("dkron's node name is unknown".into()).and_then(|it| self.checker.check(it, announced));
         let has_discovery_failed = self.output.has_discovery_failed.load(Ordering::Relaxed);
         Membership { has_started, has_discovery_failed, knows_server, own_ip, report }
     }
@@ -71,11 +74,15 @@ impl AgentRequests {
     pub fn new(context: &RunContext<'_>, ip: IpAddr, hosts: Vec<Name>, events: Sender<Event>) -> Self {
         let node = context.dkron.node_name.as_deref().map(Name::from);
         let clients = Clients {
-            checker: MembershipChecker::new(hosts, context.ports(), &node.clone().unwrap_or_default()),
+            checker: MembershipChecker::new(
+                hosts,
+                context.ports(),
+                context.settings.pod_name.as_deref().unwrap_or_default(),
+            ),
             node,
             serf_address: context.dkron.serf_address(ip),
             rpc_address: context.dkron.rpc_address(ip),
-            predicted_ip: context.advertised_address(ip).ip(),
+            advertised: SocketAddr::new(context.advertised_address(ip).ip(), context.dkron.serf_port),
             gossip: Gossip::new(context.dkron.gossip_key.as_deref()),
             output: Arc::clone(&context.container.status.output),
             events,
@@ -98,7 +105,9 @@ impl AgentRequests {
     pub fn introduce(&self, server: SocketAddr) {
         let clients = Arc::clone(&self.clients);
         drop(threads::run_task(Box::new(move || {
-            let node = clients.node.as_deref().unwrap_or_default();
+            let members =
+                clients.node.is_none().then(|| clients.gossip.read_members(clients.serf_address).ok()).flatten();
+            let node = clients.node_name(members.as_ref()).unwrap_or_default();
             let outcome = stringify_error(clients.gossip.introduce(node, clients.serf_address, server));
             clients.send(Input::Introduced(server, outcome));
         })));

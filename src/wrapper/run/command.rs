@@ -1,7 +1,10 @@
 //! The owner of the container's command and its dkron. It starts, reaps and signals them, as its [`Tracker`] decides.
 
 use std::collections::VecDeque;
+use std::ffi::OsString;
+use std::ops::Range;
 use std::path::Path;
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, getpid, kill_process};
@@ -16,15 +19,15 @@ use crate::wrapper::log::{info, warn};
 use crate::wrapper::process::child::{self, StartError, Streams};
 use crate::wrapper::process::signals::{self, CaughtSignal};
 use crate::wrapper::process::table::{Dkron, ProcessId, ProcessTable};
-use crate::wrapper::process::tracker::{DkronState, Effect, Reading, StopRequest, Tracker};
-use crate::wrapper::process::{jobs, proc_fs};
+use crate::wrapper::process::tracker::{Awaited, DkronState, Effect, Reading, StopRequest, Tracker};
+use crate::wrapper::process::{exit_watch, jobs, kill, proc_fs};
 use crate::wrapper::shim::{Instruction, WaitingShim};
 use crate::wrapper::state_machine::{ProcessChange, Restartable};
 
 /// Short enough to kill a new dkron before it has loaded its plugins, which it does before it joins.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How often the wrapper looks for dkron while that is exiting or gone.
+/// How often the wrapper otherwise looks for what it cannot wait for.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 
 struct Plugin {
@@ -32,17 +35,24 @@ struct Plugin {
     name: Name,
 }
 
-#[derive(Default)]
 pub struct Command {
+    events: Sender<Event>,
     /// `None` while the command is not running.
     tracker: Option<Tracker>,
     stop: Option<StopRequest>,
-    shims: VecDeque<WaitingShim>,
+    /// The [setup](Tracker::setup) of the script whose dkron the wrapper has taken over.
+    script_setup: Option<Range<Duration>>,
+    shim: Option<WaitingShim>,
+    /// The RPC port of the first dkron. No other that runs beside it can have the same.
+    rpc_port: Option<u16>,
     /// How the current dkron was told to start. `None` while the next one may not start yet.
     instruction: Option<Instruction>,
     plugins: Vec<Plugin>,
     changes: VecDeque<ProcessChange>,
-    observed_at: Moment,
+    awaited: Awaited,
+    /// The processes whose exit wakes the main loop.
+    watched: Vec<ProcessId>,
+    polled_at: Moment,
     /// The gRPC port of an agent, whose connections show its runs.
     pub agent_port: Option<u16>,
     /// How the command last exited.
@@ -53,20 +63,41 @@ pub struct Command {
 }
 
 impl Command {
+    pub fn new(events: Sender<Event>) -> Self {
+        Self {
+            events,
+            tracker: None,
+            stop: None,
+            script_setup: None,
+            shim: None,
+            rpc_port: None,
+            instruction: None,
+            plugins: Vec::new(),
+            changes: VecDeque::new(),
+            awaited: Awaited::default(),
+            watched: Vec::new(),
+            polled_at: Moment::default(),
+            agent_port: None,
+            last_exit: None,
+            final_exit: None,
+            orphans_reaped: 0,
+        }
+    }
+
     /// Runs the command. `is_dkron` says that it is `dkron agent` itself.
     pub fn spawn(
         &mut self,
         program: &Path,
         prepared: &ChildCommand,
+        variables: &[(OsString, OsString)],
         streams: Option<Streams>,
         is_dkron: bool,
     ) -> Result<(), StartError> {
-        let pid = child::start(program, prepared, streams)?;
+        let pid = child::start(program, prepared, variables, streams)?;
         let exited = ProcessId { pid, started_after_boot: clock::since_boot() };
-        self.tracker = Some(Tracker::new(proc_fs::read_process(pid).map_or(exited, |process| process.id)));
-        if is_dkron {
-            self.decide(|tracker, reading| tracker.record_execution(pid, reading));
-        }
+        let id = proc_fs::read_process(pid).map_or(exited, |process| process.id);
+        self.tracker = Some(Tracker::new(id, self.script_setup.clone()));
+        self.decide(|tracker, reading| if is_dkron { tracker.record_execution(pid, reading) } else { Vec::new() });
         Ok(())
     }
 
@@ -81,54 +112,67 @@ impl Command {
     /// Lets the shim execute dkron, now or when the command reaches it.
     pub fn allow_start(&mut self, instruction: Instruction) {
         self.instruction = Some(instruction);
-        self.answer_shims();
+        self.answer_shim();
     }
 
+    /// Holds the first dkron or its replacement. Any other starts at once, and as the command has written it.
     pub fn add_shim(&mut self, shim: WaitingShim) {
         // A supervisor may have stopped an earlier shim.
-        self.shims.retain(|earlier| proc_fs::read_process(earlier.pid).is_some());
-        self.shims.push_back(shim);
+        self.shim.take_if(|earlier| proc_fs::read_process(earlier.pid).is_none());
+        let port = shim.report.config.rpc_port;
+        let is_running = self.dkron().is_some_and(|dkron| proc_fs::is_running(dkron.id()));
+        if is_running || self.shim.is_some() || *self.rpc_port.get_or_insert(port) != port {
+            return shim.release(&Instruction::UNCHANGED);
+        }
+        self.shim = Some(shim);
         self.reap();
         self.observe();
     }
 
-    fn answer_shims(&mut self) {
-        while let Some(instruction) = self.instruction.clone()
-            && let Some(shim) = self.shims.pop_front()
-        {
-            match self.tracker.as_ref().map(Tracker::state) {
-                Some(DkronState::Held) => {
-                    self.decide(|tracker, reading| tracker.record_execution(shim.pid, reading));
-                    shim.release(&instruction);
-                }
-                // A second dkron beside the first is not supervised.
-                Some(DkronState::Running(_) | DkronState::Signalled { .. }) => {
-                    shim.release(&Instruction { node_name: None, data_dir: None, ..instruction });
-                }
-                _ => drop(shim),
-            }
+    fn answer_shim(&mut self) {
+        let Some(instruction) = self.instruction.clone() else { return };
+        let is_held = self.tracker.as_ref().is_some_and(|tracker| tracker.state() == DkronState::Held);
+        // Otherwise the container is stopping, and the shim exits.
+        if let Some(shim) = self.shim.take().filter(|_| is_held) {
+            self.decide(|tracker, reading| tracker.record_execution(shim.pid, reading));
+            shim.release(&instruction);
         }
+    }
+
+    /// How often to look for what sends no event.
+    fn search_interval(&self) -> Option<Duration> {
+        let Awaited { exits, last_connection, new_dkron, .. } = &self.awaited;
+        if *last_connection || (*new_dkron && self.stop.is_some()) {
+            return Some(STOP_POLL_INTERVAL);
+        }
+        (*new_dkron || exits.iter().any(|id| !self.watched.contains(id))).then_some(SEARCH_INTERVAL)
     }
 
     /// The longest time until the next call of [`Self::next_change`].
     pub fn poll_interval(&self) -> Duration {
-        match self.tracker.as_ref().map(Tracker::state) {
-            _ if self.stop.is_some() || !self.changes.is_empty() => STOP_POLL_INTERVAL,
-            Some(DkronState::Signalled { .. } | DkronState::Gone { .. }) => SEARCH_INTERVAL,
-            _ => Duration::MAX,
+        let due = [self.search_interval().map(|interval| self.polled_at + interval), self.awaited.deadline];
+        match due.into_iter().flatten().min() {
+            _ if !self.changes.is_empty() => Duration::ZERO,
+            due => due.map_or(Duration::MAX, |due| due.since(clock::now().at)),
         }
     }
 
-    /// Reaps processes, sends the signals that are due, and returns what the state machine has yet to learn. It does not
-    /// read the process table while dkron just keeps running.
+    /// Reaps processes, sends the signals that are due, and returns what the state machine has yet to learn. It reads the
+    /// process table only after something that the tracker awaits.
     pub fn next_change(&mut self) -> Option<ProcessChange> {
+        let now = clock::now().at;
+        let is_search_due = self.search_interval().is_some_and(|interval| now.since(self.polled_at) >= interval);
+        if is_search_due {
+            self.polled_at = now;
+        }
         let has_exited = self.reap();
-        let is_due = clock::now().at.since(self.observed_at) >= self.poll_interval().min(SEARCH_INTERVAL);
-        let is_unchanged = |tracker: &Tracker| match tracker.dkron().map(Dkron::id) {
-            Some(id) => Some(id.pid) == tracker.child() || proc_fs::is_running(id),
-            None => tracker.state() == DkronState::Held,
-        };
-        if has_exited || (is_due && (self.stop.is_some() || !self.tracker.as_ref().is_none_or(is_unchanged))) {
+        let Awaited { exits, deadline, last_connection, new_dkron } = &self.awaited;
+        let is_idle = || *last_connection && self.agent_port.map(jobs::count_connected) == Some(0);
+        if has_exited
+            || exits.iter().any(|id| !proc_fs::is_running(*id))
+            || deadline.is_some_and(|deadline| now >= deadline)
+            || (is_search_due && (*new_dkron || is_idle()))
+        {
             self.observe();
         }
         self.changes.pop_front()
@@ -144,9 +188,8 @@ impl Command {
     }
 
     pub fn observe(&mut self) {
-        self.observed_at = clock::now().at;
         self.decide(Tracker::observe);
-        self.answer_shims();
+        self.answer_shim();
     }
 
     pub fn stop_dkron(&mut self, signal: Signal) {
@@ -161,7 +204,10 @@ impl Command {
 
     /// Records the container's first stop signal. Later calls only correct the grace period.
     pub fn request_stop(&mut self, signal: Signal, grace_period: Duration) {
-        self.stop.get_or_insert(StopRequest { signal, at: clock::now().at, grace_period }).grace_period = grace_period;
+        let stop = self.stop.unwrap_or(StopRequest { signal, at: clock::now().at, grace_period });
+        if self.stop.replace(StopRequest { grace_period, ..stop }).is_none_or(|old| old.grace_period != grace_period) {
+            self.awaited.deadline = Some(stop.at);
+        }
     }
 
     pub fn stop_signal(&self) -> Option<Signal> {
@@ -173,25 +219,38 @@ impl Command {
         let child = self.tracker.as_ref()?.child()?;
         self.stop_signal().filter(|signal| read_table().has_handler(child, *signal))?;
         self.stop_dkron(Signal::TERM);
-        self.shims.clear();
+        self.shim = None;
         while !self.reap() {
-            events.next(STOP_POLL_INTERVAL);
+            events.next(Duration::MAX);
         }
         self.last_exit
     }
 
-    /// Kills the command, and all that it has started. Returns an exit status if the wrapper is told to stop meanwhile.
-    pub fn kill_all(&mut self, events: &EventQueue) -> Option<Exit> {
-        while read_table().all().filter(|process| kill_process(process.id.pid, Signal::KILL).is_ok()).count() > 0 {
-            if let Some(Event::Signal(CaughtSignal::ForDkron(signal @ (Signal::TERM | Signal::INT)))) =
-                events.next(STOP_POLL_INTERVAL)
-            {
-                return Some(Exit::Signal(signal.as_raw()));
-            }
-        }
+    /// Kills the command and all that it has started, so that it can be run again.
+    pub fn kill_all(&mut self) {
+        kill::trees(|_, _| true, None);
+        self.forget_run();
+    }
+
+    /// Kills the dkron that the command has become, and leaves everything else that it has started.
+    pub fn kill_dkron(&mut self) {
+        self.stop_dkron(Signal::KILL);
+        self.forget_run();
+    }
+
+    fn forget_run(&mut self) {
         self.reap();
-        *self = Self::default();
-        None
+        (self.tracker, self.last_exit, self.shim, self.awaited) = (None, None, None, Awaited::default());
+    }
+
+    /// Notes that the script will not be run again, so that what it has started stays an application beside every dkron.
+    pub fn keep_script(&mut self) {
+        self.script_setup = self.tracker.as_ref().map(Tracker::setup);
+    }
+
+    /// Whether the command has replaced itself with dkron.
+    pub fn has_become_dkron(&self) -> bool {
+        self.dkron().is_some_and(|dkron| Some(dkron.id().pid) == self.tracker.as_ref().and_then(Tracker::child))
     }
 
     pub fn restartable(&self) -> Restartable {
@@ -202,7 +261,7 @@ impl Command {
     /// Counts dkron's jobs. One job can be both a process and a connection, so those are not added.
     pub fn count_jobs(&self) -> Option<usize> {
         let table = read_table();
-        let processes = table.count_jobs(self.tracker.as_ref()?.find_dkron(&table)?);
+        let processes = table.jobs(self.tracker.as_ref()?.find_dkron(&table)?).count();
         Some(processes.max(self.agent_port.map_or(0, jobs::count_connected)))
     }
 
@@ -225,11 +284,29 @@ impl Command {
             now: clock::now().at,
             since_boot: clock::since_boot(),
             stop: self.stop,
-            has_shim: !self.shims.is_empty(),
+            has_shim: self.shim.is_some(),
             connected_runs: self.agent_port.filter(|_| is_beside && self.stop.is_some()).map(jobs::count_connected),
         };
-        for effect in decide(tracker, reading) {
+        let effects = decide(tracker, reading);
+        self.awaited = tracker.awaited(reading);
+        self.watch_exits();
+        for effect in effects {
             self.apply(effect);
+        }
+        if self.tracker.is_none() {
+            self.awaited = Awaited::default();
+        }
+    }
+
+    fn watch_exits(&mut self) {
+        let child = self.tracker.as_ref().and_then(Tracker::child);
+        self.watched.retain(|id| proc_fs::is_running(*id));
+        for &id in &self.awaited.exits {
+            let events = self.events.clone();
+            let wake = move || drop(events.send(Event::Signal(CaughtSignal::Child)));
+            if !self.watched.contains(&id) && (Some(id.pid) == child || exit_watch::start(id, wake).is_ok()) {
+                self.watched.push(id);
+            }
         }
     }
 
@@ -238,7 +315,16 @@ impl Command {
         let send = |pid: Pid, signal| _ = kill_process(pid, signal);
         match effect {
             Effect::SignalDkron(dkron, signal) => send(dkron.id().pid, signal),
-            Effect::KillOrphanedPlugin(plugin) => send(plugin, Signal::KILL),
+            Effect::KillDkron(dkron) => {
+                kill::trees(|table, process| table.is_plugin_of(dkron, process), Some(dkron.id()));
+            }
+            Effect::KillPlugin(plugin) => _ = kill::trees(|_, process| process.id == plugin, None),
+            Effect::KillRemains(exit) => {
+                if !kill::trees(|_, process| !process.is_log_filter(), None) {
+                    warn("exiting the container, because dkron has left processes that the wrapper cannot kill");
+                    self.final_exit = Some(exit);
+                }
+            }
             Effect::SignalCommand(command, signal) => {
                 if self.stop_signal() == Some(signal) {
                     info(format_args!("passing {} to the container's command", signals::name(signal)));
@@ -255,6 +341,10 @@ impl Command {
                 warn(format_args!("exiting the container, because its command {reason}"));
                 self.tracker = None;
                 self.final_exit = Some(exit);
+            }
+            Effect::FollowExit(exit) => {
+                self.tracker = None;
+                self.exit_with(exit.code());
             }
         }
     }

@@ -6,17 +6,18 @@ use rustix::process::Pid;
 
 use super::command::Command;
 use super::container::Container;
-use super::events::EventQueue;
-use crate::common::dkron_args::Environment;
+use crate::common::dkron_args::{Environment, FlagValue, flag};
 use crate::wrapper::command::{OverrideMethod, find_uncontrolled_setting};
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log::info;
-use crate::wrapper::output::relay::{pipe_id, stderr_id};
+use crate::wrapper::output::relay::{output_id, pipe_id};
 use crate::wrapper::process::dkron_start::{Changes, DkronStart};
 use crate::wrapper::process::proc_fs::{LAUNCH_ENV_VAR, RunningDkron};
+use crate::wrapper::process::takeover::Takeover;
 use crate::wrapper::process::{child, find};
 use crate::wrapper::shim::{Address, Instruction, PIPES_ENV_VAR, Report};
+use crate::wrapper::state_machine::Restartable;
 use crate::wrapper::unmanaged::UnmanagedServer;
 
 /// What a script needs to reach the shim, and the shim to reach the wrapper.
@@ -33,7 +34,9 @@ enum Route {
     /// The command is a script, or another program, that executes the shim.
     Shim(ShimSetup),
     /// The script executes dkron itself. The wrapper can only change the script's arguments and environment.
-    Bypass { start: Box<DkronStart>, first_dkron: Pid, runs_as_wrapper_user: bool },
+    Bypass { start: Box<DkronStart>, first_dkron: Pid, runs_as_wrapper_user: bool, takeover: Option<Takeover> },
+    /// The script has replaced itself with dkron, which the wrapper now starts as the script did.
+    TakenOver { start: Box<DkronStart>, takeover: Takeover },
 }
 
 pub struct Launcher<'a> {
@@ -53,7 +56,8 @@ impl<'a> Launcher<'a> {
         Self { container, dkron, route: Route::Shim(setup) }
     }
 
-    pub fn without_shim(container: &'a Container, running: RunningDkron) -> Self {
+    /// `pipes` are the IDs of the script's output pipes.
+    pub fn without_shim(container: &'a Container, command: &Command, running: RunningDkron, pipes: &[String]) -> Self {
         let RunningDkron { pid, argv, executable, environment, working_dir, runs_as_wrapper_user } = running;
         let executable = executable.or_else(|| find::program(argv.first()?, std::env::var_os("PATH").as_deref()).ok());
         // What cannot be read is assumed to be inherited from the wrapper.
@@ -61,19 +65,20 @@ impl<'a> Launcher<'a> {
         let working_dir = working_dir.or_else(|| std::env::current_dir().ok()).unwrap_or_default();
         let start = Box::new(DkronStart::read(argv, environment.unwrap_or_else(inherited), working_dir));
         let mut config = start.effective_config();
-        // Nothing keeps such a script from choosing another name at its next run. An agent's wrapper would then find it
-        // missing from the cluster, and restart it for ever.
+        // Nothing keeps such a script from choosing another name at its next run.
         if config.is_server == Some(false) && container.start.command().override_method() != OverrideMethod::Arguments {
             config.node_name = None;
         }
-        let dkron = Report { executable, config, unwritable: None, log: stderr_id(pid) };
-        let route = Route::Bypass { start, first_dkron: pid, runs_as_wrapper_user };
+        let dkron = Report { executable, config, unwritable: None, log: output_id(pid, 2) };
+        let is_relayed = [1, 2].into_iter().all(|fd| output_id(pid, fd).is_some_and(|id| pipes.contains(&id)));
+        let takeover = Takeover::read(pid).filter(|_| is_relayed && command.has_become_dkron());
+        let route = Route::Bypass { start, first_dkron: pid, runs_as_wrapper_user, takeover };
         Self { container, dkron, route }
     }
 
     /// Returns what would keep the wrapper's join and bootstrap settings from reaching dkron.
-    pub fn find_obstacle(&self) -> Option<UnmanagedServer> {
-        let Route::Bypass { start, first_dkron, .. } = &self.route else { return None };
+    pub fn find_obstacle(&self, command: &Command) -> Option<UnmanagedServer> {
+        let Route::Bypass { start, first_dkron, takeover, .. } = &self.route else { return None };
         if !child::may_signal(*first_dkron) {
             return Some(UnmanagedServer::CannotSignal);
         }
@@ -83,30 +88,60 @@ impl<'a> Launcher<'a> {
         let given = &self.container.start;
         let setting =
             start.with_sources(|running| find_uncontrolled_setting(running, &given.command(), &given.environment));
-        setting.map(UnmanagedServer::ScriptSets)
+        if setting.is_some() || takeover.is_some() || command.restartable() == Restartable::Yes {
+            return setting.map(UnmanagedServer::ScriptSets);
+        }
+        let is_set = |name| start.with_sources(|sources| sources.value(name) != FlagValue::Absent);
+        let can_form_cluster = !self.dkron.config.joins.is_empty() || is_set(flag::BOOTSTRAP_EXPECT);
+        Some(UnmanagedServer::BesideApplication { can_form_cluster })
     }
 
-    /// If dkron has bypassed the shim, and so runs without the wrapper's changes, kills it together with its script. It
-    /// has only just started. Returns an exit status if the wrapper is told to stop meanwhile.
-    pub fn stop_unchanged_dkron(&self, command: &mut Command, events: &EventQueue) -> Option<Exit> {
-        let Route::Bypass { first_dkron, .. } = self.route else { return None };
-        if !child::may_signal(first_dkron) {
-            return None;
+    /// Takes over a dkron that has bypassed the shim, if that is possible. One that `needs_changes` is killed, which is
+    /// harmless because it has only just started.
+    pub fn take_over(mut self, command: &mut Command, needs_changes: bool) -> Result<Self, FatalError> {
+        self.route = match self.route {
+            Route::Bypass { start, takeover: Some(takeover), .. } => {
+                takeover.adopt().map_err(|error| FatalError::new(Exit::SystemError, &error))?;
+                command.keep_script();
+                if needs_changes {
+                    info(
+                        "the script has executed dkron without the shim: starting it again with this cluster's settings",
+                    );
+                    command.kill_dkron();
+                }
+                Route::TakenOver { start, takeover }
+            }
+            route => route,
+        };
+        Ok(self)
+    }
+
+    pub fn is_bypassed(&self) -> bool {
+        matches!(self.route, Route::Bypass { .. })
+    }
+
+    /// Kills the script of a server that still bypasses the shim. [`Self::find_obstacle`] has found no application.
+    pub fn stop_script(&self, command: &mut Command) {
+        if self.is_bypassed() {
+            info("the script has started dkron without the shim: it will be run again, with this cluster's settings");
+            command.kill_all();
         }
-        info("the script has started dkron without the shim: it will be run again, with the settings for this cluster");
-        command.kill_all(events)
     }
 
     /// Starts dkron. That runs the command, unless it is still running and has reached the shim or dkron by itself.
     pub fn start(&self, command: &mut Command, mut changes: Changes) -> Result<(), FatalError> {
         let Container { program, start: given, status, .. } = self.container;
+        let (program, given, variables) = match &self.route {
+            Route::TakenOver { start, takeover } => (&takeover.executable, &**start, takeover.variables.clone()),
+            _ => (program, given, std::env::vars_os().collect()),
+        };
         status.runs.record_dkron_start();
         let (node_name, data_dir) = (self.dkron.config.node_name.clone(), self.dkron.config.data_dir.clone());
         command.allow_start(Instruction { changes: changes.clone(), node_name, data_dir });
-        let is_direct = matches!(self.route, Route::Direct);
+        let is_direct = matches!(self.route, Route::Direct | Route::TakenOver { .. });
         let observed = match &self.route {
             _ if command.is_running() => return Ok(()),
-            Route::Direct => given,
+            Route::Direct | Route::TakenOver { .. } => given,
             Route::Shim(setup) => return spawn_with_shim(self.container, command, setup).map(drop),
             Route::Bypass { start, runs_as_wrapper_user, .. } => {
                 // The copy of the configuration file needs the flag `--config`, and another user could not read it.
@@ -127,11 +162,12 @@ impl<'a> Launcher<'a> {
         };
         let mut child = observed.apply(&changes, &given.command());
         child.unset_env.extend_from_slice(given.environment.service_links());
+        child.unset_env.extend([LAUNCH_ENV_VAR, PIPES_ENV_VAR].map(str::to_owned));
         let streams = self.container.crashes.streams();
         if is_direct && streams.is_some() && changes != Changes::None {
             given.raise_log_level(&mut child);
         }
-        Ok(command.spawn(program, &child, streams, given.command().is_dkron_agent())?)
+        Ok(command.spawn(program, &child, &variables, streams, given.command().is_dkron_agent())?)
     }
 }
 
@@ -153,6 +189,6 @@ pub fn spawn_with_shim(
     let pipes: Vec<_> =
         streams.iter().flat_map(|streams| [&streams.stdout, &streams.stderr]).filter_map(pipe_id).collect();
     child.set_env.push((PIPES_ENV_VAR.into(), pipes.join(" ")));
-    command.spawn(&container.program, &child, streams, false)?;
+    command.spawn(&container.program, &child, &Vec::from_iter(std::env::vars_os()), streams, false)?;
     Ok(pipes)
 }

@@ -34,6 +34,7 @@ use std::ffi::OsString;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::mpsc::Sender;
 
+use super::command::AgentJoin;
 use super::exit::Exit;
 use super::fatal_error::FatalError;
 use super::process::{child, signals};
@@ -53,22 +54,26 @@ fn supervise(find_dkron: bool, args: Vec<OsString>) -> Result<Exit, FatalError> 
     let events = EventQueue::new();
     set_up_init_process(events.sender()).map_err(|error| FatalError::new(Exit::SystemError, &error))?;
     let container = Container::load(find_dkron, args)?;
-    let mut command = Command::default();
+    let mut command = Command::new(events.sender());
     let launcher = match observe::wait_for_dkron(&container, &mut command, &events)? {
         Continue(launcher) => launcher,
         Break(exit) => return Ok(exit),
     };
     let context = RunContext::new(&container, launcher.dkron.config.clone(), launcher.dkron.executable.clone());
     context.publish_settings();
-    let mode = mode::select(&context, &launcher);
-    if mode.needs_changes(&context)
-        && let Some(exit) = launcher.stop_unchanged_dkron(&mut command, &events)
-    {
-        return Ok(exit);
-    }
-    match mode {
-        Mode::Server => server::run(&context, launcher, command, events),
-        _ => non_server::run(&context, mode, launcher, command, &events),
+    match mode::select(&context, &launcher, &command) {
+        Mode::Server => {
+            let launcher = launcher.take_over(&mut command, true)?;
+            launcher.stop_script(&mut command);
+            server::run(&context, launcher, command, events)
+        }
+        Mode::Agent => {
+            // A running agent can be introduced to its servers, unless its query fails or the wrapper cannot resolve them.
+            let needs_join = |join| matches!(join, AgentJoin::Also(_)) || container.domain.is_none();
+            let launcher = launcher.take_over(&mut command, context.service_join().is_some_and(needs_join))?;
+            non_server::run(&context, Mode::Agent, launcher, command, &events)
+        }
+        mode => non_server::run(&context, mode, launcher, command, &events),
     }
 }
 

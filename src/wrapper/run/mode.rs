@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use super::command::Command;
 use super::context::RunContext;
 use super::launcher::Launcher;
 use super::requests::read_dkron_version;
@@ -21,25 +22,14 @@ pub enum Mode {
     PassThrough,
 }
 
-impl Mode {
-    /// Whether dkron cannot work in this mode with the user's settings alone.
-    pub fn needs_changes(&self, context: &RunContext<'_>) -> bool {
-        match self {
-            Self::Server => true,
-            Self::Agent => context.settings.default_join.is_some() && context.dkron.joins.is_empty(),
-            Self::Unmanaged(_) | Self::PassThrough => false,
-        }
-    }
-}
-
-pub fn select(context: &RunContext<'_>, launcher: &Launcher<'_>) -> Mode {
+pub fn select(context: &RunContext<'_>, launcher: &Launcher<'_>, command: &Command) -> Mode {
     let role = context.settings.role;
     // The role `server` is trusted, because the image's `dkron` may be a script that adds `--server`.
     let is_server = role == ConfiguredRole::Server || context.dkron.is_server == Some(true);
     if is_server && role != ConfiguredRole::Agent && context.container.knows_peers() {
         let obstacle = find_other_servers(context)
             .or_else(|| find_unsupported_setting(context))
-            .or_else(|| launcher.find_obstacle());
+            .or_else(|| launcher.find_obstacle(command));
         return obstacle.map_or(Mode::Server, Mode::Unmanaged);
     }
     match role {

@@ -26,6 +26,7 @@ use crate::wrapper::log::{info, warn};
 use crate::wrapper::process::dkron_start::Changes;
 use crate::wrapper::process::signals::{self, CaughtSignal};
 use crate::wrapper::state_machine::{Fault, Health, ProcessChange};
+use crate::wrapper::unmanaged::UnmanagedServer;
 use crate::wrapper::{config, join_probe};
 
 /// How often the wrapper checks whether an unmanaged server listens on its HTTP port.
@@ -121,6 +122,10 @@ impl NonServerSupervisor<'_> {
     fn publish_snapshot(&self) {
         let ready = match &self.mode {
             Mode::Agent => self.state_machine.health().ready,
+            // If this were ready, a rollout would replace the whole cluster with servers that never find each other.
+            Mode::Unmanaged(reason @ UnmanagedServer::BesideApplication { can_form_cluster: false }) => {
+                Err(reason.to_string())
+            }
             // The user's probe of dkron's HTTP port may have been redirected to the wrapper, which now stands in for it.
             Mode::Unmanaged(reason) => {
                 let dkron = LocalDkron::new(self.context.http_port(), self.context.settings.pod_ip, None);
@@ -230,7 +235,7 @@ impl NonServerSupervisor<'_> {
             let needs_variable = self.context.container.domain.is_none()
                 && self.context.container.start.environment.get(API_SERVER_VARIABLE).is_some();
             if needs_variable
-                && self.counters.dkron_starts > 0
+                && self.counters.dkron_starts > u64::from(self.launcher.is_bypassed())
                 && matches!(join, Some(AgentJoin::ByDefault(_) | AgentJoin::Also(_)))
             {
                 warn(

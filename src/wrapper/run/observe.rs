@@ -79,7 +79,7 @@ pub fn wait_for_dkron<'a>(
         while command.next_change().is_some() {}
         let dkron = command.dkron().and_then(RunningDkron::read);
         if dkron.is_some() || !command.is_running() {
-            break dkron.map(|dkron| Launcher::without_shim(container, dkron));
+            break dkron.map(|dkron| Launcher::without_shim(container, command, dkron, &pipes));
         }
     };
     let Some(launcher) = launcher.filter(|_| command.is_running()) else {

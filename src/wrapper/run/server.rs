@@ -401,6 +401,9 @@ impl<'a> Supervisor<'a> {
             ProcessChange::Gone | ProcessChange::Replaced => return self.step(Input::Dkron(change)),
         };
         self.last_exit_details = self.context.container.crashes.examine(exit);
+        if self.command.final_exit.is_some() {
+            self.context.container.crashes.record_final_crash(&self.last_exit_details);
+        }
         let ExitDetails { is_fatal_error, storage_error, .. } = self.last_exit_details;
         if is_fatal_error {
             // A faulty volume explains a storage error too, and an empty Raft directory would not fix it.

@@ -73,6 +73,11 @@ pub struct Instruction {
     pub data_dir: Option<PathBuf>,
 }
 
+impl Instruction {
+    /// For a dkron that the wrapper does not manage.
+    pub const UNCHANGED: Self = Self { changes: Changes::None, node_name: None, data_dir: None };
+}
+
 /// Opens the wrapper's end of the socket, and spawns a thread that calls `on_shim` for each shim that reports.
 pub fn listen(on_shim: impl Fn(WaitingShim) + Send + 'static) -> io::Result<Address> {
     let address = Address { socket: format!("dkron-ha-{}", random::uuid()?), token: random::uuid()? };

@@ -219,7 +219,7 @@ fn tells_the_sidecar_the_http_port_that_the_script_chooses() {
 }
 
 #[test]
-fn a_second_start_by_the_script_gets_the_same_changes() {
+fn a_second_dkron_runs_as_the_script_has_written_it() {
     let script =
         format!("dkron agent --server --retry-join=a-1 & {PAUSE}; exec dkron agent --server --retry-join=a-1 --ui");
     let pod = TestPod::standalone(&[]).with_script(&script);
@@ -227,8 +227,7 @@ fn a_second_start_by_the_script_gets_the_same_changes() {
     pod.clear_launch_record();
     end_pause(&pod);
     let launch = pod.capture_launch_and_kill(wrapper);
-    assert!(launch.has_arg("--ui") && launch.has_arg(BIND_FLAG), "{:?}", launch.args_and_env);
-    assert!(!launch.has_arg("--retry-join=a-1"), "{:?}", launch.args_and_env);
+    assert_eq!(launch.args_and_env, ["agent", "--server", "--retry-join=a-1", "--ui"]);
 }
 
 #[test]

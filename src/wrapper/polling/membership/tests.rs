@@ -12,7 +12,7 @@ fn ports() -> Ports {
 }
 
 fn new_checker(hosts: &[u8], ports: Ports, node: &str) -> MembershipChecker {
-    MembershipChecker::new(hosts.iter().map(|host| ip(*host).to_string().into()).collect(), ports, &node.into())
+    MembershipChecker::new(hosts.iter().map(|host| ip(*host).to_string().into()).collect(), ports, node)
 }
 
 /// Responds as a wrapper that does not know the agent. `has_leader` is a JSON boolean.
@@ -30,22 +30,22 @@ fn queries_the_wrapper_and_falls_back_to_dkron() {
     let ports = ports();
     let dkron = start_mock(1, ports.dkron, follower);
     let checker = new_checker(&[1], ports, "b-0");
-    let from_dkron = checker.check(None).expect("a response from dkron");
+    let from_dkron = checker.check("b-0", None).expect("a response from dkron");
     let agent = SerfMember::new("b-0".into(), ip(9), MemberStatus::Alive);
     assert_eq!(from_dkron, MemberReport { cluster: None, has_leader: true, member: Some(agent), gossip: None });
     let requests_before = dkron.requests().len();
     let without_route: Handler = |_| respond(404, "try one of /v1/state");
     let old_wrapper = start_mock(1, ports.wrapper, without_route);
-    assert_eq!(checker.check(None), Ok(from_dkron), "an older wrapper lacks the route");
+    assert_eq!(checker.check("b-0", None), Ok(from_dkron), "an older wrapper lacks the route");
     drop(old_wrapper);
     let requests_after = dkron.requests().len();
     assert!(requests_after > requests_before);
     let busy = start_mock(1, ports.wrapper, |_| Behaviour::Close);
-    assert!(checker.check(None).is_err(), "the wrapper is at its connection limit");
+    assert!(checker.check("b-0", None).is_err(), "the wrapper is at its connection limit");
     drop(busy);
     let _wrapper = start_mock(1, ports.wrapper, |line| unknown_agent(line, "true"));
     assert_eq!(
-        checker.check(None),
+        checker.check("b-0", None),
         Ok(MemberReport { cluster: Some(cluster()), has_leader: true, member: None, gossip: None })
     );
     assert_eq!(dkron.requests().len(), requests_after);
@@ -58,13 +58,13 @@ fn tries_another_server_if_one_is_down_or_leaderless() {
     let with_leader = start_mock(3, ports.wrapper, |line| unknown_agent(line, "true"));
     let checker = new_checker(&[1, 2, 3], ports, "b-0");
     for _ in 0..6 {
-        assert_eq!(checker.check(None).map(|membership| membership.has_leader), Ok(true));
+        assert_eq!(checker.check("b-0", None).map(|membership| membership.has_leader), Ok(true));
     }
     assert!(!leaderless.requests().is_empty());
     drop(with_leader);
-    assert_eq!(checker.check(None).map(|membership| membership.has_leader), Ok(false));
+    assert_eq!(checker.check("b-0", None).map(|membership| membership.has_leader), Ok(false));
     drop(leaderless);
-    assert!(checker.check(None).is_err());
+    assert!(checker.check("b-0", None).is_err());
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn spreads_checks_evenly_over_the_servers() {
     let mocks = [1, 2, 3].map(|host| start_mock(host, ports.wrapper, |line| unknown_agent(line, "true")));
     let checker = new_checker(&[1, 2, 3, 1], ports, "b-0");
     for _ in 0..9 {
-        checker.check(None).expect("a response");
+        checker.check("b-0", None).expect("a response");
     }
     assert_eq!(mocks.each_ref().map(|server| server.requests().len()), [3, 3, 3]);
 }
@@ -83,9 +83,9 @@ fn uses_the_dkron_member_list_for_a_name_that_is_not_url_safe() {
     let ports = ports();
     let wrapper = start_mock(1, ports.wrapper, |line| unknown_agent(line, "true"));
     let _dkron = start_mock(1, ports.dkron, follower);
-    assert_eq!(new_checker(&[1], ports, "b 0").check(None).map(|membership| membership.member), Ok(None));
+    assert_eq!(new_checker(&[1], ports, "b 0").check("b 0", None).map(|membership| membership.member), Ok(None));
     assert!(wrapper.requests().is_empty());
-    assert_eq!(new_checker(&[], ports, "b-0").check(None), Err("no server address is known".into()));
+    assert_eq!(new_checker(&[], ports, "b-0").check("b-0", None), Err("no server address is known".into()));
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn asks_the_announced_leader_unless_another_cluster_has_taken_its_address() {
     let _leader = start_mock(1, ports.wrapper, |line| unknown_agent(line, "true"));
     let checker = new_checker(&[], ports, "b-0");
     let mut announced = Announcement { cluster: cluster(), ip: ip(1), labels: [].into() };
-    assert_eq!(checker.check(Some(&announced)).map(|membership| membership.cluster), Ok(Some(cluster())));
+    assert_eq!(checker.check("b-0", Some(&announced)).map(|membership| membership.cluster), Ok(Some(cluster())));
     announced.cluster.cluster = "b".into();
-    assert!(checker.check(Some(&announced)).is_err());
+    assert!(checker.check("b-0", Some(&announced)).is_err());
 }

@@ -74,6 +74,17 @@ fn finds_neither_a_replacement_nor_a_reused_pid_again() {
 fn a_script_that_was_executed_as_dkron_gives_way_to_the_real_one() {
     assert_eq!(table("2 1 sh dkron agent").find_executed(pid(2)), Some(dkron(2)));
     assert_eq!(table("2 1 sh dkron agent, 3 2 dkron.real agent").find_executed(pid(2)), Some(dkron(3)));
+    assert_eq!(table("2 1 sh, 3 2 dkron agent, 4 2 sh dkron agent").find_executed(pid(4)), Some(dkron(4)));
+}
+
+#[test]
+fn the_trees_of_dkrons_plugins_leave_out_an_application_and_another_dkron() {
+    let table = table(
+        "2 1 dkron agent, 3 2 app, 4 3 worker, 5 2 dkron shell, 6 5 sh +job, 7 6 sleep, 8 2 dkron agent --config=b, \
+         9 8 dkron shell, 10 9 sh +job",
+    );
+    let found: Vec<_> = table.trees(|process| table.is_plugin_of(dkron(2), process)).collect();
+    assert_eq!(found, [5, 6, 7].map(id));
 }
 
 #[test]
@@ -82,8 +93,8 @@ fn tells_plugins_and_jobs_from_an_application() {
         table("2 1 dkron agent, 3 2 app, 4 2 dkron shell, 5 2 /x/dkron-executor-nats, 6 4 sh +job, 7 1 dkron http");
     let plugins: Vec<_> = table.children(pid(2)).filter_map(|child| table.plugin_name(child)).collect();
     assert_eq!(plugins, ["shell", "dkron-executor-nats"]);
-    assert_eq!(table.count_jobs(dkron(2)), 1);
-    assert_eq!(table.orphaned_plugins().collect::<Vec<_>>(), [pid(7)]);
+    assert_eq!(table.jobs(dkron(2)).count(), 1);
+    assert_eq!(table.orphaned_plugins().collect::<Vec<_>>(), [id(7)]);
     let application = JobTree { job: None, started_after_boot: id(3).started_after_boot, is_orphaned: true };
     let job = JobTree { job: Some("bill".into()), started_after_boot: id(6).started_after_boot, is_orphaned: false };
     assert_eq!(table.job_trees(), [application, job]);

@@ -1,6 +1,8 @@
 //! Tests the signals and reports for sequences of process tables. The command is PID 2, and its first dkron PID 3.
 
-use super::Effect::{ExitContainer, KillOrphanedPlugin, Report, SignalCommand, SignalDkron};
+use super::Effect::{
+    ExitContainer, FollowExit, KillDkron, KillPlugin, KillRemains, Report, SignalCommand, SignalDkron,
+};
 use super::*;
 use crate::wrapper::process::table::tests::{dkron, id, pid, table};
 
@@ -15,7 +17,7 @@ struct Harness {
 
 impl Harness {
     fn new(text: &str) -> Self {
-        let mut harness = Self { tracker: Tracker::new(id(2)), second: 0, is_stopping: false };
+        let mut harness = Self { tracker: Tracker::new(id(2), None), second: 0, is_stopping: false };
         assert_eq!(harness.observe(text), []);
         harness
     }
@@ -65,7 +67,7 @@ fn a_replacement_gets_no_signal_before_it_has_been_reported() {
     let mut harness = Harness::new(SCRIPT);
     let replaced = "2 1 sh, 11 1 dkron http, 12 1 dkron shell, 13 12 sh +job, 14 2 dkron agent";
     assert_eq!(harness.terminate(replaced), []);
-    assert_eq!(harness.observe(replaced), [GONE, KillOrphanedPlugin(pid(11)), Report(ProcessChange::Replaced)]);
+    assert_eq!(harness.observe(replaced), [GONE, KillPlugin(id(11)), Report(ProcessChange::Replaced)]);
     assert_eq!(harness.terminate(replaced), [SignalDkron(dkron(14), Signal::TERM)]);
     assert_eq!(harness.observe("2 1 sh, 15 2 dkron agent +shim"), [GONE, Report(ProcessChange::Held)]);
 }
@@ -87,7 +89,50 @@ fn a_command_is_not_run_again_beside_what_it_has_left_running() {
         assert!(matches!(harness.observe(text)[..], [ExitContainer(Exit::Code(2), _)]), "{text}");
     }
     let effects = harness.observe("11 1 dkron shell, 12 1 daemon +job");
-    assert_eq!(effects, [KillOrphanedPlugin(pid(11)), Report(ProcessChange::Exited(2))]);
+    assert_eq!(effects, [KillRemains(Exit::Code(2)), Report(ProcessChange::Exited(2))]);
+}
+
+#[test]
+fn jobs_end_after_a_crash_and_the_container_after_an_exit_that_someone_else_asked_for() {
+    let effects = |exit, is_ordered, text| {
+        let mut harness = Harness::new(SCRIPT);
+        if is_ordered {
+            harness.terminate(SCRIPT);
+        }
+        harness.tracker.record_exit(exit);
+        harness.observe(text)
+    };
+    let exited = |code| Report(ProcessChange::Exited(code));
+    let (clean, killed, daemon) = (Exit::Code(0), Exit::Signal(9), "12 1 daemon +job");
+    assert_eq!(effects(clean, false, daemon), [FollowExit(clean)]);
+    assert_eq!(effects(Exit::Signal(15), false, "11 1 dkron shell"), [FollowExit(Exit::Signal(15))]);
+    assert_eq!(effects(clean, true, daemon), [exited(0)]);
+    assert_eq!(effects(killed, true, daemon), [KillRemains(killed), exited(137)]);
+    assert_eq!(effects(clean, false, "11 1 dkron shell"), [KillRemains(clean), exited(0)], "the end of a pipeline");
+}
+
+#[test]
+fn a_second_dkron_is_no_replacement_and_keeps_a_script_without_a_handler_alive() {
+    let (both, second) = ("2 1 sh, 3 2 dkron agent, 4 2 dkron agent", "2 1 sh, 4 2 dkron agent");
+    let mut crash = Harness::new(both);
+    assert_eq!(crash.observe(second), [GONE]);
+
+    let mut stop = Harness::stopping(SCRIPT);
+    let (both, second) = ("2 1 sh, 3 2 dkron agent, 10 2 dkron agent", "2 1 sh, 10 2 dkron agent");
+    assert_eq!(stop.terminate(both), [SignalDkron(dkron(3), Signal::TERM)]);
+    assert_eq!(stop.observe(second), [GONE]);
+    stop.second = 200;
+    assert_eq!(stop.observe(second), []);
+    assert_eq!(stop.observe("2 1 sh"), [stop_of_command()]);
+}
+
+#[test]
+fn a_stop_waits_for_one_job_at_a_time_and_polls_for_nothing() {
+    let busy = "2 1 app +traps, 3 2 dkron agent, 11 3 dkron shell, 12 11 sh +job, 13 11 sh +job";
+    let mut harness = Harness::stopping(busy);
+    harness.terminate(busy);
+    let expected = Awaited { exits: vec![id(3), id(13)], deadline: Some(Moment(280_000)), ..Awaited::default() };
+    assert_eq!(harness.tracker.awaited(harness.reading(&table(busy))), expected);
 }
 
 #[test]
@@ -118,5 +163,5 @@ fn a_command_without_a_handler_is_only_killed_if_it_would_not_end() {
     assert_eq!(script.observe("2 1 sh"), [GONE]);
     script.second = 200;
     assert_eq!(script.observe("2 1 sh"), []);
-    assert_eq!(script.observe("2 1 sh, 11 2 dkron agent"), [SignalDkron(dkron(11), Signal::KILL), stop_of_command()]);
+    assert_eq!(script.observe("2 1 sh, 11 2 dkron agent"), [KillDkron(dkron(11)), stop_of_command()]);
 }

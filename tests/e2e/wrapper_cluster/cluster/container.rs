@@ -29,6 +29,12 @@ pub struct Container {
     exit: Arc<Exit>,
 }
 
+pub struct Usage {
+    /// The number of system calls that read.
+    pub reads: u64,
+    pub cpu: Duration,
+}
+
 /// Passes the exit status from the thread that waits for the container to other threads.
 #[derive(Default)]
 struct Exit {
@@ -87,6 +93,18 @@ impl Container {
         let Some(dkron) = find_dkron(self.init) else { return false };
         let plugins = children_of(dkron).into_iter().filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
         plugins.filter(|plugin| kill_process(*plugin, Signal::KILL).is_ok()).count() > 0
+    }
+
+    /// What the container's PID 1 has used so far.
+    pub fn init_usage(&self) -> Result<Usage> {
+        let directory = format!("/proc/{}", self.init.as_raw_nonzero());
+        let io = fs::read_to_string(format!("{directory}/io"))?;
+        let reads = io.lines().find_map(|line| line.strip_prefix("syscr: ")).context("no count of reads")?.parse()?;
+        let nanos_of = |task: fs::DirEntry| -> Option<u64> {
+            fs::read_to_string(task.path().join("schedstat")).ok()?.split(' ').next()?.parse().ok()
+        };
+        let nanos = fs::read_dir(format!("{directory}/task"))?.flatten().filter_map(nanos_of).sum();
+        Ok(Usage { reads, cpu: Duration::from_nanos(nanos) })
     }
 
     /// Returns `None` while the container is running.

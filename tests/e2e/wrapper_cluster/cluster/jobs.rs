@@ -72,7 +72,7 @@ impl Cluster {
     }
 
     /// Creates a job that runs once in this pod, two seconds from now.
-    pub(super) fn run_in_pod(&self, pod: &str, name: &str, command: &str) -> Result<()> {
+    pub fn run_in_pod(&self, pod: &str, name: &str, command: &str) -> Result<()> {
         jobs::create(
             self.leader_address()?,
             name,

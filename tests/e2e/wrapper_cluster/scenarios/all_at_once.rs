@@ -53,6 +53,30 @@ pub fn scaled_with_one_disk_lost_v3() -> Result<()> {
     restart_all("all servers at once: scaled to 0 and back, one disk lost", &Dkron::v3()?, Outage::OneDiskLost)
 }
 
+pub fn deleted_with_a_job_every_second() -> Result<()> {
+    let dkron = Dkron::primary()?;
+    let runs = repetitions(3, 60);
+    let mut times = Times::default();
+    Cluster::with(ClusterSpec::new(&dkron, 3), "all-at-once-busy", |cluster| {
+        let servers = form_cluster(cluster, 3)?;
+        cluster.create_tick_job()?;
+        for run in 0..runs {
+            // Spread the deletions over the second.
+            pause(Duration::from_millis(1000 + Rng::with_seed(run as u64).u64(..1000)))?;
+            let start = cluster.now();
+            in_parallel(&servers, &[], |server| cluster.restart(server))?;
+            servers.iter().try_for_each(|server| cluster.wait_until_ready(*server, seconds(120)).map(drop))?;
+            cluster.note(&format!("all servers are ready after {:.1?}", cluster.since(start)));
+            times.push(cluster.since(start));
+        }
+        Ok(())
+    })?;
+    Row::new("all servers at once: all pods deleted, a job every second", &dkron, runs, "all ready <= 15 s later")
+        .measure("ready after", &times)
+        .at_most(times.longest(), seconds(15), "the restart")
+        .finish()
+}
+
 /// The containers start 4 s before Kubernetes publishes the addresses of their pods.
 pub fn addresses_published_late() -> Result<()> {
     let dkron = Dkron::primary()?;

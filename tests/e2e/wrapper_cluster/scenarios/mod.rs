@@ -15,6 +15,7 @@ mod missing_peer;
 mod moved_leader;
 mod plain;
 mod plugins;
+mod process_ends;
 mod quorum;
 mod restart;
 mod roll;
@@ -105,6 +106,14 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Shared, "beside_trap", start_styles::beside::script_runs_its_trap),
     Scenario::new(Release, Shared, "beside_detached", start_styles::beside::detached_dkron_is_stopped_first),
     Scenario::new(Release, Shared, "beside_supervisord", start_styles::beside::supervisord_stops_its_programs),
+    Scenario::new(Default, Shared, "neighbours_server_by_path", start_styles::neighbours::server_by_its_path),
+    Scenario::new(Release, Shared, "neighbours_agent_by_path", start_styles::neighbours::agent_by_its_path),
+    Scenario::new(Default, Shared, "neighbours_two_agents", start_styles::neighbours::two_agents),
+    Scenario::new(Default, Shared, "neighbours_hook", start_styles::neighbours::hook_stops_dkron),
+    Scenario::new(Default, Shared, "ends_crash", process_ends::jobs_end_with_a_crashed_dkron),
+    Scenario::new(Release, Shared, "ends_hang", process_ends::jobs_end_with_a_hung_dkron),
+    Scenario::new(Release, Shared, "ends_only_server", process_ends::jobs_end_with_the_only_server),
+    Scenario::new(Default, Shared, "ends_waiting_cost", process_ends::waiting_for_jobs_reads_nothing).timed(),
     Scenario::new(Default, Shared, "peer_never_starts", missing_peer::never_starts).timed(),
     Scenario::new(Default, Shared, "storage_corrupt_header", damaged_storage::overwritten_header),
     Scenario::new(Release, Shared, "storage_corrupt_in_new_pod", damaged_storage::overwritten_header_in_a_new_pod),
@@ -129,6 +138,9 @@ const REAL_DKRON_SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Shared, "every_setting", start_styles::every_setting),
     Scenario::new(Measurement, Alone, "events_beside_plain_dkron", events::beside_plain_dkron),
     Scenario::new(Extended, Alone, "many_full_restarts", stray_follower::many_full_restarts),
+    Scenario::new(Release, Shared, "ends_removed_leader", process_ends::removed_leader_stops).timed(),
+    Scenario::new(Release, Alone, "ends_early_sigterm", process_ends::agent_is_stopped_as_it_starts),
+    Scenario::new(Extended, Alone, "all_at_once_busy", all_at_once::deleted_with_a_job_every_second).timed(),
     Scenario::new(Release, Shared, "moved_leader", moved_leader::logs_its_address),
     Scenario::new(Release, Shared, "storage_corrupt_truncated", damaged_storage::truncated),
     Scenario::new(Release, Shared, "storage_corrupt_data_pages", damaged_storage::overwritten_data_pages),

@@ -116,7 +116,7 @@ fn with_args(flags: impl Iterator<Item = String>) -> Builder {
     Builder::new(None, Some(["agent".to_owned()].into_iter().chain(flags).collect()))
 }
 
-fn command(words: &[&str]) -> Builder {
+pub fn command(words: &[&str]) -> Builder {
     Builder::new(Some(words.iter().map(|word| (*word).to_owned()).collect()), None)
 }
 

@@ -27,9 +27,13 @@ pub fn inject_with_grace(plain: &ManifestContainer, role: Role, grace: Option<Du
         .spawn()
         .context("starting dkron-ha inject")?;
     let mut input = workload(&plain.container, role);
+    let annotations = &mut input["spec"]["template"]["metadata"]["annotations"];
     if let Some(grace) = grace {
-        input["spec"]["template"]["metadata"]["annotations"] =
-            json!({"dkron-ha.io/grace": grace.as_secs().to_string()});
+        annotations["dkron-ha.io/grace"] = json!(grace.as_secs().to_string());
+    }
+    // The webhook would find the servers' StatefulSet in the namespace.
+    if role == Role::Agent {
+        annotations["dkron-ha.io/cluster"] = json!(NAME);
     }
     child.stdin.take().context("opening the stdin of dkron-ha inject")?.write_all(input.to_string().as_bytes())?;
     let output = child.wait_with_output().context("waiting for dkron-ha inject")?;
@@ -44,7 +48,7 @@ pub fn inject_with_grace(plain: &ManifestContainer, role: Role, grace: Option<Du
     Ok(ManifestContainer { container, files: plain.files.clone() })
 }
 
-/// A StatefulSet of servers or a Deployment of agents, without any of dkron-ha's labels or annotations.
+/// A StatefulSet of servers or a Deployment of agents.
 fn workload(container: &Container, role: Role) -> Value {
     let files = json!({"name": "files", "configMap": {"name": "files", "defaultMode": 0o755}});
     let labels = json!({"app": NAME});

@@ -16,6 +16,7 @@
 //! | `compare` | the checks |
 //! | `beside` | tests of stopping a container in which dkron is not alone |
 //! | `incidents` | tests of crashes, hangs and lost plugins in such a container |
+//! | `neighbours` | compares what a script, its helper and a second dkron see |
 //! | `running` | a second test, of reloads, jobs' environment and exit codes |
 
 pub mod beside;
@@ -24,6 +25,7 @@ mod compare;
 mod containers;
 pub mod incidents;
 mod inject;
+pub mod neighbours;
 mod observe;
 mod options;
 mod running;

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::OnceLock;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use super::table::JobTree;
 use super::{proc_fs, time_zones};
 use crate::common::clock;
 use crate::common::protocol::run_log::RunLog;
@@ -19,6 +20,19 @@ const UNIX_SOCKET_TABLE: &str = "/proc/net/unix";
 /// The value in the flags column of `/proc/net/unix` for a listening socket.
 const LISTENING: &str = "00010000";
 
+/// The sidecar asks about one job after the other. This long, all answers come from one reading of `/proc`.
+const MAX_READING_AGE: Duration = Duration::from_secs(1);
+
+/// What one reading shows about all jobs.
+#[derive(Debug)]
+struct Reading {
+    since_boot: Duration,
+    booted_at: SystemTime,
+    trees: Vec<JobTree>,
+    /// Without processes. Its `now` is the time of the reading, so it says nothing about later runs.
+    activity: RunActivity,
+}
+
 /// Identifies this container, and remembers since when dkron has run in it.
 #[derive(Debug, Default)]
 pub struct RunObserver {
@@ -26,6 +40,7 @@ pub struct RunObserver {
     pod: Name,
     node: OnceLock<Name>,
     first_start: OnceLock<i64>,
+    latest: Mutex<Option<Reading>>,
 }
 
 impl RunObserver {
@@ -53,30 +68,36 @@ impl RunObserver {
     /// # Errors
     /// Fails if `/proc` cannot be read. An empty list would wrongly say that nothing is running.
     pub fn observe(&self, job: &str) -> io::Result<RunActivity> {
-        let now = SystemTime::now();
-        let booted_at = now - clock::since_boot();
-        let process_table = proc_fs::read_table().ok_or(io::ErrorKind::NotFound)?;
-        let trees = process_table.job_trees();
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = latest.take().filter(|reading| clock::since_boot() < reading.since_boot + MAX_READING_AGE);
+        let Reading { booted_at, trees, activity, .. } = latest.insert(recent.map_or_else(|| self.read(), Ok)?);
         let processes = trees.iter().filter(|tree| tree.job.as_deref().is_none_or(|name| name == job)).map(|tree| {
-            let started_at = unix_millis(booted_at + tree.started_after_boot);
+            let started_at = unix_millis(*booted_at + tree.started_after_boot);
             JobProcess { started_at, identified: tree.job.is_some(), orphaned: tree.is_orphaned }
         });
+        Ok(RunActivity { processes: processes.collect(), ..activity.clone() })
+    }
+
+    fn read(&self) -> io::Result<Reading> {
+        let (now, since_boot) = (SystemTime::now(), clock::since_boot());
+        let process_table = proc_fs::read_table().ok_or(io::ErrorKind::NotFound)?;
         let table = fs::read(UNIX_SOCKET_TABLE)?;
         let table = String::from_utf8_lossy(&table);
         // Each plugin listens on a socket of its own for as long as it lives. Only dkron's sockets belong to runs.
         let sockets = plugin_sockets(&table, &proc_fs::sockets_of_plugins(&process_table));
         let created_at = |path| fs::metadata(path).and_then(|file| file.modified()).ok().map(unix_millis);
-        Ok(RunActivity {
+        let activity = RunActivity {
             namespace: self.namespace.clone(),
             pod: self.pod.clone(),
             node: self.node.get().cloned(),
             since: self.first_start.get().copied(),
             now: unix_millis(now),
-            processes: processes.collect(),
+            processes: Vec::new(),
             sockets: sockets.into_iter().map(|path| PluginSocket { created_at: created_at(path) }).collect(),
             orphaned_plugins: process_table.orphaned_plugins().count(),
             local_zone: time_zones::local_rule(),
-        })
+        };
+        Ok(Reading { since_boot, booted_at: now - since_boot, trees: process_table.job_trees(), activity })
     }
 }
 

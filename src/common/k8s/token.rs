@@ -84,7 +84,7 @@ mod tests {
         {
             let first_minute = |is_reached: fn(&Claims, Timestamp) -> bool| {
                 let claims = claims(lifetime_hours);
-                (0..).find(|minute| is_reached(&claims, Timestamp::from_second(minute * 60).unwrap()))
+                (0..100_000).find(|minute| is_reached(&claims, Timestamp::from_second(minute * 60).unwrap()))
             };
             assert_eq!(first_minute(Claims::is_due_for_renewal), Some(renewed_at_minute));
             assert_eq!(first_minute(Claims::is_overdue), Some(reported_at_minute));

@@ -253,13 +253,7 @@ impl Agent {
                 self.actions.extend([Action::Log(AgentMessage::Stopping), Action::DelayExit]);
                 self.stage = Stage::Stopping;
             }
-            // On SIGTERM, dkron itself stops taking new jobs and waits for the running ones.
-            (Input::ExitDelayed(outcome), Stage::Stopping) => {
-                self.record_accepting_runs(now, outcome.is_ok());
-                let error = outcome.err().filter(|_| self.is_member());
-                self.actions.extend(error.map(|error| Action::Log(AgentMessage::ExitNotDelayed(error))));
-                self.stage = Stage::StoppingAt(self.handles_signals_at.unwrap_or(now));
-            }
+            (Input::ExitDelayed(outcome), Stage::Stopping) => self.on_exit_delayed(now, outcome),
             // Do not signal dkron again. It has already been sent SIGTERM for the restart, and a second signal would
             // change its exit code.
             (Input::Stop, Stage::Restarting { .. } | Stage::Gone { .. }) => self.stage = Stage::Stopping,
@@ -392,6 +386,14 @@ impl Agent {
         self.has_reported_join = false;
         self.can_restart = None;
         self.start_attempts += 1;
+    }
+
+    /// On SIGTERM, dkron itself stops taking new jobs and waits for the running ones.
+    fn on_exit_delayed(&mut self, now: Moment, outcome: Outcome<()>) {
+        self.record_accepting_runs(now, outcome.is_ok());
+        let error = outcome.err().filter(|_| self.is_member());
+        self.actions.extend(error.map(|error| Action::Log(AgentMessage::ExitNotDelayed(error))));
+        self.stage = Stage::StoppingAt(self.handles_signals_at.unwrap_or(now));
     }
 
     fn record_accepting_runs(&mut self, now: Moment, accepts_runs: bool) {

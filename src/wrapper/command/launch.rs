@@ -222,7 +222,7 @@ fn longer_retry_join(command: &DkronCommand<'_>, sources: &SettingSources<'_>, a
     let mut values = sources.values(flag::RETRY_JOIN);
     // dkron reads a flag as CSV, but not a variable or its configuration file.
     if command.override_method() == OverrideMethod::Arguments && command.value(flag::RETRY_JOIN) == FlagValue::Absent {
-        values.iter_mut().for_each(|value| *value = format!("\"{}\"", value.replace('"', "\"\"")));
+        values = values.iter().map(|value| format!("\"{}\"", value.replace('"', "\"\""))).collect();
     }
     values.push(address.to_owned());
     FlagOverride { name: flag::RETRY_JOIN, values }

@@ -25,8 +25,10 @@ pub fn trees(is_root: impl Fn(&ProcessTable, &Process) -> bool, parent: Option<P
         if found.is_empty() {
             break;
         }
-        found.iter().for_each(|id| _ = kill_process(id.pid, Signal::STOP));
-        stopped.extend(found);
+        for id in found {
+            _ = kill_process(id.pid, Signal::STOP);
+            stopped.push(id);
+        }
     }
     // Jobs come before their dkron, whose end lets the leader start their next run.
     let refused = stopped.iter().rev().filter(|id| kill_process(id.pid, Signal::KILL).is_err()).count();

@@ -28,6 +28,9 @@ const SUPERVISORS: [&str; 3] = ["supervisord", "runsv", "s6-supervise"];
 /// The program with which scripts show a log file. It is no application.
 const LOG_VIEWER: &str = "tail";
 
+/// The programs with which scripts wait for dkron's API.
+const WAITING_PROGRAMS: [&str; 4] = ["sleep", "wget", "curl", "nc"];
+
 /// Identifies a process, even after its PID has been reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProcessId {
@@ -129,6 +132,12 @@ impl ProcessTable {
             processes.extend(children.into_iter().map(complete));
         }
         Self { wrapper, processes }
+    }
+
+    /// Leaves out the processes with which a script that has only just started dkron waits for it.
+    pub fn without_waiting(mut self) -> Self {
+        self.processes.retain(|process| !WAITING_PROGRAMS.contains(&process.program()));
+        self
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Process> {

@@ -8,16 +8,20 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use rustix::fs::Mode;
-use rustix::process::{Pid, Resource, Rlimit, getpid, setrlimit, umask};
+use rustix::process::{Pid, Resource, Rlimit, getpid, getpriority_process, setpriority_process, setrlimit, umask};
 
 use super::proc_fs::{path, read_variables};
 
 /// The lines of `/proc/PID/status` that say what a process may do. A script can change each of them to confine dkron.
-const PRIVILEGES: [&str; 7] = ["Uid:", "Gid:", "Groups:", "CapEff:", "CapBnd:", "NoNewPrivs:", "Seccomp"];
+const PRIVILEGES: [&str; 8] =
+    ["Uid:", "Gid:", "Groups:", "CapEff:", "CapBnd:", "NoNewPrivs:", "Seccomp", "Cpus_allowed:"];
 
 /// The rows of `/proc/PID/limits`, in their order.
 const RESOURCES: [Resource; 16] = {
-    use Resource::*;
+    use Resource::{
+        As, Core, Cpu, Data, Fsize, Locks, Memlock, Msgqueue, Nice, Nofile, Nproc, Rss, Rtprio, Rttime, Sigpending,
+        Stack,
+    };
     [Cpu, Fsize, Data, Stack, Core, Rss, Nproc, Nofile, Memlock, As, Locks, Sigpending, Msgqueue, Nice, Rtprio, Rttime]
 };
 
@@ -30,6 +34,7 @@ pub struct Takeover {
     pub variables: Vec<(OsString, OsString)>,
     working_dir: PathBuf,
     umask: Mode,
+    nice: i32,
     limits: Vec<Rlimit>,
 }
 
@@ -53,14 +58,16 @@ impl Takeover {
             variables: read_variables(dkron)?,
             working_dir: fs::read_link(path(dkron, "cwd")).ok()?,
             umask: Mode::from_raw_mode(u32::from_str_radix(umask.trim(), 8).ok()?),
+            nice: getpriority_process(Some(dkron)).ok()?,
             limits: text(dkron, "limits")?.lines().skip(1).map(parse_limit).collect::<Option<_>>()?,
         })
     }
 
-    /// Gives the wrapper dkron's working directory, umask and limits, so that the next dkron inherits them.
+    /// Gives the wrapper dkron's working directory, umask, priority and limits, so that the next dkron inherits them.
     pub fn adopt(&self) -> io::Result<()> {
         std::env::set_current_dir(&self.working_dir)?;
         umask(self.umask);
+        setpriority_process(None, self.nice)?;
         Ok(RESOURCES.iter().zip(&self.limits).try_for_each(|(resource, limit)| setrlimit(*resource, *limit))?)
     }
 }

@@ -38,7 +38,7 @@ pub struct StopRequest {
 impl StopRequest {
     /// When the command gets the signal even if jobs are running.
     fn deadline(self) -> Moment {
-        self.at + (self.grace_period - COMMAND_RESERVE.min(self.grace_period / 3))
+        self.at + self.grace_period.saturating_sub(COMMAND_RESERVE.min(self.grace_period / 3))
     }
 }
 

@@ -44,7 +44,7 @@ pub struct Command {
     script_setup: Option<Range<Duration>>,
     shim: Option<WaitingShim>,
     /// The RPC port of the first dkron. No other that runs beside it can have the same.
-    rpc_port: Option<u16>,
+    pub rpc_port: Option<u16>,
     /// How the current dkron was told to start. `None` while the next one may not start yet.
     instruction: Option<Instruction>,
     plugins: Vec<Plugin>,
@@ -180,7 +180,7 @@ impl Command {
 
     /// Returns whether the command has just exited.
     fn reap(&mut self) -> bool {
-        let exit = child::reap(self.tracker.as_ref().and_then(Tracker::child), &mut self.orphans_reaped);
+        let exit = child::reap(self.child(), &mut self.orphans_reaped);
         let Some((tracker, exit)) = self.tracker.as_mut().zip(exit) else { return false };
         tracker.record_exit(exit);
         self.last_exit = Some(exit);
@@ -216,7 +216,7 @@ impl Command {
 
     /// Stops a command whose dkron is not running. Returns its exit status, unless it has no use for the stop signal.
     pub fn stop_without_dkron(&mut self, events: &EventQueue) -> Option<Exit> {
-        let child = self.tracker.as_ref()?.child()?;
+        let child = self.child()?;
         self.stop_signal().filter(|signal| read_table().has_handler(child, *signal))?;
         self.stop_dkron(Signal::TERM);
         self.shim = None;
@@ -234,8 +234,15 @@ impl Command {
 
     /// Kills the dkron that the command has become, and leaves everything else that it has started.
     pub fn kill_dkron(&mut self) {
+        // An init program would otherwise see dkron exit, and some then signal their whole process group.
+        let init = self.child().filter(|child| self.dkron().is_some_and(|dkron| dkron.id().pid != *child));
+        _ = init.map(|init| kill_process(init, Signal::KILL));
         self.stop_dkron(Signal::KILL);
         self.forget_run();
+    }
+
+    fn child(&self) -> Option<Pid> {
+        self.tracker.as_ref()?.child()
     }
 
     fn forget_run(&mut self) {
@@ -248,9 +255,15 @@ impl Command {
         self.script_setup = self.tracker.as_ref().map(Tracker::setup);
     }
 
-    /// Whether the command has replaced itself with dkron.
+    /// Whether the command, or the child of its init program, has replaced itself with dkron.
     pub fn has_become_dkron(&self) -> bool {
-        self.dkron().is_some_and(|dkron| Some(dkron.id().pid) == self.tracker.as_ref().and_then(Tracker::child))
+        let receiver = self.child().and_then(|child| Some(read_table().signal_receiver(child)?.id));
+        self.dkron().is_some_and(|dkron| Some(dkron.id()) == receiver)
+    }
+
+    /// Whether a command that has only just started dkron can be killed without killing an application.
+    pub fn is_only_dkron(&self) -> bool {
+        self.tracker.as_ref().is_some_and(|it| it.restartable(&read_table().without_waiting()) == Restartable::Yes)
     }
 
     pub fn restartable(&self) -> Restartable {
@@ -299,7 +312,7 @@ impl Command {
     }
 
     fn watch_exits(&mut self) {
-        let child = self.tracker.as_ref().and_then(Tracker::child);
+        let child = self.child();
         self.watched.retain(|id| proc_fs::is_running(*id));
         for &id in &self.awaited.exits {
             let events = self.events.clone();

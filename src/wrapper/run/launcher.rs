@@ -7,7 +7,7 @@ use rustix::process::Pid;
 use super::command::Command;
 use super::container::Container;
 use crate::common::dkron_args::{Environment, FlagValue, flag};
-use crate::wrapper::command::{OverrideMethod, find_uncontrolled_setting};
+use crate::wrapper::command::{AgentJoin, OverrideMethod, find_uncontrolled_setting};
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log::info;
@@ -17,7 +17,6 @@ use crate::wrapper::process::proc_fs::{LAUNCH_ENV_VAR, RunningDkron};
 use crate::wrapper::process::takeover::Takeover;
 use crate::wrapper::process::{child, find};
 use crate::wrapper::shim::{Address, Instruction, PIPES_ENV_VAR, Report};
-use crate::wrapper::state_machine::Restartable;
 use crate::wrapper::unmanaged::UnmanagedServer;
 
 /// What a script needs to reach the shim, and the shim to reach the wrapper.
@@ -88,7 +87,7 @@ impl<'a> Launcher<'a> {
         let given = &self.container.start;
         let setting =
             start.with_sources(|running| find_uncontrolled_setting(running, &given.command(), &given.environment));
-        if setting.is_some() || takeover.is_some() || command.restartable() == Restartable::Yes {
+        if setting.is_some() || takeover.is_some() || command.is_only_dkron() {
             return setting.map(UnmanagedServer::ScriptSets);
         }
         let is_set = |name| start.with_sources(|sources| sources.value(name) != FlagValue::Absent);
@@ -96,8 +95,20 @@ impl<'a> Launcher<'a> {
         Some(UnmanagedServer::BesideApplication { can_form_cluster })
     }
 
-    /// Takes over a dkron that has bypassed the shim, if that is possible. One that `needs_changes` is killed, which is
-    /// harmless because it has only just started.
+    /// Whether a running agent that has bypassed the shim needs `join` at its start. Any other can be introduced to its
+    /// servers, for which the wrapper has to resolve them, and to know a gossip key that may be in dkron's variables.
+    pub fn needs_at_start(&self, join: &AgentJoin, command: &Command) -> bool {
+        let Route::Bypass { first_dkron, runs_as_wrapper_user, takeover, .. } = &self.route else { return false };
+        let can_be_introduced = *runs_as_wrapper_user && self.container.domain.is_some();
+        match join {
+            AgentJoin::ByDefault(_) if can_be_introduced => false,
+            AgentJoin::ByDefault(_) if child::may_signal(*first_dkron) && command.is_only_dkron() => true,
+            _ => takeover.is_some(),
+        }
+    }
+
+    /// Takes over a dkron that has bypassed the shim, if that is possible. One that `needs_changes` has only just started,
+    /// and is killed. Without a takeover, so is its script, in which the caller has found no application.
     pub fn take_over(mut self, command: &mut Command, needs_changes: bool) -> Result<Self, FatalError> {
         self.route = match self.route {
             Route::Bypass { start, takeover: Some(takeover), .. } => {
@@ -111,21 +122,16 @@ impl<'a> Launcher<'a> {
                 }
                 Route::TakenOver { start, takeover }
             }
+            route @ Route::Bypass { .. } if needs_changes => {
+                info(
+                    "the script has started dkron without the shim: it will be run again, with this cluster's settings",
+                );
+                command.kill_all();
+                route
+            }
             route => route,
         };
         Ok(self)
-    }
-
-    pub fn is_bypassed(&self) -> bool {
-        matches!(self.route, Route::Bypass { .. })
-    }
-
-    /// Kills the script of a server that still bypasses the shim. [`Self::find_obstacle`] has found no application.
-    pub fn stop_script(&self, command: &mut Command) {
-        if self.is_bypassed() {
-            info("the script has started dkron without the shim: it will be run again, with this cluster's settings");
-            command.kill_all();
-        }
     }
 
     /// Starts dkron. That runs the command, unless it is still running and has reached the shim or dkron by itself.
@@ -189,6 +195,6 @@ pub fn spawn_with_shim(
     let pipes: Vec<_> =
         streams.iter().flat_map(|streams| [&streams.stdout, &streams.stderr]).filter_map(pipe_id).collect();
     child.set_env.push((PIPES_ENV_VAR.into(), pipes.join(" ")));
-    command.spawn(&container.program, &child, &Vec::from_iter(std::env::vars_os()), streams, false)?;
+    command.spawn(&container.program, &child, &std::env::vars_os().collect::<Vec<_>>(), streams, false)?;
     Ok(pipes)
 }

@@ -34,7 +34,6 @@ use std::ffi::OsString;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::mpsc::Sender;
 
-use super::command::AgentJoin;
 use super::exit::Exit;
 use super::fatal_error::FatalError;
 use super::process::{child, signals};
@@ -61,17 +60,12 @@ fn supervise(find_dkron: bool, args: Vec<OsString>) -> Result<Exit, FatalError> 
     };
     let context = RunContext::new(&container, launcher.dkron.config.clone(), launcher.dkron.executable.clone());
     context.publish_settings();
+    command.rpc_port = Some(context.dkron.rpc_port);
     match mode::select(&context, &launcher, &command) {
-        Mode::Server => {
-            let launcher = launcher.take_over(&mut command, true)?;
-            launcher.stop_script(&mut command);
-            server::run(&context, launcher, command, events)
-        }
+        Mode::Server => server::run(&context, launcher.take_over(&mut command, true)?, command, events),
         Mode::Agent => {
-            // A running agent can be introduced to its servers, unless its query fails or the wrapper cannot resolve them.
-            let needs_join = |join| matches!(join, AgentJoin::Also(_)) || container.domain.is_none();
-            let launcher = launcher.take_over(&mut command, context.service_join().is_some_and(needs_join))?;
-            non_server::run(&context, Mode::Agent, launcher, command, &events)
+            let needs_changes = context.service_join().is_some_and(|join| launcher.needs_at_start(&join, &command));
+            non_server::run(&context, Mode::Agent, launcher.take_over(&mut command, needs_changes)?, command, &events)
         }
         mode => non_server::run(&context, mode, launcher, command, &events),
     }

@@ -228,19 +228,20 @@ impl NonServerSupervisor<'_> {
         Ok(())
     }
 
+    /// Whether `join` depends on the variable in which the kubelet has passed the IP of a Service.
+    fn reads_variable(&self, join: Option<&AgentJoin>) -> bool {
+        let container = self.context.container;
+        matches!(join, Some(AgentJoin::ByDefault(_) | AgentJoin::Also(_)))
+            && container.domain.is_none()
+            && container.start.environment.get(API_SERVER_VARIABLE).is_some()
+    }
+
     fn start_child(&mut self) -> Result<(), FatalError> {
         let changes = if self.mode == Mode::Agent {
             let join = self.state_machine.server_to_join().map(AgentJoin::Instead);
             let join = join.or_else(|| self.context.service_join());
-            let needs_variable = self.context.container.domain.is_none()
-                && self.context.container.start.environment.get(API_SERVER_VARIABLE).is_some();
-            if needs_variable
-                && self.counters.dkron_starts > u64::from(self.launcher.is_bypassed())
-                && matches!(join, Some(AgentJoin::ByDefault(_) | AgentJoin::Also(_)))
-            {
-                warn(
-                    "exiting the container: without the cluster's DNS, only a new one learns the servers' current address",
-                );
+            if self.counters.dkron_starts > 0 && self.reads_variable(join.as_ref()) {
+                warn("exiting the container: without the cluster's DNS, only a new one learns the servers' address");
                 self.command.final_exit = Some(Exit::Code(1));
                 return Ok(());
             }

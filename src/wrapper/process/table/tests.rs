@@ -127,6 +127,14 @@ fn dkron_is_restartable_only_if_the_command_does_nothing_else() {
 }
 
 #[test]
+fn a_script_that_waits_for_dkron_has_no_application_but_one_with_a_background_loop_has() {
+    let restartable =
+        |text| table(text).without_waiting().restartable(pid(2), dkron(3), &(Duration::ZERO..Duration::MAX));
+    assert_eq!(restartable("2 1 sh, 3 2 dkron agent, 4 2 busybox wget"), Restartable::Yes);
+    assert_eq!(restartable("2 1 sh, 3 2 dkron agent, 4 2 sh, 5 4 sleep"), Restartable::No);
+}
+
+#[test]
 fn without_a_script_a_daemon_can_only_be_from_a_job() {
     let table = table("2 1 dkron agent, 13 1 daemon");
     assert_eq!(table.restartable(pid(2), dkron(2), &(Duration::ZERO..Duration::ZERO)), Restartable::Yes);

@@ -61,10 +61,12 @@ pub fn deleted_with_a_job_every_second() -> Result<()> {
         let servers = form_cluster(cluster, 3)?;
         cluster.create_tick_job()?;
         for run in 0..runs {
-            // Spread the deletions over the second.
-            pause(Duration::from_millis(1000 + Rng::with_seed(run as u64).u64(..1000)))?;
+            // The kubelets do not signal the pods at the same moment.
+            let mut rng = Rng::with_seed(run as u64);
+            let mut delay = |limit| Duration::from_millis(rng.u64(..limit));
+            pause(seconds(1) + delay(1000))?;
             let start = cluster.now();
-            in_parallel(&servers, &[], |server| cluster.restart(server))?;
+            in_parallel(&servers, &[delay(900), delay(900), delay(900)], |server| cluster.restart(server))?;
             servers.iter().try_for_each(|server| cluster.wait_until_ready(*server, seconds(120)).map(drop))?;
             cluster.note(&format!("all servers are ready after {:.1?}", cluster.since(start)));
             times.push(cluster.since(start));

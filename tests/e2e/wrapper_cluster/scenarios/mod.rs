@@ -113,7 +113,7 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Default, Shared, "ends_crash", process_ends::jobs_end_with_a_crashed_dkron),
     Scenario::new(Release, Shared, "ends_hang", process_ends::jobs_end_with_a_hung_dkron),
     Scenario::new(Release, Shared, "ends_only_server", process_ends::jobs_end_with_the_only_server),
-    Scenario::new(Default, Shared, "ends_waiting_cost", process_ends::waiting_for_jobs_reads_nothing).timed(),
+    Scenario::new(Default, Shared, "ends_waiting_cost", process_ends::waiting_for_jobs_is_cheap).timed(),
     Scenario::new(Default, Shared, "peer_never_starts", missing_peer::never_starts).timed(),
     Scenario::new(Default, Shared, "storage_corrupt_header", damaged_storage::overwritten_header),
     Scenario::new(Release, Shared, "storage_corrupt_in_new_pod", damaged_storage::overwritten_header_in_a_new_pod),

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::port;
 use rustix::process::Signal;
 use serde_json::json;
+use test_support::http;
 use test_support::pod_client::jobs;
 use test_support::report::Row;
 use test_support::wait::{pause, wait_until, wait_until_with};
@@ -120,7 +121,7 @@ pub fn agent_is_stopped_as_it_starts() -> Result<()> {
     })
 }
 
-pub fn waiting_for_jobs_reads_nothing() -> Result<()> {
+pub fn waiting_for_jobs_is_cheap() -> Result<()> {
     const WATCH_TIME: Duration = seconds(10);
     let dkron = Dkron::primary()?;
     let count = repetitions(50, 500);
@@ -138,6 +139,9 @@ pub fn waiting_for_jobs_reads_nothing() -> Result<()> {
         container.signal(Signal::TERM);
         pause(seconds(5))?;
         let before = container.init_usage()?;
+        // The leader's sidecar asks about every run on an agent that has left.
+        let wrapper = (cluster.address_of(&agent_name(0))?, port::WRAPPER);
+        (0..count).try_for_each(|job| http::get(wrapper, &format!("/v1/runs/job-{job}"), TIMEOUT).map(drop))?;
         pause(WATCH_TIME)?;
         let after = container.init_usage()?;
         drop(held);
@@ -148,8 +152,8 @@ pub fn waiting_for_jobs_reads_nothing() -> Result<()> {
     Row::new(&format!("an agent's wrapper waits for {count} jobs"), &dkron, 1, "< 5 millicores, or < 20 for 500 jobs")
         .measure("millicores", format!("{:.1}", 1000.0 * cpu.as_secs_f64() / WATCH_TIME.as_secs_f64()))
         .measure("reads", reads)
-        // One reading of the process table takes a dozen for each job.
-        .check(reads < 12 * count as u64, "the wrapper has read the process table")
+        // One reading of the process table takes about 30 for each job.
+        .check(reads < 200 * count as u64, "the wrapper keeps reading the process table")
         .at_most(cpu, limit, "the CPU time")
         .finish()
 }

@@ -23,19 +23,24 @@ const PROLOGUE: &str = "#!/bin/sh
 note() { echo \"$*\" >> /mnt/data/seen; }
 note script started
 (trap 'note helper got TERM; exit' TERM; note helper started; while :; do sleep 1 & wait $!; done) &
-umask 027; ulimit -n 777; mkdir -p app; cd app; export FROM_SCRIPT=yes
+renice -n 3 $$ > /dev/null; umask 027; ulimit -n 777; mkdir -p app; cd app; export FROM_SCRIPT=yes
 ";
 
 /// Shows what the script has prepared for dkron, and keeps the second agent busy until after the pod's deletion.
 const JOB: &str = "mkdir /mnt/data/began || exit 0; \
-    echo job has $(umask) $(ulimit -Hn) $(pwd) $FROM_SCRIPT >> /mnt/data/seen; touch /mnt/data/noted; \
+    echo job has $(nice) $(umask) $(ulimit -Hn) $(pwd) $FROM_SCRIPT >> /mnt/data/seen; touch /mnt/data/noted; \
     [ -n \"$IS_SECOND\" ] || exit 0; until [ -e /mnt/data/deleted ]; do sleep 0.1; done; \
     sleep 5; echo job ended >> /mnt/data/seen";
+
+/// Acts like tini: runs its arguments, passes SIGTERM on, and exits as they do.
+const INIT: &str = r#"exec -a tini bash -c '"$@" & trap "kill $!" TERM; wait; wait $!' tini "$0" "$@""#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Script {
     /// `exec /path/dkron`
     PathWithExec,
+    /// The same, under a program that has the name of an init program.
+    PathUnderInit,
     /// `/path/dkron & wait`
     PathWithoutExec,
     /// Two agents start at once, each with its own configuration file. A trap stops both, and waits for them.
@@ -52,7 +57,7 @@ struct Seen {
 }
 
 pub fn server_by_its_path() -> Result<()> {
-    compare_scripts(Role::Server, &[Script::PathWithExec, Script::PathWithoutExec])
+    compare_scripts(Role::Server, &[Script::PathWithExec, Script::PathUnderInit, Script::PathWithoutExec])
 }
 
 pub fn agent_by_its_path() -> Result<()> {
@@ -94,7 +99,7 @@ fn container(case: Case, script: Script, is_plain: bool) -> ManifestContainer {
     );
     options.tags.iter_mut().for_each(|tag| tag.value = "other");
     let start = match script {
-        Script::PathWithExec => format!("exec {DKRON_PATH} \"$@\""),
+        Script::PathWithExec | Script::PathUnderInit => format!("exec {DKRON_PATH} \"$@\""),
         Script::PathWithoutExec => format!("{DKRON_PATH} \"$@\" & trap \"kill $!; wait $!; exit 7\" TERM; wait"),
         Script::StoppedByHook => "exec dkron \"$@\"".to_owned(),
         Script::TwoAgents => format!(
@@ -106,11 +111,14 @@ fn container(case: Case, script: Script, is_plain: bool) -> ManifestContainer {
     // With a helper, the wrapper would not restart dkron anyway.
     let prologue = PROLOGUE.lines().filter(|line| script != Script::StoppedByHook || !line.contains("helper"));
     let text = prologue.chain([start.as_str()]).collect::<Vec<_>>().join("\n");
-    let mut manifest = containers::command(&[&format!("{FILES_VOLUME}/start.sh")])
-        .file("start.sh", text)
-        .file("first.yml", options.yaml())
-        .file("second.yml", second)
-        .0;
+    let path = format!("{FILES_VOLUME}/start.sh");
+    let under_init = ["bash", "-c", INIT, &path];
+    let mut manifest =
+        containers::command(if script == Script::PathUnderInit { &under_init } else { &under_init[3..] })
+            .file("start.sh", text)
+            .file("first.yml", options.yaml())
+            .file("second.yml", second)
+            .0;
     manifest.container.args = Some(["agent".to_owned()].into_iter().chain(flags).collect());
     manifest
 }

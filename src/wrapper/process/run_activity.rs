@@ -6,7 +6,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::{Mutex, OnceLock, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::table::JobTree;
 use super::{proc_fs, time_zones};
@@ -26,7 +26,7 @@ const MAX_READING_AGE: Duration = Duration::from_secs(1);
 /// What one reading shows about all jobs.
 #[derive(Debug)]
 struct Reading {
-    since_boot: Duration,
+    finished: Instant,
     booted_at: SystemTime,
     trees: Vec<JobTree>,
     /// Without processes. Its `now` is the time of the reading, so it says nothing about later runs.
@@ -69,7 +69,7 @@ impl RunObserver {
     /// Fails if `/proc` cannot be read. An empty list would wrongly say that nothing is running.
     pub fn observe(&self, job: &str) -> io::Result<RunActivity> {
         let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
-        let recent = latest.take().filter(|reading| clock::since_boot() < reading.since_boot + MAX_READING_AGE);
+        let recent = latest.take().filter(|reading| reading.finished.elapsed() < MAX_READING_AGE);
         let Reading { booted_at, trees, activity, .. } = latest.insert(recent.map_or_else(|| self.read(), Ok)?);
         let processes = trees.iter().filter(|tree| tree.job.as_deref().is_none_or(|name| name == job)).map(|tree| {
             let started_at = unix_millis(*booted_at + tree.started_after_boot);
@@ -79,7 +79,8 @@ impl RunObserver {
     }
 
     fn read(&self) -> io::Result<Reading> {
-        let (now, since_boot) = (SystemTime::now(), clock::since_boot());
+        let now = SystemTime::now();
+        let booted_at = now - clock::since_boot();
         let process_table = proc_fs::read_table().ok_or(io::ErrorKind::NotFound)?;
         let table = fs::read(UNIX_SOCKET_TABLE)?;
         let table = String::from_utf8_lossy(&table);
@@ -97,7 +98,7 @@ impl RunObserver {
             orphaned_plugins: process_table.orphaned_plugins().count(),
             local_zone: time_zones::local_rule(),
         };
-        Ok(Reading { since_boot, booted_at: now - since_boot, trees: process_table.job_trees(), activity })
+        Ok(Reading { booted_at, trees: process_table.job_trees(), activity, finished: Instant::now() })
     }
 }
 

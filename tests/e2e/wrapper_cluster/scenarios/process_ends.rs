@@ -152,8 +152,8 @@ pub fn waiting_for_jobs_is_cheap() -> Result<()> {
     Row::new(&format!("an agent's wrapper waits for {count} jobs"), &dkron, 1, "< 5 millicores, or < 20 for 500 jobs")
         .measure("millicores", format!("{:.1}", 1000.0 * cpu.as_secs_f64() / WATCH_TIME.as_secs_f64()))
         .measure("reads", reads)
-        // One reading of the process table takes about 30 for each job.
-        .check(reads < 200 * count as u64, "the wrapper keeps reading the process table")
+        // One reading of the process table takes about 35 for each job. A busy machine may need one each second.
+        .check(reads < 20 * 35 * count as u64, "the wrapper keeps reading the process table")
         .at_most(cpu, limit, "the CPU time")
         .finish()
 }

@@ -33,7 +33,8 @@ const JOB: &str = "mkdir /mnt/data/began || exit 0; \
     sleep 5; echo job ended >> /mnt/data/seen";
 
 /// Acts like tini: runs its arguments, passes SIGTERM on, and exits as they do.
-const INIT: &str = r#"exec -a tini bash -c '"$@" & trap "kill $!" TERM; wait; wait $!' tini "$0" "$@""#;
+const INIT: &str = r#"#!/bin/bash
+exec -a tini bash -c '"$@" & trap "kill $!" TERM; wait; wait $!' tini "$@""#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Script {
@@ -111,10 +112,11 @@ fn container(case: Case, script: Script, is_plain: bool) -> ManifestContainer {
     // With a helper, the wrapper would not restart dkron anyway.
     let prologue = PROLOGUE.lines().filter(|line| script != Script::StoppedByHook || !line.contains("helper"));
     let text = prologue.chain([start.as_str()]).collect::<Vec<_>>().join("\n");
-    let path = format!("{FILES_VOLUME}/start.sh");
-    let under_init = ["bash", "-c", INIT, &path];
+    let [init, start] = ["init", "start.sh"].map(|name| format!("{FILES_VOLUME}/{name}"));
+    let under_init = [init.as_str(), &start];
     let mut manifest =
-        containers::command(if script == Script::PathUnderInit { &under_init } else { &under_init[3..] })
+        containers::command(if script == Script::PathUnderInit { &under_init } else { &under_init[1..] })
+            .file("init", INIT.into())
             .file("start.sh", text)
             .file("first.yml", options.yaml())
             .file("second.yml", second)

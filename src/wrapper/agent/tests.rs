@@ -485,6 +485,9 @@ fn restarts_dkron_for_a_lost_plugin_once_no_job_is_running() {
 
         harness.jobs = 0;
         harness.send(Input::Tick);
+        assert!(!harness.take_restart(), "dkron may not handle SIGTERM yet");
+        harness.second += 2;
+        harness.send(Input::Tick);
         assert_eq!(harness.take_actions().contains(&Action::Terminate), can_restart);
         if can_restart {
             for input in [Input::Dkron(ProcessChange::Exited(0)), Input::Tick] {

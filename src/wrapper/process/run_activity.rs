@@ -142,9 +142,8 @@ mod tests {
 
     #[test]
     fn reports_a_live_process_for_its_own_job_only() {
-        let observer = RunObserver::default();
         let identified = |job| {
-            let activity = observer.observe(job).expect("/proc is readable");
+            let activity = RunObserver::default().observe(job).expect("/proc is readable");
             activity.processes.into_iter().filter(|process| process.identified).collect::<Vec<_>>()
         };
         let before = unix_millis(SystemTime::now());

@@ -222,9 +222,9 @@ impl ProcessTable {
         process.parent == id.pid && (self.is_plugin(process) || is_fork())
     }
 
-    /// The children of dkron's plugins.
-    pub fn jobs(&self, dkron: Dkron) -> impl Iterator<Item = &Process> {
-        self.all().filter(move |it| self.is_plugin_of(dkron, it)).flat_map(|plugin| self.children(plugin.id.pid))
+    /// The grandchildren of dkron. That includes the jobs of a plugin that is not recognized as one.
+    pub fn jobs(&self, Dkron(id): Dkron) -> impl Iterator<Item = &Process> {
+        self.children(id.pid).flat_map(|plugin| self.children(plugin.id.pid))
     }
 
     /// The plugins that the wrapper has adopted because their dkron has exited.

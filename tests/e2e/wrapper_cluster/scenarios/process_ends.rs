@@ -146,7 +146,7 @@ pub fn waiting_for_jobs_is_cheap() -> Result<()> {
         let after = container.init_usage()?;
         drop(held);
         ensure!(container.wait(TIMEOUT).is_some_and(|status| status.success()), "the agent has not exited");
-        Ok((after.reads - before.reads, after.cpu - before.cpu))
+        Ok((after.reads - before.reads, after.cpu.saturating_sub(before.cpu)))
     })?;
     let limit = WATCH_TIME * if count > 50 { 20 } else { 5 } / 1000;
     Row::new(&format!("an agent's wrapper waits for {count} jobs"), &dkron, 1, "< 5 millicores, or < 20 for 500 jobs")

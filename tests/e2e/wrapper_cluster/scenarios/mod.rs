@@ -106,7 +106,6 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Shared, "beside_trap", start_styles::beside::script_runs_its_trap),
     Scenario::new(Release, Shared, "beside_detached", start_styles::beside::detached_dkron_is_stopped_first),
     Scenario::new(Release, Shared, "beside_supervisord", start_styles::beside::supervisord_stops_its_programs),
-    Scenario::new(Default, Shared, "neighbours_server_by_path", start_styles::neighbours::server_by_its_path),
     Scenario::new(Release, Shared, "neighbours_agent_by_path", start_styles::neighbours::agent_by_its_path),
     Scenario::new(Default, Shared, "neighbours_two_agents", start_styles::neighbours::two_agents),
     Scenario::new(Default, Shared, "neighbours_hook", start_styles::neighbours::hook_stops_dkron),
@@ -138,6 +137,8 @@ const REAL_DKRON_SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Shared, "every_setting", start_styles::every_setting),
     Scenario::new(Measurement, Alone, "events_beside_plain_dkron", events::beside_plain_dkron),
     Scenario::new(Extended, Alone, "many_full_restarts", stray_follower::many_full_restarts),
+    // The fake creates its Raft database before the wrapper can find it. dkron first loads its plugins.
+    Scenario::new(Release, Shared, "neighbours_server_by_path", start_styles::neighbours::server_by_its_path),
     Scenario::new(Release, Shared, "ends_removed_leader", process_ends::removed_leader_stops).timed(),
     Scenario::new(Release, Alone, "ends_early_sigterm", process_ends::agent_is_stopped_as_it_starts),
     Scenario::new(Extended, Alone, "all_at_once_busy", all_at_once::deleted_with_a_job_every_second).timed(),

@@ -26,8 +26,8 @@ const JOB: &str = "nightly-report";
 const PERIOD: u64 = 15;
 const RUN_SECONDS: u64 = 28;
 
-/// Kills only the dkron process, so that the shell job runs on. Its execution must stay open until the job has ended.
-/// Then it must be closed with an Event, and the job must run again.
+/// Kills only the dkron process, whose shell job the wrapper must then kill too. Its execution must be closed with an
+/// Event, and the job must run again.
 pub fn automatically(cluster: &Cluster) -> Result<()> {
     let CrashedCluster { servers, workload, killed_at } =
         crash_during_a_run(cluster, EXAMPLE_MANIFEST, Crash::Process)?;
@@ -35,16 +35,16 @@ pub fn automatically(cluster: &Cluster) -> Result<()> {
     wait_until("the execution to be closed", seconds(180), || Ok(is_closed(&servers)?.then_some(())))?;
     let closed_at = unix_time();
     let lost_run = runs_of(ledger, JOB).into_iter().next().context("the job never ran")?;
-    let ended_at = ledger.end_time(&lost_run).context("the execution was closed, but its run has not ended")?;
     wait_for_event(&servers, "JobUnblocked", JOB)?;
     let next_run = wait_for_second_run(&workload)?;
-    let delay = next_run.started.saturating_sub(ended_at);
-    let expected = "closed only after the run has ended, with an Event; the next run <= 90 s + its period after that";
-    Row::new(cluster, "the leader's dkron is killed, and its `forbid` shell job runs on", expected)
-        .measure_time("ran on for", ended_at.saturating_sub(killed_at))
-        .measure_time("closed after another", closed_at.saturating_sub(ended_at))
-        .measure_time("from its end to the next run", delay)
-        .check(next_run.started >= ended_at, "two runs overlapped")
+    let would_have_ended = lost_run.started + seconds(RUN_SECONDS + 2);
+    wait_until("the time of the run's end", seconds(60), || Ok((unix_time() > would_have_ended).then_some(())))?;
+    let delay = next_run.started.saturating_sub(killed_at);
+    let expected = "the run is killed, and closed with an Event; the next run <= 90 s + its period after that";
+    Row::new(cluster, "the leader's dkron is killed during a `forbid` shell job", expected)
+        .measure_time("closed after", closed_at.saturating_sub(killed_at))
+        .measure_time("next run after", delay)
+        .check(ledger.end_time(&lost_run).is_none(), "the run has outlived dkron")
         .at_most(delay, UNBLOCK_LIMIT + seconds(PERIOD), "running the job again")
         .finish()
 }

@@ -325,6 +325,8 @@ pub mod object {
     /// The name of a ServiceAccount that may list the pods of a workload namespace, and of its role and role binding.
     /// Users can give it to agents with a `provider=k8s` query.
     pub const AGENT_ACCOUNT: &str = "dkron-ha-agent";
+    /// The `ServiceAccount`s that dkron-ha creates in a workload namespace.
+    pub const ACCOUNTS: [&str; 2] = [SERVER_ACCOUNT, AGENT_ACCOUNT];
     /// The name of the job backup Secret in a workload namespace, and of the role and role binding that grant access to
     /// it.
     pub const JOB_BACKUP_SECRET: &str = "dkron-ha-jobs";

@@ -27,7 +27,5 @@ pub fn kept_accounts<'a>(observed: &'a ObservedState, role: &str) -> BTreeSet<&'
     let bound: BTreeSet<_> = bindings.flat_map(|it| it.subjects.iter().flatten()).map(|it| &*it.name).collect();
     let uses_role = |pod: &&Pod| pod.metadata.server_of().is_none() == (role == object::AGENT_ACCOUNT);
     let accounts = observed.pods.iter().filter(uses_role).filter_map(dependent_account);
-    accounts
-        .filter(|name| bound.contains(name) && ![object::SERVER_ACCOUNT, object::AGENT_ACCOUNT].contains(name))
-        .collect()
+    accounts.filter(|name| bound.contains(name) && !object::ACCOUNTS.contains(name)).collect()
 }

@@ -164,7 +164,7 @@ impl Plan {
     /// while a sidecar needs it.
     fn ensure_accounts(&mut self, observed: &ObservedState) {
         let namespace = &observed.namespace;
-        for name in [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT] {
+        for name in object::ACCOUNTS {
             self.ensure(&observed.service_accounts, install::service_account(name, namespace));
         }
         for role in object::BOUND_ROLES {

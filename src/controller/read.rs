@@ -146,7 +146,7 @@ async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedSt
 
 /// Reads the `ServiceAccount`s, the `RoleBinding`s and the Secret that have the name of one of ours.
 async fn read_accounts(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
-    for name in [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT] {
+    for name in object::ACCOUNTS {
         reader.add_if_missing(&mut observed.service_accounts, name).await?;
     }
     for name in object::BOUND_ROLES {

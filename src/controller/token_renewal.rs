@@ -3,8 +3,8 @@
 //! The kubelet only issues tokens for a pod's own account, whose rights the jobs share. The sidecar therefore mounts this
 //! Secret instead. The token is bound to the Secret, so deleting that revokes every token that it has ever held.
 //!
-//! Whoever manages the namespace creates the empty Secret: the controller, or the user. Every replica renews, without the
-//! Lease. If two do so at once, the API server refuses the second write.
+//! The controller creates the empty Secret, or the user does with `--controller=never`. Every replica renews the token,
+//! without holding the Lease. If two do so at once, the API server refuses the second write.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -48,7 +48,7 @@ impl AgentJoin {
         }
         let targets: Vec<_> = container.join_targets().into_iter().flatten().collect();
         let only_lists_pods = !targets.is_empty() && targets.iter().all(|target| target.starts_with("provider=k8s"));
-        let is_ours = |account| [object::AGENT_ACCOUNT, object::SERVER_ACCOUNT].contains(&account);
+        let is_ours = |account| object::ACCOUNTS.contains(&account);
         if only_lists_pods && workload.spec().explicit_service_account().as_deref().is_none_or(is_ours) {
             Self::QueryWithoutAccount
         } else {

@@ -23,7 +23,7 @@ pub fn keep_or_restore(edit: &mut Edit, request: &Request<'_>, spec_path: &Point
     let Some(old_set) = request.old_object else { return };
     let (Some(old), Some(new)) = (&old_set.spec.template, &request.object.spec.template) else { return };
     let account = old.spec.explicit_service_account();
-    let is_ours = account.as_deref().is_some_and(|it| [object::SERVER_ACCOUNT, object::AGENT_ACCOUNT].contains(&it));
+    let is_ours = account.as_deref().is_some_and(|it| object::ACCOUNTS.contains(&it));
     let record = StoredRecord::read(&old_set.metadata);
     // The first release wrote no record.
     let was_replaced = record.has_added(NAME) || !field(&record.was, NAME).is_absent() || record.added.is_empty();

@@ -187,7 +187,7 @@ fn reconstruct_record(set: &Value, warnings: &mut Vec<String>) -> RecordedChange
 
 fn uses_managed_account(set: &Value) -> bool {
     let account = &set["spec"]["template"]["spec"][SERVICE_ACCOUNT_NAME];
-    account == object::SERVER_ACCOUNT || account == object::AGENT_ACCOUNT
+    account.as_str().is_some_and(|name| object::ACCOUNTS.contains(&name))
 }
 
 /// Whether the field for `record_key` still has the value that injection gave it.

@@ -2,6 +2,7 @@
 
 use core::net::IpAddr;
 
+use crate::common::names::{join_service, port};
 use crate::common::text::leading_name;
 
 /// Which servers dkron is configured to join.
@@ -44,6 +45,11 @@ pub fn summarize_query(value: &str) -> Option<String> {
         .replace(['"', '\'', '\\'], "");
     let settings = QUERY_KEYS.iter().filter_map(|key| Some(format!("{key}={}", query_setting(&query, key)?)));
     Some(settings.collect::<Vec<_>>().join(" "))
+}
+
+/// The address at which agents join `cluster` through its Service.
+pub fn join_address(cluster: &str, namespace: &str) -> String {
+    format!("{}.{namespace}.svc:{}", join_service(cluster), port::DKRON_SERF)
 }
 
 /// Returns the part of a join address or a discovery query that is safe to print.

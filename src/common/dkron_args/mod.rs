@@ -17,5 +17,5 @@ pub use arguments::{
     is_loopback_address, is_shell, parse_go_bool, split_flag,
 };
 pub use environment::{Environment, NO_PROXY_VARIABLES, PROXY_VARIABLES};
-pub use join_targets::{Joins, OwnNames, describe_join_target, summarize_query};
+pub use join_targets::{Joins, OwnNames, describe_join_target, join_address, summarize_query};
 pub use shell::{Token, tokenize_script};

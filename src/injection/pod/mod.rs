@@ -27,8 +27,8 @@ use super::{Engine, Request};
 use crate::common::config::defaults_version;
 use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, UnblockMode, is_dns_name};
 use crate::common::diagnostics;
-use crate::common::dkron_args::OwnNames;
-use crate::common::names::{annotation, env, join_service, label, path, port};
+use crate::common::dkron_args::{OwnNames, join_address};
+use crate::common::names::{annotation, env, label, path, port};
 use crate::injection::json::Pointer;
 use injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_port};
 use resources::ResourcePolicy;
@@ -247,8 +247,7 @@ impl PodInjection<'_, '_> {
         self.warnings.extend(self.workload.warnings(RoleDetails::Agent, self.engine.settings.ports));
         let namespace = self.request.namespace;
         let servers = cluster.as_ref().map(|cluster| format!("{}.{namespace}.svc", cluster.service));
-        let join_service = cluster.as_ref().filter(|_| joins_by_default).map(|cluster| join_service(&cluster.name));
-        let default_join = join_service.map(|service| format!("{service}.{namespace}.svc:{}", port::DKRON_SERF));
+        let default_join = cluster.as_ref().filter(|_| joins_by_default).map(|it| join_address(&it.name, namespace));
         let may_have_query = !joins_by_default || self.workload.container.may_have_hidden_settings();
         let agent_env = [
             (env::DEFAULT_JOIN, default_join.as_deref()),

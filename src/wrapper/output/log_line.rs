@@ -37,8 +37,11 @@ pub fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
 
 /// Whether dkron says that it could not run its `provider=k8s` query, as when it has no token or may not list pods.
 pub fn is_failed_discovery(line: &str) -> bool {
-    field(line, "msg") == Some("agent: Error Joining")
-        && field(line, "error").is_some_and(|error| error.contains("discover-k8s"))
+    const PROVIDER: &str = "discover-k8s";
+    // Every line of the log comes here, so most must be ruled out without parsing them.
+    line.contains(PROVIDER)
+        && field(line, "msg") == Some("agent: Error Joining")
+        && field(line, "error").is_some_and(|error| error.contains(PROVIDER))
 }
 
 /// Splits the text after an opening `"` into the quoted part and the rest.

@@ -250,7 +250,7 @@ impl Tracker {
         let mut deadlines = Vec::from_iter(pending_stop.map(StopRequest::deadline));
         let (mut last_connection, mut new_dkron) = (false, false);
         match self.dkron {
-            // No job has outlasted this one until it has ended, so there is no need to watch them all.
+            // dkron is busy for as long as any one job runs, so it is enough to watch the newest.
             DkronState::Signalled { dkron, .. } if pending_stop.is_some() => {
                 let job = table.jobs(dkron).max_by_key(|job| job.id.started_after_boot);
                 exits.extend(job.map(|job| job.id));

@@ -46,7 +46,7 @@ impl Clients {
         drop(self.events.send(Event::AgentInput(input)));
     }
 
-    /// Otherwise the name is that of the only live member at dkron's address.
+    /// dkron's node name. If that can change between starts, it is the name of the only live member at dkron's address.
     fn node_name<'a>(&'a self, list: Option<&'a MemberList>) -> Option<&'a str> {
         let is_local = |it: &&Member| it.address == self.advertised && it.liveness == MemberLiveness::Alive;
         let mut local = list.into_iter().flat_map(|list| &list.members).filter(is_local).map(|member| &*member.name);

@@ -121,7 +121,7 @@ impl Command {
         self.shim.take_if(|earlier| proc_fs::read_process(earlier.pid).is_none());
         let port = shim.report.config.rpc_port;
         let is_running = self.dkron().is_some_and(|dkron| proc_fs::is_running(dkron.id()));
-        if is_running || self.shim.is_some() || *self.rpc_port.get_or_insert(port) != port {
+        if is_running || self.shim.is_some() || self.rpc_port.is_some_and(|own| own != port) {
             return shim.release(&Instruction::UNCHANGED);
         }
         self.shim = Some(shim);

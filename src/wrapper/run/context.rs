@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::container::{Container, name_or_empty};
 use super::requests::read_dkron_version;
 use crate::common::clock;
-use crate::common::names::{join_service, port};
+use crate::common::dkron_args::join_address;
 use crate::common::protocol::announcement::ClusterRef;
 use crate::common::protocol::cluster_id;
 use crate::common::protocol::desired::find_pod_ip;
@@ -91,7 +91,7 @@ impl<'a> RunContext<'a> {
             return settings.default_join.as_deref().map(resolve).map(AgentJoin::ByDefault);
         }
         let (namespace, labels) = settings.namespace.as_deref().zip(settings.server_labels.as_ref())?;
-        let address = format!("{}.{namespace}.svc:{}", join_service(settings.cluster.as_deref()?), port::DKRON_SERF);
+        let address = join_address(settings.cluster.as_deref()?, namespace);
         let mut queries = self.dkron.joins.iter().filter_map(|join| agent::DiscoveryQuery::parse(join));
         queries.any(|query| query.selects(namespace, labels)).then(|| AgentJoin::Also(resolve(&address)))
     }

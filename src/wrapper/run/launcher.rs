@@ -70,7 +70,7 @@ impl<'a> Launcher<'a> {
         }
         let dkron = Report { executable, config, unwritable: None, log: output_id(pid, 2) };
         let is_relayed = [1, 2].into_iter().all(|fd| output_id(pid, fd).is_some_and(|id| pipes.contains(&id)));
-        let takeover = Takeover::read(pid).filter(|_| is_relayed && command.has_become_dkron());
+        let takeover = if is_relayed && command.has_become_dkron() { Takeover::read(pid) } else { None };
         let route = Route::Bypass { start, first_dkron: pid, runs_as_wrapper_user, takeover };
         Self { container, dkron, route }
     }

@@ -247,6 +247,16 @@ impl<'a> Supervisor<'a> {
             Action::ReleaseName { node, previous_ip, peers } => {
                 addresses::release_name(&self.context.dkron, &node, previous_ip, &peers);
             }
+            Action::Introduce(peer) => {
+                if let Some(pod_ip) = self.pod_ip {
+                    addresses::introduce(
+                        &self.context.dkron,
+                        &self.state_machine.state(clock::now()).node,
+                        pod_ip,
+                        peer,
+                    );
+                }
+            }
             Action::Terminate => self.command.stop_dkron(Signal::TERM),
             Action::Kill => self.command.stop_dkron(Signal::KILL),
             Action::CheckRestart => return self.step(Input::RestartChecked(self.command.restartable())),

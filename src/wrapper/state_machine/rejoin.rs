@@ -5,9 +5,10 @@
 //! forgets its address and adds it again. Neither helps if the network is cut or a setting differs, which the wrapper
 //! cannot tell, so the attempts become rarer.
 
+use super::action::Action;
 use super::cluster_view::{ClusterView, Peer};
 use super::reason::RestartCause;
-use super::times;
+use super::{StateMachine, times};
 use crate::common::moment::Moment;
 use crate::common::protocol::state::{Phase, contains_server};
 
@@ -41,7 +42,31 @@ impl Restarts {
     }
 }
 
+impl StateMachine {
+    /// Joins a peer that started at the same moment as this server, so that neither had the other in `--join`. That saves
+    /// the wait for a restart. It is tried once, and only if nothing would have kept this server from joining at its start.
+    pub(super) fn join_missed_peer(&mut self) {
+        let view = &self.view;
+        self.dkron.has_started_alone &= !view.is_seen_by_any_peer();
+        if self.dkron.has_started_alone
+            && view.foreign_raft_state().is_none()
+            && view.name_conflict().is_none()
+            && view.address_conflict().is_none()
+            && !view.is_missing_from_peer_raft()
+            && let Some(ip) = view.serving_peers().filter(|peer| peer.has_raft_state()).find_map(Peer::ip)
+        {
+            self.dkron.has_started_alone = false;
+            self.actions.push(Action::Introduce(ip));
+        }
+    }
+}
+
 impl ClusterView {
+    /// Whether a peer's Raft configuration does not list this server, which then has an older log than the others.
+    pub fn is_missing_from_peer_raft(&self) -> bool {
+        self.peers().filter_map(Peer::raft_configuration).any(|servers| !contains_server(servers, &self.local.node))
+    }
+
     /// How this server is cut off, if it is.
     pub fn cut_off(&self) -> Option<RestartCause> {
         if self.is_unseen() {

@@ -21,7 +21,7 @@ use super::supervise::DkronProcess;
 use super::wait::StartupWait;
 use super::{Stage, StateMachine, times};
 use crate::common::protocol::cluster_id;
-use crate::common::protocol::state::{DiskState, Name, Phase, RaftServer, contains_server};
+use crate::common::protocol::state::{DiskState, Name, Phase, RaftServer};
 
 enum StartupDecision {
     /// Keep waiting, and report this reason.
@@ -93,6 +93,7 @@ impl StateMachine {
         let loses_complete_flag = std::mem::take(&mut view.marker.complete);
         view.raft = None;
         self.dkron = DkronProcess::new(view.now.at, mode.clone());
+        self.dkron.has_started_alone = mode == StartMode::Elect && launch.join.is_empty();
         self.dkron.catch_up.is_first_snapshot_harmless = !view.has_raft_state();
 
         // Write the marker file (`dkron-ha.json`) before dkron starts, so that a crash cannot leave the file
@@ -214,13 +215,8 @@ impl ClusterView {
     /// Decides the startup when there is no leader and the local disk has Raft state.
     fn start_with_raft_state(&self, wait: &mut StartupWait) -> StartupDecision {
         let now = self.now.at;
-        // If a peer's Raft configuration does not list this server, this server was removed from Raft and has an older
-        // log than the others. It therefore delays its start, so that they can elect a leader first.
-        let was_removed = self
-            .peers()
-            .filter_map(Peer::raft_configuration)
-            .any(|servers| !contains_server(servers, &self.local.node));
-        let removed_for = wait.missing_from_peer_raft.track(was_removed, now);
+        // A server that was removed from Raft delays its start, so that the others can elect a leader first.
+        let removed_for = wait.missing_from_peer_raft.track(self.is_missing_from_peer_raft(), now);
         if removed_for.is_some_and(|elapsed| elapsed < times::REMOVED_SERVER_START_DELAY) {
             return StartupDecision::Wait(Reason::WaitingForMembers(self.describe_missing_members()));
         }

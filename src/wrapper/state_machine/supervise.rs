@@ -35,6 +35,8 @@ pub struct DkronProcess {
     pub has_served: bool,
     /// Whether this dkron process has known a Raft leader at least once.
     pub has_known_leader: bool,
+    /// Whether this dkron process was started without a peer to join, and has not been introduced to one since.
+    pub has_started_alone: bool,
     /// Since when this server has been cut off (see the module `rejoin`).
     pub cut_off: ConditionTimer,
     /// The fault for which this dkron process has been sent SIGTERM.
@@ -88,6 +90,7 @@ impl StateMachine {
         self.refresh_raft(if is_stable { times::SLOW_RAFT_POLL_INTERVAL } else { times::RAFT_POLL_INTERVAL });
         self.remove_surplus_server();
         self.track_log_replay();
+        self.join_missed_peer();
 
         if self.active_voter.elapsed(now) >= Some(times::UNSEEN_TIMEOUT) && self.view.cut_off().is_none() {
             self.restarts.rejoin_attempts = 0;

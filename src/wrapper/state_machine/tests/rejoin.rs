@@ -1,6 +1,6 @@
 //! Tests what a server does when its peers have a leader that it does not follow, or seems not to.
 
-use super::harness::{Harness, after_sigterm, name, rpc_address, servers};
+use super::harness::{Harness, after_sigterm, healthy_peer, ip, marker, name, rpc_address, servers};
 use crate::common::protocol::state::MemberStatus;
 use crate::wrapper::state_machine::*;
 
@@ -178,4 +178,27 @@ fn the_container_exits_if_the_command_finishes_a_restart_without_the_shim() {
     harness.send(Input::Dkron(ProcessChange::Gone));
     harness.send(Input::Dkron(ProcessChange::Replaced));
     assert_eq!(harness.take_actions(), [Action::Terminate, Action::Exit(1)]);
+}
+
+#[test]
+fn joins_a_peer_of_its_cluster_that_started_at_the_same_moment() {
+    let actions_with = |change: fn(&mut WrapperState)| {
+        let mut harness = Harness::new(0, 3, Some(marker(&ALL)));
+        harness.raft = servers(&ALL);
+        harness.advance(1_000);
+        assert_eq!(harness.take_launch().expect("dkron starts").join, []);
+        harness.serve(None, &[0]);
+        let mut peer = WrapperState { leads: false, leader: None, ..healthy_peer(1, 1, &ALL) };
+        peer.members.retain(|member| member.name == name(1));
+        change(&mut peer);
+        harness.peers.insert(1, peer);
+        harness.advance(2_000);
+        let is_introduction = |action: &Action| matches!(action, Action::Introduce(_));
+        harness.take_actions().into_iter().filter(is_introduction).collect::<Vec<_>>()
+    };
+    assert_eq!(actions_with(|_| {}), [Action::Introduce(ip(1))]);
+    assert_eq!(actions_with(|peer| peer.members = healthy_peer(1, 1, &ALL).members), [], "the peer has joined");
+    assert_eq!(actions_with(|peer| peer.raft = Some(servers(&[1, 2]))), [], "this server was removed");
+    let in_other_cluster = |peer: &mut WrapperState| peer.owner.as_mut().unwrap().cluster_id = Some("other".into());
+    assert_eq!(actions_with(in_other_cluster), []);
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, File};
+use std::io::Read as _;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,8 @@ const JOB_NAME_VARIABLE: &str = "ENV_JOB_NAME";
 /// The unit of the times in `/proc/PID/stat`. It is the same on all supported architectures.
 const MILLIS_PER_TICK: u64 = 10;
 
+const READ_BUFFER_SIZE: usize = 8192;
+
 pub fn path(pid: Pid, file: &str) -> PathBuf {
     format!("/proc/{}/{file}", pid.as_raw_pid()).into()
 }
@@ -39,7 +42,7 @@ pub fn read_table() -> Option<ProcessTable> {
 
 /// Reads a process without its details. Returns `None` if it has exited.
 pub fn read_process(pid: Pid) -> Option<Process> {
-    let stat = fs::read(path(pid, "stat")).ok()?;
+    let stat = read_file(pid, "stat")?;
     let stat = String::from_utf8_lossy(&stat);
     // The format is `PID (NAME) STATE PARENT …`. NAME may contain any character, so split from the right.
     let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
@@ -65,25 +68,35 @@ pub fn is_running(id: ProcessId) -> bool {
     read_process(id.pid).is_some_and(|process| process.id == id)
 }
 
+/// Reads a file of a process. `fs::read` would take many calls, because `/proc` reports no sizes.
+fn read_file(pid: Pid, file: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(READ_BUFFER_SIZE);
+    File::open(path(pid, file)).ok()?.take(u64::MAX).read_to_end(&mut bytes).ok()?;
+    Some(bytes)
+}
+
 fn add_details(process: Process) -> Process {
     let pid = process.id.pid;
-    let variables = read_list(pid, "environ").unwrap_or_default();
-    let pipe = |descriptor| inode(&path(pid, descriptor), "pipe:[");
-    let details = Details {
-        argv: read_list(pid, "cmdline").iter().flatten().map(|arg| arg.to_string_lossy().into()).collect(),
+    let variables = read_file(pid, "environ").unwrap_or_default();
+    let mut details = Details {
         has_plugin_variable: find_variable(&variables, PLUGIN_VARIABLE).is_some(),
         has_script_variable: find_variable(&variables, LAUNCH_ENV_VAR).is_some(),
         job: find_variable(&variables, JOB_NAME_VARIABLE),
-        input_pipe: pipe("fd/0"),
-        output_pipes: ["fd/1", "fd/2"].map(pipe),
+        ..Details::default()
     };
+    if !details.is_job() {
+        let pipe = |descriptor| inode(&path(pid, descriptor), "pipe:[");
+        details.argv = read_list(pid, "cmdline").iter().flatten().map(|arg| arg.to_string_lossy().into()).collect();
+        details.input_pipe = pipe("fd/0");
+        details.output_pipes = ["fd/1", "fd/2"].map(pipe);
+    }
     Process { details, ..process }
 }
 
 /// Reads a file whose entries each end in a NUL byte.
 fn read_list(pid: Pid, file: &str) -> Option<Vec<OsString>> {
     let entry = |bytes: &[u8]| OsString::from_vec(bytes.strip_suffix(&[0]).unwrap_or(bytes).to_vec());
-    Some(fs::read(path(pid, file)).ok()?.split_inclusive(|byte| *byte == 0).map(entry).collect())
+    Some(read_file(pid, file)?.split_inclusive(|byte| *byte == 0).map(entry).collect())
 }
 
 pub fn read_variables(pid: Pid) -> Option<Vec<(OsString, OsString)>> {
@@ -94,8 +107,10 @@ pub fn read_variables(pid: Pid) -> Option<Vec<(OsString, OsString)>> {
     Some(read_list(pid, "environ")?.iter().filter_map(split).collect())
 }
 
-fn find_variable(variables: &[OsString], name: &str) -> Option<String> {
-    variables.iter().find_map(|entry| Some(entry.to_string_lossy().strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+fn find_variable(environ: &[u8], name: &str) -> Option<String> {
+    let mut entries = environ.split(|byte| *byte == 0);
+    let value = entries.find_map(|entry| entry.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
+    Some(String::from_utf8_lossy(value).into())
 }
 
 fn inode(descriptor: &Path, prefix: &str) -> Option<u64> {
@@ -104,7 +119,7 @@ fn inode(descriptor: &Path, prefix: &str) -> Option<u64> {
 
 /// Reads a variable from the environment of the running dkron, which a start script may have changed.
 pub fn dkron_variable(name: &str) -> Option<String> {
-    find_variable(&read_list(read_table()?.find_dkron()?.id().pid, "environ")?, name)
+    find_variable(&read_file(read_table()?.find_dkron()?.id().pid, "environ")?, name)
 }
 
 /// Returns the inodes of the sockets that dkron's plugins have open, as far as they can be read.

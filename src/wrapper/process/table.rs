@@ -61,7 +61,7 @@ pub struct Process {
     pub details: Details,
 }
 
-/// Of another user's process, only `argv` is readable.
+/// Of another user's process, only `argv` is readable. Of a job, only the variables are read, because there may be hundreds.
 #[derive(Clone, Debug, Default)]
 pub struct Details {
     /// Empty while the process is exiting.
@@ -76,6 +76,12 @@ pub struct Details {
     pub input_pipe: Option<u64>,
     /// The inodes of the pipes on its standard output and standard error.
     pub output_pipes: [Option<u64>; 2],
+}
+
+impl Details {
+    pub fn is_job(&self) -> bool {
+        self.has_plugin_variable && self.job.is_some()
+    }
 }
 
 impl Process {
@@ -121,15 +127,20 @@ pub struct ProcessTable {
 }
 
 impl ProcessTable {
-    /// Keeps the descendants of `wrapper`, and calls `complete` for each of them.
+    /// Keeps the descendants of `wrapper`, and calls `complete` for each of them. A job's descendants get its details instead.
     pub fn new(wrapper: Pid, all: impl Iterator<Item = Process>, complete: fn(Process) -> Process) -> Self {
         let mut by_parent = BTreeMap::<i32, Vec<Process>>::new();
         all.for_each(|process| by_parent.entry(process.parent.as_raw_pid()).or_default().push(process));
-        let (mut processes, mut parents) = (Vec::new(), vec![wrapper]);
-        while let Some(parent) = parents.pop() {
-            let children = by_parent.remove(&parent.as_raw_pid()).unwrap_or_default();
-            parents.extend(children.iter().map(|child| child.id.pid));
-            processes.extend(children.into_iter().map(complete));
+        let mut children_of = |parent: Pid| by_parent.remove(&parent.as_raw_pid()).unwrap_or_default().into_iter();
+        let mut processes: Vec<_> = children_of(wrapper).map(complete).collect();
+        let mut next = 0;
+        while let Some(parent) = processes.get(next) {
+            let job = parent.details.is_job().then(|| parent.details.clone());
+            processes.extend(children_of(parent.id.pid).map(|child| match job.clone() {
+                Some(details) => Process { details, ..child },
+                None => complete(child),
+            }));
+            next += 1;
         }
         Self { wrapper, processes }
     }

@@ -49,7 +49,8 @@ impl RunSearch<'_> {
     async fn ask(&self, wrappers: &impl Wrappers, pod: &PodSummary, is_pod: bool, jobs: &[ForbidJob<'_>]) -> Obstacles {
         let running = Obstacle::Running { node: pod.name.clone() };
         let mut obstacles = Obstacles::new();
-        let mut first_error = match read_activity(wrappers, pod, "-").await {
+        // dkron allows no job of this name, so the answer has all sockets.
+        let mut first_error = match read_activity(wrappers, pod, "any.job").await {
             // The address of a node that is gone may belong to another pod by now.
             Ok(activity) if !is_pod && activity.node.as_deref() != Some(&pod.name) => return obstacles,
             Ok(activity) if !earlier_runs::has_unknown_run(&activity, self.dispatched) => return obstacles,

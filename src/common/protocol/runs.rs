@@ -20,6 +20,7 @@ pub struct RunActivity {
     /// The process trees that belong to the requested job, or to an unknown job.
     pub processes: Vec<JobProcess>,
     /// The sockets on which dkron listens for its plugins. It opens one for each run, and closes it when the run ends.
+    /// Empty if `processes` already shows that the job is running.
     pub sockets: Vec<PluginSocket>,
     /// The number of plugins that have outlived their dkron. Such a plugin can continue a run that has no socket.
     pub orphaned_plugins: usize,

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::table::JobTree;
+use super::table::{JobTree, ProcessTable};
 use super::{proc_fs, time_zones};
 use crate::common::clock;
 use crate::common::protocol::run_log::RunLog;
@@ -29,7 +29,10 @@ struct Reading {
     finished: Instant,
     booted_at: SystemTime,
     trees: Vec<JobTree>,
-    /// Without processes. Its `now` is the time of the reading, so it says nothing about later runs.
+    table: ProcessTable,
+    /// Read when the first answer needs them.
+    sockets: Option<Vec<PluginSocket>>,
+    /// Without processes and sockets. Its `now` is the time of the reading, so it says nothing about later runs.
     activity: RunActivity,
 }
 
@@ -70,23 +73,26 @@ impl RunObserver {
     pub fn observe(&self, job: &str) -> io::Result<RunActivity> {
         let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         let recent = latest.take().filter(|reading| reading.finished.elapsed() < MAX_READING_AGE);
-        let Reading { booted_at, trees, activity, .. } = latest.insert(recent.map_or_else(|| self.read(), Ok)?);
+        let Reading { booted_at, trees, table, sockets, activity, .. } =
+            latest.insert(recent.map_or_else(|| self.read(), Ok)?);
         let processes = trees.iter().filter(|tree| tree.job.as_deref().is_none_or(|name| name == job)).map(|tree| {
             let started_at = unix_millis(*booted_at + tree.started_after_boot);
             JobProcess { started_at, identified: tree.job.is_some(), orphaned: tree.is_orphaned }
         });
-        Ok(RunActivity { processes: processes.collect(), ..activity.clone() })
+        let processes: Vec<_> = processes.collect();
+        // There is a socket for each run of any job, so listing them for each job would take quadratic time.
+        let sockets = match sockets {
+            _ if processes.iter().any(|process| process.identified && !process.orphaned) => Vec::new(),
+            Some(sockets) => sockets.clone(),
+            None => sockets.insert(read_sockets(table)?).clone(),
+        };
+        Ok(RunActivity { processes, sockets, ..activity.clone() })
     }
 
     fn read(&self) -> io::Result<Reading> {
         let now = SystemTime::now();
         let booted_at = now - clock::since_boot();
-        let process_table = proc_fs::read_table().ok_or(io::ErrorKind::NotFound)?;
-        let table = fs::read(UNIX_SOCKET_TABLE)?;
-        let table = String::from_utf8_lossy(&table);
-        // Each plugin listens on a socket of its own for as long as it lives. Only dkron's sockets belong to runs.
-        let sockets = plugin_sockets(&table, &proc_fs::sockets_of_plugins(&process_table));
-        let created_at = |path| fs::metadata(path).and_then(|file| file.modified()).ok().map(unix_millis);
+        let table = proc_fs::read_table().ok_or(io::ErrorKind::NotFound)?;
         let activity = RunActivity {
             namespace: self.namespace.clone(),
             pod: self.pod.clone(),
@@ -94,12 +100,21 @@ impl RunObserver {
             since: self.first_start.get().copied(),
             now: unix_millis(now),
             processes: Vec::new(),
-            sockets: sockets.into_iter().map(|path| PluginSocket { created_at: created_at(path) }).collect(),
-            orphaned_plugins: process_table.orphaned_plugins().count(),
+            sockets: Vec::new(),
+            orphaned_plugins: table.orphaned_plugins().count(),
             local_zone: time_zones::local_rule(),
         };
-        Ok(Reading { booted_at, trees: process_table.job_trees(), activity, finished: Instant::now() })
+        Ok(Reading { booted_at, trees: table.job_trees(), table, sockets: None, activity, finished: Instant::now() })
     }
+}
+
+fn read_sockets(processes: &ProcessTable) -> io::Result<Vec<PluginSocket>> {
+    let table = fs::read(UNIX_SOCKET_TABLE)?;
+    let table = String::from_utf8_lossy(&table);
+    // Each plugin listens on a socket of its own for as long as it lives. Only dkron's sockets belong to runs.
+    let paths = plugin_sockets(&table, &proc_fs::sockets_of_plugins(processes));
+    let created_at = |path| fs::metadata(path).and_then(|file| file.modified()).ok().map(unix_millis);
+    Ok(paths.into_iter().map(|path| PluginSocket { created_at: created_at(path) }).collect())
 }
 
 fn unix_millis(time: SystemTime) -> i64 {

@@ -176,10 +176,11 @@ spec:
     message: the PodDisruptionBudgets of dkron-ha must select dkron servers
     reason: Forbidden
   - expression: >-
-      variables.resource != 'statefulsets' || (variables.oldLabels[?'dkron-ha.io/injected'].orValue('') == 'true' &&
+      variables.resource != 'statefulsets' || (
+      (oldObject.spec.updateStrategy.type == 'OnDelete' || 'dkron-ha.io/rollout-status' in variables.oldAnnotations) &&
       variables.keepsLabelsAndOwners && object.status == oldObject.status && [variables.annotations, variables.oldAnnotations].all(m,
       m.all(k, k == 'dkron-ha.io/rollout-status' || variables.annotations[?k] == variables.oldAnnotations[?k]))) || !variables.isDkronHa
-    message: dkron-ha may only change the annotation dkron-ha.io/rollout-status of an injected StatefulSet
+    message: dkron-ha may only change the annotation dkron-ha.io/rollout-status of a StatefulSet with the strategy OnDelete
     reason: Forbidden
   - expression: >-
       variables.resource != 'events' || object.?reportingController.orValue('') == 'dkron-ha.io/controller' || !variables.isDkronHa

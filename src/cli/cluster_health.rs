@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
@@ -14,17 +14,18 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::api_client::collections::{Collection, Collections};
-use super::api_client::{ApiError, POD_TIMEOUT, PodProxy};
+use super::api_client::{ApiError, POD_TIMEOUT, PodProxy, get};
 use super::offline::MAX_PODS;
+use crate::common::config::options::Options;
 use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{path, port};
-use crate::controller::budget;
 use crate::controller::cluster::find_clusters;
 use crate::controller::observed::{ObservedState, find_by_name};
 use crate::controller::services::find_other_owner;
+use crate::controller::{budget, injected_sets};
 use crate::dkron::Dkron;
 use crate::health::{self, Cluster, JobsReport, PlainServer, PodSummary, Replicas, SharedService, Wrappers};
 use crate::job_runs::status::JobsStatus;
@@ -47,6 +48,23 @@ pub fn cluster_of_server(pod: &ObjectMeta) -> Option<&str> {
 pub fn cluster_names<'a>(sets: &'a [StatefulSet], pods: &'a [Pod]) -> BTreeSet<&'a str> {
     let templates = sets.iter().filter_map(StatefulSet::template_metadata);
     templates.chain(pods.iter().map(|pod| &pod.metadata)).filter_map(cluster_of_server).collect()
+}
+
+/// [Labels](injected_sets::mark) the injected ones among the StatefulSets of one namespace. The CLI does not know the
+/// installation's options, which matter only for a StatefulSet without pods.
+pub fn mark_injected(sets: &mut [StatefulSet], pods: &[Pod], is_opted_in: bool) {
+    let defaults = Options::builtin();
+    for set in sets {
+        injected_sets::mark(set, pods, is_opted_in, &defaults);
+    }
+}
+
+/// For a user who may not read the namespace, it counts as opted in.
+pub async fn may_be_opted_in(client: &Client, namespace: &str) -> bool {
+    get::<Namespace>(client, &format!("/api/v1/namespaces/{namespace}"))
+        .await
+        .ok()
+        .is_none_or(|it| it.metadata.is_opted_in())
 }
 
 /// A user who may not list the budgets gets no finding about them.

@@ -44,8 +44,9 @@ impl Inject {
         let inputs = self.filename.iter().map(|path| read_documents(std::slice::from_ref(path)));
         let inputs = inputs.collect::<anyhow::Result<Vec<_>>>()?;
         let documents = inputs.concat();
-        let clusters = SharedClusters::default();
-        let engine = Engine::new(self.settings.to_settings(), Box::new(clusters.clone()));
+        let settings = self.settings.to_settings();
+        let clusters = SharedClusters::new(&settings);
+        let engine = Engine::new(settings, Box::new(clusters.clone()));
         let cluster =
             OfflineCluster { default_namespace: self.namespace, preview_pods: self.pods, dkron_clusters: clusters };
         let mut call_webhook = |request: &str| -> Result<Vec<u8>, ReviewError> {

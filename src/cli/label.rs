@@ -21,6 +21,7 @@ pub struct Label {
 
 impl Label {
     pub fn run(self) -> anyhow::Result<Exit> {
+        crate::common::process_name::change(c"ha-sidecar");
         self.log.init()?;
         // Disable transparent huge pages to save memory. Three 2 MiB huge pages, each holding only a few KiB of data,
         // would make up a third of the sidecar's memory. The call has no effect on a kernel without transparent huge

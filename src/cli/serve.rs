@@ -56,7 +56,7 @@ pub struct Serve {
         value_parser = clap::value_parser!(u32).range(1..)
     )]
     connections: u32,
-    /// Whether to watch injected StatefulSets, so that agents do not have to name the cluster to join
+    /// Whether to watch StatefulSets, from which servers get their cluster's size, and agents the cluster to join
     #[arg(long, env = "DKRON_HA_WATCH", default_value = "auto", value_name = "MODE", help_heading = SERVER_HEADING)]
     watch: WatchMode,
     /// Whether to run the controller, which manages service accounts, Services and disruption budgets for dkron pods,
@@ -114,7 +114,7 @@ impl Serve {
             tokio::spawn(controller::token_renewal::run(client.clone()));
         }
         let controller_task = self.spawn_controller(&settings, client.clone(), &mut config.registry, shutdown.clone());
-        let clusters = self.watch_clusters(client.clone()).await;
+        let clusters = self.watch_clusters(client.clone(), &settings).await;
         let engine = Engine::new(settings, clusters);
 
         let server = config.bind(Arc::new(engine)).await?;
@@ -209,10 +209,10 @@ impl Serve {
 
     /// Starts watching StatefulSets, and returns the lookup through which the injection engine finds existing dkron
     /// clusters. With `--watch=never` or outside Kubernetes, nothing is watched and the lookup finds no clusters.
-    async fn watch_clusters(&self, client: Option<kube::Client>) -> Box<dyn ClusterLookup> {
+    async fn watch_clusters(&self, client: Option<kube::Client>, settings: &Settings) -> Box<dyn ClusterLookup> {
         match (self.watch, client) {
             (WatchMode::Always | WatchMode::Auto, Some(client)) => {
-                let cache = ClusterCache::start(client.clone(), INITIAL_LIST_TIMEOUT).await;
+                let cache = ClusterCache::start(client.clone(), settings.options.clone(), INITIAL_LIST_TIMEOUT).await;
                 Box::new(if self.is_controller_enabled() { cache.with_namespaces(client) } else { cache })
             }
             (WatchMode::Never, _) => Box::new(NoClusters),

@@ -83,10 +83,10 @@ codes! {
 
     EXPECT_BELOW_REPLICAS = 101, "--bootstrap-expect is below the replica count, so the replica count is used";
     PROBE_KEPT = 102, "a probe was left unchanged and may fail while dkron waits for its peers";
-    LEAVE_HOOK_REMOVED = 103, "a preStop hook that leaves the cluster was removed";
+    LEAVE_DISABLED = 103, "the leave command in a preStop hook was disabled";
     EVEN_SIZE = 106, "the cluster has an even number of servers";
-    ORDERED_READY_KEPT = 107, "the existing StatefulSet keeps OrderedReady, so its pods start one at a time";
-    STATEFUL_SET_NOT_INJECTED = 108, "the StatefulSet was created before injection was enabled";
+    ORDERED_READY_KEPT = 107, "the StatefulSet keeps OrderedReady, so its pods start one at a time";
+    STATEFUL_SET_NOT_INJECTED = 108, "the pods of the StatefulSet are not injected";
     NO_AGENT_COMMAND = 109, "the container has a dkron image but does not appear to run dkron agent";
     UNSUPPORTED_SERVER_OWNER = 110, "the server's owner does not give its pods stable names";
     WINDOWS_POD = 111, "Windows pods are not injected";
@@ -99,7 +99,6 @@ codes! {
     ENTRY_POINT_SKIPPED = 120, "the image's own entry point is skipped";
     UNSUPPORTED_ARCHITECTURE = 121, "the wrapper is not available for the selected CPU architecture";
     MALFORMED_COMMAND_LINE = 122, "dkron would not accept the command line as written";
-    ORDERED_READY_REPLACED = 123, "podManagementPolicy was changed from OrderedReady to Parallel";
     API_ON_LOOPBACK = 126, "dkron's API only listens on a loopback address";
     DATA_NOT_ON_VOLUME = 127, "dkron's data directory is not on the pod's persistent volume";
     SERVICE_SHARED = 128, "another cluster already uses the StatefulSet's Service";
@@ -107,6 +106,7 @@ codes! {
     CLIENT_CERTIFICATE_REQUIRED = 130, "dkron requires client certificates, which dkron-ha does not support";
     NODE_NAME_SHARED = 131, "several pods have the same node name";
     PROXY_IN_THE_WAY = 132, "dkron calls other members through an HTTP proxy";
+    GRACE_PERIOD_KEPT = 133, "the pod keeps its grace period, because it has other containers";
 
     PATCH_DOES_NOT_APPLY = 201, "the generated patch does not apply to the object";
 
@@ -191,7 +191,7 @@ codes! {
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.
-pub const INFORMATIONAL: &[Code] = &[EXPECT_BELOW_REPLICAS, LEAVE_HOOK_REMOVED, ROLE_AT_RUN_TIME];
+pub const INFORMATIONAL: &[Code] = &[EXPECT_BELOW_REPLICAS, LEAVE_DISABLED, ORDERED_READY_KEPT, ROLE_AT_RUN_TIME];
 
 /// Codes that only earlier releases report. Their numbers must never be reused.
 pub const RETIRED: &[Code] = &[
@@ -199,6 +199,7 @@ pub const RETIRED: &[Code] = &[
     Code { number: 105, title: "the pod keeps its own ServiceAccount, which needs the dkron-ha role" },
     Code { number: 114, title: "the agent needs a ServiceAccount token to discover its servers, but none is mounted" },
     Code { number: 117, title: "the initial cluster size exceeds the replica count" },
+    Code { number: 123, title: "podManagementPolicy was changed from OrderedReady to Parallel" },
     Code { number: 124, title: "the jobs are not backed up unless you allow them to read the backup" },
     Code { number: 125, title: "jobs can read the job backup with the token of the pod's ServiceAccount" },
     Code { number: 404, title: "job backup is disabled because jobs can read the ServiceAccount token" },

@@ -11,6 +11,7 @@ pub mod dkron_proto;
 pub mod hash;
 pub mod moment;
 pub mod names;
+pub mod process_name;
 pub mod protocol;
 pub mod text;
 

@@ -58,13 +58,11 @@ pub mod annotation {
     pub const ROLLOUT_STATUS: &str = "dkron-ha.io/rollout-status";
     /// The headless Service that provides the servers' DNS names.
     pub const SERVICE: &str = "dkron-ha.io/service";
-    /// The number of servers at the first bootstrap. Set by the user, or by the webhook when it injects a StatefulSet.
+    /// The number of servers at the first bootstrap. Set by the user, or on the pod template by 0.8.0 and earlier.
     pub const INITIAL_CLUSTER_SIZE: &str = "dkron-ha.io/initial-cluster-size";
     /// The StatefulSet's `spec.ordinals.start` at the time it was injected.
     pub const ORDINALS_START: &str = "dkron-ha.io/ordinals-start";
-    /// The minimum termination grace period in seconds. The webhook records the value on the pod template and reuses it
-    /// on later updates of the workload, so that upgrading to a dkron-ha release with a different default never
-    /// triggers a rollout.
+    /// The minimum termination grace period in seconds. Set by the user, or on the pod template by 0.8.0 and earlier.
     pub const GRACE: &str = "dkron-ha.io/grace";
     /// Whether the jobs are backed up. The webhook writes it on server pods that have job backup enabled, and the
     /// sidecar and the controller read it from those pods.
@@ -93,6 +91,8 @@ pub mod annotation {
     pub const DEFAULTS_VERSION: &str = "stamp.dkron-ha.io/defaults";
     /// `"true"` on a pod that needs no role for its ServiceAccount. The pods of 0.8.0 and earlier releases lack it.
     pub const OWN_RIGHTS: &str = "stamp.dkron-ha.io/own-rights";
+    /// The code that says why the webhook has not injected a StatefulSet's pod. The guard admits a pod that has it.
+    pub const SKIPPED: &str = "stamp.dkron-ha.io/skipped";
     /// A JSON record of the dkron-ha version and of everything that the injection added, replaced and removed.
     pub const STATUS: &str = "dkron-ha.io/status";
     /// `"true"` on a server pod whose dkron has seen a Raft leader at least once. The sidecar writes this annotation.
@@ -184,6 +184,8 @@ pub mod env {
     pub const REPORT_RUNS: &str = "DKRON_HA_REPORT_RUNS";
     /// Set to `true` if the webhook has seen a server's discovery query, and the StatefulSet is injected all the same.
     pub const QUERY_ACCEPTED: &str = "DKRON_HA_QUERY_ACCEPTED";
+    /// Set to `true` if a server's pod has other containers that get SIGTERM at the same time as dkron's.
+    pub const OTHER_CONTAINERS: &str = "DKRON_HA_OTHER_CONTAINERS";
     /// Overrides `port::SIDECAR`.
     pub const SIDECAR_PORT: &str = "DKRON_HA_LABEL_PORT";
     /// Overrides [`port::DKRON_HTTP`](super::port::DKRON_HTTP).
@@ -284,6 +286,13 @@ pub mod path {
     pub const PROBE_READY: &str = "/probe/ready";
     /// The wrapper's route for the startup probe of the dkron container.
     pub const PROBE_START: &str = "/probe/start";
+    /// The wrapper's route that a preStop hook calls instead of dkron's `/v1/leave`. It does nothing.
+    pub const SKIPPED_LEAVE: &str = "/v1/skipped-leave";
+
+    /// Whether a probe's path is dkron's route that succeeds only on the leader.
+    pub fn asks_for_leadership(path: &str) -> bool {
+        path.contains("/v1/isleader")
+    }
     /// The readiness route of the sidecar and of `dkron-ha serve`.
     pub const READYZ: &str = "/readyz";
     /// The liveness route of `dkron-ha serve`.

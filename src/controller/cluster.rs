@@ -9,6 +9,7 @@ use kube::core::{Selector, SelectorExt as _};
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
+use super::injected_sets::awaits_restart;
 use super::observed::{ObservedState, servers_of};
 use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -33,6 +34,10 @@ pub struct Cluster {
     pub created_at: Option<Time>,
     /// The labels of the server pods.
     pub pod_labels: Labels,
+    /// The StatefulSet's own selector, if its next pods will not be injected because the namespace has lost its label.
+    pub plain_selector: Option<Labels>,
+    /// Whether the StatefulSet also runs pods that are not injected, and no rollout is replacing them.
+    pub has_plain_pods: bool,
     /// The owner of the objects that the controller creates for the cluster, so that they are garbage collected with
     /// the StatefulSet. `None` for bare pods, because the objects must outlive each single pod.
     pub owner: Option<OwnerReference>,
@@ -101,6 +106,7 @@ impl Cluster {
 /// if no StatefulSet of servers has their cluster's name.
 pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
     let mut by_name: BTreeMap<String, Cluster> = BTreeMap::new();
+    let injected = (label::INJECTED.to_owned(), "true".to_owned());
     for set in &observed.sets {
         let name = set.metadata.name();
         let Some(template) = set.template_metadata().filter(|template| template.server_of() == Some(name)) else {
@@ -108,11 +114,14 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
         };
         let cluster = Cluster {
             name: name.to_owned(),
-            service_name: headless_service_name(set).to_owned(),
-            pod_labels: template.labels.clone().unwrap_or_default(),
+            service_name: set.headless_service().to_owned(),
+            pod_labels: template.labels.clone().into_iter().flatten().chain([injected.clone()]).collect(),
             ports: ServerPorts::of_leader(observed, name),
             all_ports: ServerPorts::of_all(observed, name),
             created_at: set.creation_timestamp(),
+            plain_selector: (set.spec.as_ref().and_then(|spec| spec.selector.match_labels.clone()))
+                .filter(|_| !observed.opted_in && !template.is_injected()),
+            has_plain_pods: awaits_restart(set, &observed.pods),
             owner: set.owner_ref(&()),
             event_target: set.object_ref(&()),
             bare_pod_count: None,
@@ -134,6 +143,8 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
             service_name: subdomain.unwrap_or_else(|| name.clone()),
             name,
             pod_labels: pod.labels().clone(),
+            plain_selector: None,
+            has_plain_pods: false,
             owner: None,
             event_target: pod.object_ref(&()),
             bare_pod_count: Some(1),
@@ -143,15 +154,9 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
     by_name.into_values().collect()
 }
 
-/// The name of the headless Service of a StatefulSet's pods. Without `serviceName`, it is the StatefulSet's own name.
-fn headless_service_name(set: &StatefulSet) -> &str {
-    let service_name = set.spec.as_ref().and_then(|spec| spec.service_name.as_deref());
-    service_name.filter(|name| !name.is_empty()).unwrap_or(set.metadata.name())
-}
-
 /// The Services that a StatefulSet needs even without injection. Agents that are still injected join its servers.
 pub fn services_used_by(set: &StatefulSet) -> impl Iterator<Item = String> {
-    [headless_service_name(set).to_owned()].into_iter().chain(servers_of(set).map(join_service))
+    [set.headless_service().to_owned()].into_iter().chain(servers_of(set).map(join_service))
 }
 
 /// Whether `selector` matches these labels. A missing selector matches everything.

@@ -33,18 +33,18 @@
 //! | `takeover` | hands a Service or a budget over to the user who has applied it | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
-//! | `uninjected` | explains why a dkron StatefulSet is not injected | no |
+//! | [`injected_sets`] | which StatefulSets are injected, and why the others are not | no |
 
 pub mod budget;
 pub mod cluster;
 pub mod diff;
+pub mod injected_sets;
 pub mod observed;
 pub mod outage;
 pub mod plan;
 pub mod rollout;
 pub mod services;
 pub mod token_renewal;
-pub mod uninjected;
 
 mod act;
 mod earlier_grants;

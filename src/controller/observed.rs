@@ -21,7 +21,7 @@ pub struct ObservedState {
     pub namespace: String,
     /// Whether the namespace has the label `dkron-ha.io/injection=enabled`.
     pub opted_in: bool,
-    /// The StatefulSets that the webhook has injected.
+    /// The StatefulSets whose pods the webhook injects, [with the labels](super::injected_sets::mark) that say so.
     pub sets: Vec<StatefulSet>,
     /// The other StatefulSets that run dkron, or that use a Service or a ServiceAccount that the controller manages.
     pub other_sets: Vec<StatefulSet>,
@@ -32,7 +32,7 @@ pub struct ObservedState {
     /// The pods are read before `sets`, so no pod has a newer revision than its StatefulSet in `sets`.
     pub leader_last_pods: BTreeMap<String, Vec<Pod>>,
     /// The injected pods, except those in a terminal phase. Of the agents, it has one example
-    /// for each account that `earlier_grants` has to know about, and one of all the rest.
+    /// for each StatefulSet, one for each account that `earlier_grants` has to know about, and one of all the rest.
     pub pods: Vec<Pod>,
     /// The managed Services, and those of users that have the name of one that a cluster needs.
     pub services: Vec<Service>,

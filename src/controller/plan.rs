@@ -2,14 +2,14 @@
 
 mod rollouts;
 
-use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::SignedDuration;
 use kube::Resource;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::cluster::{Cluster, find_clusters, services_used_by};
+use super::cluster::{Cluster, find_clusters, servers, services_used_by};
 use super::diff::is_up_to_date;
 use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, template_account};
 use super::rollout::Replacement;
@@ -17,6 +17,7 @@ use super::{budget, earlier_grants, services, takeover};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::{label, object};
 use crate::install;
 
@@ -195,6 +196,15 @@ impl Plan {
             created.extend(self.ensure(&observed.services, services::join_service(&observed.namespace, cluster)));
         }
         created.extend(self.ensure_budget(observed, cluster));
+        if cluster.plain_selector.is_some() {
+            let note = format!(
+                "the namespace has lost the label {}, so the next pods will be plain dkron; put the label back, or run \
+                 dkron-ha uninject {}",
+                label::INJECTION,
+                cluster.name
+            );
+            self.events.push(PlannedEvent::warning(cluster.event_target.clone(), "NotInjected", note));
+        }
         if !created.is_empty() {
             let note = format!("created {}", created.join(", "));
             self.events.push(PlannedEvent::normal(cluster.event_target.clone(), "Created", note));
@@ -233,7 +243,13 @@ impl Plan {
         let managed = |name: &str| find_by_name(&observed.budgets, name).filter(|budget| budget::is_deletable(budget));
         let (current, with_old_name) = (managed(&budget::name(&cluster.name)), managed(&cluster.name));
         let mut others = observed.budgets.iter().filter(|budget| ![current, with_old_name].contains(&Some(*budget)));
-        if others.any(|other| budget::selects(other, &cluster.pod_labels)) {
+        // A budget counts the ready pods that it selects. It would block evictions for good if the other servers are not
+        // meant to be ready, or are not injected. The StatefulSet's status lags, so it alone does not remove a budget.
+        if others.any(|other| budget::selects(other, &cluster.pod_labels))
+            || servers(observed, &cluster.name).any(Pod::is_ready_only_as_leader)
+            || cluster.plain_selector.is_some()
+            || (cluster.has_plain_pods && current.is_none())
+        {
             self.delete.extend(current.into_iter().chain(with_old_name).map(to_json));
             return None;
         }

@@ -17,21 +17,20 @@ use super::cluster::{find_clusters, services_used_by};
 use super::observed::{ObservedState, UninjectedSet, find_by_name, has_managed_label, template_account};
 use super::reader::{ReadError, Reader};
 use super::rollout::is_leader_last;
-use super::{budget, earlier_grants};
-use crate::common::config::options::RolloutMode;
+use super::{budget, earlier_grants, injected_sets};
+use crate::common::config::options::Options;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::{label, object};
 
 /// Reads the objects of a namespace that the controller needs in order to plan its changes.
 ///
-/// `default_rollout` is the rollout mode of StatefulSets whose pod template has no annotation `dkron-ha.io/rollout`.
-/// `explain` returns the reason why a StatefulSet is not injected, or `None` if there is nothing to report.
+/// `defaults` are the installation's options. `explain` returns the reason why a StatefulSet is not injected, or `None` if there is nothing to report.
 pub async fn observe(
     client: &Client,
     namespace: &str,
     opted_in: bool,
-    default_rollout: Option<RolloutMode>,
+    defaults: &Options,
     explain: impl Fn(&StatefulSet) -> Option<String>,
 ) -> Result<ObservedState, ReadError> {
     let reader = &mut Reader::new(client, namespace);
@@ -45,34 +44,32 @@ pub async fn observe(
         ..ObservedState::default()
     };
     read_pods(reader, &mut observed).await?;
-    read_sets(reader, &mut observed, explain).await?;
-    read_rollouts(reader, &mut observed, default_rollout).await?;
+    read_sets(reader, &mut observed, defaults, explain).await?;
+    read_rollouts(reader, &mut observed, defaults).await?;
     read_cluster_objects(reader, &mut observed).await?;
     read_accounts(reader, &mut observed).await?;
     Ok(ObservedState { now: Timestamp::now(), ..observed })
 }
 
-fn injected() -> ListParams {
-    ListParams::default().labels(&format!("{}=true", label::INJECTED))
-}
-
 async fn read_pods(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
     let mut agents = BTreeSet::new();
-    let is_needed = |pod: &Pod| {
-        let is_server = pod.metadata.server_of().is_some();
-        !pod.has_finished() && (is_server || agents.insert(earlier_grants::dependent_account(pod).map(str::to_owned)))
+    let is_needed = |pod: &mut Pod| {
+        let kind = [earlier_grants::dependent_account(pod), pod.metadata.owning_set()].map(|it| it.map(str::to_owned));
+        !pod.has_finished() && (pod.metadata.server_of().is_some() || agents.insert(kind))
     };
-    observed.pods = reader.list(&injected(), is_needed).await?;
+    observed.pods = reader.list(&ListParams::default().labels(&format!("{}=true", label::INJECTED)), is_needed).await?;
     Ok(())
 }
 
 async fn read_sets(
     reader: &mut Reader<'_>,
     observed: &mut ObservedState,
+    defaults: &Options,
     explain: impl Fn(&StatefulSet) -> Option<String>,
 ) -> Result<(), ReadError> {
     let mut reasons = BTreeMap::new();
-    let is_needed = |set: &StatefulSet| {
+    let is_needed = |set: &mut StatefulSet| {
+        injected_sets::mark(set, &observed.pods, observed.opted_in, defaults);
         if set.metadata.is_injected() {
             return true;
         }
@@ -99,12 +96,12 @@ async fn read_sets(
 async fn read_rollouts(
     reader: &mut Reader<'_>,
     observed: &mut ObservedState,
-    default_rollout: Option<RolloutMode>,
+    defaults: &Options,
 ) -> Result<(), ReadError> {
-    for set in observed.sets.iter().filter(|set| is_leader_last(set, default_rollout)) {
+    for set in observed.sets.iter().filter(|set| is_leader_last(set, defaults.rollout)) {
         let selector = set.spec.as_ref().and_then(|spec| Selector::try_from(spec.selector.clone()).ok());
         if let (Some(selector), Some(uid)) = (selector, &set.metadata.uid) {
-            let is_member = |pod: &Pod| !pod.has_finished() && is_owned_by(pod, uid);
+            let is_member = |pod: &mut Pod| !pod.has_finished() && is_owned_by(pod, uid);
             let pods = reader.list(&ListParams::default().labels_from(&selector), is_member).await?;
             observed.leader_last_pods.insert(uid.clone(), pods);
         }
@@ -112,9 +109,13 @@ async fn read_rollouts(
     if !observed.leader_last_pods.is_empty() {
         // Read the StatefulSets a second time, now that their pods have been read. Otherwise a pod could have a newer
         // revision than our copy of its StatefulSet, and would look outdated.
-        let sets: Vec<StatefulSet> = reader.list(&injected(), |_| true).await?;
+        let is_injected = |set: &mut StatefulSet| {
+            injected_sets::mark(set, &observed.pods, observed.opted_in, defaults);
+            set.metadata.is_injected()
+        };
+        let sets = reader.list(&ListParams::default(), is_injected).await?;
         observed.leader_last_pods.retain(|uid, _| {
-            sets.iter().any(|set| set.metadata.uid.as_ref() == Some(uid) && is_leader_last(set, default_rollout))
+            sets.iter().any(|set| set.metadata.uid.as_ref() == Some(uid) && is_leader_last(set, defaults.rollout))
         });
         observed.sets = sets;
     }
@@ -130,7 +131,7 @@ async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedSt
         }
     }
     let mut covered = BTreeSet::new();
-    let is_needed = |other: &PodDisruptionBudget| {
+    let is_needed = |other: &mut PodDisruptionBudget| {
         if has_managed_label(other) {
             return true;
         }

@@ -59,7 +59,7 @@ impl<'a> Reader<'a> {
     pub async fn list<K>(
         &mut self,
         selection: &ListParams,
-        mut is_needed: impl FnMut(&K) -> bool,
+        mut is_needed: impl FnMut(&mut K) -> bool,
     ) -> Result<Vec<K>, ReadError>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned,
@@ -71,7 +71,7 @@ impl<'a> Reader<'a> {
             if !has_managed_label(&object) {
                 object.meta_mut().managed_fields = None;
             }
-            if is_needed(&object) {
+            if is_needed(&mut object) {
                 self.kept_bytes += bytes;
                 kept.push(object);
             }

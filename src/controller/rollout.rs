@@ -123,6 +123,29 @@ pub fn evaluate(set: &StatefulSet, pods: &[Pod], now: Timestamp) -> Option<Rollo
     Some(RolloutState { revision, updated, outdated, replicas, step })
 }
 
+/// Finds the server at which an ordinary rollout has stalled for good: it is not ready, and its template has been undone or
+/// corrected since. With `OrderedReady`, Kubernetes replaces no pod until that one is ready. The wrapper can be the only
+/// reason why it is not, so the rollout of plain dkron would go on.
+///
+/// All other servers must be ready, so the deletion costs the quorum no more than the rollout's own would.
+pub fn find_abandoned_server(set: &StatefulSet, pods: &[Pod]) -> Option<Replacement> {
+    let (spec, status) = (set.spec.as_ref()?, set.status.as_ref()?);
+    let is_rolling = spec.pod_management_policy.as_deref() != Some("Parallel") && !set.is_on_delete();
+    if !is_rolling || set.metadata.is_terminating() || status.observed_generation < set.metadata.generation {
+        return None;
+    }
+    let revision = status.update_revision.as_deref()?;
+    let servers = pods.iter().filter(|pod| pod.metadata.server_of().is_some());
+    let servers: Vec<_> = servers.filter_map(|pod| Server::from_pod(pod, set, revision)).collect();
+    let mut unready = servers.iter().filter(|server| !server.is_ready() || server.is_terminating());
+    let server = unready.next().filter(|_| unready.next().is_none())?;
+    let partition = spec.update_strategy.as_ref().and_then(|it| it.rolling_update.as_ref()?.partition).unwrap_or(0);
+    let is_abandoned = !server.is_updated && server.revision() != status.current_revision.as_deref();
+    let is_rolled = set.ordinals().skip(partition.try_into().ok()?).any(|ordinal| ordinal == server.ordinal);
+    let are_others_ready = usize::try_from(status.ready_replicas.unwrap_or(0) + 1) == Ok(set.ordinals().len());
+    (is_abandoned && is_rolled && are_others_ready && !server.is_terminating()).then(|| server.replacement())
+}
+
 /// The servers of one StatefulSet.
 struct Servers<'s> {
     /// The servers within the StatefulSet's range of ordinals, sorted by ordinal.
@@ -266,12 +289,7 @@ impl<'s> Servers<'s> {
 }
 
 fn replace(server: &Server<'_>) -> Step {
-    Step::Replace(Replacement {
-        pod: server.name().to_owned(),
-        uid: server.uid().to_owned(),
-        resource_version: server.resource_version().to_owned(),
-        is_leader: server.is_leader(),
-    })
+    Step::Replace(server.replacement())
 }
 
 impl RolloutState {

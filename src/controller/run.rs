@@ -15,13 +15,13 @@ use tracing::{Instrument as _, Span, error_span};
 
 use super::act::Executor;
 use super::failure::Failure;
+use super::injected_sets::explain_uninjected;
 use super::metrics::Metrics;
 use super::observed::ObservedState;
 use super::outage::{self, ClusterState};
 use super::plan::{PlannedEvent, plan};
 use super::queue::{Backlog, HealthChange, Outcome};
 use super::reader::ReadError;
-use super::uninjected::explain_uninjected;
 use super::watches::{ActiveNamespace, Watches};
 use super::{lease, read};
 use crate::common::config::settings::Settings;
@@ -163,8 +163,7 @@ impl Controller {
     async fn reconcile(&self, namespace: &ActiveNamespace) -> Result<Outcome, Failure> {
         let ActiveNamespace { name, opted_in, .. } = namespace;
         let explain = |set: &StatefulSet| explain_uninjected(&self.engine, name, set);
-        let default_rollout = self.config.settings.options.rollout;
-        match read::observe(&self.client, name, *opted_in, default_rollout, explain).await {
+        match read::observe(&self.client, name, *opted_in, &self.config.settings.options, explain).await {
             Ok(observed) => {
                 let events = self.record_clusters(&observed);
                 let mut outcome = self.executor.execute(name, &plan(&observed)).await;

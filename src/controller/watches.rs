@@ -20,6 +20,7 @@ use super::queue::{Priority, Queue};
 use super::reader::named;
 use crate::common::clock;
 use crate::common::k8s::cache::Cache;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::watch::watch_forever;
 use crate::common::names::{EXCLUDED_NAMESPACES, label, object};
 
@@ -34,7 +35,7 @@ pub struct ActiveNamespace {
 impl ActiveNamespace {
     fn from_metadata(namespace: &PartialObjectMeta<Namespace>) -> Option<Self> {
         let name = namespace.name_any();
-        let opted_in = namespace.labels().get(label::INJECTION).is_some_and(|value| value == label::INJECTION_ENABLED);
+        let opted_in = namespace.metadata.is_opted_in();
         let is_active = namespace.metadata.deletion_timestamp.is_none() && !EXCLUDED_NAMESPACES.contains(&&*name);
         is_active.then(|| Self { name, opted_in, version: resource_version(namespace) })
     }
@@ -64,7 +65,7 @@ impl Watches {
         let token = ListParams { label_selector: managed.label_selector.clone(), ..named(object::TOKEN_SECRET) };
         tokio::join!(
             watch_forever(Api::all(client.clone()), ListParams::default(), |event| self.on_namespace_event(event)),
-            self.watch_objects::<StatefulSet>(client, &injected),
+            watch_forever(Api::all(client.clone()), ListParams::default(), |event| self.on_set_event(event)),
             self.watch_objects::<Pod>(client, &injected),
             self.watch_objects::<ServiceAccount>(client, &managed),
             self.watch_objects::<RoleBinding>(client, &managed),
@@ -121,6 +122,14 @@ impl Watches {
             Event::Init | Event::InitDone => {}
             Event::InitApply(object) => self.track(object, Priority::Listed(Reverse(resource_version(object)))),
             Event::Apply(object) | Event::Delete(object) => self.track(object, Priority::Urgent),
+        }
+    }
+
+    /// Only the StatefulSets that earlier releases have injected have a label that a watch could select.
+    fn on_set_event(&self, event: &Event<PartialObjectMeta<StatefulSet>>) {
+        let (Event::InitApply(set) | Event::Apply(set) | Event::Delete(set)) = event else { return };
+        if set.metadata.is_injected() || self.namespace_to_reconcile(set.metadata.namespace()).is_some() {
+            self.on_object_event(event);
         }
     }
 

@@ -29,7 +29,7 @@ pub struct PodSummary {
     pub wrapper_port: Option<u16>,
     pub created_at: Timestamp,
     pub is_terminating: bool,
-    /// `None` while the pod is ready.
+    /// `None` while the pod is ready, or if only the leader is meant to be.
     pub not_ready_since: Option<Timestamp>,
     /// Why the pod is not scheduled, or why one of its containers cannot start.
     pub obstacle: Option<String>,
@@ -62,7 +62,8 @@ impl PodSummary {
             wrapper_port: (pod.variable(env::REPORT_RUNS) != Some("false")).then_some(port),
             created_at: metadata.creation_timestamp.as_ref().map(|time| time.0).unwrap_or_default(),
             is_terminating: metadata.is_terminating(),
-            not_ready_since: (!pod.is_ready()).then(|| pod.readiness_changed_at().unwrap_or_default()),
+            not_ready_since: (!pod.is_ready() && !pod.is_ready_only_as_leader())
+                .then(|| pod.readiness_changed_at().unwrap_or_default()),
             obstacle: pod
                 .obstacles()
                 .find_map(Obstacle::describe_if_unusual)

@@ -1,9 +1,15 @@
-//! How the webhook looks up the dkron clusters of a namespace, to decide which one an agent joins.
+//! What the webhook knows about the StatefulSets of a namespace: whether to inject their pods, and which cluster an agent
+//! joins.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::jiff::Timestamp;
 
+use crate::common::config::options::Role;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::label;
 
 /// The maximum number of clusters that a lookup returns. If a lookup finds more than one cluster, the result is only
@@ -14,6 +20,11 @@ const MAX_RESULTS: usize = 20;
 pub trait ClusterLookup: Send + Sync {
     /// Returns the injected clusters of `namespace`. If `name` is given, returns only the cluster with that name.
     fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters;
+
+    /// Returns the StatefulSet that is creating this pod, if it is known.
+    fn find_set(&self, _namespace: &str, _pod: &SetMember<'_>) -> Option<KnownSet> {
+        None
+    }
 
     /// Whether `namespace` is known to lack the label that opts it in.
     fn has_opted_out(&self, _namespace: &str) -> bool {
@@ -49,18 +60,52 @@ pub struct KnownCluster {
     pub service: String,
     /// The labels of the servers' pods, as `key=value` with commas between them. Empty if they are unknown.
     pub labels: String,
+    pub created_at: Option<Timestamp>,
+}
+
+/// What a pod's manifest says about its StatefulSet.
+#[derive(Debug)]
+pub struct SetMember<'a> {
+    pub set: &'a str,
+    /// `None` for a pod that is restored from a backup, which has no owner yet.
+    pub set_uid: Option<&'a str>,
+    pub ordinal: Option<u32>,
+}
+
+/// What the pods of a StatefulSet, and the agents in its namespace, need to know about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownSet {
+    pub(super) uid: String,
+    pub created_at: Option<Timestamp>,
+    pub ordinals: Range<u32>,
+    /// The role with which its pods are injected. `None` if they are not.
+    pub role: Option<Role>,
+    /// The cluster whose servers it runs.
+    pub cluster: Option<KnownCluster>,
+}
+
+impl KnownSet {
+    /// Whether this StatefulSet would create the pod. If not, the watch has yet to deliver its latest version.
+    pub fn has_member(&self, pod: &SetMember<'_>) -> bool {
+        pod.set_uid.is_none_or(|uid| uid == self.uid && pod.ordinal.is_none_or(|it| self.ordinals.contains(&it)))
+    }
 }
 
 impl KnownCluster {
-    /// Returns the cluster that `set` runs, or `None` if the StatefulSet is uninjected or runs agents.
-    pub fn from_stateful_set(set: &StatefulSet) -> Option<Self> {
-        let spec = set.spec.as_ref()?;
-        let labels = spec.template.metadata.as_ref()?.labels.as_ref()?;
-        let name = labels.get(label::SERVER_OF)?.clone();
+    /// Returns the cluster of a StatefulSet of servers.
+    pub fn of(set: &StatefulSet) -> Self {
+        let name = set.metadata.name().to_owned();
+        let mut labels = set.template_metadata().and_then(|template| template.labels.clone()).unwrap_or_default();
+        labels.extend(server_labels(&name).map(|(key, value)| (key.to_owned(), value.to_owned())));
         let labels = labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
-        let service = spec.service_name.clone().filter(|service| !service.is_empty());
-        Some(Self { service: service.unwrap_or_else(|| name.clone()), name, labels })
+        let created_at = set.metadata.creation_timestamp.as_ref().map(|time| time.0);
+        Self { service: set.headless_service().to_owned(), name, labels, created_at }
     }
+}
+
+/// The labels that injection gives to a server of `cluster`.
+pub fn server_labels(cluster: &str) -> [(&'static str, &str); 3] {
+    [(label::INJECTED, "true"), (label::CLUSTER, cluster), (label::SERVER_OF, cluster)]
 }
 
 /// The cluster lookup for an engine that does not watch StatefulSets.

@@ -102,7 +102,7 @@ fn table_rows(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -
         add_row("entry point", entry_point.map(|args| leading_name(&args.join(" "))));
     }
     let is_server = is_injected_as_server(workload, request);
-    if is_server && let Ok(sizes) = workload.size_sources(engine, replicas) {
+    if is_server && let Ok(sizes) = workload.size_sources(&engine.settings.options, replicas) {
         add_row("cluster size", sizes.effective().map(|size| size.to_string()));
         add_row("storage", workload.storage.clone().map(|storage| storage.text().to_owned()));
         add_row("job backup", workload.job_backup().map(|backup| backup.text().to_owned()));

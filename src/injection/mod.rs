@@ -3,7 +3,7 @@
 //! [`Engine::decide`] is the entry point. It takes an object and returns a [`Verdict`] in three steps:
 //!
 //! 1. `container` finds dkron and reads its role and settings, and `analysis` works out its cluster.
-//! 2. `stateful_set` or `pod` decides on the changes, and records them through `edit`.
+//! 2. `pod` decides on the changes, and records them through `edit`. `stateful_set` mostly checks the pod template.
 //! 3. `warnings` collects what the user should know about the result.
 //!
 //! [`uninject`] reverts an injection.
@@ -14,11 +14,11 @@ mod clusters;
 mod container;
 mod edit;
 mod explain;
+mod injected_template;
 pub mod json;
 mod object;
 mod other_workload;
 mod pod;
-mod replaced_account;
 mod stateful_set;
 pub mod uninject;
 mod verdict;
@@ -29,8 +29,9 @@ use std::ops::ControlFlow::{Break, Continue};
 
 pub use agent::AgentJoin;
 pub use analysis::identity::set_of_ownerless_pod;
-pub use clusters::{ClusterLookup, KnownCluster, KnownClusters, NoClusters};
+pub use clusters::{ClusterLookup, KnownCluster, KnownClusters, KnownSet, NoClusters, SetMember};
 pub use object::{MAX_CONTAINERS, Object};
+pub use pod::exemption;
 pub use verdict::{Decision, MAX_WARNING_LENGTH, Rejection, Verdict, Warning};
 
 use crate::common::config::options::is_dns_name;

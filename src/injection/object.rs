@@ -21,12 +21,20 @@ objects! {
         labels: StringMap<'a> = "labels",
         annotations: StringMap<'a> = "annotations",
         owner_references: List<OwnerReference<'a>> = "ownerReferences",
+        managed_fields: Raw<'a> = "managedFields",
+    }
+
+    ManagedFields {
+        manager: Text<'a> = "manager",
+        operation: Text<'a> = "operation",
+        fields: Raw<'a> = "fieldsV1",
     }
 
     OwnerReference {
         api_version: Text<'a> = "apiVersion",
         kind: Text<'a> = "kind",
         name: Text<'a> = "name",
+        uid: Text<'a> = "uid",
         controller: Raw<'a> = "controller",
     }
 
@@ -120,6 +128,8 @@ objects! {
         read_only: Raw<'a> = "readOnly",
     }
 
+    Lifecycle { pre_stop: Raw<'a> = "preStop", }
+
     /// The action of a probe or of a lifecycle hook.
     Handler {
         http_get: Raw<'a> = "httpGet",
@@ -147,6 +157,18 @@ pub struct ContainerEntry<'s, 'a> {
     pub container: &'s ContainerSpec<'a>,
 }
 
+impl ContainerEntry<'_, '_> {
+    /// Whether this is not an init container.
+    pub fn is_regular(&self) -> bool {
+        self.list == "containers"
+    }
+
+    /// Whether this is a regular container or a native sidecar.
+    pub fn keeps_running(&self) -> bool {
+        self.is_regular() || !self.container.restart_policy.is_null()
+    }
+}
+
 impl Metadata<'_> {
     /// Whether the object has the label `dkron-ha.io/injected`, which the webhook adds when it injects an object.
     pub fn is_injected(&self) -> bool {
@@ -161,6 +183,11 @@ impl<'a> Spec<'a> {
         lists.into_iter().flat_map(|(list, containers)| {
             containers.iter().enumerate().map(move |(index, container)| ContainerEntry { list, index, container })
         })
+    }
+
+    /// Returns a StatefulSet's number of replicas.
+    pub fn replicas(&self) -> u32 {
+        self.replicas.parse_or_default::<Option<u32>>().unwrap_or(1)
     }
 
     /// Returns the ServiceAccount that the pod spec names, unless that is `default`.

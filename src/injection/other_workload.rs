@@ -25,7 +25,8 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Verdict {
             Verdict::skip_with_warning(diagnostics::UNSUPPORTED_SERVER_OWNER, text)
         }
         Continue(workload) if opt_in != Some(false) => {
-            Verdict::new(Decision::Skip(None), Vec::from_iter(workload.node_name_warning()))
+            let warnings = workload.node_name_warning().into_iter().chain(workload.grace_period_warning());
+            Verdict::new(Decision::Skip(None), warnings.collect())
         }
         _ => Verdict::skip(),
     }

@@ -77,16 +77,14 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
     if is_set && uses_managed_account(object) {
         warnings.push("it still uses a dkron-ha ServiceAccount, because the original one is unknown".into());
     }
-    if object["spec"][UPDATE_STRATEGY]["type"] == "OnDelete" {
-        warnings.push("updateStrategy is still OnDelete, so you must delete its pods yourself to update them".into());
-    }
     warnings.into_iter().map(|warning| format!("{title}: {warning}")).collect()
 }
 
 /// Reverts the injection of a StatefulSet that exists in a cluster, and returns warnings.
 ///
-/// Unlike [`uninject`], this keeps the immutable fields, and labels the template so that it is not injected again.
-pub fn uninject_live(set: &mut Value) -> Vec<String> {
+/// Unlike [`uninject`], this keeps the immutable fields, and labels the template so that its pods are not injected.
+/// `cluster` is the cluster whose servers it runs.
+pub fn uninject_live(set: &mut Value, cluster: Option<&str>) -> Vec<String> {
     let injected_spec = set["spec"].clone();
     // Remove the `OnDelete` update strategy of leader-last rollouts, or nothing would replace the pods. This needs a
     // separate step, because `dkron-ha.io/status` does not list the change of strategy if leader-last rollouts were
@@ -97,8 +95,12 @@ pub fn uninject_live(set: &mut Value) -> Vec<String> {
         set_or_remove(set, &["spec", UPDATE_STRATEGY], None);
     }
     let mut warnings = uninject(set);
-    if let Some(cluster) = injected_spec["template"]["metadata"]["labels"][label::SERVER_OF].as_str() {
-        // Keep the label `dkron-ha.io/server-of`, because agents and the headless Service still select the servers by
+    set_or_remove(set, &["metadata", "annotations", annotation::ROLLOUT_STATUS], None);
+    if set["spec"][UPDATE_STRATEGY]["type"] == "OnDelete" {
+        warnings.push("updateStrategy is still OnDelete, so you must delete its pods yourself to update them".into());
+    }
+    if let Some(cluster) = cluster {
+        // The pods need the label `dkron-ha.io/server-of`, because agents and the headless Service still select the servers by
         // it.
         set_or_remove(set, &["spec", "template", "metadata", "labels", label::SERVER_OF], Some(cluster.into()));
         warnings.push(format!(
@@ -215,7 +217,11 @@ fn path_of<'a>(record_key: &'a str, container: &'a str, is_set: bool) -> Vec<&'a
     match record_key.split_once('/') {
         Some((map @ ("labels" | "annotations"), key)) => path.extend(["metadata", map, key]),
         Some(("container", rest)) => {
-            path.extend(["spec", "containers", container].into_iter().chain(rest.splitn(2, '/')));
+            path.extend(
+                ["spec", "containers", container]
+                    .into_iter()
+                    .chain(rest.splitn(if rest.starts_with("lifecycle") { 3 } else { 2 }, '/')),
+            );
         }
         _ => path.extend(["spec"].into_iter().chain(record_key.splitn(4, '/'))),
     }

@@ -5,7 +5,8 @@
 use super::analysis::cluster_size::SizeSources;
 use super::analysis::workload::Workload;
 use super::container::probes::ProbeTarget;
-use super::container::{Container, dkron_pro, image, storage};
+use super::container::{Container, dkron_pro, image, leave_hook, storage};
+use super::pod::grace_period;
 use super::verdict::Warning;
 use crate::common::config::options::{Role, Storage};
 use crate::common::config::settings::Ports;
@@ -20,27 +21,17 @@ pub enum RoleDetails<'a> {
     Agent,
 }
 
-impl RoleDetails<'_> {
-    pub fn role(self) -> Role {
-        match self {
-            Self::Server(_) => Role::Server,
-            Self::Agent => Role::Agent,
-        }
-    }
-}
-
 impl Workload<'_> {
     /// Returns all warnings for this pod or pod template.
     pub fn warnings(&self, details: RoleDetails<'_>, ports: Ports) -> Vec<Warning> {
         let mut warnings = Vec::new();
-        let role = details.role();
         let is_template = !self.path.as_str().is_empty();
         if let RoleDetails::Server(sizes) = details {
             warn_about_cluster_size(sizes, &mut warnings);
         }
         self.warn_about_pod_spec(ports, &mut warnings);
-        if role == Role::Server || (is_template && self.role.value != Some(Role::Agent)) {
-            self.warn_about_probes_and_hooks(&mut warnings);
+        if matches!(details, RoleDetails::Server(_)) || (is_template && self.role.value != Some(Role::Agent)) {
+            self.warn_about_probes_and_hooks(ports, &mut warnings);
         }
         warnings
     }
@@ -111,6 +102,7 @@ impl Workload<'_> {
             );
             warnings.push(Warning::new(diagnostics::HOST_NETWORK, text));
         }
+        warnings.extend(self.grace_period_warning());
         if self.may_bypass_entry_point() {
             let text = "the image's entry point, if any, is bypassed; \
                         to keep it, set command or the annotation dkron-ha.io/command";
@@ -123,7 +115,7 @@ impl Workload<'_> {
         }
     }
 
-    fn warn_about_probes_and_hooks(&self, warnings: &mut Vec<Warning>) {
+    fn warn_about_probes_and_hooks(&self, ports: Ports, warnings: &mut Vec<Warning>) {
         for probe in &self.probes {
             if let ProbeTarget::MayFailBeforeJoin(kind) = probe.target {
                 let text = format!(
@@ -133,9 +125,10 @@ impl Workload<'_> {
                 warnings.push(Warning::new(diagnostics::PROBE_KEPT, text));
             }
         }
-        if self.leave_hook.is_some() {
-            let text = "removed the preStop hook that makes dkron leave the cluster; the wrapper does that at shutdown";
-            warnings.push(Warning::new(diagnostics::LEAVE_HOOK_REMOVED, text));
+        if leave_hook::disable_leave(self.pre_stop_hook(), ports.wrapper).is_some() {
+            let text =
+                "the preStop hook runs, but does not make dkron leave the cluster; the wrapper does that afterwards";
+            warnings.push(Warning::new(diagnostics::LEAVE_DISABLED, text));
         }
     }
 
@@ -145,7 +138,7 @@ impl Workload<'_> {
         let Container { command, args, spec, .. } = &self.container;
         let has_explicit_command = !command.is_empty() || self.options.command.is_some();
         let args_start_with_agent = args.first().is_some_and(|arg| arg == AGENT_SUBCOMMAND);
-        !has_explicit_command && args_start_with_agent && !image::is_official_or_mirror(&spec.image)
+        !has_explicit_command && args_start_with_agent && !image::is_official(&spec.image)
     }
 }
 

@@ -1,41 +1,57 @@
-//! An in-memory list of the dkron clusters (injected StatefulSets) and the opted-in namespaces, kept up to date by
-//! watches.
+//! An in-memory list of the StatefulSets and the opted-in namespaces, kept up to date by watches.
 //!
-//! Admission requests look clusters up here, so a lookup never calls the API server. Memory use grows with the number
+//! Admission requests look them up here, so a lookup never calls the API server. Memory use grows with the number
 //! of those, not with the number of pods or of other namespaces.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
 use kube::{Api, Client};
+use tokio::sync::Semaphore;
+use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
+use crate::common::config::options::Options;
 use crate::common::k8s::cache::Cache;
 use crate::common::names::label;
-use crate::injection::{ClusterLookup, KnownCluster, KnownClusters};
+use crate::injection::{ClusterLookup, KnownClusters, KnownSet, SetMember};
 
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-#[derive(Clone, Debug, Default)]
+/// How long the request for a pod waits for the watch to deliver its StatefulSet. Kubernetes creates the pod within
+/// milliseconds of a change, so the request can arrive first.
+const SET_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// More requests do not wait, so that pods with made-up owners cannot hold up others.
+const MAX_WAITING_REQUESTS: usize = 16;
+
+#[derive(Clone, Debug)]
 pub struct ClusterCache {
-    clusters: Cache<KnownCluster>,
+    sets: Cache<KnownSet>,
     /// It never syncs unless [`Self::with_namespaces`] is called.
     opted_in: Cache<()>,
+    waiting: Arc<Semaphore>,
 }
 
 impl ClusterCache {
-    /// Starts watching the injected StatefulSets, and waits for the initial list, so that a new webhook replica gives
-    /// the same responses as an old one. The wait is limited to `sync_timeout`, because the list is only needed to
-    /// admit dkron agents that do not name their cluster.
+    fn new(sets: Cache<KnownSet>) -> Self {
+        Self { sets, opted_in: Cache::default(), waiting: Arc::new(Semaphore::new(MAX_WAITING_REQUESTS)) }
+    }
+
+    /// Starts watching the StatefulSets, and waits for the initial list, so that a new webhook replica gives the same
+    /// responses as an old one. The wait is limited to `sync_timeout`, because only agents that do not name their cluster
+    /// cannot be admitted without the list. `defaults` are the installation's options.
     ///
     /// Must be called inside a Tokio runtime.
-    pub async fn start(client: Client, sync_timeout: Duration) -> Self {
-        let injected_only = ListParams::default().labels(&format!("{}=true", label::INJECTED));
-        let clusters = Cache::spawn(Api::all(client), injected_only, KnownCluster::from_stateful_set);
+    pub async fn start(client: Client, defaults: Options, sync_timeout: Duration) -> Self {
+        let summary = move |set: &StatefulSet| Some(KnownSet::of(set, &defaults));
+        let sets = Cache::spawn(Api::all(client), ListParams::default(), summary);
         let synced = async {
-            while !clusters.has_synced() {
+            while !sets.has_synced() {
                 sleep(SYNC_POLL_INTERVAL).await;
             }
         };
@@ -45,7 +61,7 @@ impl ClusterCache {
                  do not name their cluster fail with HTTP 500"
             );
         }
-        Self { clusters, ..Self::default() }
+        Self::new(sets)
     }
 
     /// Also watches the opted-in namespaces, which only an installation with the controller may do.
@@ -61,10 +77,24 @@ impl ClusterCache {
 
 impl ClusterLookup for ClusterCache {
     fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
-        if !self.clusters.has_synced() {
+        if !self.sets.has_synced() {
             return KnownClusters::NotSynced;
         }
-        KnownClusters::select(self.clusters.list(namespace).into_iter(), name)
+        KnownClusters::select(self.sets.list(namespace).into_iter().filter_map(|set| set.cluster), name)
+    }
+
+    fn find_set(&self, namespace: &str, pod: &SetMember<'_>) -> Option<KnownSet> {
+        let find = || self.sets.get(namespace, pod.set).filter(|set| set.has_member(pod));
+        find().or_else(|| {
+            let _permit = self.waiting.try_acquire().ok().filter(|_| pod.set_uid.is_some())?;
+            let deadline = Instant::now() + SET_TIMEOUT;
+            block_in_place(|| {
+                while find().is_none() && Instant::now() < deadline {
+                    std::thread::sleep(SYNC_POLL_INTERVAL);
+                }
+            });
+            find()
+        })
     }
 
     fn has_opted_out(&self, namespace: &str) -> bool {
@@ -74,34 +104,89 @@ impl ClusterLookup for ClusterCache {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::api::apps::v1::StatefulSet;
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use k8s_openapi::jiff::Timestamp;
     use kube::runtime::watcher::Event;
     use serde_json::json;
 
     use super::*;
+    use crate::common::config::settings::Settings;
+    use crate::injection::{Decision, Engine, Kind, KnownCluster};
 
     fn set(name: &str, is_server: bool) -> StatefulSet {
         let service = if name == "a" { "s" } else { "" };
-        let labels = if is_server { json!({"dkron-ha.io/server-of": name}) } else { json!({}) };
+        let container =
+            json!({"name": "d", "image": "dkron/dkron", "args": ["agent", format!("--server={is_server}")]});
         serde_json::from_value(json!({
-            "metadata": {"name": name, "namespace": "billing"},
-            "spec": {"selector": {}, "serviceName": service, "template": {"metadata": {"labels": labels}}}
+            "metadata": {"name": name, "namespace": "billing", "uid": "new"},
+            "spec": {"selector": {}, "serviceName": service, "template": {"spec": {"containers": [container]}}}
         }))
         .unwrap()
     }
 
+    fn record(cache: &ClusterCache, event: &Event<StatefulSet>) {
+        cache.sets.apply(event, |set| Some(KnownSet::of(set, &Options::builtin())));
+    }
+
+    #[test]
+    fn a_pod_waits_for_the_version_of_its_stateful_set_that_has_created_it() {
+        let cache = ClusterCache::new(Cache::default());
+        let mut scaled = set("a", true);
+        record(&cache, &Event::InitApply(scaled.clone()));
+        record(&cache, &Event::InitDone);
+        let find =
+            |set_uid, ordinal| cache.find_set("billing", &SetMember { set: "a", set_uid, ordinal: Some(ordinal) });
+        assert_eq!(find(Some("new"), 0).unwrap().ordinals, 0..1);
+        assert_eq!(find(Some("other"), 0), None);
+        scaled.spec.as_mut().unwrap().replicas = Some(3);
+        std::thread::scope(|scope| {
+            let request = scope.spawn(|| find(Some("new"), 2));
+            while cache.waiting.available_permits() == MAX_WAITING_REQUESTS && !request.is_finished() {
+                std::thread::yield_now();
+            }
+            record(&cache, &Event::Apply(scaled));
+            assert_eq!(request.join().unwrap().unwrap().ordinals, 0..3);
+        });
+    }
+
+    #[test]
+    fn the_agents_of_a_stateful_set_stay_with_the_cluster_that_was_the_only_one() {
+        let admit_agent = |second_cluster_at| {
+            let cache = ClusterCache::new(Cache::default());
+            for (name, second) in [("b", 1), ("workers", 2), ("a", second_cluster_at)] {
+                let mut set = set(name, name != "workers");
+                set.metadata.creation_timestamp = Some(Time(Timestamp::from_second(second).unwrap()));
+                record(&cache, &Event::InitApply(set));
+            }
+            record(&cache, &Event::InitDone);
+            let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "workers", "uid": "new", "controller": true});
+            let pod = json!({
+                "metadata": {"name": "workers-0", "ownerReferences": [owner]},
+                "spec": set("workers", false).spec.unwrap().template.spec,
+            });
+            let engine = Engine::new(Settings::default(), Box::new(cache));
+            match engine.decide_creation(Kind::Pod, "billing", &pod.to_string()).unwrap().decision {
+                Decision::Patch(patch) => String::from_utf8(patch.into_json()).unwrap(),
+                other => format!("{other:?}"),
+            }
+        };
+        assert!(admit_agent(3).contains("b-join.billing.svc"), "{}", admit_agent(3));
+        assert!(admit_agent(2).contains("several dkron clusters"));
+    }
+
     #[test]
     fn uses_a_list_only_once_it_is_complete() {
-        let cache = ClusterCache::default();
+        let cache = ClusterCache::new(Cache::default());
         let apply = |event| {
-            cache.clusters.apply(&event, KnownCluster::from_stateful_set);
+            record(&cache, &event);
             cache.lookup("billing", None)
         };
         let service = |name: &str| if name == "a" { "s".to_owned() } else { name.to_owned() };
         let cluster = |name: &&str| KnownCluster {
             name: (*name).to_owned(),
             service: service(name),
-            labels: format!("dkron-ha.io/server-of={name}"),
+            labels: format!("dkron-ha.io/cluster={name},dkron-ha.io/injected=true,dkron-ha.io/server-of={name}"),
+            created_at: None,
         };
         let clusters = |names: &[&str]| KnownClusters::Found(names.iter().map(cluster).collect());
         assert_eq!(apply(Event::Init), KnownClusters::NotSynced);

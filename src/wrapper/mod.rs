@@ -54,6 +54,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use crate::common::process_name;
 use exit::Exit;
 use invocation::{HELP, Invocation};
 
@@ -69,7 +70,10 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
                 Exit::InstallFailed
             }
         },
-        Ok(Invocation::Run { find_dkron, args }) => run::run(find_dkron, args),
+        Ok(Invocation::Run { find_dkron, args }) => {
+            process_name::change(c"ha-init");
+            run::run(find_dkron, args)
+        }
         Ok(Invocation::ExecDkron(args)) => shim::exec_dkron(args),
         Ok(Invocation::Help) => print(HELP),
         Ok(Invocation::Version) => print(VERSION),

@@ -1,5 +1,5 @@
-//! Checks admission of StatefulSet updates. The values injected at creation must be kept, and the webhook must make
-//! no other change to the pod template, because any change there restarts the pods.
+//! Checks admission of StatefulSets. The webhook must leave a pod template as it was submitted, or as an earlier release
+//! has injected it, because any change there restarts the pods.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,6 +8,7 @@ use dkron_ha::common::config::settings::Settings;
 use dkron_ha::injection::{Engine, NoClusters};
 use dkron_ha::webhook::admission::{Outcome, Reviewer};
 use serde_json::{Value, json};
+use test_support::earlier_injection::injected_by_0_8_0;
 
 fn engine() -> Engine {
     Engine::new(Settings::default(), Box::new(NoClusters))
@@ -17,7 +18,7 @@ fn engine() -> Engine {
 fn uninjected_set() -> Value {
     json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet",
-        "metadata": {"name": "dkron", "namespace": "billing"},
+        "metadata": {"name": "dkron", "namespace": "billing", "managedFields": [{"manager": "helm", "operation": "Update"}]},
         "spec": {
             "replicas": 3, "serviceName": "", "podManagementPolicy": "OrderedReady",
             "selector": {"matchLabels": {"app": "dkron"}},
@@ -66,63 +67,81 @@ fn create(set: &Value) -> Value {
     admit(&engine(), set, None).object
 }
 
-#[test]
-fn creation_injects_only_what_cannot_be_added_to_pods_later() {
+/// The StatefulSet as this release stores it, and as 0.8.0 did.
+fn stored_sets() -> [Value; 2] {
     let set = create(&uninjected_set());
-    let spec = &set["spec"];
-    assert_eq!(spec["podManagementPolicy"], "Parallel");
-    assert_eq!(spec["serviceName"], "dkron");
-    assert_eq!(set["metadata"]["labels"], json!({"dkron-ha.io/injected": "true"}));
-    let template = &spec["template"];
-    assert_eq!(
-        template["metadata"]["labels"],
-        json!({
-            "app": "dkron", "dkron-ha.io/injected": "true",
-            "dkron-ha.io/cluster": "dkron", "dkron-ha.io/server-of": "dkron"
-        })
-    );
-    assert_eq!(
-        template["metadata"]["annotations"],
-        json!({"dkron-ha.io/grace": "300", "dkron-ha.io/initial-cluster-size": "3", "dkron-ha.io/ordinals-start": "0",
-            "stamp.dkron-ha.io/defaults": "3"})
-    );
-    assert_eq!(account_fields(&set), json!({}));
-    assert_eq!(template["spec"]["terminationGracePeriodSeconds"], 300);
-    // The template's containers must be unchanged. The webhook adds containers and volumes to the pods, not to the
-    // template, so that upgrading dkron-ha does not start a rollout.
-    assert_eq!(template["spec"]["containers"], uninjected_set()["spec"]["template"]["spec"]["containers"]);
+    [injected_by_0_8_0(&set), set]
+}
+
+#[test]
+fn creation_changes_only_what_cannot_be_changed_later() {
+    let mut expected = uninjected_set();
+    json_patch::merge(&mut expected["spec"], &json!({"podManagementPolicy": "Parallel", "serviceName": "dkron"}));
+    assert_eq!(create(&uninjected_set()), expected);
+}
+
+#[test]
+fn the_policy_is_changed_only_if_no_tool_would_replace_the_stateful_set_for_it() {
+    let policy = |metadata: Value| {
+        let mut set = uninjected_set();
+        json_patch::merge(&mut set["metadata"], &metadata);
+        create(&set)["spec"]["podManagementPolicy"].take()
+    };
+    let managed = |manager: &str, operation: &str, field: &str| json!({"managedFields": [{"manager": manager, "operation": operation, "fieldsV1": {"f:spec": {field: {}}}}]});
+    let applied =
+        |manifest: &str| json!({"annotations": {"kubectl.kubernetes.io/last-applied-configuration": manifest}});
+    assert_eq!(policy(applied(r#"{"spec":{}}"#)), "Parallel");
+    assert_eq!(policy(managed("Terraform", "Apply", "f:replicas")), "Parallel");
+    assert_eq!(policy(applied(r#"{"spec":{"podManagementPolicy":"OrderedReady"}}"#)), "OrderedReady");
+    assert_eq!(policy(managed("Terraform", "Apply", "f:podManagementPolicy")), "OrderedReady");
+    assert_eq!(policy(managed("terraform-provider-kubernetes", "Update", "f:podManagementPolicy")), "OrderedReady");
 }
 
 #[test]
 fn reapplying_the_original_manifest_changes_nothing() {
-    let stored = create(&uninjected_set());
-    let reapplied = admit(&engine(), &uninjected_set(), Some(&stored));
-    assert_eq!(reapplied.object, stored);
-    assert!(reapplied.warnings.is_empty(), "{:?}", reapplied.warnings);
+    for stored in stored_sets() {
+        let reapplied = admit(&engine(), &uninjected_set(), Some(&stored));
+        assert_eq!(reapplied.object, stored);
+        assert!(reapplied.warnings.is_empty(), "{:?}", reapplied.warnings);
+    }
 }
 
 #[test]
 fn scaling_never_changes_the_template() {
-    let stored = create(&uninjected_set());
-    for replicas in [0, 1, 5, 7, 3] {
+    for (stored, replicas) in stored_sets().iter().flat_map(|stored| [0, 1, 4, 7].map(|count| (stored, count))) {
         for mut new in [uninjected_set(), stored.clone()] {
             new["spec"]["replicas"] = json!(replicas);
-            let scaled = admit(&engine(), &new, Some(&stored)).object;
-            assert_eq!(scaled["spec"]["template"], stored["spec"]["template"], "{replicas}");
-            assert_eq!(scaled["spec"]["replicas"], replicas);
+            let scaled = admit(&engine(), &new, Some(stored));
+            assert_eq!(scaled.object["spec"]["template"], stored["spec"]["template"], "{replicas}");
+            assert_eq!(scaled.object["spec"]["replicas"], replicas);
+            assert!(scaled.warnings.is_empty(), "{:?}", scaled.warnings);
         }
     }
 }
 
 #[test]
 fn changed_webhook_defaults_never_change_the_template() {
-    let stored = create(&uninjected_set());
     let options = Options { grace_seconds: Some(900), initial_cluster_size: Some(7), ..Options::default() };
     let settings = Settings { options: options.with_defaults(&Options::builtin()), ..Settings::default() };
     let upgraded_engine = Engine::new(settings, Box::new(NoClusters));
-    for new in [uninjected_set(), stored.clone()] {
-        assert_eq!(admit(&upgraded_engine, &new, Some(&stored)).object["spec"]["template"], stored["spec"]["template"]);
+    for stored in stored_sets() {
+        for new in [uninjected_set(), stored.clone()] {
+            let updated = admit(&upgraded_engine, &new, Some(&stored)).object;
+            assert_eq!(updated["spec"]["template"], stored["spec"]["template"]);
+        }
     }
+}
+
+#[test]
+fn a_label_that_only_the_stateful_set_has_cannot_make_its_pods_dkron() {
+    let mut set = uninjected_set();
+    set["metadata"]["labels"] = json!({"dkron-ha.io/inject": "true"});
+    assert_eq!(admit(&engine(), &set, None).outcome, Outcome::Patched);
+    let custom = json!({"name": "jobs", "image": "example.com/jobs", "command": ["/start"]});
+    set["spec"]["template"]["spec"]["containers"][0] = custom;
+    assert_eq!(admit(&engine(), &set, None).outcome, Outcome::Rejected);
+    set["spec"]["template"]["metadata"]["labels"]["dkron-ha.io/inject"] = "true".into();
+    assert_eq!(admit(&engine(), &set, None).outcome, Outcome::Patched);
 }
 
 const ACCOUNT_FIELDS: [&str; 3] = ["serviceAccountName", "serviceAccount", "automountServiceAccountToken"];
@@ -140,7 +159,7 @@ fn with_pod_fields(set: &Value, fields: &Value) -> Value {
 
 /// Returns `set` as 0.8.0 has stored it, with the account `dkron-ha-server` in place of `default`.
 fn with_replaced_account(set: &Value) -> Value {
-    let mut stored = create(set);
+    let mut stored = injected_by_0_8_0(&create(set));
     let status = &mut stored["metadata"]["annotations"]["dkron-ha.io/status"];
     let mut record: Value = status.as_str().unwrap().parse().unwrap();
     for key in ACCOUNT_FIELDS {
@@ -199,7 +218,7 @@ fn a_token_that_the_user_has_turned_off_since_the_injection_stays_off() {
 #[test]
 fn an_account_of_dkron_ha_that_the_user_has_named_stays() {
     let named = json!({"serviceAccountName": "dkron-ha-agent", "serviceAccount": "dkron-ha-agent"});
-    let stored = create(&with_pod_fields(&uninjected_set(), &named));
+    let stored = injected_by_0_8_0(&with_pod_fields(&uninjected_set(), &named));
     assert_eq!(account_fields(&admit(&engine(), &restarted(&stored), Some(&stored)).object), named);
     let default = json!({"serviceAccountName": "default", "serviceAccount": "default"});
     assert_eq!(account_fields(&admit(&engine(), &with_pod_fields(&stored, &default), Some(&stored)).object), default);
@@ -217,7 +236,7 @@ fn a_change_of_a_replaced_account_or_its_token_takes_effect_and_restores_the_oth
 
 #[test]
 fn changes_by_the_user_take_effect() {
-    let stored = create(&uninjected_set());
+    let stored = injected_by_0_8_0(&uninjected_set());
     let mut new = stored.clone();
     new["spec"]["template"]["metadata"]["annotations"]["dkron-ha.io/grace"] = json!("600");
     new["spec"]["template"]["spec"]["serviceAccountName"] = json!("mine");
@@ -230,26 +249,14 @@ fn changes_by_the_user_take_effect() {
 }
 
 #[test]
-fn a_preexisting_stateful_set_is_injected_only_when_its_template_changes() {
-    let old = uninjected_set();
+fn a_preexisting_stateful_set_is_checked_only_when_its_template_changes() {
+    let mut old = uninjected_set();
+    assert_eq!(admit(&engine(), &restarted(&old), Some(&old)).object, restarted(&old));
+    old["spec"]["template"]["spec"]["volumes"] = json!([{"name": "dkron-ha", "emptyDir": {}}]);
     let mut scaled = old.clone();
     scaled["spec"]["replicas"] = json!(5);
-    let skipped = admit(&engine(), &scaled, Some(&old));
-    assert_eq!((skipped.object, skipped.outcome), (scaled, Outcome::Skipped));
-
-    let mut restarted = old.clone();
-    restarted["spec"]["template"]["metadata"]["annotations"] = json!({"kubectl.kubernetes.io/restartedAt": "now"});
-    let injected = admit(&engine(), &restarted, Some(&old));
-    let spec = &injected.object["spec"];
-    assert_eq!(spec["podManagementPolicy"], "OrderedReady");
-    assert_eq!(spec["serviceName"], "");
-    assert_eq!(spec["template"]["metadata"]["labels"]["dkron-ha.io/server-of"], "dkron");
-    assert_eq!(spec["template"]["metadata"]["annotations"]["dkron-ha.io/initial-cluster-size"], "3");
-    assert!(injected.warnings.iter().any(|line| line.starts_with("DKHA-107")), "{:?}", injected.warnings);
-
-    let reapplied = admit(&engine(), &old, Some(&injected.object)).object;
-    let labels = &reapplied["spec"]["template"]["metadata"]["labels"];
-    assert_eq!(labels["dkron-ha.io/server-of"], "dkron", "replacing with the original must keep the injection");
+    assert_eq!(admit(&engine(), &scaled, Some(&old)).outcome, Outcome::Skipped);
+    assert_eq!(admit(&engine(), &restarted(&old), Some(&old)).outcome, Outcome::Rejected);
 }
 
 #[test]
@@ -278,17 +285,6 @@ fn a_pod_of_an_uninjected_stateful_set_is_never_rejected() {
 }
 
 #[test]
-fn scaling_up_from_zero_replicas_does_not_add_an_initial_cluster_size() {
-    let mut set = uninjected_set();
-    set["spec"]["replicas"] = json!(0);
-    let stored = create(&set);
-    let annotations = &stored["spec"]["template"]["metadata"]["annotations"];
-    assert_eq!(annotations.get("dkron-ha.io/initial-cluster-size"), None);
-    let scaled = admit(&engine(), &uninjected_set(), Some(&stored)).object;
-    assert_eq!(scaled["spec"]["template"], stored["spec"]["template"]);
-}
-
-#[test]
 fn leader_last_sets_on_delete_and_keeps_it_on_update() {
     let mut set = uninjected_set();
     set["spec"]["template"]["metadata"]["annotations"] = json!({"dkron-ha.io/rollout": "leader-last"});
@@ -311,16 +307,10 @@ fn leader_last_sets_on_delete_and_keeps_it_on_update() {
 }
 
 #[test]
-fn a_stateful_set_of_agents_gets_no_server_changes() {
+fn a_stateful_set_of_agents_is_unchanged() {
     let mut set = uninjected_set();
     set["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["agent"]);
-    let stored = create(&set);
-    let template = &stored["spec"]["template"];
-    assert_eq!(account_fields(&stored), json!({}));
-    assert_eq!(template["metadata"]["labels"], json!({"app": "dkron", "dkron-ha.io/injected": "true"}));
-    assert_eq!(stored["spec"]["podManagementPolicy"], "OrderedReady");
-    assert_eq!(stored["spec"]["serviceName"], "");
-    assert_eq!(admit(&engine(), &set, Some(&stored)).object, stored);
+    assert_eq!(create(&set), set);
 }
 
 /// Returns `set` as the first release (43cc76b) would have injected it. That release always assigned the ServiceAccount

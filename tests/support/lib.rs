@@ -18,6 +18,7 @@
 //! | [`markdown`], [`source`] | read the manual and the product's source |
 #![allow(clippy::missing_errors_doc, clippy::missing_panics_doc, reason = "an error or a panic fails the test")]
 
+pub mod earlier_injection;
 pub mod http;
 pub mod interrupt;
 pub mod job_api;

@@ -32,7 +32,13 @@ pub fn test_pods(snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<TestPo
         let pods = pods_for_workload(workload).into_iter().map(|pod| TestPod::new(pod, workload, existing_pods));
         pods.min_by_key(|pod| pod.exists).filter(|pod| pod.manifest["metadata"]["labels"][label::INJECT] != "false")
     };
-    let mut pods: Vec<_> = sets.iter().filter(|set| is_injected(set)).filter_map(next_pod).collect();
+    // Outside an opted-in namespace, only a template that an earlier release has injected still reaches the webhook.
+    let marked = snapshot.stateful_sets.as_deref().ok().filter(|_| snapshot.may_be_opted_in()).unwrap_or_default();
+    let gets_injected_pods = |set: &&Value| {
+        let typed = set["metadata"]["name"].as_str().and_then(|name| find_by_name(marked, name));
+        is_injected(set) || typed.is_some_and(|set| set.metadata.is_injected())
+    };
+    let mut pods: Vec<_> = sets.iter().filter(gets_injected_pods).filter_map(next_pod).collect();
     if pods.is_empty() && snapshot.may_run_dkron() {
         pods.push(TestPod { title: "a sample pod".into(), manifest: sample_pod(), exists: false });
     }

@@ -230,7 +230,7 @@ async fn check_namespace(
             Err(error) => unlisted_kinds.push(UnlistedKind { kind: collection.kind, error }),
         }
     }
-    let snapshot = NamespaceSnapshot {
+    let mut snapshot = NamespaceSnapshot {
         name,
         install_namespace,
         stateful_sets: untyped_sets.as_deref().map(parse_items).map_err(ApiError::clone),
@@ -243,6 +243,8 @@ async fn check_namespace(
         network_policies: collections.read(client, Collection::NETWORK_POLICIES, name).await,
         namespace_object,
     };
+    let is_opted_in = snapshot.may_be_opted_in();
+    mark_injected(&mut snapshot.stateful_sets, &snapshot.injected_pods, is_opted_in);
     let mut results = snapshot.run_checks();
     results.extend(check_clusters(client, collections, &snapshot).await);
     results.extend(check_admission(client, &snapshot, &untyped_sets.unwrap_or_default()).await);
@@ -250,6 +252,11 @@ async fn check_namespace(
         results.extend(explain_missing_secret(client, name).await);
     }
     results
+}
+
+fn mark_injected(sets: &mut ApiResult<Vec<StatefulSet>>, pods: &ApiResult<Vec<Pod>>, is_opted_in: bool) {
+    let sets = sets.as_deref_mut().unwrap_or_default();
+    cluster_health::mark_injected(sets, pods.as_deref().unwrap_or_default(), is_opted_in);
 }
 
 async fn check_clusters(
@@ -263,8 +270,9 @@ async fn check_clusters(
     if clusters.iter().any(Cluster::may_be_changing) {
         tokio::time::sleep(SETTLE_TIME).await;
         let fresh = Collections::default();
-        let sets = fresh.read(client, Collection::STATEFUL_SETS, name).await;
+        let mut sets = fresh.read(client, Collection::STATEFUL_SETS, name).await;
         let pods = fresh.read(client, Collection::INJECTED_PODS, name).await;
+        mark_injected(&mut sets, &pods, snapshot.may_be_opted_in());
         clusters = observe_clusters(client, &fresh, name, &sets, &pods).await;
     }
     let mut results = Vec::new();

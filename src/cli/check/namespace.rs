@@ -17,9 +17,9 @@ use crate::common::diagnostics;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{EXCLUDED_NAMESPACES, join_service, label, object};
 use crate::controller::cluster::{Cluster, find_clusters};
+use crate::controller::injected_sets::{awaits_restart, explain_uninjected};
 use crate::controller::observed::{ObservedState, find_by_name};
 use crate::controller::services;
-use crate::controller::uninjected::explain_uninjected;
 use crate::injection::{Engine, Kind, NoClusters, Warning};
 
 /// The API server's responses for one namespace and the objects in it.
@@ -222,11 +222,14 @@ impl NamespaceSnapshot<'_> {
             let fix = format!("follow the message, or label the StatefulSet {}=false to opt it out", label::INJECT);
             Some(Fault::new(diagnostics::STATEFUL_SET_NOT_INJECTED, problem, fix))
         };
-        let sets = self.stateful_sets.as_ref()?.iter().filter(|set| !set.metadata.is_injected()).filter_map(fault);
+        let pods = self.injected_pods.as_ref()?;
+        let has_plain_pods = |set: &&StatefulSet| !set.metadata.is_injected() || awaits_restart(set, pods);
+        let sets = self.stateful_sets.as_ref()?.iter().filter(has_plain_pods).filter_map(fault);
         let misplaced_servers = |workload: &Value| {
             let verdict = engine.decide_creation(Kind::OtherWorkload, self.name, &workload.to_string())?;
             // These settings do not prevent injection. The wrappers report them if they do harm.
-            let settings = [diagnostics::NODE_NAME_SHARED, diagnostics::PROXY_IN_THE_WAY];
+            let settings =
+                [diagnostics::NODE_NAME_SHARED, diagnostics::PROXY_IN_THE_WAY, diagnostics::GRACE_PERIOD_KEPT];
             let Warning { code, text } = verdict.warnings.iter().find(|warning| !settings.contains(&warning.code))?;
             let fix = format!("use a StatefulSet, or label the pod template {}=false to opt it out", label::INJECT);
             Some(Fault::new(*code, format!("{}: {text}", workload["metadata"]["name"].as_str()?), fix))

@@ -21,10 +21,11 @@ const fn rule(patterns: &'static [&'static str], template: &'static str) -> Summ
 
 /// The rules that turn an object's changes into summary lines. Each change belongs to the first rule that matches it,
 /// and the lines are printed in the order of the rules. Each line must fit an 80-column terminal.
-pub(super) const SUMMARY_RULES: [SummaryRule; 19] = [
-    rule(&["/podManagementPolicy"], "podManagementPolicy {new}: all servers must be running to bootstrap"),
+pub(super) const SUMMARY_RULES: [SummaryRule; 20] = [
+    rule(&["/podManagementPolicy"], "podManagementPolicy {new}: a missing server does not hold up the others"),
     rule(&["/serviceName"], "serviceName {new}: gives each server a stable DNS name"),
     rule(&["/updateStrategy"], "updateStrategy OnDelete: dkron-ha replaces the pods itself, the leader last"),
+    rule(&["/lifecycle"], "leave disabled in the preStop hook: the wrapper leaves when that is safe"),
     rule(&["/command="], "wrapper dkron-ha-init as PID 1: starts, monitors and safely stops dkron"),
     rule(&["/dkron-ha-install"], "init container dkron-ha-install: copies the wrapper into the pod"),
     rule(&["/dkron-ha-label-updater"], "sidecar: backs up the jobs, reports missed runs and labels the leader's pod"),
@@ -41,7 +42,6 @@ pub(super) const SUMMARY_RULES: [SummaryRule; 19] = [
     rule(&["/livenessProbe"], "livenessProbe{old}: sent to the wrapper, which starts first"),
     rule(&["/readinessProbe"], "readinessProbe{old}: sent to the wrapper, which starts first"),
     rule(&["/startupProbe"], "startupProbe{old}: sent to the wrapper, which starts first"),
-    rule(&["/lifecycle"], "preStop hook removed: dkron would leave before another server is the leader"),
     rule(
         &["/terminationGracePeriodSeconds"],
         "terminationGracePeriodSeconds {new}: time to finish jobs and leave the cluster",
@@ -51,12 +51,12 @@ pub(super) const SUMMARY_RULES: [SummaryRule; 19] = [
         "topologySpreadConstraints: prefer a different node and zone for each server",
     ),
     rule(&["/hostname", "/subdomain"], "hostname and subdomain: give the pod a DNS name that survives IP changes"),
+    rule(&["/labels/"], "labels: show that the pod is injected, and name a server's cluster"),
     rule(
-        &["/labels/", "/annotations/dkron-ha.io/initial-cluster-size"],
-        "labels and annotations: record the cluster's name and initial size",
+        &["/annotations/stamp.dkron-ha.io/skipped"],
+        "annotation: tells the guard that the webhook has skipped this pod",
     ),
-    // Print nothing for annotations that no earlier rule matched. Those annotations only record what was injected, and
-    // the settings that must keep the values they had at the time of injection.
+    // Print nothing for annotations that no earlier rule matched. Those annotations only record what was injected.
     rule(&["/annotations/"], ""),
     // Print nothing for changes to volumes and volume mounts, because they are only side effects of other changes: they
     // provide the wrapper binary and the sidecar's token.

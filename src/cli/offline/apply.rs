@@ -1,6 +1,5 @@
 //! Simulates `kubectl apply`: sends each object of a manifest, and optionally its pods, through admission.
 
-use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::Value;
 
 use super::admission::{
@@ -9,7 +8,6 @@ use super::admission::{
 use super::clusters::SharedClusters;
 use super::pods::pods_for_workload;
 use crate::common::k8s::manifest::{Document, Format};
-use crate::injection::KnownCluster;
 
 /// The simulated Kubernetes cluster that documents are applied to.
 #[derive(Clone, Debug)]
@@ -160,9 +158,10 @@ impl<E: std::error::Error> DocumentApplier<'_, E> {
         } else {
             return Ok(Some(json.to_owned()));
         };
-        let set: Option<StatefulSet> = serde_json::from_str(&admission.json).ok();
-        if let Some(dkron_cluster) = set.as_ref().and_then(KnownCluster::from_stateful_set) {
-            self.cluster.dkron_clusters.insert(&namespace, dkron_cluster);
+        if admission.rejection.is_none()
+            && let Ok(set) = serde_json::from_str(&admission.json)
+        {
+            self.cluster.dkron_clusters.insert(&namespace, set);
         }
         let stored = admission.rejection.is_none().then(|| admission.json.clone());
         self.records.push(AdmissionRecord {

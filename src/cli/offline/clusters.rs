@@ -1,32 +1,58 @@
-//! An in-memory list of dkron clusters. It replaces the webhook's StatefulSet watch in `dkron-ha inject` and `dkron-ha
+//! An in-memory list of StatefulSets. It replaces the webhook's StatefulSet watch in `dkron-ha inject` and `dkron-ha
 //! demo`, which run without a Kubernetes cluster.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use crate::injection::{ClusterLookup, KnownCluster, KnownClusters};
+use k8s_openapi::api::apps::v1::StatefulSet;
 
-/// dkron clusters by namespace and name. Clones share their contents: the simulated `kubectl apply` adds clusters
+use crate::common::config::options::Options;
+use crate::common::config::settings::Settings;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::injection::{ClusterLookup, KnownClusters, KnownSet, SetMember};
+
+/// StatefulSets by namespace and name. Clones share their contents: the simulated `kubectl apply` adds StatefulSets
 /// through one clone, and the injection engine reads them through another.
-#[derive(Clone, Debug, Default)]
-pub struct SharedClusters(Arc<RwLock<BTreeMap<(String, String), KnownCluster>>>);
+#[derive(Clone, Debug)]
+pub struct SharedClusters {
+    sets: Arc<RwLock<BTreeMap<(String, String), KnownSet>>>,
+    defaults: Options,
+}
+
+impl Default for SharedClusters {
+    fn default() -> Self {
+        Self::new(&Settings::default())
+    }
+}
 
 impl SharedClusters {
-    pub fn insert(&self, namespace: &str, cluster: KnownCluster) {
-        let mut clusters = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        clusters.insert((namespace.into(), cluster.name.clone()), cluster);
+    pub fn new(settings: &Settings) -> Self {
+        Self { sets: Arc::default(), defaults: settings.options.clone() }
     }
 
-    /// Removes all dkron clusters, so that the injection engine that reads this list can be reused for other manifests.
+    pub fn insert(&self, namespace: &str, mut set: StatefulSet) {
+        set.metadata.namespace = Some(namespace.into());
+        let known = KnownSet::of(&set, &self.defaults);
+        self.sets
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert((namespace.into(), set.metadata.name().into()), known);
+    }
+
+    /// Removes all StatefulSets, so that the injection engine that reads this list can be reused for other manifests.
     pub fn clear(&self) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).clear();
+        self.sets.write().unwrap_or_else(PoisonError::into_inner).clear();
     }
 }
 
 impl ClusterLookup for SharedClusters {
     fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
-        let clusters = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let in_namespace = clusters.iter().filter(|((cluster_namespace, _), _)| cluster_namespace == namespace);
-        KnownClusters::select(in_namespace.map(|(_, cluster)| cluster.clone()), name)
+        let sets = self.sets.read().unwrap_or_else(PoisonError::into_inner);
+        let in_namespace = sets.iter().filter(|((set_namespace, _), _)| set_namespace == namespace);
+        KnownClusters::select(in_namespace.filter_map(|(_, set)| set.cluster.clone()), name)
+    }
+
+    fn find_set(&self, namespace: &str, pod: &SetMember<'_>) -> Option<KnownSet> {
+        self.sets.read().unwrap_or_else(PoisonError::into_inner).get(&(namespace.into(), pod.set.into())).cloned()
     }
 }

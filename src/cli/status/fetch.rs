@@ -6,10 +6,10 @@ mod webhook;
 use std::collections::BTreeSet;
 
 use anyhow::{anyhow, ensure};
-use futures_util::future::{join, try_join3};
+use futures_util::future::{join, join3, try_join3};
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Client;
 use tokio::time::timeout;
@@ -40,15 +40,24 @@ const MAX_CONCURRENT_QUERIES: usize = 8;
 pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<Report> {
     let list_pods =
         async |selector: &str| list_by_namespace(client, "/api/v1/pods", &labelled(selector), |_| true).await;
-    let (sets, mut pods, agents) = try_join3(
-        list_by_namespace(client, "/apis/apps/v1/statefulsets", &labelled(label::INJECTED), |_| true),
-        list_pods(label::SERVER_OF),
-        list_pods(&format!("{},!{}", label::INJECTED, label::SERVER_OF)),
-    )
-    .await?;
+    let opted_in = labelled(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
+    let everything = labelled("");
+    let agents = format!("{},!{}", label::INJECTED, label::SERVER_OF);
+    let list_sets = list_by_namespace(client, "/apis/apps/v1/statefulsets", &everything, |_| true);
+    let objects = Box::pin(try_join3(list_sets, list_pods(label::SERVER_OF), list_pods(&agents)));
+    let (objects, opted_in) = join(objects, list::<Namespace>(client, "/api/v1/namespaces", &opted_in)).await;
+    let (mut sets, mut pods, agents) = objects?;
+    // A user who may not list namespaces sees only the StatefulSets that have pods.
+    let opted_in: BTreeSet<_> = opted_in.iter().flatten().map(|namespace| namespace.metadata.name()).collect();
     for (namespace, agents) in agents {
         pods.entry(namespace).or_default().extend(agents);
     }
+    sets.retain(|namespace, sets| {
+        let pods = pods.get(namespace).map_or(&[][..], Vec::as_slice);
+        cluster_health::mark_injected(sets, pods, opted_in.contains(&**namespace));
+        sets.retain(|set| set.metadata.is_injected());
+        !sets.is_empty()
+    });
     let names: BTreeSet<_> = sets.keys().chain(pods.keys()).collect();
     let namespaces = names.into_iter().map(|namespace| Workloads {
         namespace,
@@ -69,14 +78,19 @@ pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<Report> {
 /// Fails if there is no such cluster, or if the StatefulSets or pods cannot be listed.
 pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow::Result<Report> {
     let namespace = client.default_namespace();
-    let sets: &[StatefulSet] =
-        &list(client, &format!("/apis/apps/v1/namespaces/{namespace}/statefulsets"), &labelled("")).await?;
-    let pods: &[Pod] = &list(client, &format!("/api/v1/namespaces/{namespace}/pods"), &labelled("")).await?;
+    let (sets, pods, is_opted_in) = Box::pin(join3(
+        list(client, &format!("/apis/apps/v1/namespaces/{namespace}/statefulsets"), &labelled("")),
+        list(client, &format!("/api/v1/namespaces/{namespace}/pods"), &labelled("")),
+        cluster_health::may_be_opted_in(client, namespace),
+    ))
+    .await;
+    let (sets, pods): (&mut [StatefulSet], &[Pod]) = (&mut sets?, &pods?);
+    cluster_health::mark_injected(sets, pods, is_opted_in);
     let workloads = Workloads { namespace, only_cluster: None, sets, pods, details: NamespaceDetails::default() };
     let mut clusters = cluster_names(workloads);
     let mut selected = None;
     if requested.is_some() || clusters.is_empty() {
-        // A StatefulSet that was created before its namespace opted in has no dkron-ha labels, so it is not detected as
+        // A StatefulSet that was created before its namespace opted in has no injected pod, so it is not detected as
         // a dkron cluster. The user can still request it by name.
         clusters.extend(requested.map(strip_kind_prefix).filter(|name| find_by_name(sets, name).is_some()));
         let description = format!("injected dkron cluster in namespace {namespace}");

@@ -11,19 +11,24 @@ use anyhow::ensure;
 use clap::{ArgGroup, Args};
 use hyper::Method;
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+use super::cluster_health;
 use super::exit::Exit;
 use super::input::read_documents;
 use super::kubernetes::ClusterFlags;
 use crate::cli::api_client::collections::{Collection, Collections};
 use crate::cli::api_client::{self, labelled, list};
 use crate::common::k8s::manifest;
-use crate::common::names::label;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::names::{annotation, label};
+use crate::controller::injected_sets::awaits_restart;
+use crate::controller::observed::servers_of;
 use crate::injection::KnownCluster;
-use crate::injection::uninject::{has_join_configuration, is_injected, uninject, uninject_live};
+use crate::injection::uninject::{has_join_configuration, uninject, uninject_live};
 
 /// Remove dkron-ha from manifest files or from a live StatefulSet
 ///
@@ -90,19 +95,38 @@ impl Uninject {
     async fn uninject_stateful_set(&self, client: &Client, name: &str) -> anyhow::Result<UninjectOutput> {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", client.default_namespace());
         let mut set: Value = api_client::get(client, &path).await?;
-        ensure!(is_injected(&set), "statefulset.apps/{name} is not injected");
+        let namespace = client.default_namespace();
+        let pods = Collections::default().read::<Pod>(client, Collection::INJECTED_PODS, namespace).await.ok();
+        // A user who may not list the pods can still opt out. The template then decides whether it is injected.
+        let mut marked = [StatefulSet::deserialize(&set)?];
+        marked[0].status.take_if(|_| pods.is_none());
+        let is_opted_in = cluster_health::may_be_opted_in(client, namespace).await;
+        cluster_health::mark_injected(&mut marked, pods.as_deref().unwrap_or_default(), is_opted_in);
+        let [marked] = marked;
+        // After an opt-out by label, a leader-last StatefulSet still has the update strategy `OnDelete`.
+        let was_rolled = marked.metadata.annotation(annotation::ROLLOUT_STATUS).is_some();
+        ensure!(marked.metadata.is_injected() || was_rolled, "statefulset.apps/{name} is not injected");
+        let cluster = servers_of(&marked).map(|_| KnownCluster::of(&marked));
         ensure!(
             self.force || self.dry_run || has_join_configuration(&set),
             "statefulset.apps/{name} has no --retry-join, so its uninjected pods would not find each other; \
              add one, or use --force"
         );
         let original = set.clone();
-        let mut warnings = uninject_live(&mut set);
-        let earlier_template = read_template_before_opt_in(client, &path, &original, &set).await;
+        let mut warnings = uninject_live(&mut set, servers_of(&marked));
+        let is_template_plain =
+            !was_rolled && original["spec"]["template"]["metadata"]["labels"][label::INJECTED].is_null();
+        let has_only_label = is_template_plain && pods.as_ref().is_some_and(|pods| awaits_restart(&marked, pods));
+        let earlier_template = if has_only_label {
+            warnings.push("delete its injected pods, one at a time, to replace them with plain ones".into());
+            Some(original["spec"]["template"].clone())
+        } else {
+            read_template_before_opt_in(client, &path, &original, &set, pods.as_deref()).await
+        };
         let is_rollback = earlier_template.is_some();
         let lost_labels = if is_rollback { policies::INJECTED_LABELS } else { policies::LABELS_LOST_BY_LIVE_SET };
         warnings.extend(check_live_policies(client, lost_labels).await);
-        warnings.extend(check_live_agents(client, &original, lost_labels).await);
+        warnings.extend(check_live_agents(client, &original, cluster, lost_labels).await);
         warnings.extend(rollback::restart_warning(&original, is_rollback));
 
         if let Some(template) = earlier_template {
@@ -137,11 +161,18 @@ async fn patch(client: &Client, path: &str, original: &Value, set: &Value, dry_r
 
 /// The template of the pods that an opt-in has not replaced yet, if the uninjected `set` can return to it. A user who may
 /// not read `ControllerRevisions` can still opt out.
-async fn read_template_before_opt_in(client: &Client, path: &str, original: &Value, set: &Value) -> Option<Value> {
+async fn read_template_before_opt_in(
+    client: &Client,
+    path: &str,
+    original: &Value,
+    set: &Value,
+    injected_pods: Option<&[Pod]>,
+) -> Option<Value> {
     let status = &original["status"];
     let name = status["currentRevision"].as_str().filter(|name| status["updateRevision"] != *name);
     // With `OnDelete`, the old revision stays the current one even after its last pod is gone.
     let name = name.filter(|_| rollback::count_outdated_pods(original) > 0)?;
+    injected_pods?.iter().all(|pod| pod.metadata.revision() != Some(name)).then_some(())?;
     let revision_path = format!("/apis/apps/v1/namespaces/{}/controllerrevisions/{name}", client.default_namespace());
     let revision = api_client::get(client, &revision_path).await.ok()?;
     // A dry run fills in the defaults that the revision has.
@@ -157,9 +188,14 @@ async fn check_live_policies(client: &Client, lost_labels: &[&str]) -> Vec<Strin
     }
 }
 
-/// Returns warnings about the agents of the cluster that `set` runs, or about `set` itself if it runs agents.
-async fn check_live_agents(client: &Client, set: &Value, lost_labels: &[&str]) -> Vec<String> {
-    let Some(cluster) = StatefulSet::deserialize(set).ok().as_ref().and_then(KnownCluster::from_stateful_set) else {
+/// Returns warnings about the agents of the `cluster` that `set` runs, or about `set` itself if it runs agents.
+async fn check_live_agents(
+    client: &Client,
+    set: &Value,
+    cluster: Option<KnownCluster>,
+    lost_labels: &[&str],
+) -> Vec<String> {
+    let Some(cluster) = cluster else {
         return agents::warnings(std::slice::from_ref(set), None, &[]);
     };
     let (mut warnings, mut first_error) = (Vec::new(), None);

@@ -39,18 +39,22 @@ impl<V> Default for Cache<V> {
 impl<V: Clone + Send + Sync + 'static> Cache<V> {
     /// Spawns a task that caches the `summary` of each object that `selection` selects, until the Tokio runtime shuts
     /// down.
-    pub fn spawn<K>(api: Api<K>, selection: ListParams, summary: fn(&K) -> Option<V>) -> Self
+    pub fn spawn<K>(
+        api: Api<K>,
+        selection: ListParams,
+        summary: impl Fn(&K) -> Option<V> + Send + Sync + 'static,
+    ) -> Self
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Send + Sync + 'static,
     {
         let cache = Self::default();
         let writer = cache.clone();
-        tokio::spawn(watch::watch_forever(api, selection, move |event| writer.apply(event, summary)));
+        tokio::spawn(watch::watch_forever(api, selection, move |event| writer.apply(event, &summary)));
         cache
     }
 
     /// Updates the cache from a watch event. An object without a `summary` is treated as absent.
-    pub fn apply<K: Resource>(&self, event: &Event<K>, summary: fn(&K) -> Option<V>) {
+    pub fn apply<K: Resource>(&self, event: &Event<K>, summary: impl Fn(&K) -> Option<V>) {
         let key = |object: &K| Key { namespace: object.namespace().unwrap_or_default(), name: object.name_any() };
         let mut contents = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let Contents { current, incoming } = &mut *contents;

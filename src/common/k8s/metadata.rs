@@ -22,11 +22,21 @@ pub trait MetadataExt {
     /// The owner that manages the object. A pod without one is a bare pod.
     fn controller(&self) -> Option<&OwnerReference>;
 
+    /// The name of the StatefulSet that manages the pod.
+    fn owning_set(&self) -> Option<&str> {
+        self.controller().filter(|owner| owner.kind == "StatefulSet").map(|owner| &*owner.name)
+    }
+
     fn is_terminating(&self) -> bool;
 
     /// Whether the webhook has injected the pod or StatefulSet.
     fn is_injected(&self) -> bool {
         self.label(label::INJECTED) == Some("true")
+    }
+
+    /// Whether the namespace has the label that opts it in.
+    fn is_opted_in(&self) -> bool {
+        self.label(label::INJECTION) == Some(label::INJECTION_ENABLED)
     }
 
     /// Whether the user has excluded the pod from injection.

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Container, ContainerStateTerminated, ContainerS
 use k8s_openapi::jiff::Timestamp;
 
 use super::metadata::MetadataExt as _;
-use crate::common::names::{env, injected};
+use crate::common::names::{env, injected, path};
 
 /// A reason why a pod is not running yet.
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +86,12 @@ pub trait PodExt {
     /// An injected server is normally ready when its dkron is a voter and knows the leader.
     fn is_ready(&self) -> bool {
         self.condition("Ready").is_some_and(|ready| ready.status == "True")
+    }
+
+    /// Whether the pod's readiness probe selects the leader, so that a healthy follower is not ready.
+    fn is_ready_only_as_leader(&self) -> bool {
+        let probe = self.dkron_container().and_then(|container| container.readiness_probe.as_ref()?.http_get.as_ref());
+        probe.and_then(|probe| probe.path.as_deref()).is_some_and(path::asks_for_leadership)
     }
 
     /// When the pod's readiness last changed, or else when the pod was created.

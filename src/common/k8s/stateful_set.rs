@@ -5,8 +5,14 @@ use std::ops::Range;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use super::metadata::MetadataExt as _;
+use crate::common::names::annotation;
+
 pub trait StatefulSetExt {
     fn template_metadata(&self) -> Option<&ObjectMeta>;
+
+    /// The name of the Service that gives the pods their DNS names.
+    fn headless_service(&self) -> &str;
 
     /// The ordinals of the pods that should exist.
     fn ordinals(&self) -> Range<u32>;
@@ -21,6 +27,11 @@ pub trait StatefulSetExt {
 impl StatefulSetExt for StatefulSet {
     fn template_metadata(&self) -> Option<&ObjectMeta> {
         self.spec.as_ref()?.template.metadata.as_ref()
+    }
+
+    fn headless_service(&self) -> &str {
+        let named = self.spec.as_ref().and_then(|spec| spec.service_name.as_deref()).filter(|name| !name.is_empty());
+        named.or_else(|| self.template_metadata()?.annotation(annotation::SERVICE)).unwrap_or(self.metadata.name())
     }
 
     fn ordinals(&self) -> Range<u32> {

@@ -12,10 +12,15 @@ use crate::controller::rollout::{self, RolloutState, Step};
 
 impl Plan {
     /// Plans the next rollout step of an injected StatefulSet. If the StatefulSet does not use leader-last rollouts,
-    /// only removes the annotation `dkron-ha.io/rollout-status` that an earlier rollout may have left.
+    /// removes the annotation `dkron-ha.io/rollout-status` that an earlier rollout may have left, and only ends a stall.
     pub(super) fn advance_rollout(&mut self, observed: &ObservedState, set: &StatefulSet) {
         let Some(pods) = set.metadata.uid.as_ref().and_then(|uid| observed.leader_last_pods.get(uid)) else {
             self.set_rollout_status(set, None);
+            if let Some(replacement) = rollout::find_abandoned_server(set, &observed.pods) {
+                let note = format!("replacing {}, which is not ready and has a withdrawn template", replacement.pod);
+                self.events.push(PlannedEvent::normal(set.object_ref(&()), "Replacing", note));
+                self.replacements.push(replacement);
+            }
             return;
         };
         let Some(state) = rollout::evaluate(set, pods, observed.now) else { return };

@@ -308,6 +308,39 @@ fn deletes_the_token_when_the_last_server_is_gone() {
     }
 }
 
+/// Three ready servers of an unchanged template, of which one is injected.
+fn namespace_with_mixed_servers(opted_in: bool) -> ObservedState {
+    let labels = json!({ "app": "x", (label::CLUSTER): "dkron", (label::SERVER_OF): "dkron" });
+    let set = json!({
+        "metadata": { "name": "dkron", "namespace": "billing", "uid": "u-1" },
+        "spec": { "selector": { "matchLabels": { "app": "x" } }, "template": { "metadata": { "labels": labels } } },
+        "status": { "replicas": 3, "readyReplicas": 3, "updatedReplicas": 3 },
+    });
+    let owner =
+        json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "uid": "u-1", "controller": true });
+    let pod = json!({ "metadata": { "labels": { (label::INJECTED): "true" }, "ownerReferences": [owner] } });
+    ObservedState { sets: vec![from_json(set)], pods: vec![from_json(pod)], ..empty_namespace(opted_in) }
+}
+
+#[test]
+fn creates_no_budget_while_servers_from_before_the_opt_in_run() {
+    let has_budget = |observed| applied(&plan(observed)).contains(&"PodDisruptionBudget/dkron.dkron-ha".into());
+    let mixed = namespace_with_mixed_servers(true);
+    assert!(!has_budget(&mixed));
+    let injected = ObservedState { pods: vec![mixed.pods[0].clone(); 3], ..namespace_with_mixed_servers(true) };
+    assert!(has_budget(&injected));
+}
+
+#[test]
+fn prepares_for_plain_servers_once_the_namespace_has_lost_its_label() {
+    let mut observed = namespace_with_mixed_servers(false);
+    observed.budgets.push(managed_object("dkron.dkron-ha", &json!({})));
+    let plan = plan(&observed);
+    assert_eq!(expect_applied(&plan, "Service", "dkron")["spec"]["selector"], json!({ "app": "x" }));
+    assert!(deleted(&plan).contains(&"PodDisruptionBudget/dkron.dkron-ha".into()));
+    assert!(plan.events.iter().any(|event| event.is_warning && event.note.contains("dkron-ha uninject dkron")));
+}
+
 #[test]
 fn cleans_up_an_opted_out_namespace_only_after_its_servers_are_gone() {
     fn managed_and_user<K: DeserializeOwned>() -> Vec<K> {

@@ -4,7 +4,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::STUCK_TIMEOUT;
+use super::{Replacement, STUCK_TIMEOUT};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::env;
@@ -31,12 +31,17 @@ impl<'p> Server<'p> {
         self.pod.metadata.name()
     }
 
-    pub fn uid(&self) -> &'p str {
-        self.pod.metadata.uid.as_deref().unwrap_or_default()
+    pub fn revision(&self) -> Option<&'p str> {
+        self.pod.metadata.revision()
     }
 
-    pub fn resource_version(&self) -> &'p str {
-        self.pod.metadata.resource_version.as_deref().unwrap_or_default()
+    pub fn replacement(&self) -> Replacement {
+        Replacement {
+            pod: self.name().to_owned(),
+            uid: self.pod.metadata.uid.clone().unwrap_or_default(),
+            resource_version: self.pod.metadata.resource_version.clone().unwrap_or_default(),
+            is_leader: self.is_leader(),
+        }
     }
 
     pub fn is_terminating(&self) -> bool {

@@ -382,3 +382,27 @@ fn a_rollout_is_in_progress_until_it_is_reported_as_done() {
     let reported = reported.replace("new", "old");
     assert!(done.is_in_progress(Some(&reported)), "the pods were updated without the controller");
 }
+
+#[test]
+fn an_ordered_rollout_that_was_undone_loses_only_its_unready_pod() {
+    let find = |change: fn(&mut Value, &mut [Value])| {
+        let mut set = serde_json::to_value(stateful_set(3)).unwrap();
+        let spec = json!({"podManagementPolicy": "OrderedReady", "updateStrategy": {"type": "RollingUpdate"}});
+        json_patch::merge(&mut set, &json!({"spec": spec, "status": {"currentRevision": "new", "readyReplicas": 2}}));
+        let mut pods = [server(0, "new"), server(1, "new"), server(2, "undone")];
+        for pod in &mut pods {
+            pod["metadata"]["labels"][label::SERVER_OF] = "dkron".into();
+        }
+        pods[2]["status"]["conditions"] = json!([]);
+        change(&mut set, &mut pods);
+        let pods = pods.map(|pod| serde_json::from_value(pod).unwrap());
+        find_abandoned_server(&serde_json::from_value(set).unwrap(), &pods).map(|replacement| replacement.pod)
+    };
+    assert_eq!(find(|_, _| {}).as_deref(), Some("dkron-2"));
+    assert_eq!(find(|set, _| set["status"]["updateRevision"] = "undone".into()), None, "the change still stands");
+    assert_eq!(find(|set, _| set["status"]["currentRevision"] = "undone".into()), None, "its turn has not come");
+    assert_eq!(find(|_, pods| pods[0]["status"]["conditions"] = json!([])), None, "the quorum is at risk");
+    assert_eq!(find(|set, _| set["spec"]["updateStrategy"]["type"] = "OnDelete".into()), None);
+    assert_eq!(find(|set, _| set["spec"]["updateStrategy"]["rollingUpdate"] = json!({"partition": 3})), None);
+    assert_eq!(find(|set, _| set["metadata"]["generation"] = 3.into()), None, "the status is out of date");
+}

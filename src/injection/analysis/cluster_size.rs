@@ -12,8 +12,7 @@ use crate::injection::verdict::Rejection;
 /// The settings that can determine the initial cluster size, in order of precedence.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SizeSources {
-    /// The annotation `dkron-ha.io/initial-cluster-size`. The user sets it, or else the webhook does when it injects
-    /// the StatefulSet.
+    /// The annotation `dkron-ha.io/initial-cluster-size`. The user sets it, or an earlier release has pinned it.
     pub annotation: Option<u32>,
     /// The variable `INITIAL_CLUSTER_SIZE`, if the manifest shows its value.
     pub env_var: Option<u32>,
@@ -42,7 +41,7 @@ impl SizeSources {
 
     /// Returns the size from the source with the highest precedence.
     ///
-    /// The value is `None` if no source is set, as for a StatefulSet that is created with 0 replicas. The size is then
+    /// The value is `None` if no source is set, as for a pod whose StatefulSet the webhook does not know. The size is then
     /// taken from the StatefulSet's replica count at run time.
     pub fn effective(&self) -> Sourced<u32> {
         // Ignore a `bootstrap-expect` below the replica count, because dkron would then elect a leader before all

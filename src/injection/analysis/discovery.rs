@@ -6,7 +6,7 @@ use super::workload::Workload;
 use crate::common::config::options::Options;
 use crate::common::diagnostics;
 use crate::injection::Request;
-use crate::injection::clusters::{ClusterLookup, KnownCluster, KnownClusters};
+use crate::injection::clusters::{ClusterLookup, KnownCluster, KnownClusters, SetMember};
 use crate::injection::json::Pointer;
 use crate::injection::verdict::{Decision, Flow, Rejection, Verdict};
 
@@ -19,7 +19,8 @@ pub struct JoinPlan {
     pub cluster: Option<KnownCluster>,
 }
 
-/// Decides which cluster the agent joins, and how.
+/// Decides which cluster the agent joins, and how. The agents of the StatefulSet `set` stay with the cluster that was the
+/// only one when it was created.
 ///
 /// Returns `Break` with a verdict if the agent has no join configuration of its own, names no cluster, and the
 /// namespace does not have exactly one cluster. The verdict is a rejection that points at `metadata_path`, or
@@ -27,12 +28,18 @@ pub struct JoinPlan {
 pub fn plan(
     workload: &Workload<'_>,
     request: &Request<'_>,
+    set: Option<&str>,
     clusters: &dyn ClusterLookup,
     metadata_path: Pointer,
 ) -> Flow<JoinPlan> {
     let Workload { container, options, .. } = workload;
     let known = clusters.lookup(request.namespace, options.cluster.as_deref());
-    let cluster = select_cluster(options, &known);
+    let cluster = select_cluster(options, &known).or_else(|| {
+        let KnownClusters::Found(found) = &known else { return None };
+        let agents = clusters.find_set(request.namespace, &SetMember { set: set?, set_uid: None, ordinal: None })?;
+        let mut earlier = found.iter().filter(|cluster| cluster.created_at <= agents.created_at);
+        earlier.next().filter(|_| earlier.next().is_none()).cloned()
+    });
     if container.has_join_setting() {
         return Continue(JoinPlan { joins_by_default: false, cluster });
     }
@@ -55,7 +62,7 @@ fn select_cluster(options: &Options, known: &KnownClusters) -> Option<KnownClust
     };
     let existing = found.iter().find(|cluster| cluster.name == *name).cloned();
     let service = options.service.as_ref().unwrap_or(name).clone();
-    Some(existing.unwrap_or(KnownCluster { name: name.clone(), service, labels: String::new() }))
+    Some(existing.unwrap_or(KnownCluster { name: name.clone(), service, ..KnownCluster::default() }))
 }
 
 fn reject_unknown_cluster(path: Pointer, candidates: &[KnownCluster]) -> Verdict {

@@ -7,6 +7,9 @@ use crate::injection::json::Pointer;
 use crate::injection::object::Metadata;
 use crate::injection::verdict::Rejection;
 
+/// The first ordinal of a StatefulSet that the webhook does not know can be any number.
+const MAX_ASSUMED_PEERS: u32 = 8;
+
 /// The controller that owns a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
@@ -59,14 +62,19 @@ impl ServerIdentity {
     /// Returns the comma-separated names of the servers for the first bootstrap, as `<pod>.<service>.<namespace>.svc`.
     /// The wrapper appends the Kubernetes cluster domain to each name. A pod without an ordinal is the only server of
     /// its cluster.
-    pub fn peers(&self, namespace: &str, first_ordinal: u32, count: u32) -> String {
+    ///
+    /// If the `count` is unknown, the list ends with this pod, so that only the first server could bootstrap without its
+    /// sidecar's report on the StatefulSet.
+    pub fn peers(&self, namespace: &str, first_ordinal: u32, count: Option<u32>) -> String {
         let suffix = [".", &self.service, ".", namespace, ".svc"].concat();
-        if self.ordinal.is_none() {
-            return self.cluster.clone() + &suffix;
-        }
+        let Some(own) = self.ordinal else { return self.cluster.clone() + &suffix };
+        let ordinals = match count {
+            Some(count) => first_ordinal..first_ordinal.saturating_add(count),
+            None => first_ordinal.clamp(own.saturating_sub(MAX_ASSUMED_PEERS), own)..own + 1,
+        };
         let mut peers = String::with_capacity(256);
-        for ordinal in first_ordinal..first_ordinal.saturating_add(count) {
-            let separator = if ordinal == first_ordinal { "" } else { "," };
+        for ordinal in ordinals {
+            let separator = if peers.is_empty() { "" } else { "," };
             peers.extend([separator, &self.cluster, "-", &ordinal.to_string(), &suffix]);
         }
         peers
@@ -140,9 +148,10 @@ mod tests {
     #[test]
     fn peers_start_at_the_first_ordinal() {
         let identity = ServerIdentity { cluster: "d".into(), ordinal: Some(6), service: "s".into() };
-        assert_eq!(identity.peers("n", 5, 2), "d-5.s.n.svc,d-6.s.n.svc");
+        assert_eq!(identity.peers("n", 5, Some(3)), "d-5.s.n.svc,d-6.s.n.svc,d-7.s.n.svc");
+        assert_eq!(identity.peers("n", 5, None), "d-5.s.n.svc,d-6.s.n.svc");
         let single = ServerIdentity { cluster: "d".into(), ordinal: None, service: "s".into() };
-        assert_eq!(single.peers("n", 0, 1), "d.s.n.svc");
+        assert_eq!(single.peers("n", 0, Some(1)), "d.s.n.svc");
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Analyzes a pod or pod template that runs dkron. Injection, warnings and `inject --explain` all read the result.
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 
 use serde_json::value::RawValue;
@@ -11,13 +10,12 @@ use super::platform;
 use crate::common::config::options::{JobBackupMode, Options, Role, Storage, is_dns_name};
 use crate::common::diagnostics;
 use crate::common::names::annotation;
-use crate::injection::Engine;
 use crate::injection::container::find_dkron::{Criteria, Hints, find_dkron_container};
 use crate::injection::container::probes::{self, Probe};
 use crate::injection::container::sourced::{Source, Sourced};
 use crate::injection::container::{Container, dkron_pro, role, storage};
 use crate::injection::json::{Pointer, Raw};
-use crate::injection::object::{Object, Spec};
+use crate::injection::object::{Lifecycle, Object, Spec};
 use crate::injection::verdict::{Decision, Flow, Rejection, Verdict};
 
 /// What is known about a pod or pod template that runs dkron.
@@ -44,16 +42,6 @@ pub struct Workload<'a> {
     pub probes: [Probe<'a>; 3],
     /// The `env` entries, as JSON, that the sidecar needs to call dkron Pro. Empty if plain HTTP is enough.
     pub dkron_pro_env: Vec<Box<RawValue>>,
-    pub leave_hook: Option<LeaveHook<'a>>,
-}
-
-/// A preStop hook that makes dkron leave the cluster.
-#[derive(Clone, Copy, Debug)]
-pub struct LeaveHook<'a> {
-    /// The value of `lifecycle.preStop`.
-    pub raw: Raw<'a>,
-    /// Whether `lifecycle` has other members, which must be kept when this hook is removed.
-    pub has_siblings: bool,
 }
 
 impl<'a> Workload<'a> {
@@ -81,15 +69,12 @@ impl<'a> Workload<'a> {
             let name_path = path.key("spec").key(entry.list).index(entry.index).key("name");
             return Break(Verdict::reject(Rejection::malformed(name_path, "a valid container name")));
         }
-        let hooks: BTreeMap<String, Raw<'a>> = container.spec.lifecycle.parse_or_default();
-        let leave_hook = hooks.get("preStop").copied().filter(|hook| probes::is_leave_hook(*hook));
         let http_port = container.http_port();
         Continue(Self {
             role: role::detect(&container, &options),
             storage: storage::detect(&container, spec, &options),
-            probes: probes::analyze(&container, http_port.value),
+            probes: probes::analyze(&container, object, http_port.value),
             http_port,
-            leave_hook: leave_hook.map(|raw| LeaveHook { raw, has_siblings: hooks.len() > 1 }),
             dkron_pro_env: dkron_pro::sidecar_env(&container, options.acl_token_secret.as_deref()),
             object,
             path,
@@ -103,9 +88,9 @@ impl<'a> Workload<'a> {
     ///
     /// # Errors
     /// Fails if the container configures a size that is not a number in the allowed range.
-    pub fn size_sources(&self, engine: &Engine, replicas: Option<u32>) -> Result<SizeSources, Rejection> {
+    pub fn size_sources(&self, defaults: &Options, replicas: Option<u32>) -> Result<SizeSources, Rejection> {
         let annotation = self.annotations.options.initial_cluster_size;
-        let default = engine.settings.options.initial_cluster_size;
+        let default = defaults.initial_cluster_size;
         let replicas = replicas.filter(|replicas| *replicas > 0);
         SizeSources { annotation, default, replicas, ..SizeSources::default() }.with_container(&self.container)
     }
@@ -121,6 +106,11 @@ impl<'a> Workload<'a> {
             None if is_from_first_release => Sourced::known(JobBackupMode::None, Source::Default),
             None => Sourced::known(JobBackupMode::Secret, Source::Default),
         }
+    }
+
+    /// The preStop hook of the dkron container.
+    pub fn pre_stop_hook(&self) -> Raw<'a> {
+        self.container.spec.lifecycle.parse_or_default::<Lifecycle<'a>>().pre_stop
     }
 
     /// The pod spec.

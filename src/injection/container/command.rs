@@ -114,6 +114,11 @@ pub fn classify(args: &[Cow<'_, str>], has_command: bool, has_dkron_image: bool)
     }
 }
 
+/// Whether the container runs nothing but dkron.
+pub fn is_only_dkron(command: &[Cow<'_, str>]) -> bool {
+    command.first().is_none_or(|program| is_dkron_path(program))
+}
+
 /// If the command line runs a shell, returns its script: the first argument that contains whitespace.
 fn find_shell_script<'s>(args: &'s [Cow<'_, str>]) -> Option<&'s str> {
     let script = args.iter().find(|arg| arg.contains(char::is_whitespace))?;
@@ -235,13 +240,25 @@ fn flag_arg_count(arg: &str) -> Option<usize> {
     Some(count)
 }
 
-/// Whether a command line, or a command in its shell script, runs `dkron <subcommand>`.
-pub fn runs_subcommand(args: &[Cow<'_, str>], subcommand: &str) -> bool {
-    let has_call = |args: &[Cow<'_, str>]| dkron_calls(args).any(|call| call.subcommand == Some(subcommand));
-    match find_shell_script(args) {
-        Some(script) => script_commands(script).any(|args| has_call(&args)),
-        None => has_call(args),
+/// Returns the command line with `flag` before `subcommand`, wherever it or its shell script runs `dkron <subcommand>`.
+pub fn add_flag_to_subcommand(args: &[Cow<'_, str>], subcommand: &str, flag: &str) -> Vec<String> {
+    let position = |words: &[Cow<'_, str>]| {
+        let call = dkron_calls(words).find(|call| call.subcommand == Some(subcommand))?;
+        Some(words.len() - call.args.len() + call.args.iter().position(|word| word == subcommand)?)
+    };
+    let mut result: Vec<_> = args.iter().map(ToString::to_string).collect();
+    let script = find_shell_script(args);
+    if let Some(script) = result.iter_mut().find(|arg| Some(arg.as_str()) == script) {
+        let offset = |tokens: Vec<Token>| {
+            let words: Vec<_> = tokens.iter().map(|token| Cow::Borrowed(&*token.value)).collect();
+            Some(tokens[position(&words)?].offset)
+        };
+        let offsets: Vec<_> = dkron_args::tokenize_script(script, Environment::EMPTY).filter_map(offset).collect();
+        offsets.into_iter().rev().for_each(|offset| script.insert_str(offset, &format!("{flag} ")));
+    } else if let Some(index) = position(args) {
+        result.insert(index, flag.into());
     }
+    result
 }
 
 /// Splits a shell script into commands and their arguments, with the same parser as the wrapper. Any part of an

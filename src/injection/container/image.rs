@@ -35,10 +35,11 @@ pub fn name_contains_dkron(image: &str) -> bool {
     repository.rsplit('/').next().is_some_and(|name| name.contains("dkron"))
 }
 
-/// Whether the image is named like an official one, in any registry. It is then assumed to have no custom entry point.
-pub fn is_official_or_mirror(image: &str) -> bool {
+/// Whether the image comes from the dkron project, and so has no entry point but dkron. A mirror's name does not show that,
+/// because a team can push its own build under the same name.
+pub fn is_official(image: &str) -> bool {
     let (repository, _) = split_reference(image);
-    ends_with_segments(repository, "dkron/dkron") || ends_with_segments(repository, "dkron-pro")
+    OFFICIAL_REPOSITORIES.contains(&repository.strip_suffix("-pro").unwrap_or(repository))
 }
 
 /// Returns the path of the dkron binary in an official image with a version tag, as given in dkron's Dockerfiles.

@@ -6,6 +6,7 @@ pub mod dkron_pro;
 pub mod entry_point;
 pub mod find_dkron;
 pub mod image;
+pub mod leave_hook;
 pub mod probes;
 pub mod role;
 pub mod sourced;

@@ -1,4 +1,4 @@
-//! Analyzes the probes and the preStop hook of the dkron container, and adds the probe that waits for a new agent.
+//! Analyzes the probes of the dkron container, and adds the probe that waits for a new agent.
 //!
 //! dkron serves no requests while it waits for its first join. A liveness probe would kill it during that time and
 //! break the bootstrap, so probes of dkron's HTTP port are redirected to the wrapper.
@@ -12,7 +12,10 @@ use super::{Container, command};
 use crate::common::names::{join_probe, path, port};
 use crate::injection::edit::Edit;
 use crate::injection::json::{Raw, to_raw};
-use crate::injection::object::{ExecAction, Handler, NetworkAction};
+use crate::injection::object::{ContainerEntry, Handler, NetworkAction, Object};
+
+/// How the paths that dkron serves begin, apart from `/` itself.
+const DKRON_PATHS: [&str; 4] = ["health", "metrics", "ui", "v1"];
 
 /// The liveness, readiness or startup probe of the dkron container.
 #[derive(Clone, Copy, Debug)]
@@ -34,28 +37,43 @@ pub enum ProbeTarget<'a> {
     /// The probe runs a command or checks dkron's RPC port. It cannot be redirected to the wrapper, and may fail until
     /// dkron has joined the cluster. The string describes the probe in messages.
     MayFailBeforeJoin(&'static str),
-    /// The probe is absent, or checks something other than dkron.
+    /// The probe is absent, or checks something that the wrapper cannot answer for.
     Other,
 }
 
-/// Analyzes the three probes of the dkron container. `http_port` is dkron's HTTP port, if that is known.
-pub fn analyze<'a>(container: &Container<'a>, http_port: Option<u16>) -> [Probe<'a>; 3] {
-    let probe =
-        |field, wrapper_route, handler| Probe { field, wrapper_route, target: classify(handler, container, http_port) };
+/// Analyzes the three probes of the dkron container in `pod`. `http_port` is dkron's HTTP port, if that is known.
+pub fn analyze<'a>(container: &Container<'a>, pod: &Object<'_>, http_port: Option<u16>) -> [Probe<'a>; 3] {
+    let probe = |field, wrapper_route, handler| Probe {
+        field,
+        wrapper_route,
+        target: classify(handler, container, pod, http_port),
+    };
+    let mut readiness = probe("readinessProbe", path::PROBE_READY, &container.spec.readiness_probe);
+    // Such a probe selects the leader for a Service. Earlier releases have redirected it, so the rollouts of a template
+    // that they have injected depend on followers that become ready.
+    let action: NetworkAction<'_> = container.spec.readiness_probe.http_get.parse_or_default();
+    if path::asks_for_leadership(&action.path) && !pod.metadata.is_injected() {
+        readiness.target = ProbeTarget::Other;
+    }
     [
         probe("livenessProbe", path::PROBE_LIVE, &container.spec.liveness_probe),
-        probe("readinessProbe", path::PROBE_READY, &container.spec.readiness_probe),
+        readiness,
         probe("startupProbe", path::PROBE_START, &container.spec.startup_probe),
     ]
 }
 
-fn classify<'a>(handler: &Handler<'a>, container: &Container<'_>, http_port: Option<u16>) -> ProbeTarget<'a> {
+fn classify<'a>(
+    handler: &Handler<'a>,
+    container: &Container<'_>,
+    pod: &Object<'_>,
+    http_port: Option<u16>,
+) -> ProbeTarget<'a> {
     if !handler.exec.is_null() {
         return ProbeTarget::MayFailBeforeJoin("exec");
     }
     let is_http = !handler.http_get.is_null();
     let action = if is_http { handler.http_get } else { handler.tcp_socket };
-    let NetworkAction { host, port: port_json, .. } = action.parse_or_default();
+    let NetworkAction { host, port: port_json, path, .. } = action.parse_or_default();
     if action.is_null() || !host.is_empty() {
         return ProbeTarget::Other;
     }
@@ -67,12 +85,21 @@ fn classify<'a>(handler: &Handler<'a>, container: &Container<'_>, http_port: Opt
     match http_port {
         Some(port) if probed_port == Some(port) => dkron_target,
         _ if probed_port == Some(port::DKRON_RPC) => ProbeTarget::MayFailBeforeJoin("RPC port"),
-        // dkron's HTTP port is unknown, and a configuration file may set it to anything. Nothing else in this container
-        // serves HTTP, so every HTTP probe counts as a probe of dkron. A TCP probe only counts if it uses dkron's
-        // default HTTP port.
-        None if (is_http && probed_port.is_some()) || probed_port == Some(port::DKRON_HTTP) => dkron_target,
+        // A configuration file may set dkron's HTTP port to anything. A probe of another port than the default counts only
+        // if nothing else in the pod could answer it.
+        None if is_dkron_path(&path) => {
+            let is_alone = pod.spec.all_containers().filter(ContainerEntry::keeps_running).count() == 1
+                && command::is_only_dkron(&container.command);
+            let is_dkrons = probed_port == Some(port::DKRON_HTTP) || (is_http && probed_port.is_some() && is_alone);
+            if is_dkrons { dkron_target } else { ProbeTarget::Other }
+        }
         _ => ProbeTarget::Other,
     }
+}
+
+fn is_dkron_path(path: &str) -> bool {
+    let first_segment = path.trim_start_matches('/').split(['/', '?']).next().unwrap_or_default();
+    first_segment.is_empty() || DKRON_PATHS.contains(&first_segment)
 }
 
 /// Returns the number of the container port called `name`. Without such a port, parses `name` as a number.
@@ -107,45 +134,5 @@ pub fn add_join_probe(edit: &mut Edit, container: &Container<'_>) {
         edit.add(&container.path, "startupProbe", &["container/startupProbe"], &*STARTUP_JOIN_PROBE);
     } else if !container.spec.readiness_probe.is_present {
         edit.add(&container.path, "readinessProbe", &["container/readinessProbe"], &*READINESS_JOIN_PROBE);
-    }
-}
-
-/// Whether a preStop hook makes dkron leave the cluster. Such a hook would make dkron leave before the wrapper can
-/// transfer Raft leadership to another server.
-pub fn is_leave_hook(hook: Raw<'_>) -> bool {
-    let handler: Handler<'_> = hook.parse_or_default();
-    let exec: ExecAction<'_> = handler.exec.parse_or_default();
-    let args: Vec<_> = exec.command.iter().map(|arg| arg.0.clone()).collect();
-    let continues_path = |letter: char| letter.is_alphanumeric() || "-_".contains(letter);
-    let calls_leave = |text: &str| text.split("/v1/leave").skip(1).any(|rest| !rest.starts_with(continues_path));
-    calls_leave(&handler.http_get.parse_or_default::<NetworkAction<'_>>().path)
-        || command::runs_subcommand(&args, "leave")
-        || args.iter().any(|arg| calls_leave(arg))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn recognises_only_hooks_that_make_dkron_leave() {
-        let leave_hooks = [
-            r#"{"exec":{"command":["./dkron","leave"]}}"#,
-            r#"{"exec":{"command":["/bin/sh","-c","sleep 5; /usr/local/bin/dkron leave --rpc-addr x"]}}"#,
-            r#"{"exec":{"command":["sh","-c","wget --post-data='' -qO- http://127.0.0.1:8080/v1/leave"]}}"#,
-            r#"{"exec":{"command":["dkron","--config","/x","leave"]}}"#,
-            r#"{"exec":{"command":["curl","-XPOST","localhost:8080/v1/leave"]}}"#,
-            r#"{"httpGet":{"path":"/v1/leave","port":8080}}"#,
-        ];
-        let other_hooks = [
-            "null",
-            r#"{"exec":{"command":["sleep","5"]}}"#,
-            r#"{"exec":{"command":["sh","-c","echo dkron; echo leave"]}}"#,
-            r#"{"sleep":{"seconds":5}}"#,
-            r#"{"httpGet":{"path":"/leaver","port":8080}}"#,
-        ];
-        let leaves = |hook| is_leave_hook(Raw(hook));
-        assert!(leave_hooks.into_iter().all(leaves), "{leave_hooks:?}");
-        assert!(!other_hooks.into_iter().any(leaves), "{other_hooks:?}");
     }
 }

@@ -1,37 +1,45 @@
 //! Injects a Pod: wraps dkron's command, and adds the containers, volumes, variables and labels that dkron-ha needs.
 
+pub mod grace_period;
 pub mod injected_containers;
 pub mod repair;
 pub mod resources;
+mod set_member;
 mod spread;
 
 use std::borrow::Cow;
 use std::ops::ControlFlow::{Break, Continue};
 
+use k8s_openapi::api::core::v1::ExecAction;
+
 use super::analysis::discovery::{self, JoinPlan};
 use super::analysis::identity::{self, Owner, ServerIdentity, split_ordinal};
-use super::analysis::join_targets;
 use super::analysis::labels::{self, inject_label};
-use super::analysis::workload::{LeaveHook, Workload};
+use super::analysis::workload::Workload;
+use super::clusters::server_labels;
 use super::container::entry_point::{self, EntryPoint};
 use super::container::find_dkron::Hints;
 use super::container::probes::{self, ProbeTarget};
-use super::container::role;
+use super::container::{leave_hook, role};
 use super::edit::values::{EnvEntry, HttpGet};
 use super::edit::{Edit, volumes};
-use super::object::Metadata;
-use super::stateful_set::{grace_period_seconds, raise_grace_period, validate_service_annotation};
+use super::object::{Handler, Metadata};
+use super::stateful_set::validate_service_annotation;
 use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
 use super::{Engine, Request};
 use crate::common::config::defaults_version;
-use crate::common::config::options::{JobBackupMode, Role, SidecarMode, Storage, UnblockMode, is_dns_name};
+use crate::common::config::options::{
+    JobBackupMode, Role, SidecarMode, Storage, UnblockMode, is_dns_name, is_valid_cluster_size,
+};
 use crate::common::diagnostics;
-use crate::common::dkron_args::{OwnNames, join_address};
+use crate::common::dkron_args::join_address;
 use crate::common::names::{annotation, env, label, path, port};
 use crate::injection::json::Pointer;
 use injected_containers::{ContainerInputs, DOWNWARD_API_ENV, non_default_port};
 use resources::ResourcePolicy;
+use set_member::Membership;
+pub use set_member::exemption;
 
 /// The injection of one Pod, while its patch is being built.
 struct PodInjection<'r, 'a> {
@@ -39,6 +47,8 @@ struct PodInjection<'r, 'a> {
     request: &'r Request<'a>,
     workload: Workload<'a>,
     owner: Owner,
+    /// What the pod's StatefulSet decides. `None` for any other pod, and for one that was labelled as injected before.
+    membership: Option<Membership>,
     /// Whether the pod is already injected, as when the API server calls the webhook again after another webhook has
     /// changed the pod. Only missing parts are added then.
     is_reinjection: bool,
@@ -55,14 +65,13 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     }
     let owner = Owner::from_metadata(metadata);
     let hints = Hints { is_opted_in: opt_in == Some(true), is_long_running: is_long_running(metadata) };
-    let namespace = request.namespace;
     let analysis = Workload::analyze(request.object, Pointer::root(), &engine.settings.options, hints);
-    if let Owner::StatefulSet(set) = &owner
-        && !metadata.is_injected()
-    {
-        return skip_pod_of_uninjected_set(analysis, set, namespace);
-    }
-    let mut workload = analysis?;
+    let (mut workload, membership) = match &owner {
+        Owner::StatefulSet(set) if !metadata.is_injected() => {
+            Membership::find(engine, request, set, analysis).map_continue(|(workload, it)| (workload, Some(it)))?
+        }
+        _ => (analysis?, None),
+    };
     // Report an invalid `dkron-ha.io/` annotation only now that a dkron container has been found, so that a pod without
     // dkron is never rejected because of such an annotation.
     let mut warnings = Vec::new();
@@ -84,30 +93,11 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     if is_reinjection && let Some(role) = role::previously_injected(&workload.container) {
         workload.role = role;
     }
-    let injection = PodInjection { engine, request, workload, owner, is_reinjection, warnings };
+    let injection = PodInjection { engine, request, workload, owner, membership, is_reinjection, warnings };
     match injection.server_identity()? {
         Some(identity) => injection.inject_server(&identity).or_reject(),
         None => injection.inject_agent(),
     }
-}
-
-/// Skips a pod whose StatefulSet is not injected, and reports the most specific reason.
-///
-/// Such a pod is never rejected. Mistakes in its template are reported when the StatefulSet is injected, and must not
-/// block a restart.
-fn skip_pod_of_uninjected_set(analysis: Flow<Workload<'_>>, set: &str, namespace: &str) -> Flow<Verdict> {
-    match analysis {
-        Break(verdict) if matches!(verdict.decision, Decision::Skip(_)) => return Break(verdict),
-        Break(_) => {}
-        Continue(workload) => {
-            let service = workload.spec().subdomain.non_empty_string();
-            let (service, labels) =
-                (service.as_deref().unwrap_or(set), Some(workload.object.metadata.labels.iter().collect()));
-            join_targets::check(&workload, &OwnNames { set, service, namespace, labels })?;
-        }
-    }
-    let text = format!("this pod's StatefulSet is not injected; to inject it: kubectl rollout restart sts/{set}");
-    Break(Verdict::skip_with_warning(diagnostics::STATEFUL_SET_NOT_INJECTED, text))
 }
 
 /// Whether a pod has a controller that keeps it running, or is a bare pod that is named like a server.
@@ -122,7 +112,8 @@ pub fn is_injected_as_server(metadata: &Metadata<'_>, owner: &Owner, role: Optio
     // server, even if other webhooks have changed the pod since.
     let has_server_label = metadata.labels.get(label::SERVER_OF).is_some();
     match owner {
-        Owner::StatefulSet(_) => has_server_label,
+        Owner::StatefulSet(_) if metadata.is_injected() => has_server_label,
+        Owner::StatefulSet(_) => role != Some(Role::Agent),
         Owner::None if is_reinjection && !has_server_label => false,
         Owner::None => role == Some(Role::Server) || (role.is_none() && has_ordinal(&metadata.name)),
         Owner::Other(_) => false,
@@ -142,7 +133,10 @@ impl PodInjection<'_, '_> {
         let metadata = &self.request.object.metadata;
         let name = &*metadata.name;
         let (name_prefix, ordinal) = split_ordinal(name);
-        let is_server = is_injected_as_server(metadata, &self.owner, role, self.is_reinjection);
+        let is_server = match &self.membership {
+            Some(membership) => membership.role == Role::Server,
+            None => is_injected_as_server(metadata, &self.owner, role, self.is_reinjection),
+        };
         let cluster = match &self.owner {
             Owner::StatefulSet(set) if is_server => set,
             Owner::None if is_server => {
@@ -182,19 +176,14 @@ impl PodInjection<'_, '_> {
         let is_bare_pod = self.owner == Owner::None;
         let mut edit = self.inject_common(Role::Server)?;
 
-        // Determine the initial cluster size without a replica count. A StatefulSet's pod inherits the size as an
-        // annotation, which the webhook stored on the pod template, and a pod without an owner has no replica count.
-        let sizes = self.workload.size_sources(self.engine, None)?;
+        let ordinals = self.membership.as_ref().and_then(|membership| membership.ordinals.as_ref());
+        let replicas = ordinals.map(|it| it.end - it.start).filter(|count| is_valid_cluster_size(*count));
+        let sizes = self.workload.size_sources(&self.engine.settings.options, replicas)?;
         let bare_pod_size = if identity.ordinal.is_some() { 3 } else { 1 };
         let size = sizes.effective().value.or(is_bare_pod.then_some(bare_pod_size));
-        let first_ordinal = metadata.annotations.get(annotation::ORDINALS_START);
-        let first_ordinal = first_ordinal.and_then(|text| text.parse().ok()).unwrap_or(0);
-        let peers = match size {
-            Some(size) => identity.peers(self.request.namespace, first_ordinal, size),
-            // The cluster size is unknown, because the StatefulSet was created with 0 replicas. Put only this pod in
-            // the list of peers. The wrapper derives the names of the other servers from it.
-            None => identity.peers(self.request.namespace, identity.ordinal.unwrap_or(first_ordinal), 1),
-        };
+        let pinned_ordinal = metadata.annotations.get(annotation::ORDINALS_START).and_then(|text| text.parse().ok());
+        let first_ordinal = pinned_ordinal.or(ordinals.map(|it| it.start)).unwrap_or(0);
+        let peers = identity.peers(self.request.namespace, first_ordinal, size);
         // Never change an `INITIAL_CLUSTER_SIZE` variable that the user has set. If it differs from the cluster size
         // that the webhook has chosen, add the variable `DKRON_HA_SIZE`, which overrides it.
         let overrides_user_size =
@@ -211,6 +200,7 @@ impl PodInjection<'_, '_> {
             (env::CLUSTER, Some(&identity.cluster)),
             (env::API_PROXY_SOCKET, (!self.workload.dkron_pro_env.is_empty()).then_some(path::API_PROXY_SOCKET)),
             (env::QUERY_ACCEPTED, has_query.then_some("true")),
+            (env::OTHER_CONTAINERS, self.workload.other_containers().any(|it| it.is_regular()).then_some("true")),
         ];
         self.add_env(&mut edit, &server_env, self.workload.storage.value);
 
@@ -218,7 +208,7 @@ impl PodInjection<'_, '_> {
         // probes since, and its changes must stay.
         if !self.is_reinjection {
             self.redirect_probes(&mut edit);
-            self.remove_leave_hook(&mut edit);
+            self.disable_leave_in_hook(&mut edit);
         }
         spread::add_constraints(&mut edit, spec, &identity.cluster);
         if is_bare_pod && spec.hostname.is_unset() {
@@ -231,9 +221,7 @@ impl PodInjection<'_, '_> {
         if is_bare_pod {
             self.warnings.extend(self.workload.setting_warnings());
         }
-        let labels =
-            [(label::INJECTED, "true"), (label::CLUSTER, &identity.cluster), (label::SERVER_OF, &identity.cluster)];
-        Ok(self.finish(edit, &labels, Role::Server))
+        Ok(self.finish(edit, &server_labels(&identity.cluster), Role::Server))
     }
 
     fn inject_agent(mut self) -> Flow<Verdict> {
@@ -241,7 +229,14 @@ impl PodInjection<'_, '_> {
             // The pod is already injected, so it already has the variables that tell the agent which cluster to join.
             JoinPlan::default()
         } else {
-            discovery::plan(&self.workload, self.request, self.engine.clusters.as_ref(), Pointer::new("/metadata"))?
+            let set = if let Owner::StatefulSet(set) = &self.owner { Some(&**set) } else { None };
+            discovery::plan(
+                &self.workload,
+                self.request,
+                set,
+                self.engine.clusters.as_ref(),
+                Pointer::new("/metadata"),
+            )?
         };
         let mut edit = self.inject_common(Role::Agent).or_reject()?;
         self.warnings.extend(self.workload.warnings(RoleDetails::Agent, self.engine.settings.ports));
@@ -295,7 +290,7 @@ impl PodInjection<'_, '_> {
             edit.overwrite(container.spec.command.raw, &container.path, "command", &["container/command"], &command);
         }
         self.add_containers(&mut edit, role);
-        raise_grace_period(&mut edit, spec, &spec_path, options.grace_seconds.unwrap_or_default());
+        grace_period::raise(&mut edit, spec, &spec_path, self.workload.minimum_grace_seconds());
         Ok(edit)
     }
 
@@ -318,17 +313,12 @@ impl PodInjection<'_, '_> {
         }
     }
 
-    /// Removes a preStop hook that makes dkron leave the cluster, and `lifecycle` too if it contains nothing else.
-    fn remove_leave_hook(&self, edit: &mut Edit) {
-        let container = &self.workload.container;
-        match self.workload.leave_hook {
-            Some(LeaveHook { raw, has_siblings: true }) => {
-                edit.remove(&container.path.key("lifecycle"), "preStop", &["container/lifecycle/preStop"], raw);
-            }
-            Some(LeaveHook { has_siblings: false, .. }) => {
-                edit.remove(&container.path, "lifecycle", &["container/lifecycle"], container.spec.lifecycle);
-            }
-            None => {}
+    fn disable_leave_in_hook(&self, edit: &mut Edit) {
+        let hook = self.workload.pre_stop_hook();
+        if let Some(command) = leave_hook::disable_leave(hook, self.engine.settings.ports.wrapper) {
+            let (old, new) = (hook.parse_or_default::<Handler<'_>>().exec, ExecAction { command: Some(command) });
+            let path = self.workload.container.path.key("lifecycle").key("preStop");
+            edit.overwrite(old, &path, "exec", &["container/lifecycle/preStop/exec"], &new);
         }
     }
 
@@ -370,8 +360,10 @@ impl PodInjection<'_, '_> {
 
     fn resource_policy(&self, role: Role) -> ResourcePolicy {
         let version = self.request.object.metadata.annotations.get(annotation::DEFAULTS_VERSION);
-        let is_server_of_older_set =
-            role == Role::Server && self.owner != Owner::None && !defaults_version::keeps_quality_of_service(version);
+        let is_server_of_older_set = role == Role::Server
+            && self.owner != Owner::None
+            && self.membership.is_none()
+            && !defaults_version::keeps_quality_of_service(version);
         match ResourcePolicy::for_pod(self.workload.spec()) {
             ResourcePolicy::RequestLimits | ResourcePolicy::BestEffort if is_server_of_older_set => {
                 ResourcePolicy::AsConfigured
@@ -396,7 +388,7 @@ impl PodInjection<'_, '_> {
     fn add_env(&self, edit: &mut Edit, role_env: &[(&str, Option<&str>)], storage: Option<Storage>) {
         let Workload { container, options, .. } = &self.workload;
         let grace_period =
-            grace_period_seconds(self.workload.spec()).max(options.grace_seconds.unwrap_or_default().into());
+            grace_period::seconds(self.workload.spec()).max(self.workload.minimum_grace_seconds().into());
         let wrapper_port = non_default_port(self.engine.settings.ports.wrapper, port::WRAPPER);
         let rpc_port = container.rpc_port().value.and_then(|port| non_default_port(port, port::DKRON_RPC));
         let common_env = [
@@ -427,6 +419,9 @@ impl PodInjection<'_, '_> {
         let evictable = volumes::safe_to_evict_volumes(user_evictable);
         let mut annotations = vec![(annotation::SAFE_TO_EVICT_VOLUMES, &*evictable)];
         annotations.extend((!self.is_reinjection).then_some((annotation::OWN_RIGHTS, "true")));
+        if role == Role::Server && self.membership.is_some() {
+            annotations.push((annotation::DEFAULTS_VERSION, defaults_version::CURRENT));
+        }
         // If a server's Serf port is not the default, publish it in `consul.hashicorp.com/auto-join-port`. dkron's
         // Kubernetes discovery needs that annotation to join the server.
         let serf_port = self.workload.container.serf_port().value;

@@ -12,7 +12,7 @@ use super::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer, manage
 use crate::common::diagnostics::{self, INFORMATIONAL};
 use crate::common::names::{annotation, label};
 use crate::injection::json::{Patch, Pointer, Raw, Text, objects, to_raw, type_mismatch};
-use crate::injection::{Decision, Engine, Kind, Object, Rejection, Request, Verdict, Warning};
+use crate::injection::{Decision, Engine, Kind, Object, Rejection, Request, Verdict, Warning, exemption};
 
 const API_VERSION: &str = "admission.k8s.io/v1";
 
@@ -68,8 +68,9 @@ impl Reviewer for Engine {
         let malformed = |message: &str| ReviewError::Malformed(message.into());
         let text = std::str::from_utf8(body).map_err(|_| malformed("the body is not UTF-8"))?;
         let shortened = managed_fields::remove(text);
-        let review: AdmissionReview<'_> = match serde_json::from_str(&shortened).or_else(|_| serde_json::from_str(text))
-        {
+        let review = serde_json::from_str::<AdmissionReview<'_>>(&shortened).ok();
+        let review = review.filter(|review| *review.request.kind.kind != *"StatefulSet");
+        let review = match review.map_or_else(|| serde_json::from_str(text), Ok) {
             Ok(review) => review,
             Err(error) => return handle_parse_error(text, &error),
         };
@@ -156,7 +157,10 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
             })?;
             allow(uid, Some(patch), &warnings, labels(Outcome::Patched, None))
         }
-        Decision::Skip(code) => allow(uid, None, &warnings, labels(Outcome::Skipped, code)),
+        Decision::Skip(code) => {
+            let patch = code.filter(|_| kind == Kind::Pod).and_then(|code| exemption(object, code));
+            allow(uid, patch, &warnings, labels(Outcome::Skipped, code))
+        }
         Decision::Retry => {
             return Err(ReviewError::Internal("the list of dkron clusters has not arrived yet; try again".into()));
         }

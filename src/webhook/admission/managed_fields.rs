@@ -1,6 +1,6 @@
 //! Removes `managedFields` from an admission request before it is parsed.
 //!
-//! They make up half of a pod's JSON, and no decision depends on them. Letting serde skip them takes a quarter more
+//! They make up half of a pod's JSON, and no decision about a pod depends on them. Letting serde skip them takes a quarter more
 //! instructions for a typical request.
 
 use std::borrow::Cow;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::advertised::Advertised;
-use super::bind_address::parse_port;
+use super::bind_address::{parse_port, wildcard_port};
 use super::sources::SettingSources;
 use crate::common::dkron_args::{
     FlagValue, NO_PROXY_VARIABLES, PROXY_VARIABLES, flag, is_loopback_address, parse_go_bool,
@@ -22,6 +22,7 @@ const DEFAULT_REGION: &str = "global";
 
 /// dkron's settings after combining its flags, environment, configuration file and defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct EffectiveConfig {
     /// Whether dkron runs as a server, or `None` if that cannot be determined.
     pub is_server: Option<bool>,
@@ -33,6 +34,8 @@ pub struct EffectiveConfig {
     pub rpc_port: u16,
     /// The address on which dkron listens for gossip and gRPC, if the user has chosen one.
     pub bind_ip: Option<IpAddr>,
+    /// Whether the user has chosen a wildcard address, which the wrapper replaces.
+    pub binds_all_addresses: bool,
     /// The port for gossip. If it cannot be determined, dkron's default is assumed.
     pub serf_port: u16,
     /// The key with which gossip is encrypted, in Base64.
@@ -75,6 +78,7 @@ impl EffectiveConfig {
             data_dir: value_or(flag::DATA_DIR, Some(DEFAULT_DATA_DIR)).map(PathBuf::from),
             rpc_port: value_or(flag::RPC_PORT, None).and_then(|port| port.parse().ok()).unwrap_or(port::DKRON_RPC),
             bind_ip: value_or(flag::BIND_ADDR, None).and_then(parse_ip).filter(|ip| !ip.is_unspecified()),
+            binds_all_addresses: value_or(flag::BIND_ADDR, None).and_then(wildcard_port).is_some(),
             serf_port: value_or(flag::BIND_ADDR, None).and_then(parse_port).unwrap_or(port::DKRON_SERF),
             gossip_key: value_or(flag::ENCRYPT, None).filter(|key| !key.is_empty()).map(str::to_owned),
             is_gossip_key_known: sources.value(flag::ENCRYPT) != FlagValue::Unknown,
@@ -150,6 +154,7 @@ mod tests {
             data_dir: Some("dkron.data".into()),
             rpc_port: 6868,
             bind_ip: None,
+            binds_all_addresses: false,
             serf_port: 8946,
             gossip_key: None,
             is_gossip_key_known: true,
@@ -184,6 +189,7 @@ mod tests {
             data_dir: Some(data_dir.into()),
             rpc_port,
             bind_ip: None,
+            binds_all_addresses: false,
             serf_port: 8946,
             gossip_key: None,
             is_gossip_key_known: true,

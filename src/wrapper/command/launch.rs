@@ -73,7 +73,7 @@ impl ChildCommand {
     /// The command for an agent.
     ///
     /// dkron chooses an IPv4 address by itself, but fails on an IPv6 address. So it is only bound to `pod_ip` if that is
-    /// an IPv6 address.
+    /// an IPv6 address, and the user has not set both of the addresses that dkron needs.
     pub fn for_agent(
         command: &DkronCommand<'_>,
         sources: &SettingSources<'_>,
@@ -81,7 +81,8 @@ impl ChildCommand {
         pod_ip: Option<IpAddr>,
         merged_config: Option<&Path>,
     ) -> Self {
-        let mut overrides = bind_overrides(sources, pod_ip.filter(IpAddr::is_ipv6));
+        let is_unset = [flag::BIND_ADDR, flag::ADVERTISE_ADDR].iter().any(|it| sources.value(it) == FlagValue::Absent);
+        let mut overrides = bind_overrides(sources, pod_ip.filter(|ip| ip.is_ipv6() && is_unset));
         overrides.extend(config_override(merged_config));
         match join {
             Some(AgentJoin::Instead(server)) => {

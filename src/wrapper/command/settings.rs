@@ -27,6 +27,7 @@ pub enum ConfiguredRole {
 
 /// The wrapper's validated settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct WrapperSettings {
     pub role: ConfiguredRole,
     /// The number of servers at the first bootstrap.
@@ -65,6 +66,8 @@ pub struct WrapperSettings {
     pub reports_runs: bool,
     /// Whether the webhook has accepted dkron's discovery query.
     pub is_query_accepted: bool,
+    /// Whether other containers get SIGTERM together with this one.
+    pub has_other_containers: bool,
     /// The port of dkron's HTTP API, in this pod and in its peers.
     pub dkron_http_port: u16,
     /// The Unix socket on which the sidecar proxies the wrapper's requests to dkron. It is set if dkron's HTTP API
@@ -146,6 +149,7 @@ impl WrapperSettings {
             }),
             reports_runs: environment.get(env::REPORT_RUNS) != Some("false"),
             is_query_accepted: environment.get(env::QUERY_ACCEPTED) == Some("true"),
+            has_other_containers: environment.get(env::OTHER_CONTAINERS) == Some("true"),
             json_log: match environment.get(env::LOG_FORMAT) {
                 None | Some("text") => false,
                 Some("json") => true,
@@ -255,6 +259,7 @@ mod tests {
             json_log: true,
             reports_runs: true,
             is_query_accepted: false,
+            has_other_containers: false,
             wrapper_port: 9947,
             dkron_http_port: 9080,
             api_proxy_socket: Some("/dkron-ha/dkron.sock".into()),

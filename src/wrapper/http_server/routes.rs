@@ -111,6 +111,9 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> RouteResponse {
     if request.path == path::ANNOUNCE && request.method == "POST" {
         return post_announcement(request.query, status);
     }
+    if request.path == path::SKIPPED_LEAVE {
+        return RouteResponse::text(OK, "the wrapper makes dkron leave after SIGTERM");
+    }
     let snapshot = status.snapshot();
     if !PATHS.iter().any(|path| request.path == *path || (path.ends_with('/') && request.path.starts_with(path))) {
         return RouteResponse::text(NOT_FOUND, &format!("unknown path; try one of {}", PATHS.join(", ")));

@@ -1,4 +1,4 @@
-//! Corrects what dkron knows about the servers: in the stored Raft configuration, and in Serf.
+//! Corrects outdated addresses before dkron starts: in the stored Raft configuration, and in the peers' Serf.
 
 use std::net::IpAddr;
 
@@ -36,14 +36,5 @@ pub fn release_name(dkron: &EffectiveConfig, node: &str, previous_ip: IpAddr, pe
         if let Err(error) = gossip.release_name(node, previous_ip, (*peer, dkron.serf_port).into()) {
             warn(format_args!("telling {peer} failed: {error}"));
         }
-    }
-}
-
-/// Carries out `Action::Introduce`. After a failure, the server is cut off, and restarts dkron.
-pub fn introduce(dkron: &EffectiveConfig, node: &str, pod_ip: IpAddr, peer: IpAddr) {
-    info(format_args!("joining {peer}, which started at the same moment"));
-    let gossip = Gossip::new(dkron.gossip_key.as_deref());
-    if let Err(error) = gossip.introduce(node, dkron.serf_address(pod_ip), (peer, dkron.serf_port).into()) {
-        warn(format_args!("joining {peer} failed: {error}"));
     }
 }

@@ -261,6 +261,7 @@ impl<'a> RunContext<'a> {
             disk,
             marker,
             new_cluster_id: new_cluster_id(),
+            has_other_containers: settings.has_other_containers,
         }
     }
 }

@@ -11,6 +11,7 @@
 //! | `events` | the queue on which a main loop waits |
 //! | `server` | the main loop for a dkron server |
 //! | `addresses` | checks the stored Raft addresses before a server's dkron starts |
+//! | `loopback` | forwards connections from the loopback address to dkron |
 //! | `proxy_check` | tests whether a proxy blocks a server's gRPC calls |
 //! | `requests` | runs a server's slow actions in the background |
 //! | `non_server` | the main loop for an agent, and for a dkron that is not managed |
@@ -23,6 +24,7 @@ mod container;
 mod context;
 mod events;
 mod launcher;
+mod loopback;
 mod mode;
 mod non_server;
 mod observe;

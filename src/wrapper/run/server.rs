@@ -9,13 +9,13 @@ use std::time::Duration;
 use rustix::process::Signal;
 use time::OffsetDateTime;
 
-use super::addresses;
 use super::command::Command;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
 use super::proxy_check::{ProxyCheck, ProxyState};
 use super::requests::Requests;
+use super::{addresses, loopback};
 use crate::common::clock;
 use crate::common::diagnostics::VOLUME_UNUSABLE;
 use crate::common::names::path;
@@ -27,6 +27,7 @@ use crate::wrapper::command::ServerStart;
 use crate::wrapper::config;
 use crate::wrapper::crash::ExitDetails;
 use crate::wrapper::disk::{self, DataDir};
+use crate::wrapper::dkron::gossip::{Exchange, Gossip};
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
@@ -38,6 +39,7 @@ use crate::wrapper::process::signals::{self, CaughtSignal};
 use crate::wrapper::state_machine::{
     Action, DiskPreparation, EVENT_RESERVE, Input, Launch, ProcessChange, Reason, RestartCause, StateMachine,
 };
+use crate::wrapper::sys::threads;
 
 /// Supervises a dkron server until it has exited and will not be restarted.
 pub fn run<'a>(
@@ -247,20 +249,15 @@ impl<'a> Supervisor<'a> {
             Action::ReleaseName { node, previous_ip, peers } => {
                 addresses::release_name(&self.context.dkron, &node, previous_ip, &peers);
             }
-            Action::Introduce(peer) => {
-                if let Some(pod_ip) = self.pod_ip {
-                    addresses::introduce(
-                        &self.context.dkron,
-                        &self.state_machine.state(clock::now()).node,
-                        pod_ip,
-                        peer,
-                    );
-                }
-            }
+            Action::Introduce(peer) => self.exchange_gossip(peer, "joining", Gossip::introduce),
+            Action::RefuseRuns(leader) => self.exchange_gossip(leader, "refusing runs from", Gossip::mark_as_leaving),
             Action::Terminate => self.command.stop_dkron(Signal::TERM),
             Action::Kill => self.command.stop_dkron(Signal::KILL),
             Action::CheckRestart => return self.step(Input::RestartChecked(self.command.restartable())),
-            Action::LinkConfig => config::link_to_original(&self.context.settings.run_dir),
+            Action::LinkConfig => {
+                config::link_to_original(&self.context.settings.run_dir);
+                loopback::forward(&self.context.dkron, self.pod_ip);
+            }
             Action::ListRaft(server) => self.requests.list_peers(self.dkron_executable(), server),
             Action::RemovePeer { leader, id } => {
                 // Before a start, a successful removal allows the Raft state to be discarded, so it must be certain.
@@ -379,6 +376,18 @@ impl<'a> Supervisor<'a> {
         let details = ExitDetails { cause: Some(obstacle.to_string()), ..ExitDetails::default() };
         self.context.container.crashes.record_final_crash(&details);
         self.command.final_exit = Some(Exit::Code(1));
+    }
+
+    /// Runs an exchange between the Serf of the local dkron and that of `peer`, in the background.
+    fn exchange_gossip(&self, peer: IpAddr, purpose: &'static str, exchange: Exchange) {
+        let dkron = &self.context.dkron;
+        let Some(local) = self.pod_ip.map(|ip| dkron.serf_address(ip)) else { return };
+        let (gossip, node) = (Gossip::new(dkron.gossip_key.as_deref()), self.state_machine.state(clock::now()).node);
+        let address = (peer, dkron.serf_port).into();
+        drop(threads::run_task(Box::new(move || match exchange(&gossip, &node, local, address) {
+            Ok(()) => info(format_args!("{purpose} {peer}")),
+            Err(error) => warn(format_args!("{purpose} {peer} failed: {error}")),
+        })));
     }
 
     fn dkron_executable(&self) -> Option<PathBuf> {

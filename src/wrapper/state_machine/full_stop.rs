@@ -47,8 +47,10 @@ impl StateMachine {
         if !out_of_time && (is_leading || view.is_leader_finishing_runs(full_stop.since)) {
             full_stop.last_waited_for_runs = now;
             full_stop.has_led |= is_leading;
-            // A team that scales to zero or deletes the StatefulSet wants no further runs.
+            // A team that scales to zero or deletes the StatefulSet wants no further runs. A run that needs another container
+            // of the pod would fail, whereas a run that is skipped is reported.
             let keeps_scheduling = !view.is_no_server_desired()
+                && !view.local.has_other_containers
                 && now.since(shutdown.since) < wait_limit
                 && self.dkron.dispatches.awaits_run_from_before(shutdown.since);
             if is_leading && !keeps_scheduling && full_stop.leave_requested.is_none() {

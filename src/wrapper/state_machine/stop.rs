@@ -79,6 +79,8 @@ pub struct Shutdown {
     blocking: ConditionTimer,
     /// Since when dkron's API has not answered.
     api_unreachable: ConditionTimer,
+    /// When this server last asked a leader to send it no more runs.
+    refused_runs_at: Option<Moment>,
     /// The progress of a shutdown in which no server keeps running. `None` until it is clear that this is such a
     /// shutdown.
     pub full_stop: Option<FullStop>,
@@ -256,6 +258,11 @@ impl StateMachine {
             return self.explain_wait("dkron's API");
         }
 
+        let is_due = shutdown.refused_runs_at.is_none_or(|at| now.since(at) >= times::PROPAGATION_DELAY);
+        if let Some(leader) = view.leader_that_sends_runs().filter(|_| is_due && view.local.has_other_containers) {
+            shutdown.refused_runs_at = Some(now);
+            self.actions.push(Action::RefuseRuns(leader));
+        }
         self.retry_lost_election();
         self.poll_runs(times::RUNS_POLL_INTERVAL);
         // If a peer is unreachable or has no wrapper, wait for the sidecar's next report (`desired.json`) before

@@ -23,6 +23,7 @@ const CRASH_LIMIT: usize = 5;
 
 /// The state that belongs to one dkron process, and is reset when dkron is started again.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the process")]
 pub struct DkronProcess {
     started_at: Moment,
     pub life: Life,

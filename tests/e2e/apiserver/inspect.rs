@@ -47,7 +47,7 @@ pub fn is_untouched(object: &Value) -> bool {
     !text.contains(DOMAIN) && !text.contains(path::SHARED_DIR) && !text.contains(injected::INSTALL_CONTAINER)
 }
 
-/// Whether both the StatefulSet and its pod template are labelled as injected.
+/// Whether both the StatefulSet and its pod template are labelled as injected, as 0.8.0 did.
 pub fn is_injected_set(set: &Value) -> bool {
     [&set["metadata"], &set["spec"]["template"]["metadata"]]
         .iter()

@@ -74,6 +74,12 @@ impl Namespace {
         })
     }
 
+    /// Writes the status of a running and ready pod, as its kubelet would.
+    pub fn mark_ready(&self, pod: &str) -> Result<()> {
+        let status = r#"{"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}}"#;
+        self.run(&["patch", "pod", pod, "--subresource=status", "-p", status]).map(drop)
+    }
+
     /// Counts the StatefulSet's revisions, one for each pod template that it has had. Call
     /// [`Self::wait_for_observed_set`] first, or the latest revision may not exist yet.
     pub fn count_revisions(&self, set: &Value) -> Result<usize> {

@@ -191,6 +191,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         "job_recovery::benchmark",
         "jobs::survives_a_slow_log_replay",
         "neighbours::copy_of_production",
+        "rest_of_the_pod::",
         "sizing::",
     ]
     .into_iter()
@@ -206,6 +207,8 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     });
     let flux = (!assets.tool("flux-apply").is_file())
         .then_some(Skip { name_prefix: "production::applied_by_flux", reason: "flux-apply was not built" });
-    let single = policies.into_iter().chain(alerts).chain([certificates, flux, previous_release]).flatten();
+    let terraform = (scenarios::terraform::installation().is_none())
+        .then_some(Skip { name_prefix: "terraform::", reason: "DKRON_HA_OPENTOFU is not set" });
+    let single = policies.into_iter().chain(alerts).chain([certificates, flux, terraform, previous_release]).flatten();
     single.chain(real_dkron_only).chain(first_release).collect()
 }

@@ -362,7 +362,7 @@ impl<'c> Servers<'c> {
     /// cluster nor wait for each other.
     pub fn kill(&self, pods: &[&str]) -> Result<()> {
         for pod in pods {
-            self.run_shell(&format!("kill -STOP {}", self.find_process(pod, "dkron-ha-init\0run")?))?;
+            self.run_shell(&format!("kill -STOP {}", self.find_process(pod, "ha-init\0run")?))?;
         }
         self.delete_and_wait(&[&["--grace-period=1"], pods].concat())
     }

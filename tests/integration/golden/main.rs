@@ -9,6 +9,7 @@
 mod command_line;
 mod expected_output;
 mod https;
+mod intent;
 mod malformed_requests;
 mod other_tools;
 mod scheduling;

@@ -97,13 +97,3 @@ fn an_image_is_dkron_pro_only_if_a_segment_of_its_path_says_so() {
         assert!(!is_pro(image), "{image}");
     }
 }
-
-#[test]
-fn a_hook_that_calls_a_similar_route_is_kept() {
-    let is_kept = |path: &str| {
-        let mut pod = dkron_pod("dkron-0", &["agent", "--server"]);
-        pod["spec"]["containers"][0]["lifecycle"] = json!({"preStop": {"httpGet": {"path": path, "port": 80}}});
-        inject_object(&pod).object["spec"]["containers"][0]["lifecycle"]["preStop"].is_object()
-    };
-    assert!(is_kept("/v1/leave-requests/flush") && !is_kept("/v1/leave") && !is_kept("/v1/leave?now"));
-}

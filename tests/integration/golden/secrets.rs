@@ -52,7 +52,8 @@ fn stay_in_the_spec_from_which_uninject_restores_them() {
     for original in servers_with_secrets().into_iter().flat_map(|pod| [stateful_set(&pod), pod]) {
         let mut injected = inject_object(&original);
         let object = &injected.object;
-        assert!(object["metadata"]["annotations"][STATUS].is_string(), "{original}: {}", injected.stderr);
+        let has_status = object["metadata"]["annotations"][STATUS].is_string();
+        assert!(object.is_object() && has_status == (original["kind"] == "Pod"), "{original}: {}", injected.stderr);
         let exposed = format!("{} {} {}", object["metadata"], object["spec"]["template"]["metadata"], injected.stderr);
         assert!(!exposed.contains(SECRET), "{original}: {exposed}");
         if original["kind"] == "Pod" {

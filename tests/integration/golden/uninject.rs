@@ -9,6 +9,7 @@ use dkron_ha::injection::Engine;
 use dkron_ha::injection::uninject::{is_injected, uninject};
 use dkron_ha::webhook::admission::Reviewer as _;
 use serde_json::{Value, json};
+use test_support::earlier_injection::injected_by_0_8_0;
 
 /// One object before and after admission.
 struct Admission {
@@ -32,9 +33,7 @@ fn admit_all_fixtures() -> Vec<Admission> {
             admissions.push(Admission { before: parse(&record.submitted.json), after: parse(&record.outcome.json) });
         }
     }
-    // Drop the objects that were already injected before admission, because they have no original to compare with. Pods
-    // are kept even if they have the label `dkron-ha.io/injected`, because they inherit it from their StatefulSet's
-    // template.
+    // Drop the objects that were already injected before admission, because they have no original to compare with.
     admissions.retain(|Admission { before, .. }| {
         before["metadata"]["annotations"][STATUS].is_null() && (before["kind"] == "Pod" || !is_injected(before))
     });
@@ -42,16 +41,33 @@ fn admit_all_fixtures() -> Vec<Admission> {
     admissions
 }
 
+/// The fixtures' StatefulSets of servers that leave the defaults alone, as 0.8.0 would have stored them.
 fn injected_stateful_sets() -> impl Iterator<Item = Admission> {
-    let is_injected_set = |Admission { after, .. }: &Admission| after["kind"] == "StatefulSet" && is_injected(after);
-    admit_all_fixtures().into_iter().filter(is_injected_set)
+    let is_typical = |Admission { before, after }: &Admission| {
+        let template = &before["spec"]["template"];
+        before["spec"]["podManagementPolicy"].is_null()
+            && after["spec"]["podManagementPolicy"] == "Parallel"
+            && template["spec"]["terminationGracePeriodSeconds"].is_null()
+            && !template["metadata"].to_string().contains("dkron-ha.io/")
+    };
+    let sets: Vec<_> = admit_all_fixtures().into_iter().filter(is_typical).collect();
+    assert!(sets.len() > 40, "found only {} StatefulSets", sets.len());
+    sets.into_iter().map(|Admission { before, .. }| Admission { after: injected_by_0_8_0(&before), before })
 }
 
 /// Removes the fields that injection can extend, such as `env` and `labels`, if they are null or empty. Kubernetes does
 /// the same when it stores an object.
 fn normalize(value: &Value) -> Value {
-    const EXTENDED_FIELDS: [&str; 7] =
-        ["env", "volumes", "volumeMounts", "initContainers", "labels", "annotations", "metadata"];
+    const EXTENDED_FIELDS: [&str; 8] = [
+        "env",
+        "volumes",
+        "volumeMounts",
+        "initContainers",
+        "labels",
+        "annotations",
+        "metadata",
+        "terminationGracePeriodSeconds",
+    ];
     let is_dropped = |name: &str, value: &Value| {
         EXTENDED_FIELDS.contains(&name) && [json!(null), json!([]), json!({})].contains(value)
     };
@@ -72,8 +88,9 @@ fn describe_difference(actual: &Value, expected: &Value) -> Option<String> {
 }
 
 #[test]
-fn restores_every_object() {
-    let differences = admit_all_fixtures().into_iter().filter_map(|Admission { before, mut after }| {
+fn restores_every_pod_and_the_stateful_sets_of_earlier_releases() {
+    let pods = admit_all_fixtures().into_iter().filter(|it| it.before["kind"] == "Pod" && is_injected(&it.after));
+    let differences = pods.chain(injected_stateful_sets()).filter_map(|Admission { before, mut after }| {
         uninject(&mut after);
         describe_difference(&after, &before)
     });
@@ -106,5 +123,16 @@ fn keeps_values_that_the_user_changed_after_injection() {
         let expected = set["spec"]["template"]["spec"].clone();
         uninject(&mut set);
         assert_eq!(set["spec"]["template"]["spec"], expected);
+    }
+}
+
+#[test]
+fn a_stateful_set_has_nothing_to_restore_but_its_immutable_fields_and_its_strategy() {
+    for Admission { before, after } in admit_all_fixtures().into_iter().filter(|it| it.before["kind"] == "StatefulSet")
+    {
+        for change in &json_patch::diff(&before, &after).0 {
+            let fields = ["/spec/podManagementPolicy", "/spec/serviceName", "/spec/updateStrategy"];
+            assert!(fields.iter().any(|field| change.path().as_str().starts_with(field)), "{change}");
+        }
     }
 }

@@ -38,7 +38,7 @@ fn all_have_names(list: &[Value]) -> bool {
 }
 
 fn may_be_removed(path: &str) -> bool {
-    ["/tcpSocket", "/preStop", "/lifecycle"].iter().any(|suffix| path.ends_with(suffix)) || may_change(path)
+    path.ends_with("/tcpSocket") || may_change(path)
 }
 
 fn may_change(path: &str) -> bool {

@@ -186,7 +186,11 @@ fn join_addresses_template_updates_and_passwords_use_little_memory() {
         });
         let body = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request});
         let measurement = measure_request(&body.to_string());
-        assert!(measurement.response.contains("JSONPatch"), "{case}: {}", measurement.response);
+        assert!(
+            measurement.response.contains(if case == "templates" { "DKHA-107" } else { "JSONPatch" }),
+            "{case}: {}",
+            measurement.response
+        );
         assert!(measurement.memory.bytes_max < 6 << 20, "{case}: {:?}", measurement.memory);
     }
 }

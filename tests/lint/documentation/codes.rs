@@ -105,18 +105,13 @@ fn messages_without_an_example() -> BTreeSet<String> {
     let mut oversized = servers.clone();
     oversized[0]["env"] = json!([{"name": "LONG", "value": "x".repeat(1000)}]);
     oversized[0]["args"] = json!(["agent", "--server", format!("--node-name={}", "$(LONG)".repeat(200))]);
-    let mut ordered = set("image", "", servers.clone());
-    ordered["metadata"]["annotations"] =
-        json!({dkron_ha::common::names::annotation::LAST_APPLIED: ordered.to_string()});
     let mut injected = set("image", "", servers.clone());
     injected["spec"]["template"]["metadata"]["labels"] = json!({"dkron-ha.io/injected": "true"});
     let objects = [
-        (set("image", "", servers.clone()), injected),
-        (ordered, Value::Null),
+        (set("image", "", servers), injected),
         (set("image", "long", oversized), Value::Null),
         (pod_of_set(), Value::Null),
         (set("image", "", container(&["agent", "--server"])), Value::Null),
-        (set("image", "new", servers.clone()), set("image", "old", servers)),
         (set("dkron-ha.io/initial-cluster-size", "3", sized), Value::Null),
     ];
     let engine = Engine::new(Settings::default(), Box::new(OptedOut));

@@ -2,6 +2,7 @@
 //! every fault with a code or an Event reaches a finding and an alert.
 
 mod codes;
+mod differences;
 mod example;
 mod expositions;
 mod faults;
@@ -121,8 +122,10 @@ fn the_quick_start_applies_a_manifest_that_gets_injected() {
     let arguments = commands.iter().flat_map(|command| command.split_whitespace());
     let manifest = arguments.clone().find(|word| word.starts_with("deploy/")).expect("a manifest to apply");
     let set = arguments.clone().find_map(|word| word.strip_prefix("statefulset/")).expect("its StatefulSet");
-    let inject =
-        Command::new(env!("CARGO_BIN_EXE_dkron-ha")).args(["inject", "-f", manifest]).current_dir(root()).output();
+    let inject = Command::new(env!("CARGO_BIN_EXE_dkron-ha"))
+        .args(["inject", "--pods", "-f", manifest])
+        .current_dir(root())
+        .output();
     let injected = String::from_utf8(inject.expect("runs").stdout).expect("UTF-8");
     assert!(injected.contains(&format!("dkron-ha.io/server-of: {set}\n")), "{injected}");
 }

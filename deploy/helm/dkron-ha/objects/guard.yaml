@@ -68,17 +68,15 @@ spec:
     expression: >-
       object.spec.?os.?name.orValue('') == 'windows' || object.spec.?nodeSelector[?'kubernetes.io/os'].orValue('') == 'windows' ||
       !(object.spec.?nodeSelector[?'kubernetes.io/arch'].orValue('amd64') in ['amd64', 'arm64'])
-  # True if the pod's labels show that it comes from the template of an injected StatefulSet of dkron servers.
+  # True if the pod's labels show that it comes from a template of servers that an earlier release has injected.
   - name: stamped
     expression: object.metadata.?labels[?'dkron-ha.io/injected'].orValue('') == 'true' && object.metadata.?labels[?'dkron-ha.io/server-of'].hasValue()
-  # True if the pod has no controlling owner, or belongs to an injected StatefulSet. These are the only server pods that
-  # the webhook injects. It skips pods with other kinds of owner, because their names are not stable, and it skips the
-  # pods of a StatefulSet that was not itself injected, even if they are restored without their owner.
+  # True if the pod has no controlling owner, or belongs to a StatefulSet. The webhook skips servers with other kinds of
+  # owner, because their names are not stable. It annotates a pod that it skips because of the pod's StatefulSet.
   - name: named
     expression: >-
-      object.metadata.?ownerReferences.orValue([]).filter(o, o.?controller.orValue(false)).all(o, variables.stamped && o.kind == 'StatefulSet' &&
-      o.apiVersion.startsWith('apps/')) &&
-      (variables.stamped || object.metadata.?labels[?'statefulset.kubernetes.io/pod-name'].orValue('-') != object.metadata.?name.orValue(''))
+      object.metadata.?ownerReferences.orValue([]).filter(o, o.?controller.orValue(false)).all(o, o.kind == 'StatefulSet' &&
+      o.apiVersion.startsWith('apps/')) && !('stamp.dkron-ha.io/skipped' in object.metadata.?annotations.orValue({}))
   # The containers that clearly run `dkron agent`: through the dkron image's entrypoint, as their command, or as a
   # simple command in a shell script. A script only counts if no quote, comment or escape precedes that command.
   - name: agents

@@ -2,16 +2,15 @@
 
 use futures_util::future::join;
 use hyper::Method;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 
-use crate::cli::api_client::{get, installation, labelled, list, send};
+use crate::cli::api_client::{installation, labelled, list, send};
 use crate::cli::check::admission::sample_pod;
+use crate::cli::cluster_health::may_be_opted_in;
 use crate::cli::status::restarts::{CurrentImage, NamespaceDetails, NamespaceRestarts, Workloads};
 use crate::cli::status::webhook::{Webhook, WebhookState};
-use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
-use crate::common::names::label;
 
 /// Reads the webhook's Deployment and pods. Returns `None` if dkron-ha is not installed or the user may not read them.
 pub async fn fetch_webhook(client: &Client) -> Option<Webhook> {
@@ -45,16 +44,11 @@ pub async fn fetch_restarts(client: &Client, webhook: Option<&Webhook>, workload
     if found.is_empty() {
         return found;
     }
-    let namespace_path = format!("/api/v1/namespaces/{}", workloads.namespace);
     let daemon_sets_path = format!("/apis/apps/v1/namespaces/{}/daemonsets", workloads.namespace);
-    let (namespace, daemon_sets) =
-        join(get::<Namespace>(client, &namespace_path), list(client, &daemon_sets_path, &labelled(""))).await;
+    let (is_opted_in, daemon_sets) =
+        join(may_be_opted_in(client, workloads.namespace), list(client, &daemon_sets_path, &labelled(""))).await;
     let daemon_sets = daemon_sets.unwrap_or_default();
-    let details = NamespaceDetails {
-        is_opted_out: namespace
-            .is_ok_and(|namespace| namespace.metadata.label(label::INJECTION) != Some(label::INJECTION_ENABLED)),
-        daemon_sets: &daemon_sets,
-    };
+    let details = NamespaceDetails { is_opted_out: !is_opted_in, daemon_sets: &daemon_sets };
     Workloads { details, ..workloads }.find_restarts(current, webhook)
 }
 

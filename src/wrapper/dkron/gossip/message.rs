@@ -3,6 +3,7 @@
 //! A message is one byte for its type, a MessagePack header, one MessagePack map for each member, and Serf's own state.
 //! It may be wrapped in a compressed message, and that in an encrypted one.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -28,6 +29,9 @@ const PUSH_PULL: u8 = 6;
 const COMPRESSED: u8 = 9;
 const ENCRYPTED: u8 = 10;
 
+/// The type of Serf's own state, which follows the members.
+const SERF_PUSH_PULL: u8 = 2;
+
 /// The encryption format without padding, which every version of dkron uses.
 const ENCRYPTION_VERSION: u8 = 1;
 
@@ -40,6 +44,8 @@ const TAGS_MARKER: u8 = 0xff;
 #[derive(Debug)]
 pub struct MemberList {
     pub members: Vec<Member>,
+    /// Serf's logical clock.
+    pub clock: Option<u64>,
     /// The whole message, neither compressed nor encrypted.
     pub encoded: Vec<u8>,
 }
@@ -76,10 +82,25 @@ struct Compressed {
     buf: ByteBuf,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Header {
     nodes: usize,
+    #[serde(skip_deserializing)]
+    user_state_len: usize,
+    #[serde(skip_deserializing)]
+    join: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct SerfState<'a> {
+    l_time: u64,
+    /// The time of each member's latest intent to join or to leave.
+    #[serde(skip_deserializing)]
+    status_l_times: BTreeMap<&'a str, u64>,
+    #[serde(skip_deserializing)]
+    left_members: Vec<&'a str>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -102,7 +123,7 @@ struct GossipTags {
 
 /// Encodes a list with one member or none. Sending an empty list changes nothing on the receiver.
 pub fn encode(member: Option<&Member>) -> Vec<u8> {
-    [&encode_header(member.is_some().into()), member.map(|member| member.encoded.as_slice()).unwrap_or_default()]
+    [&encode_header(member.is_some().into(), 0), member.map(|member| member.encoded.as_slice()).unwrap_or_default()]
         .concat()
 }
 
@@ -114,7 +135,7 @@ pub fn encode(member: Option<&Member>) -> Vec<u8> {
 pub fn encode_departure(member: &Member) -> io::Result<Vec<u8>> {
     let mut raw: GossipMember = read_value(&mut member.encoded.as_slice())?;
     raw.incarnation = raw.incarnation.saturating_add(1);
-    let mut message = encode_header(2);
+    let mut message = encode_header(2, 0);
     for state in [MemberLiveness::Alive, MemberLiveness::Left] {
         raw.state = state as u8;
         rmp_serde::encode::write_named(&mut message, &raw).map_err(|_| invalid())?;
@@ -122,8 +143,20 @@ pub fn encode_departure(member: &Member) -> io::Result<Vec<u8>> {
     Ok(message)
 }
 
-fn encode_header(members: u8) -> Vec<u8> {
-    [&[PUSH_PULL], b"\x83\xa5Nodes".as_slice(), &[members], b"\xacUserStateLen\x00\xa4Join\xc2"].concat()
+/// Encodes an empty list with Serf's logical `clock`, and with the intent of the member `leaving` to leave just after that.
+///
+/// # Errors
+/// None in practice, because writing to memory does not fail.
+pub fn encode_serf_state(clock: u64, leaving: Option<&str>) -> io::Result<Vec<u8>> {
+    let status_l_times = leaving.iter().map(|name| (*name, clock)).collect();
+    let state = SerfState { l_time: clock, status_l_times, left_members: Vec::from_iter(leaving) };
+    let state = rmp_serde::to_vec_named(&state).map_err(|_| invalid())?;
+    Ok([encode_header(0, 1 + state.len()), vec![SERF_PUSH_PULL], state].concat())
+}
+
+fn encode_header(nodes: usize, user_state_len: usize) -> Vec<u8> {
+    [vec![PUSH_PULL], rmp_serde::to_vec_named(&Header { nodes, user_state_len, join: false }).unwrap_or_default()]
+        .concat()
 }
 
 /// Decodes a message that is not encrypted.
@@ -137,7 +170,8 @@ pub fn decode(mut message: Vec<u8>) -> io::Result<MemberList> {
     let mut rest = message.strip_prefix(&[PUSH_PULL]).ok_or_else(invalid)?;
     let header: Header = read_value(&mut rest)?;
     let members = (0..header.nodes).map(|_| read_member(&mut rest)).collect::<io::Result<_>>()?;
-    Ok(MemberList { members, encoded: message })
+    let state = rest.strip_prefix(&[SERF_PUSH_PULL]).and_then(|mut state| read_value::<SerfState<'_>>(&mut state).ok());
+    Ok(MemberList { members, clock: state.map(|state| state.l_time), encoded: message })
 }
 
 fn decompress(mut compressed: &[u8]) -> io::Result<Vec<u8>> {

@@ -1,4 +1,4 @@
-//! Reads a node's Serf members, introduces an agent to a server, and releases a server's previous name.
+//! Reads a node's Serf members, introduces a node to a server, and corrects what a server knows about another one.
 //!
 //! dkron joins a cluster only when it starts, and an agent has no API that shows its members. But any client of a node's
 //! Serf port can exchange member lists with it, as the members do among themselves. The wrapper uses that to read an
@@ -15,6 +15,9 @@ use super::raft_rpc;
 use crate::wrapper::sys::deadline::read_before;
 
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An exchange about the named node, between its own Serf port and that of a server.
+pub type Exchange = fn(&Gossip, &str, SocketAddr, SocketAddr) -> io::Result<()>;
 
 /// A client for the Serf ports of one cluster.
 #[derive(Clone, Debug)]
@@ -69,6 +72,19 @@ impl Gossip {
             Some(member) => self.exchange(node, &message::encode_departure(member)?).map(drop),
             None => Ok(()),
         }
+    }
+
+    /// Makes `leader` list the running server `name` as leaving. It then sends that server no runs, but keeps it in Raft.
+    ///
+    /// Serf does not spread an intent to leave that arrives with a member list, so the server never refutes it. Its own
+    /// logical clock is advanced first, or the members would take its real leave for an older one.
+    ///
+    /// # Errors
+    /// An exchange failed.
+    pub fn mark_as_leaving(&self, name: &str, server: SocketAddr, leader: SocketAddr) -> io::Result<()> {
+        let clock = self.read_members(leader)?.clock.ok_or_else(message::invalid)?;
+        self.exchange(server, &message::encode_serf_state(clock.saturating_add(3), None)?)?;
+        self.exchange(leader, &message::encode_serf_state(clock, Some(name))?).map(drop)
     }
 
     /// Sends a member list, and returns the node's own. The node closes the connection once it has merged the two.

@@ -166,6 +166,11 @@ impl ClusterView {
             .any(|peer| matches!(self.status_at(peer), Some(MemberStatus::Alive | MemberStatus::Leaving)))
     }
 
+    /// The IP of the leader, if that is another server, and would choose this one for a run.
+    pub fn leader_that_sends_runs(&self) -> Option<IpAddr> {
+        self.peer(&self.leader()?.name).filter(|leader| self.status_at(leader) == Some(MemberStatus::Alive))?.ip()
+    }
+
     /// The status of this server in the peer's Serf, if that lists it at its current IP.
     fn status_at(&self, peer: &Peer) -> Option<MemberStatus> {
         let member = &peer.our_serf_entry.as_ref()?.member;

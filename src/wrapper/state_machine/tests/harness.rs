@@ -176,6 +176,7 @@ impl Harness {
             disk: if marker.is_some() { DiskState::HasRaftState } else { DiskState::Empty },
             marker,
             new_cluster_id: Some("new".into()),
+            has_other_containers: false,
         };
         let mut harness = Self {
             machine: StateMachine::new(local),

@@ -214,3 +214,20 @@ fn an_unhealthy_leader_is_drained_before_its_restart() {
     harness.advance(10_000);
     assert_eq!(harness.take_actions(), [Action::Kill]);
 }
+
+#[test]
+fn a_stopping_server_refuses_runs_only_if_its_other_containers_stop_too() {
+    for has_other_containers in [false, true] {
+        let mut harness = former_leader(Ok(vec![remote_run()]));
+        harness.machine.view.local.has_other_containers = has_other_containers;
+        harness.take_actions();
+        harness.send(Input::Stop);
+        assert_eq!(harness.take_actions().contains(&Action::RefuseRuns(rpc_address(1).ip())), has_other_containers);
+
+        let mut only_server = Harness::in_cluster(0, 0, &[0]);
+        only_server.machine.view.local.has_other_containers = has_other_containers;
+        only_server.runs = Ok(vec![DispatchedRun { since_dispatch: Duration::MAX, ..remote_run() }]);
+        let stops_scheduling = after_sigterm(only_server, 5_000).take_actions().contains(&Action::Leave);
+        assert_eq!(stops_scheduling, has_other_containers);
+    }
+}

@@ -7,11 +7,12 @@ use anyhow::{Result, ensure};
 use dkron_ha::common::names::EXCLUDED_NAMESPACES;
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
 use serde_json::{Value, json};
+use test_support::earlier_injection::injected_by_0_8_0;
 use test_support::wait::wait_until;
 
 use super::requests::{container, pod, stateful_set};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::inspect::{is_injected_pod, is_injected_set, is_untouched};
+use crate::inspect::{is_injected_pod, is_untouched};
 use crate::namespace::Namespace;
 
 /// An opted-in namespace. It has two injected StatefulSets, an uninjected one, and one that does not run dkron.
@@ -73,8 +74,9 @@ impl Fixture {
         for namespace in [&opted_in, &opted_out] {
             cluster.create_service_accounts(&namespace.name)?;
             namespace.opt_in()?;
-            namespace.apply(&stateful_set(INJECTED_SET, &server()).to_string())?;
         }
+        opted_in.apply(&stateful_set(INJECTED_SET, &server()).to_string())?;
+        opted_out.apply(&injected_by_0_8_0(&stateful_set(INJECTED_SET, &server())).to_string())?;
         opted_in.apply(&stateful_set("nightly", &server()).to_string())?;
         let web = container("registry.example/web:1", &[], &["serve"]);
         opted_in.apply(&stateful_set("web", &web).to_string())?;
@@ -103,8 +105,7 @@ impl Fixture {
                 objects.insert(ObjectKey::for_object(&namespace.name, "pods", &pod), pod);
             }
             let set = namespace.wait_for_observed_set(name)?;
-            let is_as_expected = is_injected_set(&set) == expect_injected && (expect_injected || is_untouched(&set));
-            ensure!(is_as_expected, "expected injected={expect_injected} for this StatefulSet: {set}");
+            ensure!(is_untouched(&set) || namespace.name == OPTED_OUT, "the StatefulSet was modified: {set}");
             objects.insert(ObjectKey::for_object(&namespace.name, "statefulsets", &set), set);
         }
         opted_out.opt_out()?;

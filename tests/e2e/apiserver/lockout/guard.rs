@@ -6,7 +6,7 @@ use dkron_ha::common::names::path;
 use serde_json::{Value, json};
 
 use super::dkron::{COMMANDS, images, server};
-use super::fixture::{INJECTED_SET, OPTED_IN, OPTED_OUT, UNINJECTED_SET};
+use super::fixture::{INJECTED_SET, OPTED_IN, OPTED_OUT};
 use super::requests::{collection_path, container, create, pod, stateful_set};
 use super::{ApiRequest, Fixture};
 
@@ -98,12 +98,11 @@ pub fn wrapped_servers(_: &Fixture) -> Vec<ApiRequest> {
     requests
 }
 
-/// Requests that create server pods which even a working webhook would not inject: those of an uninjected StatefulSet,
-/// those of any other kind of owner, and Windows pods.
+/// Requests that create server pods which even a working webhook would not inject: those of another owner than a
+/// StatefulSet, and Windows pods.
 pub fn never_injected(_: &Fixture) -> Vec<ApiRequest> {
     let mut requests = Vec::new();
     for (api, kind, name) in [
-        ("apps/v1", "StatefulSet", UNINJECTED_SET),
         ("apps/v1", "ReplicaSet", "servers-5d9c"),
         ("apps/v1", "DaemonSet", "servers"),
         ("batch/v1", "Job", "once"),

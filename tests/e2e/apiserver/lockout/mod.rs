@@ -113,7 +113,7 @@ pub const GUARD_CLASSES: &[RequestClass] = &[
     accepted("agent pods, however they are started", guard::agents),
     accepted("dkron images that run another command", guard::other_commands),
     accepted("servers that run the wrapper, even behind another tool's entry point", guard::wrapped_servers),
-    accepted("servers that are never injected: uninjected StatefulSets, other owners, Windows", guard::never_injected),
+    accepted("servers that are never injected: other owners, Windows", guard::never_injected),
     accepted("dkron StatefulSets: create and update", guard::stateful_sets),
     rejected("bare server pods, recognised by image", guard::servers_by_image),
     rejected("bare server pods, recognised by command", guard::servers_by_command),

@@ -12,7 +12,7 @@ use test_support::wait::wait_until;
 
 use super::objects;
 use crate::dedicated_cluster::DedicatedCluster;
-use crate::inspect::is_injected_set;
+use crate::inspect::is_injected_pod;
 use crate::replica::Replica;
 
 /// How many namespaces are filled at a time. This limits the memory that the responses take.
@@ -55,9 +55,9 @@ impl Population {
             let for_each_namespace = |request: fn(&str) -> ApiRequest| batch.iter().map(|name| request(name)).collect();
             create_all(api, for_each_namespace(objects::create_namespace))?;
             let sets = create_all(api, for_each_namespace(objects::create_stateful_set))?;
-            ensure!(sets.iter().all(is_injected_set), "a StatefulSet was not injected");
             let pods_of = |set| (0..self.pods_per_set).map(move |ordinal| objects::create_pod(set, ordinal));
-            create_all(api, sets.iter().flat_map(pods_of).collect())?;
+            let pods = create_all(api, sets.iter().flat_map(pods_of).collect())?;
+            ensure!(pods.iter().all(is_injected_pod), "a pod was not injected");
         }
         Ok(())
     }

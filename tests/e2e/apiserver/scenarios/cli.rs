@@ -7,9 +7,9 @@ use test_support::kubernetes::kubectl::Kubectl;
 use test_support::wait::wait_until;
 
 use super::controller::new_controller_managed_namespace;
-use super::samples::{SERVERS, agent_deployment};
+use super::samples::{SERVERS, agent_deployment, servers_of_0_8_0};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::inspect::is_injected_pod;
+use crate::inspect::{is_injected_pod, is_injected_set};
 use crate::namespace::Namespace;
 use crate::program::dkron_ha;
 
@@ -21,8 +21,8 @@ pub fn run_cli(kubectl: &Kubectl, arguments: &[&str]) -> Result<Output> {
 /// After `dkron-ha uninject`, a StatefulSet has the same spec as one that was never injected, except for the immutable
 /// `podManagementPolicy` and two template labels.
 ///
-/// The command takes the original values from the `dkron-ha.io/status` annotation, which must survive
-/// `kubectl replace`. If that annotation is missing, the command falls back on kubectl's last applied configuration.
+/// If 0.8.0 has injected the template, the command takes the original values from the `dkron-ha.io/status` annotation,
+/// which must survive `kubectl replace`. Without it, the command falls back on kubectl's last applied configuration.
 pub fn uninject_restores_the_original_set(cluster: &Cluster) -> Result<()> {
     let not_opted_in = cluster.new_namespace("uninject", &[])?;
     not_opted_in.apply(SERVERS)?;
@@ -33,13 +33,16 @@ pub fn uninject_restores_the_original_set(cluster: &Cluster) -> Result<()> {
     });
     json_patch::merge(&mut expected_spec, &remaining_changes);
 
-    let replace_set = ["replace", "-f", "-"];
-    let remove_status_annotation = ["annotate", "statefulset/dkron", "dkron-ha.io/status-"];
-    for (command, has_status_annotation) in [(replace_set, true), (remove_status_annotation, false)] {
+    let earlier = servers_of_0_8_0()?;
+    for (stored, command, has_status_annotation) in
+        [(SERVERS, "apply", false), (&earlier, "replace", true), (&earlier, "apply", false)]
+    {
         let namespace = cluster.new_opted_in_namespace("uninject")?;
-        namespace.apply(SERVERS)?;
-        let stdin = (command == replace_set).then_some(SERVERS);
-        namespace.kubectl.run(&command, stdin)?.ok()?;
+        namespace.apply(stored)?;
+        namespace.kubectl.run(&[command, "-f", "-"], Some(SERVERS))?.ok()?;
+        if !has_status_annotation {
+            namespace.run(&["annotate", "statefulset/dkron", "dkron-ha.io/status-"])?;
+        }
         namespace.wait_for_pods("dkron", 3)?;
         uninject_and_verify(&namespace, has_status_annotation, &expected_spec)?;
     }
@@ -62,7 +65,7 @@ fn uninject_and_verify(namespace: &Namespace, has_status_annotation: bool, expec
 
     let output = run_cli(&namespace.kubectl, &["uninject", "statefulset/dkron", "--force"])?.ok()?;
     ensure!(
-        output.stderr.contains("podManagementPolicy is immutable and stays"),
+        output.stderr.contains("podManagementPolicy is immutable and stays") == is_injected_set(&before),
         "there is no warning about podManagementPolicy: {output}"
     );
     namespace.apply(SERVERS)?;
@@ -144,7 +147,7 @@ pub fn check_distinguishes_failed_from_unknown(cluster: &Cluster) -> Result<()> 
 /// learns that image from the webhook's Deployment or from a dry run, and claims nothing if it may use neither.
 pub fn status_names_the_pods_that_need_a_restart(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("status")?;
-    namespace.apply(SERVERS)?;
+    namespace.apply(&servers_of_0_8_0()?)?;
     namespace.apply(&agent_deployment("{dkron-ha.io/cluster: dkron}"))?;
     namespace.wait_for_pods("dkron", 3)?;
     let agents = namespace.wait_for_pods("agents", 2)?;
@@ -168,7 +171,7 @@ pub fn status_names_the_pods_that_need_a_restart(cluster: &Cluster) -> Result<()
     let output = run_cli(&reader, &["status"])?;
     ensure!(output.stdout.contains("dkron-2") && !output.stdout.contains("a restart"), "{output}");
 
-    // After the namespace has opted out, a restart would remove the agent's wrapper. The servers keep theirs.
+    // After the namespace has opted out, a restart would remove the agent's wrapper. The servers of 0.8.0 keep theirs.
     namespace.run(&["label", "namespace", &namespace.name, "dkron-ha.io/injection-"])?;
     let output = run_cli(&namespace.kubectl, &["status"])?;
     ensure!(output.stdout.contains("1 pod needs a restart: dkron-1\n"), "{output}");

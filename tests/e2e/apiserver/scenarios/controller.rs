@@ -197,7 +197,9 @@ pub fn cleans_up_after_opt_out(cluster: &Cluster) -> Result<()> {
 /// reconcile does not repeat the Event, and a StatefulSet that is opted out gets none.
 pub fn warns_once_about_a_set_created_before_opt_in(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_namespace("controller-before", &[])?;
-    namespace.apply(SERVERS)?;
+    namespace.apply(&SERVERS.replace("replicas: 3", "replicas: 1"))?;
+    namespace.wait_for_pods("dkron", 1)?;
+    namespace.mark_ready("dkron-0")?;
     let opted_out =
         servers_with_name("opted-out").replace("      labels: {app", "      labels: {dkron-ha.io/inject: 'false', app");
     namespace.apply(&opted_out)?;

@@ -8,7 +8,6 @@ use test_support::wait::wait_until;
 use super::cli::run_cli;
 use super::samples::SERVERS;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::inspect::is_injected_set;
 use crate::program::dkron_ha;
 
 const EXAMPLE_POLICIES: &str = include_str!("../../../../deploy/example/production/network-policies.yaml");
@@ -50,7 +49,8 @@ pub fn uninject_warns_about_policies_that_select_injected_labels(cluster: &Clust
     let is_reported =
         output.stderr.contains(&POLICY_NEEDS_INJECTION.to_string()) && output.stderr.contains("forbidden");
     ensure!(is_reported, "no warning says that the policies were not checked: {output}");
-    ensure!(!is_injected_set(&namespace.get("statefulset", "dkron")?), "the StatefulSet is still injected");
+    let set = namespace.get("statefulset", "dkron")?;
+    ensure!(set["spec"]["template"]["metadata"]["labels"]["dkron-ha.io/inject"] == "false", "not opted out: {set}");
     Ok(())
 }
 

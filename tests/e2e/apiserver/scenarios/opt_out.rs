@@ -5,16 +5,29 @@ use dkron_ha::common::names::label::INJECT;
 use serde_json::json;
 use test_support::wait::wait_until;
 
-use super::samples::{SERVERS, servers_with_name};
+use super::samples::{SERVERS, servers_of_0_8_0, servers_with_name};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::{is_injected_pod, is_injected_set, is_untouched};
 
-/// After its namespace opts out, a StatefulSet stays injected through a restart, and its new pods are injected too,
-/// until its template gets the opt-out label `dkron-ha.io/inject: "false"`. A new StatefulSet in the namespace is not
-/// sent to the webhook.
-pub fn injected_set_stays_injected(cluster: &Cluster) -> Result<()> {
+/// Without the namespace's label, the next pods of a StatefulSet are as their template says.
+pub fn next_pods_are_plain(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("opt-out")?;
     namespace.apply(SERVERS)?;
+    ensure!(namespace.wait_for_pods("dkron", 3)?.iter().all(is_injected_pod), "a pod is not injected");
+    namespace.opt_out()?;
+    namespace.run(&["delete", "pods", "--selector=app=dkron"])?;
+    for pod in namespace.wait_for_pods("dkron", 3)? {
+        ensure!(is_untouched(&pod), "the pod is still injected: {pod}");
+    }
+    Ok(())
+}
+
+/// After its namespace opts out, a StatefulSet that 0.8.0 has injected stays so through a restart, and its new pods are injected too,
+/// until its template gets the opt-out label `dkron-ha.io/inject: "false"`. A new StatefulSet in the namespace is not
+/// sent to the webhook.
+pub fn template_of_an_earlier_release_stays_injected(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.new_opted_in_namespace("opt-out")?;
+    namespace.apply(&servers_of_0_8_0()?)?;
     namespace.wait_for_pods("dkron", 3)?;
     namespace.opt_out()?;
 

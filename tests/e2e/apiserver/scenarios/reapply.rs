@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use test_support::kubernetes::command::Output;
 
-use super::samples::{SERVERS, servers_without_claims};
+use super::samples::{SERVERS, servers_of_0_8_0, servers_without_claims};
 use crate::cluster::Cluster;
 use crate::namespace::Namespace;
 
@@ -70,26 +70,24 @@ pub fn plain_manifest_is_reported_as_unchanged(cluster: &Cluster) -> Result<()> 
     Ok(())
 }
 
-/// A manifest that gives other values to fields that dkron-ha sets is accepted, and does not change the injected
-/// StatefulSet. This holds whether the manifest had those values when the StatefulSet was created or gained them later.
-pub fn conflicting_manifest_changes_nothing(cluster: &Cluster) -> Result<()> {
-    for first_manifest in [conflicting_manifest(), servers_without_claims()] {
-        let namespace = cluster.new_opted_in_namespace("reapply")?;
-        send(&namespace, APPLY, &first_manifest)?.ok()?;
-        let before = settled_state(&namespace)?;
-        for command in [APPLY, DIFF, DRY_RUN, SSA_FORCE, SSA, SSA_DRY_RUN, DIFF, REPLACE, APPLY, DIFF] {
-            let output = send(&namespace, command, &conflicting_manifest())?.ok()?;
-            ensure!(command != DIFF || output.stdout.is_empty(), "expected an empty diff: {output}");
-            ensure_unchanged(&namespace, &before, &output)?;
-        }
+/// A manifest that spells out Kubernetes' defaults keeps them, whichever command sends it next.
+pub fn explicit_defaults_change_nothing(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.new_opted_in_namespace("reapply")?;
+    send(&namespace, APPLY, &explicit_manifest())?.ok()?;
+    let before = settled_state(&namespace)?;
+    ensure!(before["policy"] == "OrderedReady", "the policy was changed: {before}");
+    for command in [APPLY, DIFF, DRY_RUN, SSA, SSA_FORCE, SSA_DRY_RUN, DIFF, REPLACE, APPLY, DIFF] {
+        let output = send(&namespace, command, &explicit_manifest())?.ok()?;
+        ensure!(command != DIFF || output.stdout.is_empty(), "expected an empty diff: {output}");
+        ensure_unchanged(&namespace, &before, &output)?;
     }
     Ok(())
 }
 
 /// A StatefulSet that only ever gets server-side applies has a single field manager. A manifest then needs no
-/// `--force-conflicts` and changes nothing, even if it gives other values to fields that dkron-ha sets.
+/// `--force-conflicts` and changes nothing, even if it spells out the defaults.
 pub fn repeated_server_side_apply_changes_nothing(cluster: &Cluster) -> Result<()> {
-    for manifest in [servers_without_claims(), conflicting_manifest()] {
+    for manifest in [servers_without_claims(), explicit_manifest()] {
         let namespace = cluster.new_opted_in_namespace("reapply")?;
         send(&namespace, SSA, &manifest)?.ok()?;
         let before = settled_state(&namespace)?;
@@ -102,44 +100,23 @@ pub fn repeated_server_side_apply_changes_nothing(cluster: &Cluster) -> Result<(
     Ok(())
 }
 
-/// A known limitation concerns a manifest that gives other values to fields that dkron-ha sets. After a client-side
-/// apply of that manifest, a server-side apply without `--force-conflicts` fails, because the API server checks for
-/// conflicts before it calls any webhook. The error lists the fields that dkron-ha set, and the StatefulSet does not
-/// change.
-pub fn conflicting_manifest_needs_force_to_switch_to_server_side_apply(cluster: &Cluster) -> Result<()> {
+/// The original manifest of a StatefulSet that 0.8.0 has injected replaces no pod.
+pub fn template_of_an_earlier_release_is_kept(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("reapply")?;
-    send(&namespace, APPLY, &conflicting_manifest())?.ok()?;
+    send(&namespace, APPLY, &servers_of_0_8_0()?)?.ok()?;
     let before = settled_state(&namespace)?;
-    let output = send(&namespace, SSA, &conflicting_manifest())?;
-    ensure_unchanged(&namespace, &before, &output)?;
-    let error = output.expect_failure()?;
-    let expected_fields = ["podManagementPolicy", "template.spec.terminationGracePeriodSeconds"];
-    let listed_fields: Vec<_> = error.lines().filter_map(|line| line.strip_prefix("- .spec.")).collect();
-    ensure!(
-        error.contains("conflict") && listed_fields == expected_fields,
-        "expected conflicts on {expected_fields:?}: {error}"
-    );
+    for command in [APPLY, SSA_FORCE, REPLACE, APPLY] {
+        ensure_unchanged(&namespace, &before, &send(&namespace, command, SERVERS)?.ok()?)?;
+    }
     Ok(())
 }
 
-/// Imitates the drift detection of Argo CD and Flux with kubectl. Flux never sees drift. Argo CD sees none if the
-/// manifest omits the fields that dkron-ha sets. If the manifest gives them other values, Argo CD sees drift in exactly
-/// the fields that `docs/operations.md` tells users to ignore, and in the grace period, which they must not ignore.
-pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<()> {
-    let manual = include_str!("../../../../docs/operations.md");
-    let ignored_paths = manual.lines().filter_map(|line| line.trim().strip_prefix("- /"));
-    let documented_paths: Vec<_> = ignored_paths.chain(["spec/template/spec/terminationGracePeriodSeconds"]).collect();
-    // Injection leaves these two fields alone, so they must cause no drift.
+/// Imitates the drift detection of Argo CD and Flux with kubectl.
+pub fn gitops_tools_see_no_drift(cluster: &Cluster) -> Result<()> {
     let account = "      automountServiceAccountToken: true\n      serviceAccountName: default\n      containers";
-    let with_all_conflicts = conflicting_manifest().replace("      containers", account);
-    for (manifest, expected_paths) in [(servers_without_claims(), &[][..]), (with_all_conflicts, &documented_paths)] {
+    for manifest in [servers_without_claims(), explicit_manifest().replace("      containers", account)] {
         let argo = cluster.new_opted_in_namespace("argo")?;
-        let applied = send(&argo, APPLY, &manifest)?.ok()?;
-        let expect_drift = !expected_paths.is_empty();
-        ensure!(
-            applied.stderr.contains("DKHA-123") == expect_drift,
-            "DKHA-123 should be reported exactly if the manifest has conflicting fields: {applied}"
-        );
+        send(&argo, APPLY, &manifest)?.ok()?;
 
         // Argo CD merges the manifest into the stored object locally, without calling a webhook. The manifest equals
         // the last applied one, so this patch gives the same result as Argo CD's three-way merge.
@@ -147,9 +124,7 @@ pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<(
         let patch_locally = ["patch", "--local", "-f", "-", "-o=json", "-p", &manifest];
         let merged = argo.kubectl.run(&patch_locally, Some(&stored.to_string()))?.ok()?.json()?;
         let drift = json_patch::diff(&stored, &merged);
-        let mut paths: Vec<_> = drift.iter().map(|operation| &operation.path().as_str()[1..]).collect();
-        paths.sort_unstable();
-        ensure!(paths == expected_paths, "expected drift at {expected_paths:?}: {drift}");
+        ensure!(drift.is_empty(), "Argo CD would see drift: {drift}");
 
         // Flux uses a server-side dry run, which passes through the webhook. `kubectl diff` fails if it finds drift.
         let flux = cluster.new_opted_in_namespace("flux")?;
@@ -160,8 +135,8 @@ pub fn gitops_tools_see_only_the_documented_drift(cluster: &Cluster) -> Result<(
     Ok(())
 }
 
-/// A manifest that spells out Kubernetes' default values for two fields that dkron-ha sets to other values.
-fn conflicting_manifest() -> String {
+/// A manifest that spells out Kubernetes' default values for two fields that dkron-ha would otherwise choose.
+fn explicit_manifest() -> String {
     servers_without_claims()
         .replace("  replicas: 3", "  replicas: 3\n  podManagementPolicy: OrderedReady")
         .replace("    spec:\n      containers", "    spec:\n      terminationGracePeriodSeconds: 30\n      containers")
@@ -183,11 +158,14 @@ fn ensure_unchanged(namespace: &Namespace, before: &Value, output: &Output) -> R
 /// and revisions, and the UIDs of its pods.
 fn settled_state(namespace: &Namespace) -> Result<Value> {
     let set = namespace.wait_for_observed_set("dkron")?;
-    let pods = namespace.wait_for_pods("dkron", 3)?;
+    // With `OrderedReady` there is only one, because no pod becomes ready in this test cluster.
+    let policy = &set["spec"]["podManagementPolicy"];
+    let pods = namespace.wait_for_pods("dkron", if policy == "Parallel" { 3 } else { 1 })?;
     let pod_uids: Vec<_> = pods.iter().map(|pod| &pod["metadata"]["uid"]).collect();
     let spec = serde_json::to_string(&set["spec"]).context("serializing the spec")?;
     Ok(json!({
         "spec": spec,
+        "policy": policy,
         "generation": set["metadata"]["generation"],
         "revision": set["status"]["updateRevision"],
         "revisions": namespace.count_revisions(&set)?,

@@ -1,5 +1,9 @@
 //! Sample manifests for the scenarios. They are plain manifests, with nothing specific to dkron-ha.
 
+use anyhow::Result;
+use dkron_ha::common::k8s::manifest;
+use test_support::earlier_injection::injected_by_0_8_0;
+
 /// The StatefulSet `dkron`: three servers with persistent volumes, whose pods are labelled `app: dkron`.
 pub const SERVERS: &str = r"
 apiVersion: apps/v1
@@ -41,6 +45,11 @@ pub fn servers_without_claims() -> String {
         .lines()
         .filter(|line| !line.contains("volumeMounts") && !line.contains("mountPath"))
         .fold(String::new(), |text, line| text + line + "\n")
+}
+
+/// [`SERVERS`] as 0.8.0 has stored it, as JSON.
+pub fn servers_of_0_8_0() -> Result<String> {
+    Ok(injected_by_0_8_0(&manifest::read(SERVERS.as_bytes())?[0].json.parse()?).to_string())
 }
 
 /// [`SERVERS`] with `name` as the StatefulSet's name and as the `app` label.

@@ -1,5 +1,5 @@
-//! Checks that scaling an injected StatefulSet causes no rollout, and does not change the initial cluster size (the
-//! number of servers at the first bootstrap).
+//! Checks that scaling an injected StatefulSet causes no rollout. Each new pod gets the number of replicas as its
+//! initial cluster size.
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::common::names::env;
@@ -60,7 +60,7 @@ pub fn changing_replicas_keeps_the_template(cluster: &Cluster) -> Result<()> {
     ensure_scaled_without_rollout(&namespace, 3, &template)
 }
 
-/// Applies [`SERVERS`] and waits for its pods. Returns the injected pod template as JSON.
+/// Applies [`SERVERS`] and waits for its pods. Returns the pod template as JSON.
 fn create_set(namespace: &Namespace) -> Result<String> {
     namespace.apply(SERVERS)?;
     wait_for_injected_pods(namespace, 3)?;
@@ -82,13 +82,13 @@ fn template_json(set: &Value) -> Result<String> {
     serde_json::to_string(&set["spec"]["template"]).context("serializing the template")
 }
 
-/// Waits for `count` pods, and fails unless each is injected and still has 3 as its initial cluster size (the number of
-/// servers at the first bootstrap).
+/// Waits for `count` pods, and fails unless each is injected with the replicas at its creation as its size.
 fn wait_for_injected_pods(namespace: &Namespace, count: usize) -> Result<()> {
-    for pod in namespace.wait_for_pods("dkron", count)? {
-        ensure!(is_injected_pod(&pod), "the pod is not injected: {pod}");
+    for (ordinal, pod) in namespace.wait_for_pods("dkron", count)?.iter().enumerate() {
+        ensure!(is_injected_pod(pod), "the pod is not injected: {pod}");
         let container = find_named(&pod["spec"]["containers"], "dkron");
-        ensure_json_eq("the initial cluster size", env_value(container, env::INITIAL_CLUSTER_SIZE), "3")?;
+        let size = if ordinal < 3 { "3" } else { "5" };
+        ensure_json_eq("the initial cluster size", env_value(container, env::INITIAL_CLUSTER_SIZE), size)?;
     }
     Ok(())
 }

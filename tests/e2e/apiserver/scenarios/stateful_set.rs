@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use super::samples::SERVERS;
 use crate::cluster::Cluster;
-use crate::inspect::{ensure_json_eq, env_value, find_named, is_controlled_by, item_names};
+use crate::inspect::{ensure_json_eq, env_value, find_named, is_controlled_by, is_untouched, item_names};
 use crate::namespace::Namespace;
 
-/// The StatefulSet is injected when it is created. The StatefulSet controller then creates all three pods, although
-/// none becomes ready, and each of them is injected too.
+/// The StatefulSet gets only another `podManagementPolicy`. The StatefulSet controller then creates all three pods, although
+/// none becomes ready, and each of them is injected.
 pub fn injects_a_plain_set_and_its_pods(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("stateful-set")?;
     let (pods, counts) = cluster.webhook().count_during(|| {
@@ -20,7 +20,8 @@ pub fn injects_a_plain_set_and_its_pods(cluster: &Cluster) -> Result<()> {
         namespace.wait_for_pods("dkron", 3)
     })?;
     let set = namespace.get("statefulset", "dkron")?;
-    ensure_set_is_injected(&set).with_context(|| set.to_string())?;
+    ensure!(is_untouched(&set), "dkron-ha has written to the StatefulSet: {set}");
+    ensure_set_is_plain(&set).with_context(|| set.to_string())?;
     for (ordinal, pod) in pods.iter().enumerate() {
         ensure!(is_controlled_by(pod, &set), "the StatefulSet does not own this pod: {pod}");
         ensure_pod_is_injected(pod, &namespace, ordinal).with_context(|| pod.to_string())?;
@@ -33,23 +34,13 @@ pub fn injects_a_plain_set_and_its_pods(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn ensure_set_is_injected(set: &Value) -> Result<()> {
+fn ensure_set_is_plain(set: &Value) -> Result<()> {
     let spec = &set["spec"];
-    ensure_json_eq("metadata.labels", &set["metadata"]["labels"], json!({"app": "dkron", label::INJECTED: "true"}))?;
     ensure_json_eq("podManagementPolicy", &spec["podManagementPolicy"], "Parallel")?;
     ensure_json_eq("serviceName", &spec["serviceName"], "dkron-peers")?;
 
     let template = &spec["template"];
-    let labels = json!({
-        "app": "dkron", label::INJECTED: "true", label::CLUSTER: "dkron", label::SERVER_OF: "dkron",
-    });
-    ensure_json_eq("template.metadata.labels", &template["metadata"]["labels"], labels)?;
-    let annotations = json!({
-        annotation::GRACE: "300", annotation::INITIAL_CLUSTER_SIZE: "3", annotation::ORDINALS_START: "0",
-        annotation::DEFAULTS_VERSION: "3",
-    });
-    ensure_json_eq("template.metadata.annotations", &template["metadata"]["annotations"], annotations)?;
-    ensure_json_eq("the grace period", &template["spec"]["terminationGracePeriodSeconds"], 300)?;
+    ensure_json_eq("the grace period", &template["spec"]["terminationGracePeriodSeconds"], 30)?;
     ensure_json_eq("the ServiceAccount", &template["spec"]["serviceAccountName"], Value::Null)?;
     ensure_json_eq("automountServiceAccountToken", &template["spec"]["automountServiceAccountToken"], Value::Null)?;
     // Injection changes containers only in the pods, never in the StatefulSet's pod template.

@@ -7,7 +7,7 @@ use test_support::kubernetes::command::Output;
 
 use super::samples::{SERVERS, server_pod};
 use crate::cluster::Cluster;
-use crate::inspect::is_injected_set;
+use crate::inspect::is_injected_pod;
 
 /// The most common ways to deploy dkron, each with a description and a manifest.
 const COMMON_MANIFESTS: [(&str, &str); 6] = [
@@ -38,20 +38,19 @@ fn move_to_namespace(manifest: &str, namespace: &str) -> String {
     lines.join("\n").replace("billing", namespace).replace(subject, &format!("{subject}    namespace: {namespace}\n"))
 }
 
-/// An even number of servers causes a warning in a dry run and on creation, but not when the manifest is reapplied. The
-/// StatefulSet is injected nevertheless.
-pub fn even_number_of_servers_warns_once(cluster: &Cluster) -> Result<()> {
+/// An even number of servers causes a warning in a dry run and on creation, but not from an update that replaces
+/// no pod. The pods are injected nevertheless.
+pub fn even_number_of_servers_warns(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("warnings")?;
     let manifest = SERVERS.replace("replicas: 3", "replicas: 4");
     let dry_run = namespace.kubectl.apply(&manifest, &["--dry-run=server"])?.ok()?;
     ensure_warning(&dry_run, diagnostics::EVEN_SIZE)?;
     ensure_warning(&namespace.apply(&manifest)?, diagnostics::EVEN_SIZE)?;
-    namespace.wait_for_pods("dkron", 4)?;
-    ensure!(is_injected_set(&namespace.get("statefulset", "dkron")?), "the StatefulSet is not injected");
+    ensure!(namespace.wait_for_pods("dkron", 4)?.iter().all(is_injected_pod), "a pod is not injected");
     let reapplied = namespace.apply(&manifest)?;
     ensure!(reapplied.stderr.is_empty(), "the second apply caused a warning: {reapplied}");
     // Only a change of the spec reaches the webhook.
-    let updated = namespace.run(&["set", "env", "statefulset/dkron", "TZ=UTC", "--dry-run=server"])?;
+    let updated = namespace.run(&["patch", "statefulset/dkron", "-p", r#"{"spec":{"minReadySeconds":1}}"#])?;
     ensure!(!updated.stderr.contains(&diagnostics::EVEN_SIZE.to_string()), "an update repeated the warning: {updated}");
     Ok(())
 }
@@ -62,19 +61,20 @@ pub fn derived_image_causes_a_warning_and_is_not_injected(cluster: &Cluster) -> 
     let namespace = cluster.new_opted_in_namespace("warnings")?;
     let manifest = SERVERS.replace("dkron/dkron:4.0.9", "registry.example/etl/dkron-python:3");
     ensure_warning(&namespace.apply(&manifest)?, diagnostics::NO_AGENT_COMMAND)?;
-    ensure!(!is_injected_set(&namespace.get("statefulset", "dkron")?), "the StatefulSet was injected");
+    ensure!(!namespace.wait_for_pods("dkron", 1)?.iter().any(is_injected_pod), "a pod was injected");
     Ok(())
 }
 
-/// A bare pod's `preStop` hook that runs `dkron leave` is removed without a warning. That hook would make the server
+/// A bare pod's `dkron leave` in a `preStop` hook is disabled without a warning. That hook would make the server
 /// leave the cluster before the wrapper has transferred leadership.
-pub fn leave_hook_is_removed_without_a_warning(cluster: &Cluster) -> Result<()> {
+pub fn leave_is_disabled_without_a_warning(cluster: &Cluster) -> Result<()> {
     let namespace = cluster.new_opted_in_namespace("warnings")?;
     let hook_and_args = "    lifecycle: {preStop: {exec: {command: [dkron, leave]}}}\n    args:";
     let applied = namespace.apply(&server_pod("x-0").replace("    args:", hook_and_args))?;
     ensure!(applied.stderr.is_empty(), "the hook caused a warning: {applied}");
     let pod = namespace.get("pod", "x-0")?;
-    ensure!(pod["spec"]["containers"][0]["lifecycle"].is_null(), "the hook was not removed: {pod}");
+    let command = &pod["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"];
+    ensure!(command[1] == "--help=true", "the leave was not disabled: {pod}");
     Ok(())
 }
 

@@ -3,9 +3,9 @@
 use anyhow::{Result, ensure};
 use test_support::wait::wait_until;
 
-use super::samples::{SERVERS, WEB_SET, agent_deployment, server_pod, servers_with_name, web_pod};
+use super::samples::{SERVERS, WEB_SET, agent_deployment, server_pod, servers_of_0_8_0, servers_with_name, web_pod};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
-use crate::inspect::{is_injected_pod, is_injected_set};
+use crate::inspect::is_injected_pod;
 use crate::namespace::Namespace;
 
 /// Part of the API server's error message when it cannot reach a webhook.
@@ -21,13 +21,13 @@ pub fn blocks_only_dkron_workloads(cluster: &Cluster) -> Result<()> {
     opted_in.wait_for_pods("web", 1)?;
     let never_opted_in = cluster.new_namespace("down-unlabelled", &[])?;
     let opted_out = cluster.new_opted_in_namespace("down-opted-out")?;
-    opted_out.apply(SERVERS)?;
+    opted_out.apply(&servers_of_0_8_0()?)?;
     opted_out.wait_for_pods("dkron", 3)?;
     opted_out.opt_out()?;
 
     cluster.webhook().while_down(|| {
         ensure_dkron_changes_are_blocked(&opted_in)?;
-        // An injected StatefulSet still needs the webhook after its namespace has opted out.
+        // A StatefulSet that 0.8.0 has injected still needs the webhook after its namespace has opted out.
         ensure_blocked(&opted_out, &["rollout", "restart", "statefulset/dkron"], "")?;
         ensure_other_changes_succeed(&opted_in)?;
         ensure_dkron_changes_succeed(&never_opted_in)
@@ -38,11 +38,7 @@ pub fn blocks_only_dkron_workloads(cluster: &Cluster) -> Result<()> {
     }
     opted_in.wait_for_pods("agents", 2)?;
     opted_in.apply(&servers_with_name("late"))?;
-    opted_in.wait_for_pods("late", 3)?;
-    ensure!(
-        is_injected_set(&opted_in.get("statefulset", "late")?),
-        "a new StatefulSet is not injected after the outage"
-    );
+    ensure!(opted_in.wait_for_pods("late", 3)?.iter().all(is_injected_pod), "a new StatefulSet is not injected");
     Ok(())
 }
 

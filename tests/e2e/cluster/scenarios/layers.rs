@@ -78,7 +78,7 @@ fn take_away_each_layer(cluster: &Cluster) -> Result<()> {
     wait_for_a_run()?;
     prometheus.wait_for("sum(dkron_ha_label_jobs_with_open_misses) == 0")?;
 
-    let sidecars = ["dkron-0", "dkron-1", "dkron-2"].map(|pod| servers.find_process(pod, "dkron-ha\0label"));
+    let sidecars = ["dkron-0", "dkron-1", "dkron-2"].map(|pod| servers.find_process(pod, "ha-sidecar\0label"));
     let sidecars = sidecars.into_iter().collect::<Result<Vec<_>>>()?;
     sidecars.iter().try_for_each(|pid| send_signal(pid, Signal::SIGSTOP))?;
     let alerted = wait_for_alert(&prometheus, "DkronSidecarNotScraped", namespace);

@@ -26,6 +26,7 @@ mod pro;
 mod probes;
 mod production;
 mod quick_start;
+mod rest_of_the_pod;
 mod restart;
 mod restore;
 mod rights;
@@ -33,6 +34,7 @@ mod scale;
 mod shapes;
 mod sizing;
 mod stops;
+pub mod terraform;
 mod upgrade;
 
 use std::time::Duration;
@@ -97,7 +99,17 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, findings::settings::servers_with_one_name),
     scenario!(Release, Shared, findings::settings::agent_with_a_fixed_name),
     scenario!(Release, Shared, findings::settings::proxy_for_members),
+    scenario!(Release, Shared, findings::settings::undone_change_in_order),
     scenario!(Release, Shared, findings::pods::new_gossip_key),
+    scenario!(Release, Shared, rest_of_the_pod::proxy_that_exits_first),
+    scenario!(Release, Shared, rest_of_the_pod::container_that_ignores_sigterm),
+    scenario!(Release, Shared, rest_of_the_pod::hook_that_works_and_leaves),
+    scenario!(Release, Shared, rest_of_the_pod::wildcard_address),
+    scenario!(Release, Shared, rest_of_the_pod::search_for_dkrons_process),
+    scenario!(Release, Shared, rest_of_the_pod::probe_that_selects_the_leader),
+    scenario!(Release, Shared, terraform::manifest_resources),
+    scenario!(Release, Shared, terraform::manifest_resources_in_order),
+    scenario!(Release, Shared, terraform::typed_resources),
     scenario!(Release, Shared, restore::with_the_teams_services),
     scenario!(Release, Shared, restore::with_our_services),
     scenario!(Extended, Shared, production::applied_by_flux),

@@ -152,7 +152,7 @@ pub fn evict(servers: &Servers<'_>, server: &Server) -> Result<Duration> {
 /// Signals a container as a node that shuts down does: SIGTERM, and SIGKILL 25 s later. Returns how long it lived on.
 pub fn shut_down(servers: &Servers<'_>, server: &Server) -> Result<Duration> {
     let pid = if server.is_injected() {
-        servers.find_process(&server.name, "dkron-ha-init\0run")?
+        servers.find_process(&server.name, "ha-init\0run")?
     } else {
         servers.find_dkron_process(server)?
     };

@@ -239,8 +239,9 @@ impl Fixture<'_> {
 
     fn try_stateful_set_status(&self) -> Result<()> {
         let rule = "only change the annotation";
-        let injected = ForeignObject::new("apps", "statefulsets", SHOP, "cron")?
-            .with(&json!({"metadata": {"labels": {(label::INJECTED): "true"}, "annotations": {"note": "x"}}}));
+        let injected = ForeignObject::new("apps", "statefulsets", SHOP, "cron")?.with(
+            &json!({"metadata": {"annotations": {"note": "x"}}, "spec": {"updateStrategy": {"type": "OnDelete"}}}),
+        );
         let foreign = ForeignObject::new("apps", "statefulsets", SHOP, "shop")?;
         [&injected, &foreign].into_iter().try_for_each(|set| self.store(set))?;
         let patch = |set: &ForeignObject, change| ApiRequest::merge_patch(format!("{}/status", set.path()), change);

@@ -124,3 +124,17 @@ pub fn proxy_for_members(cluster: &Cluster) -> Result<()> {
     servers.wait_for_rollout(seconds(400))?;
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)
 }
+
+/// With `OrderedReady`, Kubernetes would never replace the server that the change has made unready.
+pub fn undone_change_in_order(cluster: &Cluster) -> Result<()> {
+    let ordered = MANIFEST_WITH_VOLUMES.replace("  replicas: 3", "  replicas: 3\n  podManagementPolicy: OrderedReady");
+    let servers = start_servers(cluster, &ordered)?;
+    let before = servers.pod_uids()?;
+    servers.run_kubectl(&["set", "env", "statefulset/dkron", "HTTPS_PROXY=http://127.0.0.1:9"])?;
+    wait_for_event(&servers, "ProxyBlocksCalls", "NO_PROXY must cover")?;
+    servers.run_kubectl(&["rollout", "undo", "statefulset/dkron"])?;
+    servers.wait_for_rollout(seconds(120))?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
+    ensure!(servers.pod_uids()?.intersection(&before).count() == 2, "a healthy server was replaced");
+    Ok(())
+}

@@ -41,8 +41,8 @@ impl Meter {
             |command| server.is_injected().then(|| servers.find_process(&server.name, command)).transpose();
         let processes = Processes {
             dkron: servers.find_dkron_process(server)?,
-            wrapper: find_if_injected("dkron-ha-init\0run")?,
-            sidecar: find_if_injected("dkron-ha\0label")?,
+            wrapper: find_if_injected("ha-init\0run")?,
+            sidecar: find_if_injected("ha-sidecar\0label")?,
         };
         Ok(Self { start: processes.read()?, processes })
     }

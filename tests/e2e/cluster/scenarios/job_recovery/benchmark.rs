@@ -121,7 +121,7 @@ fn measure_dkron_cpu(servers: &Servers<'_>, interval: Duration) -> Result<DkronC
     let server = servers.leader()?;
     let dkron = servers.find_dkron_process(&server)?;
     let with_sidecar = measure_cpu_percent(&dkron, interval)?;
-    let sidecar = servers.find_process(&server.name, "dkron-ha\0label")?;
+    let sidecar = servers.find_process(&server.name, "ha-sidecar\0label")?;
     servers.run_shell(&format!("kill -STOP {sidecar}"))?;
     let without_sidecar = measure_cpu_percent(&dkron, seconds(60));
     servers.run_shell(&format!("kill -CONT {sidecar}"))?;

@@ -8,7 +8,7 @@ use test_support::memory::{self, Watched};
 
 use crate::servers::Servers;
 
-const SIDECAR_COMMAND: &str = "dkron-ha\0label";
+const SIDECAR_COMMAND: &str = "ha-sidecar\0label";
 
 /// The resources that a process has used since it started.
 pub struct ResourceUsage {

@@ -133,7 +133,7 @@ pub fn overlap_tries(cluster: &Cluster, interval: Duration, crash: impl Fn() -> 
 fn kill_leader(cluster: &Cluster, replicas: usize) -> Result<()> {
     let SingleServer { servers, ledger } = SingleServer::start_with_replicas(cluster, MANIFEST_WITH_VOLUMES, replicas)?;
     let leader = servers.leader_address()?;
-    let wrapper = servers.find_process(&servers.leader()?.name, "dkron-ha-init\0run")?.parse()?;
+    let wrapper = servers.find_process(&servers.leader()?.name, "ha-init\0run")?.parse()?;
     // The sidecar copies the log every 5 s from its first heartbeat. The burst must fall between two copies.
     let due = in_seconds(NEW_JOB_DELAY + 2);
     let names: Vec<_> = (0..120).map(|number| format!("job-{number:03}")).collect();

@@ -21,8 +21,8 @@ use super::bursts::overlap_tries;
 use super::reports::{DECISION_DELAY, Missed, is_alerting};
 use super::single_server::{AUDIT_TIMEOUT, SingleServer, in_seconds, once, poll_until};
 
-const WRAPPER: &str = "dkron-ha-init\0run";
-const SIDECAR: &str = "dkron-ha\0label";
+const WRAPPER: &str = "ha-init\0run";
+const SIDECAR: &str = "ha-sidecar\0label";
 
 /// Shorter than the 5 s after which a new scheduler has its first heartbeat.
 const GROUP_INTERVAL: u64 = 2;

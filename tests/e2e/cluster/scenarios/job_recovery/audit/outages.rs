@@ -55,7 +55,7 @@ pub fn outage_with_a_plain_agent(cluster: &Cluster) -> Result<()> {
 /// Stops every process of the server at once, and brings it back after the Unix second `due`.
 fn lose_power_until(server: &SingleServer<'_>, due: u64) -> Result<()> {
     let servers = &server.servers;
-    let commands = ["dkron-ha\0label", "dkron-ha-init\0run"].map(|command| servers.find_process("dkron-0", command));
+    let commands = ["ha-sidecar\0label", "ha-init\0run"].map(|command| servers.find_process("dkron-0", command));
     let processes = commands.into_iter().chain([servers.find_dkron_process(&servers.get("dkron-0")?)]);
     let processes = processes.collect::<Result<Vec<_>>>()?.join(" ");
     servers.run_shell(&format!("kill -STOP {processes}"))?;

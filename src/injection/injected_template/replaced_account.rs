@@ -3,11 +3,11 @@
 //! Up to 0.8.0, injection replaced the account `default` in the pod template, and turned off a server's token. Those
 //! fields stay as they are until an update replaces the pods anyway.
 
-use super::Request;
-use super::edit::{Edit, StoredRecord};
-use super::json::{Pointer, Raw, objects};
-use super::object::{Object, Spec};
 use crate::common::names::{DOMAIN, annotation, object};
+use crate::injection::Request;
+use crate::injection::edit::{Edit, StoredRecord};
+use crate::injection::json::{Pointer, Raw, objects};
+use crate::injection::object::{Object, Spec};
 
 const NAME: &str = "serviceAccountName";
 /// The API server copies the name to this alias, and would copy it back from there.

@@ -323,9 +323,8 @@ webhooks:
   sideEffects: None
   reinvocationPolicy: Never
   timeoutSeconds: 3
-# This webhook receives the Deployments and DaemonSets that may run dkron servers or set a node name.
-# It changes nothing, and returns a
-# warning if they do, because those cannot be injected. Its failurePolicy is Ignore for the same reason.
+# This webhook receives the Deployments and DaemonSets that may run dkron servers, set a node name, or have other
+# containers. It changes nothing, and only returns warnings. Its failurePolicy is Ignore for the same reason.
 - name: workloads.dkron-ha.io
   admissionReviewVersions:
   - v1
@@ -378,7 +377,8 @@ webhooks:
     expression: >-
       object.spec.template.?metadata.?annotations[?'dkron-ha.io/role'].orValue('') == 'server' || object.spec.template.spec.containers.exists(c,
       (c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('--server') || word.contains('--node-name')) ||
-      c.?env.orValue([]).exists(v, v.name in ['DKRON_SERVER', 'DKRON_NODE_NAME']))
+      c.?env.orValue([]).exists(v, v.name in ['DKRON_SERVER', 'DKRON_NODE_NAME'])) || size(object.spec.template.spec.containers) > 1 ||
+      object.spec.template.spec.?initContainers.orValue([]).exists(c, has(c.restartPolicy))
   failurePolicy: Ignore
   sideEffects: None
   reinvocationPolicy: Never

@@ -9,7 +9,6 @@ use kube::core::{Selector, SelectorExt as _};
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::injected_sets::awaits_restart;
 use super::observed::{ObservedState, servers_of};
 use crate::common::k8s::leader_service;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -34,9 +33,9 @@ pub struct Cluster {
     pub created_at: Option<Time>,
     /// The labels of the server pods.
     pub pod_labels: Labels,
-    /// The StatefulSet's own selector, if its next pods will not be injected because the namespace has lost its label.
-    pub plain_selector: Option<Labels>,
-    /// Whether the StatefulSet also runs pods that are not injected, and no rollout is replacing them.
+    /// Whether the StatefulSet's next pods will not be injected, because the namespace has lost its label.
+    pub is_opting_out: bool,
+    /// Whether the StatefulSet also has pods that are not injected.
     pub has_plain_pods: bool,
     /// The owner of the objects that the controller creates for the cluster, so that they are garbage collected with
     /// the StatefulSet. `None` for bare pods, because the objects must outlive each single pod.
@@ -119,9 +118,10 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
             ports: ServerPorts::of_leader(observed, name),
             all_ports: ServerPorts::of_all(observed, name),
             created_at: set.creation_timestamp(),
-            plain_selector: (set.spec.as_ref().and_then(|spec| spec.selector.match_labels.clone()))
-                .filter(|_| !observed.opted_in && !template.is_injected()),
-            has_plain_pods: awaits_restart(set, &observed.pods),
+            is_opting_out: !observed.opted_in && !template.is_injected(),
+            has_plain_pods: set.status.as_ref().is_some_and(|status| {
+                usize::try_from(status.replicas).is_ok_and(|pods| pods > servers(observed, name).count())
+            }),
             owner: set.owner_ref(&()),
             event_target: set.object_ref(&()),
             bare_pod_count: None,
@@ -143,7 +143,7 @@ pub fn find_clusters(observed: &ObservedState) -> Vec<Cluster> {
             service_name: subdomain.unwrap_or_else(|| name.clone()),
             name,
             pod_labels: pod.labels().clone(),
-            plain_selector: None,
+            is_opting_out: false,
             has_plain_pods: false,
             owner: None,
             event_target: pod.object_ref(&()),

@@ -196,10 +196,10 @@ impl Plan {
             created.extend(self.ensure(&observed.services, services::join_service(&observed.namespace, cluster)));
         }
         created.extend(self.ensure_budget(observed, cluster));
-        if cluster.plain_selector.is_some() {
+        if cluster.is_opting_out {
             let note = format!(
-                "the namespace has lost the label {}, so the next pods will be plain dkron; put the label back, or run \
-                 dkron-ha uninject {}",
+                "the namespace has lost the label {}, so the next pods will be plain dkron, which needs its own join \
+                 settings and Service; put the label back, or run dkron-ha uninject {}",
                 label::INJECTION,
                 cluster.name
             );
@@ -247,8 +247,7 @@ impl Plan {
         // meant to be ready, or are not injected. The StatefulSet's status lags, so it alone does not remove a budget.
         if others.any(|other| budget::selects(other, &cluster.pod_labels))
             || servers(observed, &cluster.name).any(Pod::is_ready_only_as_leader)
-            || cluster.plain_selector.is_some()
-            || (cluster.has_plain_pods && current.is_none())
+            || (cluster.has_plain_pods && (current.is_none() || cluster.is_opting_out))
         {
             self.delete.extend(current.into_iter().chain(with_old_name).map(to_json));
             return None;

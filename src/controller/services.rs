@@ -27,13 +27,13 @@ pub fn find_other_owner<'a>(
 }
 
 /// The headless Service that gives each server a DNS name. It includes servers that are not ready, because servers must
-/// find each other before they can become ready. After an opt-out, the servers' own join settings may name it.
+/// find each other before they can become ready.
 pub fn headless_service(namespace: &str, cluster: &Cluster) -> Value {
     let mut service = cluster.new_object("v1", "Service", namespace, &cluster.service_name);
     service["spec"] = json!({
         "clusterIP": "None",
         "publishNotReadyAddresses": true,
-        "selector": cluster.plain_selector.clone().unwrap_or_else(|| [(label::SERVER_OF.into(), cluster.name.clone())].into()),
+        "selector": { (label::SERVER_OF): cluster.name },
         "ports": headless_ports(&cluster.all_ports),
     });
     service

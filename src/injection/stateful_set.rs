@@ -181,7 +181,7 @@ impl SetAdmission<'_, '_> {
         }
         warnings.extend(workload.node_name_warning());
         if template.role == Role::Server {
-            let shared_service = self.find_shared_service().filter(|_| !was_injected);
+            let shared_service = self.find_shared_service().filter(|_| self.request.old_object.is_none());
             self.warnings.extend(shared_service.into_iter().chain(self.template.workload.setting_warnings()));
         }
         Continue(())

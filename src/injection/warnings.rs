@@ -6,7 +6,6 @@ use super::analysis::cluster_size::SizeSources;
 use super::analysis::workload::Workload;
 use super::container::probes::ProbeTarget;
 use super::container::{Container, dkron_pro, image, leave_hook, storage};
-use super::pod::grace_period;
 use super::verdict::Warning;
 use crate::common::config::options::{Role, Storage};
 use crate::common::config::settings::Ports;

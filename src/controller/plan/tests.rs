@@ -318,7 +318,7 @@ fn namespace_with_mixed_servers(opted_in: bool) -> ObservedState {
     });
     let owner =
         json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "uid": "u-1", "controller": true });
-    let pod = json!({ "metadata": { "labels": { (label::INJECTED): "true" }, "ownerReferences": [owner] } });
+    let pod = json!({ "metadata": { "labels": { (label::SERVER_OF): "dkron" }, "ownerReferences": [owner] } });
     ObservedState { sets: vec![from_json(set)], pods: vec![from_json(pod)], ..empty_namespace(opted_in) }
 }
 
@@ -332,11 +332,10 @@ fn creates_no_budget_while_servers_from_before_the_opt_in_run() {
 }
 
 #[test]
-fn prepares_for_plain_servers_once_the_namespace_has_lost_its_label() {
+fn warns_and_removes_the_budget_once_the_namespace_has_lost_its_label() {
     let mut observed = namespace_with_mixed_servers(false);
     observed.budgets.push(managed_object("dkron.dkron-ha", &json!({})));
     let plan = plan(&observed);
-    assert_eq!(expect_applied(&plan, "Service", "dkron")["spec"]["selector"], json!({ "app": "x" }));
     assert!(deleted(&plan).contains(&"PodDisruptionBudget/dkron.dkron-ha".into()));
     assert!(plan.events.iter().any(|event| event.is_warning && event.note.contains("dkron-ha uninject dkron")));
 }

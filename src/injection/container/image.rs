@@ -39,7 +39,8 @@ pub fn name_contains_dkron(image: &str) -> bool {
 /// because a team can push its own build under the same name.
 pub fn is_official(image: &str) -> bool {
     let (repository, _) = split_reference(image);
-    OFFICIAL_REPOSITORIES.contains(&repository.strip_suffix("-pro").unwrap_or(repository))
+    repository == "registry.gitlab.com/distribworks/dkron-pro"
+        || OFFICIAL_REPOSITORIES.contains(&repository.strip_suffix("-pro").unwrap_or(repository))
 }
 
 /// Returns the path of the dkron binary in an official image with a version tag, as given in dkron's Dockerfiles.

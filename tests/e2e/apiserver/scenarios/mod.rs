@@ -157,6 +157,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, warnings::common_manifests_cause_no_warning),
     scenario!(Default, warnings::even_number_of_servers_warns),
     scenario!(Default, warnings::derived_image_causes_a_warning_and_is_not_injected),
+    scenario!(Default, warnings::agents_with_another_container_warn_about_their_grace_period),
     scenario!(Default, warnings::leave_is_disabled_without_a_warning),
     scenario!(Release, corpus::webhook_and_inject_command_agree),
     scenario!(Default, sidecar::repairs_the_label_after_edits_pod_recreation_and_token_rotation).timed(),

@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use dkron_ha::common::diagnostics::{self, Code};
 use dkron_ha::injection::MAX_WARNING_LENGTH;
+use serde_json::json;
 use test_support::kubernetes::command::Output;
 
 use super::samples::{SERVERS, server_pod};
@@ -63,6 +64,20 @@ pub fn derived_image_causes_a_warning_and_is_not_injected(cluster: &Cluster) -> 
     ensure_warning(&namespace.apply(&manifest)?, diagnostics::NO_AGENT_COMMAND)?;
     ensure!(!namespace.wait_for_pods("dkron", 1)?.iter().any(is_injected_pod), "a pod was injected");
     Ok(())
+}
+
+/// kubectl does not show the warnings for a Deployment's pods.
+pub fn agents_with_another_container_warn_about_their_grace_period(cluster: &Cluster) -> Result<()> {
+    let containers = json!([
+        {"name": "dkron", "image": "dkron/dkron:4.0.9", "args": ["agent", "--retry-join=dkron"]},
+        {"name": "proxy", "image": "proxy"},
+    ]);
+    let labels = json!({"app": "worker"});
+    let template = json!({"metadata": {"labels": labels}, "spec": {"containers": containers}});
+    let spec = json!({"replicas": 0, "selector": {"matchLabels": labels}, "template": template});
+    let agents = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "worker"}, "spec": spec});
+    let applied = cluster.new_opted_in_namespace("warnings")?.apply(&agents.to_string())?;
+    ensure_warning(&applied, diagnostics::GRACE_PERIOD_KEPT)
 }
 
 /// A bare pod's `dkron leave` in a `preStop` hook is disabled without a warning. That hook would make the server

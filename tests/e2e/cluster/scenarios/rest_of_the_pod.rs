@@ -165,7 +165,7 @@ pub fn search_for_dkrons_process(cluster: &Cluster) -> Result<()> {
     let pod = json!({"shareProcessNamespace": true, "terminationGracePeriodSeconds": 5});
     let manifest = Manifest { pod, ..Manifest::single(json!({})) }.beside("exec sleep 9999");
     // Implementations of `pgrep` match the kernel's name for a process, or its first argument.
-    let list = r#"for p in /proc/[0-9]*; do echo $(cat $p/comm) $(tr '\0' '\n' < $p/cmdline | head -1); done; true"#;
+    let list = r"for p in /proc/[0-9]*; do echo $(cat $p/comm) $(tr '\0' '\n' < $p/cmdline | head -1); done; true";
     let [plain, injected] = observe_both(cluster, &manifest, |servers, leader| {
         let names = exec(servers, leader, "other", list)?;
         Ok(names.lines().filter(|line| line.contains("dkron")).map(str::to_owned).collect::<Vec<_>>())

@@ -1,4 +1,4 @@
-//! Manages servers and agents with OpenTofu and its Kubernetes provider, which compare the stored objects with theirs.
+//! Manages servers and agents with `OpenTofu` and its Kubernetes provider, which compare the stored objects with theirs.
 
 use std::path::PathBuf;
 use std::{env, fs};
@@ -66,15 +66,15 @@ impl Workload<'_> {
 }
 
 pub fn manifest_resources(cluster: &Cluster) -> Result<()> {
-    manage(cluster, "kubernetes_manifest", |workload| workload.as_manifest(), None)
+    manage(cluster, "kubernetes_manifest", Workload::as_manifest, None)
 }
 
 pub fn manifest_resources_in_order(cluster: &Cluster) -> Result<()> {
-    manage(cluster, "kubernetes_manifest with OrderedReady", |workload| workload.as_manifest(), Some("OrderedReady"))
+    manage(cluster, "kubernetes_manifest with OrderedReady", Workload::as_manifest, Some("OrderedReady"))
 }
 
 pub fn typed_resources(cluster: &Cluster) -> Result<()> {
-    manage(cluster, "kubernetes_stateful_set_v1", |workload| workload.as_typed_resource(), Some("OrderedReady"))
+    manage(cluster, "kubernetes_stateful_set_v1", Workload::as_typed_resource, Some("OrderedReady"))
 }
 
 fn manage(cluster: &Cluster, title: &str, render: fn(&Workload<'_>) -> Value, policy: Option<&str>) -> Result<()> {

@@ -24,15 +24,15 @@ pub fn installation() -> Option<PathBuf> {
 }
 
 /// A StatefulSet or a Deployment.
-struct Workload<'a> {
-    namespace: &'a str,
-    name: &'a str,
-    image: &'a str,
+struct Workload {
+    namespace: String,
+    name: &'static str,
+    image: &'static str,
     is_server: bool,
-    policy: Option<&'a str>,
+    policy: Option<&'static str>,
 }
 
-impl Workload<'_> {
+impl Workload {
     fn container(&self) -> Value {
         let role = if self.is_server { "--server" } else { "--tag=worker=cron" };
         json!({"name": "dkron", "image": self.image, "args": ["agent", role]})
@@ -77,7 +77,7 @@ pub fn typed_resources(cluster: &Cluster) -> Result<()> {
     manage(cluster, "kubernetes_stateful_set_v1", Workload::as_typed_resource, Some("OrderedReady"))
 }
 
-fn manage(cluster: &Cluster, title: &str, render: fn(&Workload<'_>) -> Value, policy: Option<&str>) -> Result<()> {
+fn manage(cluster: &Cluster, title: &str, render: fn(&Workload) -> Value, policy: Option<&'static str>) -> Result<()> {
     let installation = installation().context("OpenTofu is missing")?;
     let servers = Servers::apply(cluster, "terraform", "")?;
     let directory = tempfile::tempdir()?;
@@ -93,7 +93,7 @@ fn manage(cluster: &Cluster, title: &str, render: fn(&Workload<'_>) -> Value, po
         let providers = json!({"kubernetes": {"source": "registry.terraform.io/hashicorp/kubernetes"}});
         let mut configuration = json!({"terraform": {"required_providers": providers}, "resource": {}});
         for (name, is_server) in [("dkron", true), ("dkron-agent", false)] {
-            let workload = Workload { namespace: &servers.namespace, name, image, is_server, policy };
+            let workload = Workload { namespace: servers.namespace.clone(), name, image, is_server, policy };
             json_patch::merge(&mut configuration["resource"], &render(&workload));
         }
         fs::write(directory.path().join("main.tf.json"), configuration.to_string())

@@ -16,7 +16,7 @@ use crate::servers::Servers;
 use super::{STARTUP_TIMEOUT, seconds};
 
 /// Another name for [`DKRON`], to which the image is changed.
-const NEXT_IMAGE: &str = "dkron/dkron:4.1.2-next";
+const NEXT_IMAGE: &str = "docker.io/dkron/dkron:4.1.2-next";
 
 /// A directory with `bin/tofu`, and the provider below `plugins`, as conda-forge installs them.
 pub fn installation() -> Option<PathBuf> {
@@ -109,7 +109,7 @@ fn manage(cluster: &Cluster, title: &str, render: fn(&Workload) -> Value, policy
     tofu(&["plan", "-detailed-exitcode"]).context("the second plan is not empty")?;
 
     let (uid, pods, mut workload) = (set_uid()?, servers.pod_uids()?, servers.start_short_workload()?);
-    cluster.tag_image(DKRON, NEXT_IMAGE)?;
+    cluster.tag_image(&format!("docker.io/{DKRON}"), NEXT_IMAGE)?;
     configure(NEXT_IMAGE)?;
     tofu(&["apply", "-auto-approve"])?;
     servers.wait_for_rollout(seconds(400))?;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use flate2::Crc;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value, json};
@@ -16,6 +16,9 @@ use crate::common::names::{RESTORE_MARK_KEY, annotation};
 
 /// The newest release of dkron with which the conformance tests have run.
 pub const NEWEST_TESTED_RELEASE: [u32; 3] = [4, 1, 2];
+
+/// The timeout of the executors `http` and `grpc`, if a job sets none.
+const DEFAULT_TIMEOUT_SECONDS: u32 = 30;
 
 /// The start of the output of an execution whose node stopped responding during the run.
 const BROKEN_STREAM: &str = "grpc: Error on execution streaming";
@@ -37,6 +40,8 @@ pub struct Job {
     pub parent_job: Box<str>,
     pub concurrency: Box<str>,
     pub executor: Box<str>,
+    #[serde(default)]
+    pub executor_config: Option<ExecutorConfig>,
     pub retries: u32,
     #[serde(deserialize_with = "counter")]
     pub success_count: u32,
@@ -67,6 +72,21 @@ pub struct Job {
     /// ignores the job's `timezone`.
     #[serde(deserialize_with = "optional_time")]
     pub next: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct ExecutorConfig {
+    #[serde(default)]
+    pub timeout: Box<str>,
+}
+
+/// Where a run does its work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// In processes of dkron's container.
+    Shell,
+    /// In another service, which goes on if dkron dies. After `timeout`, dkron itself would count the run as ended.
+    Remote { timeout: Option<SignedDuration> },
 }
 
 /// The values of our keys in a job's metadata.
@@ -162,6 +182,16 @@ impl Job {
             checksum.update(text.as_bytes());
         }
         checksum.sum()
+    }
+
+    pub fn work(&self) -> Work {
+        let seconds = match (&*self.executor, self.executor_config.as_ref().map(|config| &*config.timeout)) {
+            ("shell", _) => return Work::Shell,
+            ("http" | "grpc", Some("")) => Some(DEFAULT_TIMEOUT_SECONDS),
+            ("http" | "grpc", Some(text)) => text.parse().ok().filter(|seconds| *seconds > 0),
+            _ => None,
+        };
+        Work::Remote { timeout: seconds.map(|seconds| SignedDuration::from_secs(seconds.into())) }
     }
 
     /// Whether dkron skips a run while another one is unfinished.

@@ -185,6 +185,8 @@ pub enum BlockCause {
     Ambiguous,
     /// The node's dkron version is one for which the wrapper can only observe shell jobs.
     UnsupportedVersion,
+    /// The run was cut off, but the service that it called may still be working on it.
+    RemoteWork,
     /// The run has ended, but automatic unblocking is off.
     Manual,
     /// The run has ended, but dkron did not accept the call that closes the execution.

@@ -16,6 +16,8 @@ pub struct RunActivity {
     pub node: Option<Name>,
     /// When dkron was first started in this container. The response says nothing about earlier runs.
     pub since: Option<i64>,
+    /// When dkron was last started.
+    pub latest_start: Option<i64>,
     pub now: i64,
     /// The process trees that belong to the requested job, or to an unknown job.
     pub processes: Vec<JobProcess>,

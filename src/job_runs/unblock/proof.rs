@@ -50,13 +50,15 @@ pub enum RunState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProofOfEnd {
     NothingRunning,
+    /// Nothing is running, and the dkron process that began the run has been replaced.
+    DkronRestarted,
     ContainerTerminated,
 }
 
 impl ProofOfEnd {
     pub fn text(self) -> &'static str {
         match self {
-            Self::NothingRunning => "the run is no longer active in its container",
+            Self::NothingRunning | Self::DkronRestarted => "the run is no longer active in its container",
             Self::ContainerTerminated => "the container that ran it has terminated",
         }
     }
@@ -183,7 +185,8 @@ fn assess_live_container(started_at: i64, activity: &RunActivity, evidence: &End
     if is_ambiguous {
         return RunState::Unproven(BlockCause::Ambiguous);
     }
-    RunState::Ended(ProofOfEnd::NothingRunning)
+    let was_restarted = activity.latest_start > Some(started_at);
+    RunState::Ended(if was_restarted { ProofOfEnd::DkronRestarted } else { ProofOfEnd::NothingRunning })
 }
 
 /// The dkron containers that a kubelet has reported as terminated, by pod UID.
@@ -317,6 +320,8 @@ mod tests {
     #[test]
     fn an_idle_container_proves_the_end_once_the_run_had_time_to_start() {
         assert_eq!(assess_with(|_| {}), ENDED);
+        let restarted = assess_with(|case| case.activity().latest_start = Some(START + 5000));
+        assert_eq!(restarted, RunState::Ended(ProofOfEnd::DkronRestarted));
         assert_eq!(assess_with(|case| case.activity().now = START + 9000), RunState::Running);
     }
 

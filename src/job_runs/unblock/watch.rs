@@ -9,13 +9,13 @@ use k8s_openapi::jiff::Timestamp;
 use super::proof::{ProofOfEnd, RunState};
 use crate::common::diagnostics::JOB_BLOCKED;
 use crate::common::text::as_argument;
-use crate::dkron::types::Execution;
+use crate::dkron::types::{Execution, Work};
 use crate::job_runs::status::{BlockCause, BlockedJob};
 
 #[derive(Clone, Debug)]
 pub struct WatchedRun {
     pub execution: Execution,
-    pub is_shell_job: bool,
+    pub work: Work,
     /// Whether dkron skips the job because of the execution. If not, it is only reported, and never closed.
     pub is_blocking: bool,
     /// The job and its descendants.
@@ -75,8 +75,8 @@ pub enum Step {
 }
 
 impl WatchedRun {
-    pub fn new(execution: Execution, is_shell_job: bool, family: Vec<Box<str>>) -> Self {
-        Self { execution, is_shell_job, is_blocking: false, family, state: RunState::Dispatched, stuck: None }
+    pub fn new(execution: Execution, work: Work, family: Vec<Box<str>>) -> Self {
+        Self { execution, work, is_blocking: false, family, state: RunState::Dispatched, stuck: None }
     }
 
     pub fn advance(&mut self, input: Input, policy: Policy, now: Timestamp) -> Step {
@@ -107,6 +107,9 @@ impl WatchedRun {
     }
 
     fn assess(&mut self, state: RunState, policy: Policy, now: Timestamp) -> Step {
+        let was_cut_off = matches!(state, RunState::Ended(proof) if proof != ProofOfEnd::NothingRunning);
+        let may_overlap = was_cut_off && self.is_blocking && self.may_go_on_elsewhere(now);
+        let state = if may_overlap { RunState::Unproven(BlockCause::RemoteWork) } else { state };
         let previous = std::mem::replace(&mut self.state, state);
         let cause = match state {
             RunState::Dispatched => return Step::Forget,
@@ -122,6 +125,11 @@ impl WatchedRun {
             RunState::Ended(_) => return Step::Read,
         };
         if self.stick(cause, String::new(), policy, now) { Step::Read } else { Step::Keep }
+    }
+
+    fn may_go_on_elsewhere(&self, now: Timestamp) -> bool {
+        let Work::Remote { timeout } = self.work else { return false };
+        timeout.is_none_or(|timeout| now.duration_since(self.execution.started_at) < timeout)
     }
 
     /// Records why the execution is stuck. Returns whether that is overdue, and has not been confirmed yet.
@@ -171,6 +179,10 @@ impl WatchedRun {
             BlockCause::UnsupportedVersion | BlockCause::Other => {
                 format!("with the dkron version on {node}, only shell jobs can be observed; {verify}")
             }
+            BlockCause::RemoteWork => format!(
+                "dkron on {node} has stopped during the run, but the service that it called may still be working; wait for \
+                 the job's timeout if it has one, or {verify}"
+            ),
             BlockCause::Manual => format!("the run has ended, but automatic unblocking is off; {unblock}"),
             BlockCause::CloseFailed => format!(
                 "the run has ended, but its execution cannot be closed ({error}); see `dkron-ha explain {JOB_BLOCKED}`"
@@ -183,16 +195,20 @@ impl WatchedRun {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dkron::types::Job;
     use crate::job_runs::test_data::{at, running};
 
     const PROOF: ProofOfEnd = ProofOfEnd::NothingRunning;
 
     /// Feeds one input every 20 s, and returns the steps. A capital letter means that the job then counts as blocked.
     ///
-    /// Inputs: `d`ispatched, `r`unning, u`n`reachable, stuck in a notificat`i`on, `e`nded, `u`nfinished, `f`inished,
+    /// Inputs: `d`ispatched, `r`unning, u`n`reachable, stuck in a notificat`i`on, `e`nded, `t`erminated, `u`nfinished, `f`inished,
     /// read failed (`x`), and close failed (`y`). Steps: `k`eep, `f`orget, `r`ead, `c`lose, and report as `l`ost.
     fn steps(is_blocking: bool, is_manual: bool, inputs: &str) -> String {
-        let mut run = WatchedRun { is_blocking, ..WatchedRun::new(running(0), true, Vec::new()) };
+        steps_of(WatchedRun { is_blocking, ..WatchedRun::new(running(0), Work::Shell, Vec::new()) }, is_manual, inputs)
+    }
+
+    fn steps_of(mut run: WatchedRun, is_manual: bool, inputs: &str) -> String {
         let (policy, mut second) = (Policy { is_manual, blocked_delay: Duration::from_secs(30) }, 0);
         let step = |letter| {
             let input = match letter {
@@ -201,6 +217,7 @@ mod tests {
                 'n' => Input::Assessed(RunState::Unproven(BlockCause::NodeUnreachable)),
                 'i' => Input::Assessed(RunState::Unproven(BlockCause::NotificationStuck)),
                 'e' => Input::Assessed(RunState::Ended(PROOF)),
+                't' => Input::Assessed(RunState::Ended(ProofOfEnd::ContainerTerminated)),
                 'u' => Input::StillUnfinished,
                 'f' => Input::Finished,
                 'x' => Input::ReadFailed("timed out".into()),
@@ -217,6 +234,23 @@ mod tests {
             if run.to_blocked_job("billing").is_some() { letter.to_ascii_uppercase() } else { letter }
         };
         inputs.chars().map(step).collect()
+    }
+
+    #[test]
+    fn a_run_that_was_cut_off_blocks_its_job_until_the_timeout_of_its_request() {
+        for (executor, timeout, inputs, expected) in [
+            ("shell", "", "ttu", "krc"),
+            ("http", "90", "tttutttu", "kkrLKKRC"),
+            ("http", "90", "eeu", "krc"),
+            ("http", "", "tttu", "kkrc"),
+            ("http", "0", "tttutttt", "kkrLKKKK"),
+            ("kafka", "5", "tttutttt", "kkrLKKKK"),
+        ] {
+            let definition = serde_json::json!({"executor": executor, "executor_config": {"timeout": timeout}});
+            let work = Job::from_definition(&definition.to_string()).unwrap().work();
+            let run = WatchedRun { is_blocking: true, ..WatchedRun::new(running(0), work, Vec::new()) };
+            assert_eq!(steps_of(run, false, inputs), expected, "{definition}");
+        }
     }
 
     #[test]

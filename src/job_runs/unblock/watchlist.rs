@@ -133,7 +133,7 @@ impl Watchlist {
                 known.swap_remove(index)
             } else {
                 let family = jobs.descendants(&job.name, MAX_DESCENDANTS).into_iter().chain([job]);
-                WatchedRun::new(execution, &*job.executor == "shell", family.map(|job| job.name.clone()).collect())
+                WatchedRun::new(execution, job.work(), family.map(|job| job.name.clone()).collect())
             };
             run.is_blocking = is_blocking;
             self.runs.entry(job.name.to_string()).or_default().push(run);

@@ -43,6 +43,7 @@ pub struct RunObserver {
     pod: Name,
     node: OnceLock<Name>,
     first_start: OnceLock<i64>,
+    latest_start: Mutex<Option<i64>>,
     latest: Mutex<Option<Reading>>,
 }
 
@@ -56,9 +57,11 @@ impl RunObserver {
         self.node.get_or_init(|| node);
     }
 
-    /// Records that dkron is about to be started. Only the first call has an effect.
+    /// Records that dkron is about to be started.
     pub fn record_dkron_start(&self) {
-        self.first_start.get_or_init(|| unix_millis(SystemTime::now()));
+        let now = unix_millis(SystemTime::now());
+        self.first_start.get_or_init(|| now);
+        *self.latest_start.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }
 
     /// Adds the names by which a reader can tell whose log it has received.
@@ -98,6 +101,7 @@ impl RunObserver {
             pod: self.pod.clone(),
             node: self.node.get().cloned(),
             since: self.first_start.get().copied(),
+            latest_start: *self.latest_start.lock().unwrap_or_else(PoisonError::into_inner),
             now: unix_millis(now),
             processes: Vec::new(),
             sockets: Vec::new(),

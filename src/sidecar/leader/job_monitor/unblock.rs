@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::text::list_names;
-use crate::dkron::types::{Execution, Member};
+use crate::dkron::types::{Execution, Member, Work};
 use crate::dkron::{DkronError, grpc, if_found};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Unfinished;
@@ -193,7 +193,7 @@ impl<'a> Unblocker<'a> {
         }
         let family = check.dispatched.iter().filter(|other| run.family.iter().any(|job| **job == other.job_name));
         let evidence = EndEvidence {
-            is_shell_job: run.is_shell_job,
+            is_shell_job: run.work == Work::Shell,
             is_dispatched,
             follow_up: FollowUp::of(execution, family, now),
             member,

@@ -135,8 +135,7 @@ impl JobAudit<'_> {
         self.job.next.filter(|next| self.audit.until < *next && *next < end - DISPATCH_DELAY)
     }
 
-    /// dkron starts a job's children when all executions of one run have succeeded. A run that needed a retry does not
-    /// count, because its failed attempt is one of them.
+    /// A job's children are due when the last attempt of one run has succeeded on every node.
     pub(super) fn after_parent<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
         if self.audit.jobs.starts_after_parent(self.job) == 0 {
             return Vec::new();
@@ -149,7 +148,9 @@ impl JobAudit<'_> {
         for execution in &history.parent {
             runs.entry(execution.group).or_default().push(execution);
         }
-        let succeeded = runs.into_values().filter(|executions| executions.iter().all(|execution| execution.success));
+        let succeeded = runs.into_values().filter(|executions| {
+            executions.iter().all(|run| executions.iter().any(|other| other.success && other.is_same_run(run)))
+        });
         let last = succeeded.filter_map(|executions| executions.into_iter().max_by_key(|last| last.ended_at()));
         last.filter_map(|execution| follow(execution, Trigger::Parent)).collect()
     }

@@ -105,6 +105,8 @@ pub(super) struct SchedulerFacts {
     pub lost_retry_node: bool,
     /// dkron logged a failure after the parent's end, which makes it drop the remaining children.
     pub failed_after_parent: bool,
+    /// The parent has succeeded only on a retry. dkron counts the failed attempt, and starts no children.
+    pub was_parent_retried: bool,
     /// Each attempt to connect to the run's node has failed, or was made after that node was gone.
     pub could_not_connect: bool,
     /// The parent's run is still in `/v1/busy`.

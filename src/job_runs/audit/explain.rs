@@ -25,6 +25,7 @@ pub(super) fn find_cause(Evidence { trace, scheduler, obstacle, .. }: &Evidence)
     match (trace.unsent, trace.dispatch) {
         (Some(LineKind::NoNode), _) => Cause::NoNode,
         (_, Some(Dispatch::Delivered)) => Cause::Unknown,
+        _ if scheduler.was_parent_retried => Cause::ParentRetried,
         _ if scheduler.is_in_gap || trace.was_dropped() => Cause::NoScheduler,
         _ if obstacle.is_some() => Cause::Blocked,
         _ if trace.has_failed() || scheduler.lost_retry_node => Cause::NodeGone,

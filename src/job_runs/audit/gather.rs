@@ -137,6 +137,9 @@ impl RunSources<'_> {
         let has_lost_node = |failed: &Execution| nodes.was_without(&failed.node_name, self.turn);
         let is_failure = |line: &Line| line.kind == LineKind::Failed && line.at >= self.due.earliest_dispatch();
         let has_failed = |parent: &Execution| logs.about(&parent.job_name).iter().any(is_failure);
+        let has_failed_attempt = |parent: &Execution| {
+            self.history.iter().flat_map(|history| &history.parent).any(|run| run.group == parent.group && !run.success)
+        };
         SchedulerFacts {
             is_in_gap: self.gap().is_some(),
             was_absent: self.had_no_scheduler,
@@ -148,6 +151,7 @@ impl RunSources<'_> {
                 && logs.unnamed(LineKind::OverlapUnchecked).any(is_soon_after),
             lost_retry_node: trigger == Trigger::Retry && after.is_some_and(has_lost_node),
             failed_after_parent: trigger == Trigger::Parent && after.is_some_and(has_failed),
+            was_parent_retried: trigger == Trigger::Parent && after.is_some_and(has_failed_attempt),
             could_not_connect: self.could_not_connect(),
             is_busy_with_parent: trigger == Trigger::Parent && self.job.is_in_progress(self.due),
             may_still_send: self.trace.dispatch == Some(Dispatch::InProgress)

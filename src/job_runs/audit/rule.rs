@@ -83,6 +83,7 @@ fn was_given_up(Evidence { scheduler, trace, obstacle, .. }: &Evidence) -> bool 
         || scheduler.has_later_timer
         || scheduler.left_overlap_unchecked
         || scheduler.lost_retry_node
-        || scheduler.failed_after_parent;
+        || scheduler.failed_after_parent
+        || scheduler.was_parent_retried;
     has_met_a_fault && !is_at_work
 }

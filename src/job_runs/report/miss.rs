@@ -71,6 +71,8 @@ pub enum Cause {
     PeriodRestarted,
     /// dkron failed between the result of the parent and the start of this child, usually with a notification.
     FollowUpFailed,
+    /// The parent of this child has succeeded only on a retry.
+    ParentRetried,
     #[serde(other)]
     Unknown,
 }
@@ -126,6 +128,7 @@ impl Cause {
             Self::Blocked => "job was blocked",
             Self::PeriodRestarted => "period restarted",
             Self::FollowUpFailed => "follow-up failed",
+            Self::ParentRetried => "parent was retried",
             Self::Unknown => "not known",
         }
     }

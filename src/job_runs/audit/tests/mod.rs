@@ -288,6 +288,17 @@ fn a_child_is_due_after_each_run_of_its_parent_that_succeeded_everywhere() {
 }
 
 #[test]
+fn a_child_is_missed_if_its_parent_succeeds_only_on_a_retry() {
+    let retry = |execution| Execution { attempt: 2, started_at: at(13), finished_at: Some(at(15)), ..execution };
+    let case = |own, retry| Case::child(own, &[failed(10, 2), retry]).logged("as", &[]);
+    let missed = case(Vec::new(), retry(finished(10, 5)));
+    assert_eq!(missed.result(), "1 15-15 ParentRetried");
+    assert!(missed.check().misses[0].stamp.is_some(), "it can be caught up");
+    assert_eq!(case(vec![finished(16, 1)], retry(finished(10, 5))).result(), "");
+    assert_eq!(case(Vec::new(), retry(failed(10, 5))).result(), "");
+}
+
+#[test]
 fn a_child_waits_for_its_siblings_and_is_unknown_if_their_node_has_failed() {
     let case = |nodes| Case {
         now: 5000,

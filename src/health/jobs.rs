@@ -175,7 +175,7 @@ fn describe_never_run(Cluster { namespace, name, .. }: &Cluster, reason: NeverRu
     let run_or_delete = format!("delete the job, or start it as in `dkron-ha jobs run -n {namespace} {first} {name}`");
     let jobs: Names = jobs.iter().map(String::as_str).collect();
     let (cause, fix) = match reason {
-        NeverRuns::CreatedTooLate => ("the time in @at had passed when the job was saved", &*run_or_delete),
+        NeverRuns::CreatedTooLate => ("the time in @at had passed when the job was saved or enabled", &*run_or_delete),
         NeverRuns::SavedTooOften => (
             "the job is saved again within each @every period, which restarts that period",
             "save the job only when it has changed, or use a cron expression",

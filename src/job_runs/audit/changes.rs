@@ -68,12 +68,13 @@ impl JobAudit<'_> {
         let Schedule::Once(time) = self.schedule else { return mark };
         // dkron gives a one-off job its time as `next` only if that is still ahead. A replay of the log resets it.
         let has_no_run = time <= now && self.job.results() == 0;
-        match self.job.next {
-            Some(next) if next == time && !was_disabled => known,
-            None if has_no_run && !self.may_have_been_due_before(time) => {
-                JobMark { never_runs: Some(NeverRuns::CreatedTooLate), ..mark }
-            }
-            _ => mark,
+        let was_saved_late = self.job.next.is_none() || was_disabled || time <= checked_until;
+        if has_no_run && was_saved_late && !self.may_have_been_due_before(time) {
+            JobMark { never_runs: Some(NeverRuns::CreatedTooLate), ..mark }
+        } else if self.job.next == Some(time) && !was_disabled {
+            known
+        } else {
+            mark
         }
     }
 
@@ -100,7 +101,7 @@ impl JobAudit<'_> {
     }
 
     /// Why dkron does not get to start the job, if that is so. `postponed` is the latest due time that a save has moved.
-    pub(super) fn find_never_runs(&self, postponed: Option<Timestamp>) -> Option<NeverRuns> {
+    pub(super) fn find_never_runs(&self, postponed: Option<Timestamp>, has_started: bool) -> Option<NeverRuns> {
         let is_a_period_overdue = |time: Timestamp| {
             self.job.next.zip(self.period()).is_some_and(|(next, period)| time.duration_since(next) >= period)
         };
@@ -111,7 +112,7 @@ impl JobAudit<'_> {
         } else if was_starved || postponed.is_some_and(is_a_period_overdue) {
             Some(NeverRuns::SavedTooOften)
         } else {
-            known.filter(|reason| *reason == NeverRuns::CreatedTooLate && self.job.results() == 0)
+            known.filter(|reason| *reason == NeverRuns::CreatedTooLate && self.job.results() == 0 && !has_started)
         }
     }
 }

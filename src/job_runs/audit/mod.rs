@@ -201,7 +201,8 @@ impl<'a> JobAudit<'a> {
         }
         let mark = self.next_mark(history, undecided, held_back);
         self.add_unexpected(&mut misses, &due_times, history, mark.checked_until.unwrap_or(self.audit.until));
-        CheckedJob { mark: JobMark { never_runs: self.find_never_runs(postponed), ..mark }, misses, judgements }
+        let never_runs = self.find_never_runs(postponed, due_times.iter().any(|due| due.start != due::Start::None));
+        CheckedJob { mark: JobMark { never_runs, ..mark }, misses, judgements }
     }
 
     /// Moves the mark to the end of this round, or to just before the first undecided due time.

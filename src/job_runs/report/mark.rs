@@ -123,7 +123,7 @@ impl JobMark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum NeverRuns {
-    /// It is a one-off job whose time had passed when it was created.
+    /// It is a one-off job whose time had passed when it was created or enabled.
     CreatedTooLate,
     /// It is an `@every` job that is saved more than once in each period.
     SavedTooOften,

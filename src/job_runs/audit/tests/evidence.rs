@@ -277,6 +277,20 @@ fn a_one_off_job_is_only_due_if_it_was_created_before_its_time() {
 }
 
 #[test]
+fn a_one_off_job_that_was_disabled_at_its_time_never_runs() {
+    let never_runs = |from, executions: &[Execution]| {
+        let job = Job { next: Some(at(50)), ..job(&format!("@at {}", at(50))) };
+        Case { change: Some(Change::New), was_disabled: from == 0, from, ..Case::new(job, executions.to_vec()) }
+            .check()
+            .mark
+            .never_runs
+    };
+    assert_eq!(never_runs(0, &[]), Some(NeverRuns::CreatedTooLate));
+    assert_eq!(never_runs(60, &[]), Some(NeverRuns::CreatedTooLate), "a new leader has not seen it disabled");
+    assert_eq!(never_runs(0, &[running(50)]), None, "it was enabled just in time");
+}
+
+#[test]
 fn a_due_time_that_dkrons_next_skips_is_not_missed() {
     let before = |job| Case { until: 10, now: 15, ..Case::new(job, []) }.check().mark;
     let mark = before(attempted());

@@ -37,6 +37,7 @@ struct Case {
     relatives: Vec<Job>,
     mark: JobMark,
     change: Option<Change>,
+    was_disabled: bool,
     new_result: Option<Timestamp>,
     restored_at: Option<Timestamp>,
     dispatch_limit: i64,
@@ -58,6 +59,7 @@ impl Case {
             relatives: Vec::new(),
             mark: JobMark::default(),
             change: None,
+            was_disabled: false,
             new_result: None,
             restored_at: None,
             dispatch_limit: 55,
@@ -106,8 +108,13 @@ impl Case {
             logs: &self.logs,
             dispatch_limit: SignedDuration::from_secs(self.dispatch_limit),
         };
-        let previous =
-            Previous { mark: self.mark, change: self.change, new_result: self.new_result, ..Previous::default() };
+        let previous = Previous {
+            mark: self.mark,
+            change: self.change,
+            was_disabled: self.was_disabled,
+            new_result: self.new_result,
+            ..Previous::default()
+        };
         use_audit(JobAudit::new(&audit, &self.job, &previous).unwrap())
     }
 

@@ -24,7 +24,7 @@ use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
 use crate::job_runs::activity::{Activity, Overlap};
 use crate::job_runs::repair::{Action, Request};
-use crate::job_runs::status::{SchedulerState, UnblockRequest};
+use crate::job_runs::status::{JobsStatus, SchedulerState, UnblockRequest};
 
 /// How long to wait for a run to start. dkron tries an unreachable node for 47 s.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -42,8 +42,8 @@ struct Start {
 }
 
 /// Starts one run of a job, and returns a message once dkron has recorded its start. It does not wait for the end.
-pub async fn run(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<String> {
-    let Start { message, at } = start(client, set, name).await?;
+pub async fn run(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<String> {
+    let Start { message, at } = start(client, set, name, force).await?;
     Ok(match record(client, set, name, at).await {
         Ok(()) => message,
         Err(error) => format!("{message}\nThe list of missed runs may not show this start: {error:#}"),
@@ -71,7 +71,7 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
     result?
 }
 
-async fn start(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<Start> {
+async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<Start> {
     let pod = api_client::find_leader_pod(client, set).await?;
     let leader = PodProxy::to_dkron(client, &pod);
     let dkron = Dkron(&leader);
@@ -82,8 +82,11 @@ async fn start(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result
     ensure!(!is_stopped, JobError::new(JOB_NOT_AVAILABLE, format!("the scheduler is not running; see {status}")));
     let before = dkron.executions(name).await?;
     if job.forbids_overlap() {
-        // The sidecar of an earlier release has no status, and dkron's own records must then do.
-        let unfinished = &fetch_jobs_status(client, &pod).await.unwrap_or_default().unfinished();
+        // dkron's own records miss a retry whose dispatching server has restarted.
+        let unfinished = &require_status(client, &pod)
+            .await
+            .or_else(|error| force.then(JobsStatus::default).ok_or(error))?
+            .unfinished();
         let activity = Activity { dispatched: &dkron.dispatched_executions().await?, unfinished };
         if let Some(overlap) = activity.prevents_start(name, &before, &dkron.own_tags().await?) {
             let reason = match overlap {
@@ -171,8 +174,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
 
 /// Fails if the leader's sidecar sees the job running, or has not reported it as blocked.
 async fn ensure_not_running(client: &Client, pod: &Pod, name: &str) -> anyhow::Result<()> {
-    let status = fetch_jobs_status(client, pod).await;
-    let status = status.map_err(|error| JobError::new(RUNS_NOT_CHECKED, format!("{error}; or pass --force")))?;
+    let status = require_status(client, pod).await?;
     let problem = if status.running.iter().any(|job| job == name) {
         "a run is still active in its container"
     } else if status.scheduler == SchedulerState::Stopped || status.blocked.iter().all(|job| job.job != name) {
@@ -181,6 +183,11 @@ async fn ensure_not_running(client: &Client, pod: &Pod, name: &str) -> anyhow::R
         return Ok(());
     };
     bail!(JobError::new(RUN_IN_PROGRESS, format!("{name}: {problem}; pass --force if you know that the run has ended")))
+}
+
+async fn require_status(client: &Client, pod: &Pod) -> Result<JobsStatus, JobError> {
+    let advice = "only it can tell whether the job is running; pass --force if you know that it is not";
+    fetch_jobs_status(client, pod).await.map_err(|error| JobError::new(RUNS_NOT_CHECKED, format!("{error}; {advice}")))
 }
 
 async fn read_job(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {

@@ -108,6 +108,9 @@ enum JobsCommand {
         /// Show what --missed would do, and change nothing
         #[arg(long, requires = "missed")]
         dry_run: bool,
+        /// Start a job with `concurrency: forbid` even if the leader's sidecar cannot be asked whether it is running
+        #[arg(long, conflicts_with = "missed")]
+        force: bool,
     },
     /// Close the misses of jobs that must not run late, or whose unknown run you have checked
     ///
@@ -168,9 +171,11 @@ impl Jobs {
                     RunMissed { set: set.as_deref(), since: since.unwrap_or(DEFAULT_PERIOD), is_dry_run: *dry_run };
                 return self.cluster.with_client(async |client| command.run(&client).await);
             }
-            JobsCommand::Run { job, set, .. } => {
+            JobsCommand::Run { job, set, force, .. } => {
                 let job = job.as_deref().unwrap_or_default();
-                self.print_outcome("Starting the job", async |client| control::run(client, set.as_deref(), job).await)?;
+                self.print_outcome("Starting the job", async |client| {
+                    control::run(client, set.as_deref(), job, *force).await
+                })?;
             }
             JobsCommand::Dismiss { jobs, set, .. } => {
                 self.cluster.with_client(async |client| dismiss::run(&client, set.as_deref(), jobs).await)?;

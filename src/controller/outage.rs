@@ -72,10 +72,21 @@ pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<C
 
 fn runs_dkron(pod: &Pod) -> bool {
     pod.dkron_status().and_then(|status| status.state.as_ref()).is_some_and(|state| state.running.is_some())
+        && !has_lost_its_node(pod)
+}
+
+/// Only the kubelet updates the containers' state. If it is silent, Kubernetes marks the pod as not ready, and later evicts it.
+fn has_lost_its_node(pod: &Pod) -> bool {
+    let has_gates = pod.spec.iter().flat_map(|spec| &spec.readiness_gates).any(|gates| !gates.is_empty());
+    let were_containers_ready = pod.condition("ContainersReady").is_some_and(|it| it.status == "True");
+    let is_evicted =
+        pod.condition("DisruptionTarget").and_then(|it| it.reason.as_deref()) == Some("DeletionByTaintManager");
+    !pod.is_ready() && (is_evicted || (were_containers_ready && !has_gates))
 }
 
 fn describe_obstacle(pod: &Pod) -> Option<String> {
-    let obstacle = pod.obstacles().find_map(Obstacle::describe_if_unusual)?;
+    let lost_node = has_lost_its_node(pod).then(|| "its node does not report".into());
+    let obstacle = lost_node.or_else(|| pod.obstacles().find_map(Obstacle::describe_if_unusual))?;
     Some(format!("{}: {}", pod.metadata.name(), excerpt(&obstacle, MAX_CAUSE_BYTES)))
 }
 
@@ -145,6 +156,19 @@ mod tests {
         assert_eq!(without_pods(json!({"status": {"replicas": 3, "readyReplicas": 3}})), Some(Availability::Running));
         assert_eq!(without_pods(json!({"spec": {"replicas": 0}})), Some(Availability::ScaledToZero));
         assert_eq!(without_pods(json!({"metadata": {"deletionTimestamp": "2026-06-01T09:00:00Z"}})), None);
+    }
+
+    #[test]
+    fn a_server_on_a_dead_node_is_not_running() {
+        let with_containers_ready = |status| {
+            let conditions =
+                json!([{"type": "Ready", "status": "False"}, {"type": "ContainersReady", "status": status}]);
+            let mut pod = pod_in(&json!({"running": {}}));
+            pod.status.as_mut().unwrap().conditions = from_value(conditions).unwrap();
+            namespace(&json!({}), vec![pod])
+        };
+        assert_eq!(cause(&with_containers_ready("True")), "cron-0: its node does not report");
+        assert_eq!(state(&with_containers_ready("False")), Some(Availability::Running), "only its probe fails");
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::failure::Failure;
 use super::injected_sets::explain_uninjected;
 use super::metrics::Metrics;
 use super::observed::ObservedState;
-use super::outage::{self, ClusterState};
+use super::outage::{self, Availability, ClusterState};
 use super::plan::{PlannedEvent, plan};
 use super::queue::{Backlog, HealthChange, Outcome};
 use super::reader::ReadError;
@@ -131,6 +131,9 @@ impl Controller {
             let cause = format!("the API server's responses took more than {} s", RECONCILE_TIMEOUT.as_secs());
             Err(Failure { attempt: "finish the reconcile".into(), cause })
         });
+        if result.is_err() {
+            self.forget_scaled_to_zero(&namespace.name);
+        }
         let outcome = result.unwrap_or_else(|failure| Outcome { requeue_soon: false, failure: Some(failure) });
         self.config.metrics.record_reconcile(outcome.failure.is_none(), started.elapsed());
         let namespace = namespace.name;
@@ -157,6 +160,14 @@ impl Controller {
         self.config.metrics.update_clusters(&observed.namespace, &before, states);
         Span::current().record("clusters", list_names(states.iter().map(|state| &*state.name)));
         states.iter().filter_map(|state| state.event(observed.now)).collect()
+    }
+
+    /// That series silences an alert, so it needs a current reading. An outage stays reported.
+    fn forget_scaled_to_zero(&self, namespace: &str) {
+        if let Some(states) = self.clusters().get_mut(namespace) {
+            let stale: Vec<_> = states.extract_if(.., |state| state.servers == Availability::ScaledToZero).collect();
+            self.config.metrics.update_clusters(namespace, &stale, &[]);
+        }
     }
 
     /// Reads one namespace, plans the changes that it needs, and makes them. Fails if the namespace cannot be read.

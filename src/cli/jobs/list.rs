@@ -3,23 +3,27 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::tz::TimeZone;
 use kube::Client;
 use serde::Serialize;
 
 use crate::cli::api_client::{PodProxy, find_leader_pod};
 use crate::cli::cluster_health::fetch_jobs_status;
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::names::annotation;
+use crate::common::names::{annotation, path};
+use crate::common::protocol::zone::ZoneFile;
 use crate::common::text::excerpt;
 use crate::dkron::Dkron;
 use crate::dkron::types::{Execution, Nodes};
+use crate::health::PodSummary;
 use crate::job_backup::pause::Mark;
 use crate::job_runs::activity::Activity;
 use crate::job_runs::state::{JobState, next_run};
 use crate::job_runs::status::JobsStatus;
 use crate::job_runs::survey::NodeCounter;
-use crate::job_runs::zones::Zones;
+use crate::job_runs::zones::{self, Zones};
 use crate::job_runs::{Jobs, catch_up};
 
 /// The lengths at which the table cuts a name, and any other text of a job. The JSON output cuts nothing.
@@ -61,6 +65,7 @@ struct Observed<'a> {
     dispatched: &'a [Execution],
     status: &'a JobsStatus,
     default_catch_up: Option<&'a str>,
+    zones: Zones,
 }
 
 pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
@@ -74,8 +79,16 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
         dispatched: &dkron.dispatched_executions().await.unwrap_or_default(),
         status: &fetch_jobs_status(client, &pod).await.unwrap_or_default(),
         default_catch_up: pod.metadata.annotation(annotation::CATCH_UP),
+        zones: Zones::BuiltIn { local: read_local_zone(client, &pod).await },
     };
     Ok(List::new(&jobs, &observed))
+}
+
+/// The zone of the schedules that name none. Without it, only dkron's `next` is left, which stays behind while a job is inactive.
+async fn read_local_zone(client: &Client, leader: &Pod) -> Option<TimeZone> {
+    let port = PodSummary::new(leader)?.wrapper_port?;
+    let wrapper = PodProxy::to_port(client, client.default_namespace(), leader.metadata.name(), port);
+    zones::parse_file(zones::LOCAL, wrapper.get::<ZoneFile>(path::ZONES).await.ok()?.contents().as_deref())
 }
 
 impl List {
@@ -109,7 +122,7 @@ impl List {
                 state,
                 schedule: job.schedule.to_string(),
                 parent: Some(job.parent_job.to_string()).filter(|parent| !parent.is_empty()),
-                next_run: next_run(job, &Zones::default(), observed.status.scheduler_started_at(), jobs.read_at),
+                next_run: next_run(job, &observed.zones, observed.status.scheduler_started_at(), jobs.read_at),
                 last_result: job.last_result().map(|at| LastResult { success: job.last_success == Some(at), at }),
                 nodes,
                 runs: nodes.min(job.max_nodes()) * starts,
@@ -178,6 +191,7 @@ mod tests {
             )
             .unwrap(),
             default_catch_up: Some("30m"),
+            zones: Zones::UTC,
         };
         let jobs: Vec<serde_json::Value> = serde_json::from_value(jobs).unwrap();
         let jobs = jobs.iter().map(|job| Job::from_definition(&job.to_string()).unwrap()).collect();
@@ -209,6 +223,17 @@ bill   ok             0 0 9 * * *  2026-06-02T09:00:00Z  ok 2026-06-01T09:00:01Z
 a-off  disabled       @daily       -                     -                            2      2     30m
 ";
         assert_eq!(list.format().unwrap(), expected);
+    }
+
+    #[test]
+    fn the_next_run_follows_the_schedule_and_not_dkrons_outdated_field() {
+        let next_run = |starts_at: Value| {
+            let job =
+                json!({"name": "a", "schedule": "0 0 9 * * *", "next": "2026-06-01T09:00:00Z", "starts_at": starts_at});
+            list(json!([job])).jobs[0].next_run.unwrap().to_string()
+        };
+        assert_eq!(next_run(Value::Null), "2026-06-02T09:00:00Z");
+        assert_eq!(next_run("2026-07-01T09:00:00Z".into()), "2026-07-01T09:00:00Z");
     }
 
     #[test]

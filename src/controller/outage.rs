@@ -72,20 +72,11 @@ pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<C
 
 fn runs_dkron(pod: &Pod) -> bool {
     pod.dkron_status().and_then(|status| status.state.as_ref()).is_some_and(|state| state.running.is_some())
-        && !has_lost_its_node(pod)
-}
-
-/// Only the kubelet updates the containers' state. If it is silent, Kubernetes marks the pod as not ready, and later evicts it.
-fn has_lost_its_node(pod: &Pod) -> bool {
-    let has_gates = pod.spec.iter().flat_map(|spec| &spec.readiness_gates).any(|gates| !gates.is_empty());
-    let were_containers_ready = pod.condition("ContainersReady").is_some_and(|it| it.status == "True");
-    let is_evicted =
-        pod.condition("DisruptionTarget").and_then(|it| it.reason.as_deref()) == Some("DeletionByTaintManager");
-    !pod.is_ready() && (is_evicted || (were_containers_ready && !has_gates))
+        && !pod.has_lost_its_node()
 }
 
 fn describe_obstacle(pod: &Pod) -> Option<String> {
-    let lost_node = has_lost_its_node(pod).then(|| "its node does not report".into());
+    let lost_node = pod.has_lost_its_node().then(|| "its node does not report".into());
     let obstacle = lost_node.or_else(|| pod.obstacles().find_map(Obstacle::describe_if_unusual))?;
     Some(format!("{}: {}", pod.metadata.name(), excerpt(&obstacle, MAX_CAUSE_BYTES)))
 }

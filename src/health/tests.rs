@@ -271,7 +271,7 @@ fn names_jobs_that_never_run_and_children_that_run_twice() {
     let audit = json!({"neverRun": {"createdTooLate": ["once"], "savedTooOften": ["sync"]}});
     let expected = "\
 warning 620: the parent's dependent_jobs lists remind more than once, so dkron repeats each run
-warning 619: dkron does not start once, because the time in @at had passed when the job was saved
+warning 619: dkron does not start once, because the time in @at had passed when the job was saved or enabled
 warning 619: dkron does not start sync, because the job is saved again within each @every period, which restarts that period";
     assert_eq!(Case::healthy().with(json!({"jobs": {"survey": survey, "audit": audit}})).describe(), expected);
 }

@@ -83,6 +83,10 @@ pub trait PodExt {
 
     fn condition(&self, type_: &str) -> Option<&PodCondition>;
 
+    /// Only the kubelet updates the containers' state. If it is silent, Kubernetes marks the pod as not ready, and later
+    /// evicts it.
+    fn has_lost_its_node(&self) -> bool;
+
     /// An injected server is normally ready when its dkron is a voter and knows the leader.
     fn is_ready(&self) -> bool {
         self.condition("Ready").is_some_and(|ready| ready.status == "True")
@@ -130,6 +134,13 @@ impl PodExt for Pod {
 
     fn condition(&self, type_: &str) -> Option<&PodCondition> {
         self.status.as_ref()?.conditions.iter().flatten().find(|condition| condition.type_ == type_)
+    }
+
+    fn has_lost_its_node(&self) -> bool {
+        let has_gates = self.spec.iter().flat_map(|spec| &spec.readiness_gates).any(|gates| !gates.is_empty());
+        let were_containers_ready = self.condition("ContainersReady").is_some_and(|it| it.status == "True");
+        let disruption = self.condition("DisruptionTarget").and_then(|it| it.reason.as_deref());
+        !self.is_ready() && (disruption == Some("DeletionByTaintManager") || (were_containers_ready && !has_gates))
     }
 
     fn readiness_changed_at(&self) -> Option<Timestamp> {

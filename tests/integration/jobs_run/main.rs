@@ -7,11 +7,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::Router;
 use axum::http::{StatusCode, Uri};
+use dkron_ha::common::names::path::JOBS_STATUS;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
+#[derive(Clone, Copy)]
+struct Case {
+    version: &'static str,
+    has_later_run: bool,
+    has_sidecar: bool,
+    flags: &'static [&'static str],
+}
+
+/// A case in which nothing speaks against a start.
+const ALLOWED: Case = Case { version: "4.0.8", has_later_run: true, has_sidecar: true, flags: &[] };
+
 /// The `forbid` job `bill` has a run without a result, which no server is waiting for. A change of leader leaves that.
-fn answer(path: &str, version: &str, has_later_run: bool) -> Option<Value> {
+fn answer(path: &str, Case { version, has_later_run, has_sidecar, .. }: Case) -> Option<Value> {
     let run = |group: i64, finished_at: &str| {
         let started_at = format!("2026-06-01T09:00:0{group}Z");
         json!({"job_name": "bill", "node_name": "a", "group": group, "attempt": 1, "success": false,
@@ -20,6 +32,7 @@ fn answer(path: &str, version: &str, has_later_run: bool) -> Option<Value> {
     let runs = [run(1, "0001-01-01T00:00:00Z"), run(2, "2026-06-01T09:00:03Z")];
     let labels = json!({"dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": "true"});
     Some(match path.rsplit('/').next()? {
+        _ if has_sidecar && path.ends_with(JOBS_STATUS) => json!({}),
         "version" => json!({"major": "1", "minor": "34", "gitVersion": "v1.34.0"}),
         "pods" => json!({"metadata": {}, "items": [{"metadata": {"name": "dkron-0", "labels": labels}}]}),
         "bill" => json!({
@@ -37,12 +50,12 @@ fn answer(path: &str, version: &str, has_later_run: bool) -> Option<Value> {
 }
 
 /// Returns what the command has printed, and whether it has asked dkron to start the job.
-async fn run_job(version: &'static str, has_later_run: bool) -> (Output, bool) {
+async fn run_job(case: Case) -> (Output, bool) {
     let was_started = Arc::new(AtomicBool::new(false));
     let seen = Arc::clone(&was_started);
     let router = Router::new().fallback(async move |uri: Uri| {
         seen.fetch_or(uri.path().ends_with("/run"), Ordering::Relaxed);
-        answer(uri.path(), version, has_later_run).map(|body| body.to_string()).ok_or(StatusCode::NOT_FOUND)
+        answer(uri.path(), case).map(|body| body.to_string()).ok_or(StatusCode::NOT_FOUND)
     });
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
     let server = format!("http://{}", listener.local_addr().expect("an address"));
@@ -55,7 +68,7 @@ async fn run_job(version: &'static str, has_later_run: bool) -> (Output, bool) {
     });
     std::fs::write(&kubeconfig, config.to_string()).expect("a kubeconfig");
     let mut command = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
-    command.args(["jobs", "run", "bill"]).env("KUBECONFIG", kubeconfig.path());
+    command.args(["jobs", "run", "bill"]).args(case.flags).env("KUBECONFIG", kubeconfig.path());
     let output = tokio::task::spawn_blocking(move || command.output()).await.expect("no panic").expect("an output");
     (output, was_started.load(Ordering::Relaxed))
 }
@@ -63,7 +76,7 @@ async fn run_job(version: &'static str, has_later_run: bool) -> (Output, bool) {
 #[tokio::test]
 async fn refuses_a_forbid_job_whose_latest_run_has_no_result_with_any_dkron() {
     for version in ["4.0.8", "4.1.2"] {
-        let (output, was_started) = run_job(version, false).await;
+        let (output, was_started) = run_job(Case { version, has_later_run: false, ..ALLOWED }).await;
         assert!(!was_started && String::from_utf8_lossy(&output.stderr).contains("DKHA-603"), "{version}: {output:?}");
     }
 }
@@ -71,7 +84,16 @@ async fn refuses_a_forbid_job_whose_latest_run_has_no_result_with_any_dkron() {
 #[tokio::test]
 async fn an_earlier_lost_result_only_counts_if_it_blocks_dkron_too() {
     for (version, is_allowed) in [("4.0.8", true), ("4.1.2", false)] {
-        let (output, was_started) = run_job(version, true).await;
+        let (output, was_started) = run_job(Case { version, ..ALLOWED }).await;
         assert_eq!(was_started, is_allowed, "{version}: {output:?}");
     }
+}
+
+#[tokio::test]
+async fn refuses_a_forbid_job_without_the_sidecars_answer_unless_forced() {
+    let (output, was_started) = run_job(Case { has_sidecar: false, ..ALLOWED }).await;
+    assert!(!was_started && String::from_utf8_lossy(&output.stderr).contains("--force"), "{output:?}");
+    let forced = Case { has_sidecar: false, flags: &["--force"], ..ALLOWED };
+    assert!(run_job(forced).await.1);
+    assert!(!run_job(Case { has_later_run: false, ..forced }).await.1, "dkron's own records still count");
 }

@@ -125,10 +125,18 @@ pub fn proxy_for_members(cluster: &Cluster) -> Result<()> {
     servers.wait_until_healthy(3, STARTUP_TIMEOUT)
 }
 
-/// With `OrderedReady`, Kubernetes would never replace the server that the change has made unready.
+/// A StatefulSet from before the opt-in keeps `OrderedReady`, with which Kubernetes would never replace the server that the
+/// change has made unready.
 pub fn undone_change_in_order(cluster: &Cluster) -> Result<()> {
-    let ordered = MANIFEST_WITH_VOLUMES.replace("  replicas: 3", "  replicas: 3\n  podManagementPolicy: OrderedReady");
-    let servers = start_servers(cluster, &ordered)?;
+    let servers =
+        Servers::apply_uninjected(cluster, "undone", &MANIFEST_WITH_VOLUMES.replace("replicas: 3", "replicas: 0"))?;
+    servers.run_kubectl(&["label", "namespace", &servers.namespace, "dkron-ha.io/injection=enabled"])?;
+    wait_until("the namespace's ServiceAccount", STARTUP_TIMEOUT, || {
+        Ok(servers.run_kubectl(&["get", "serviceaccount/dkron-ha-server"]).ok())
+    })?;
+    servers.run_kubectl(&["rollout", "restart", "statefulset/dkron"])?;
+    servers.run_kubectl(&["scale", "statefulset/dkron", "--replicas=3"])?;
+    servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
     let before = servers.pod_uids()?;
     servers.run_kubectl(&["set", "env", "statefulset/dkron", "HTTPS_PROXY=http://127.0.0.1:9"])?;
     wait_for_event(&servers, "ProxyBlocksCalls", "NO_PROXY must cover")?;

@@ -116,8 +116,12 @@ fn slow_inject_is_idempotent() {
         assert_eq!(utf8(&second.stdout), utf8(&first.stdout), "{}", file.display());
         assert!(second.status.success(), "{}: {}", file.display(), utf8(&second.stderr));
         // The second run of `inject`, on its own output, may only warn about objects that it skips, because it reports
-        // those on every run. All other warnings appear only on the run that injects the object.
-        assert_eq!(utf8(&second.stderr), skip_warnings(&second.stderr), "{}", file.display());
+        // those on every run. All other warnings appear only on the run that injects the object. Only pods are marked as
+        // injected, so a workload may get the same warning both times.
+        let [first, second] = [&first, &second].map(|run| utf8(&run.stderr));
+        let is_repeated = |line: &str| !line.starts_with("Warning: Pod ") && first.contains(line);
+        let others: String = second.split_inclusive('\n').filter(|line| !is_repeated(line)).collect();
+        assert_eq!(others, skip_warnings(others.as_bytes()), "{}", file.display());
     }
 }
 

@@ -32,28 +32,77 @@ pub struct JsonArray {
     /// The number of bytes of `buffer` that have been parsed.
     position: usize,
     expected: Expected,
+    /// Where the search for the end of the current item has stopped.
+    scan: Option<Scan>,
+    has_skipped_item: bool,
+}
+
+#[derive(Default)]
+struct Scan {
+    /// The number of the item's bytes that are in the buffer, and have been searched.
+    length: usize,
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+    is_too_large: bool,
+}
+
+impl Scan {
+    /// Continues the search in `item`. Returns whether it has reached the closing brace.
+    fn finds_end(&mut self, item: &[u8]) -> bool {
+        for byte in &item[self.length..] {
+            self.length += 1;
+            match byte {
+                _ if self.is_escaped => self.is_escaped = false,
+                b'\\' => self.is_escaped = true,
+                b'"' => self.is_in_string = !self.is_in_string,
+                b'{' if !self.is_in_string => self.depth += 1,
+                b'}' if !self.is_in_string && self.depth == 1 => return true,
+                b'}' if !self.is_in_string => self.depth -= 1,
+                _ => {}
+            }
+        }
+        false
+    }
 }
 
 impl JsonArray {
-    pub fn extend(&mut self, chunk: &[u8]) -> Result<(), ArrayError> {
+    pub fn extend(&mut self, chunk: &[u8]) {
         self.buffer.drain(..std::mem::take(&mut self.position));
-        if self.buffer.len() > MAX_ITEM_BYTES {
-            return Err(ArrayError::ItemTooLarge);
-        }
         self.buffer.extend_from_slice(chunk);
-        Ok(())
     }
 
-    /// Returns the next item, or `None` if it has not arrived completely.
+    /// Returns the next item, or `None` if it has not arrived completely. An item over the limit is skipped, so that the
+    /// others can be read. The end of the array then fails.
     pub fn next_item(&mut self) -> Result<Option<&RawValue>, ArrayError> {
         while let Some(byte) = self.buffer.get(self.position) {
+            if let Some(scan) = &mut self.scan {
+                let (start, has_ended) = (self.position, scan.finds_end(&self.buffer[self.position..]));
+                scan.is_too_large |= scan.length > MAX_ITEM_BYTES;
+                let is_skipped = scan.is_too_large;
+                if !has_ended && !is_skipped {
+                    break;
+                }
+                self.position += std::mem::take(&mut scan.length);
+                self.has_skipped_item |= is_skipped;
+                if has_ended {
+                    (self.scan, self.expected) = (None, Expected::CommaOrClosingBracket);
+                }
+                if !is_skipped {
+                    return serde_json::from_slice(&self.buffer[start..self.position]).map_err(|_| ArrayError::Invalid);
+                }
+                continue;
+            }
             self.expected = match (self.expected, byte) {
                 (Expected::Nothing, _) => break,
                 (expected, byte) if byte.is_ascii_whitespace() => expected,
                 (Expected::OpeningBracket, b'[') => Expected::ItemOrClosingBracket,
                 (Expected::ItemOrClosingBracket | Expected::CommaOrClosingBracket, b']') => Expected::Nothing,
                 (Expected::CommaOrClosingBracket, b',') => Expected::Item,
-                (Expected::ItemOrClosingBracket | Expected::Item, b'{') => return self.parse_item(),
+                (Expected::ItemOrClosingBracket | Expected::Item, b'{') => {
+                    self.scan = Some(Scan::default());
+                    continue;
+                }
                 _ => return Err(ArrayError::Invalid),
             };
             self.position += 1;
@@ -61,24 +110,13 @@ impl JsonArray {
         Ok(None)
     }
 
-    fn parse_item(&mut self) -> Result<Option<&RawValue>, ArrayError> {
-        let rest = &self.buffer[self.position..];
-        // An object ends with a brace. Parsing up to the last one keeps a number that a chunk has cut from being invalid.
-        let Some(last_brace) = memchr::memrchr(b'}', rest) else { return Ok(None) };
-        match serde_json::Deserializer::from_slice(&rest[..=last_brace]).into_iter::<&RawValue>().next() {
-            Some(Ok(item)) => {
-                self.position += item.get().len();
-                self.expected = Expected::CommaOrClosingBracket;
-                Ok(Some(item))
-            }
-            Some(Err(error)) if error.is_eof() => Ok(None),
-            _ => Err(ArrayError::Invalid),
-        }
-    }
-
     /// Returns the text that follows the array. Fails unless the whole array has been read.
     pub fn into_remainder(mut self) -> Result<Vec<u8>, ArrayError> {
-        (self.expected == Expected::Nothing).then(|| self.buffer.split_off(self.position)).ok_or(ArrayError::Invalid)
+        match self.expected {
+            Expected::Nothing if self.has_skipped_item => Err(ArrayError::ItemTooLarge),
+            Expected::Nothing => Ok(self.buffer.split_off(self.position)),
+            _ => Err(ArrayError::Invalid),
+        }
     }
 
     /// Fails unless the whole array has been read, and nothing follows it.
@@ -97,7 +135,7 @@ mod tests {
         let mut array = JsonArray::default();
         let mut items = Vec::new();
         for chunk in json.chunks(chunk_size) {
-            array.extend(chunk)?;
+            array.extend(chunk);
             while let Some(item) = array.next_item()? {
                 items.push(item.get().to_owned());
             }
@@ -124,8 +162,15 @@ mod tests {
     }
 
     #[test]
-    fn rejects_an_item_over_the_limit() {
-        let json = format!("[{{\"name\": \"{}\"}}]", "x".repeat(2 * MAX_ITEM_BYTES));
-        assert_eq!(split(json.as_bytes(), 1 << 20), Err(ArrayError::ItemTooLarge));
+    fn skips_an_item_over_the_limit_and_fails_at_the_end() {
+        let json = format!(r#"[{{"name": "{}"}}, {{"a": 1}}]"#, r#"}\"x"#.repeat(MAX_ITEM_BYTES / 2));
+        let (mut array, mut items) = (JsonArray::default(), Vec::new());
+        for chunk in json.as_bytes().chunks(999_999) {
+            array.extend(chunk);
+            items.extend(array.next_item().unwrap().map(|item| item.get().to_owned()));
+            assert!(array.buffer.len() < MAX_ITEM_BYTES + 1_000_000);
+        }
+        assert_eq!((items, array.next_item().unwrap().is_none()), (vec![r#"{"a": 1}"#.to_owned()], true));
+        assert_eq!(array.finish(), Err(ArrayError::ItemTooLarge));
     }
 }

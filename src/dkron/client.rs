@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::types::{Execution, Job, Member, Nodes, Tags};
 use super::{DkronError, if_found};
-use crate::common::json_array::{JsonArray, MAX_ITEM_BYTES};
+use crate::common::json_array::{ArrayError, JsonArray, MAX_ITEM_BYTES};
 use crate::common::text::excerpt;
 
 const JOBS_PATH: &str = "/v1/jobs";
@@ -233,12 +233,15 @@ impl<T: DkronTransport> Dkron<'_, T> {
             let mut array = JsonArray::default();
             while let Some(chunk) = chunks.next().await {
                 let chunk = chunk.map_err(|error| get_failed(path, error))?;
-                array.extend(&chunk).map_err(|error| get_failed(path, error))?;
+                array.extend(&chunk);
                 while let Some(item) = array.next_item().map_err(|error| get_failed(path, error))? {
                     visit(item)?;
                 }
             }
-            Ok(array.finish().map_err(|error| get_failed(path, error))?)
+            match array.finish() {
+                Err(ArrayError::ItemTooLarge) if path == JOBS_PATH => Err(DkronError::JobTooLarge.into()),
+                result => Ok(result.map_err(|error| get_failed(path, error))?),
+            }
         };
         with_timeout(LIST_TIMEOUT, read).await
     }

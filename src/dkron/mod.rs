@@ -21,6 +21,7 @@ pub use client::{Dkron, DkronTransport, TOO_LARGE, Written, content_type, escape
 
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
+use crate::common::json_array::MAX_ITEM_BYTES;
 
 /// A request to dkron failed. The message contains no field of a job but its name, because the others can hold
 /// passwords.
@@ -34,6 +35,9 @@ pub enum DkronError {
     /// No decision may be based on such an answer.
     #[error("dkron's answer to GET {path} has {problem}")]
     UnknownFormat { path: String, problem: String },
+    /// All other jobs of the list have been read.
+    #[error("a job has over {} MiB of JSON, and was left out", MAX_ITEM_BYTES >> 20)]
+    JobTooLarge,
     #[error("{0}")]
     Failed(String),
 }

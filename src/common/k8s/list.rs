@@ -104,7 +104,7 @@ where
             if length == 0 {
                 break;
             }
-            page.extend(chunk).map_err(malformed)?;
+            page.extend(chunk);
             response.consume_unpin(length);
             while let Some(item) = page.next_item().map_err(malformed)? {
                 visit(parse(item)?)?;
@@ -132,14 +132,14 @@ struct Page {
 }
 
 impl Page {
-    fn extend(&mut self, chunk: &[u8]) -> Result<(), ArrayError> {
+    fn extend(&mut self, chunk: &[u8]) {
         if let Some(items) = &mut self.items {
             return items.extend(chunk);
         }
         self.head.extend_from_slice(chunk);
-        let Some(start) = memchr::memmem::find(&self.head, ITEMS_START) else { return Ok(()) };
+        let Some(start) = memchr::memmem::find(&self.head, ITEMS_START) else { return };
         let array = self.head.split_off(start + ITEMS_START.len() - 1);
-        self.items.insert(JsonArray::default()).extend(&array)
+        self.items.insert(JsonArray::default()).extend(&array);
     }
 
     fn next_item(&mut self) -> Result<Option<&RawValue>, ArrayError> {
@@ -183,7 +183,7 @@ mod tests {
         let mut page = Page::default();
         let mut words = Vec::new();
         for chunk in response.as_bytes().chunks(chunk_size) {
-            page.extend(chunk).ok()?;
+            page.extend(chunk);
             while let Some(item) = page.next_item().ok()? {
                 words.push(item.get().to_owned());
             }

@@ -15,9 +15,11 @@ use super::backup::Backup;
 use super::context::{BackupRound, Context};
 use super::paused_jobs::{self, PausedJobs};
 use super::pods::Pods;
+use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::names::path;
 use crate::common::protocol::zone::ZoneFile;
+use crate::common::text::list_names;
 use crate::dkron::types::{Job, Nodes};
 use crate::dkron::{DkronError, escape_name, parse_listed_job};
 use crate::job_backup::list::{self, JobList, JobListBuilder};
@@ -34,13 +36,16 @@ const LONG_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 /// The limit on the number of jobs that the sidecar monitors, which bounds its memory.
 const MAX_JOBS: usize = 50_000;
 
+/// A job with a longer name is not monitored. dkron has no limit, and one such name could fill the report.
+const MAX_NAME_BYTES: usize = 1000;
+
 /// The job list of one scheduler's term.
 #[derive(Default)]
 pub(super) struct LatestJobs {
     /// `None` before the first read and during each later one, so that two lists are not in memory at once.
     list: watch::Sender<Option<Arc<Jobs>>>,
     count: AtomicUsize,
-    /// Why the last read gave no list.
+    /// Why the last read gave no list, or left out a job.
     pub error: watch::Sender<Option<DkronError>>,
 }
 
@@ -149,7 +154,7 @@ impl<'a> JobReader<'a> {
         let read_at = Timestamp::now();
         // A list that is too large for the backup is still monitored, and one in an unknown format is still backed up.
         let mut jobs = Vec::with_capacity(self.latest.count());
-        let (mut count, mut format_error) = (0, None);
+        let (mut count, mut format_error, mut left_out) = (0, None, None);
         let mut backup = Ok(for_backup.then(|| JobListBuilder::new(list::MAX_JSON_BYTES)));
         let dkron = context.dkron();
         let nodes = dkron.nodes().await.ok();
@@ -164,36 +169,53 @@ impl<'a> JobReader<'a> {
             }
             count += 1;
             match parse_listed_job(json) {
+                Ok(job) if job.name.len() > MAX_NAME_BYTES => {
+                    let detail = format!("has a name of over {MAX_NAME_BYTES} bytes, and is not monitored");
+                    left_out = Some(DkronError::Failed(format!("the job {} {detail}", list_names([&*job.name]))));
+                }
                 Ok(job) => jobs.push(job),
                 Err(error) => format_error = Some(error),
             }
             Ok(())
         });
-        if let Err(error) = read.await {
-            self.latest.error.send_replace(Some(error.clone()));
-            return Err(error.into());
+        match read.await {
+            Ok(()) => {}
+            Err(error @ DkronError::JobTooLarge) => {
+                backup = backup.and(Err(JobError::new(diagnostics::BACKUP_TOO_LARGE, error.to_string())));
+                left_out = Some(error);
+            }
+            Err(error) => {
+                self.latest.error.send_replace(Some(error.clone()));
+                return Err(error.into());
+            }
         }
         self.latest.count.store(count, Ordering::Relaxed);
-        match format_error {
-            None => self.publish(jobs, read_at, nodes).await,
-            error => drop(self.latest.error.send_replace(error)),
-        }
+        let error = match format_error {
+            None => self.publish(jobs, read_at, nodes).await.err().or(left_out),
+            error => error,
+        };
+        self.latest.error.send_replace(error);
         backup?.map(JobListBuilder::finish).transpose()
     }
 
-    async fn publish(&mut self, mut jobs: Vec<Job>, read_at: Timestamp, nodes: Option<Nodes>) {
+    async fn publish(
+        &mut self,
+        mut jobs: Vec<Job>,
+        read_at: Timestamp,
+        nodes: Option<Nodes>,
+    ) -> Result<(), DkronError> {
         self.paused.record(&jobs);
         paused_jobs::treat_waiting_as_enabled(&mut jobs);
         let result = self.read_zones(&jobs).await;
         let jobs = Arc::new(Jobs::new(jobs, read_at).observed_with(Zones::OfDkron(self.zones.clone()), nodes));
         // The audit would pass over the runs in the missing zones, so it has to wait for the next list.
         self.latest.list.send_replace(result.is_ok().then(|| Arc::clone(&jobs)));
-        self.latest.error.send_replace(result.err().map(|error| DkronError::Failed(error.to_string())));
         // If the members cannot be read, the previous survey stays. Its time shows how old it is.
         if let Some(nodes) = &jobs.nodes {
             self.survey = Some(Survey::new(&jobs, nodes, self.survey.as_ref()));
         }
         self.show(&jobs);
+        result.map_err(|error| DkronError::Failed(error.to_string()))
     }
 
     /// Asks the wrapper for the zones that are new among the jobs.

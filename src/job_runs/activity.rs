@@ -20,8 +20,9 @@ pub struct Unfinished {
 /// What is known about the runs in progress.
 #[derive(Clone, Copy)]
 pub struct Activity<'a> {
-    /// The executions in dkron's `/v1/busy`.
-    pub dispatched: &'a [Execution],
+    /// The executions in dkron's `/v1/busy`, or `None` if that has failed. It does while a server does not answer, and
+    /// while the runs in progress have printed over 4 MiB.
+    pub dispatched: Option<&'a [Execution]>,
     pub unfinished: &'a Unfinished,
 }
 
@@ -32,6 +33,8 @@ pub enum Overlap<'a> {
     SeenRunning,
     Blocked,
     WithoutResult(&'a Execution),
+    /// dkron does not list its runs.
+    Unknown,
 }
 
 impl<'a> Activity<'a> {
@@ -58,10 +61,11 @@ impl<'a> Activity<'a> {
             .or(self.unfinished.running.contains(job).then_some(Overlap::SeenRunning))
             .or(self.unfinished.blocked.contains(job).then_some(Overlap::Blocked))
             .or(stored.iter().find(lacks_result).map(Overlap::WithoutResult))
+            .or(self.dispatched.is_none().then_some(Overlap::Unknown))
     }
 
     pub fn dispatched_of(self, job: &str) -> impl Iterator<Item = &'a Execution> {
-        self.dispatched.iter().filter(move |run| run.job_name == job)
+        self.dispatched.into_iter().flatten().filter(move |run| run.job_name == job)
     }
 }
 
@@ -81,7 +85,7 @@ mod tests {
             (vec![retry, finished(60, 1)], [false, false]),
         ];
         for (stored, expected) in table {
-            let activity = Activity { dispatched: &[], unfinished: &Unfinished::default() };
+            let activity = Activity { dispatched: Some(&[]), unfinished: &Unfinished::default() };
             let is_prevented = |version: &str| {
                 activity.prevents_start("job", &stored, &Tags([("version".into(), version.into())].into())).is_some()
             };
@@ -93,13 +97,13 @@ mod tests {
     fn each_source_says_whether_the_job_is_running_is_busy_and_may_be_started() {
         let job = || BTreeSet::from(["job".to_owned()]);
         let table = [
-            (vec![running(0)], Unfinished::default(), [true, true, true]),
-            (vec![finished(0, 1)], Unfinished::default(), [false, true, true]),
-            (vec![], Unfinished { running: job(), ..Unfinished::default() }, [true, true, true]),
-            (vec![], Unfinished { blocked: job(), ..Unfinished::default() }, [false, false, true]),
+            (Some(vec![running(0)]), Unfinished::default(), [true, true, true]),
+            (Some(vec![finished(0, 1)]), Unfinished::default(), [false, true, true]),
+            (Some(vec![]), Unfinished { running: job(), ..Unfinished::default() }, [true, true, true]),
+            (Some(vec![]), Unfinished { blocked: job(), ..Unfinished::default() }, [false, false, true]),
         ];
         for (dispatched, unfinished, expected) in table {
-            let activity = Activity { dispatched: &dispatched, unfinished: &unfinished };
+            let activity = Activity { dispatched: dispatched.as_deref(), unfinished: &unfinished };
             let answers = |job| {
                 let is_prevented = activity.prevents_start(job, &[], &Tags::default()).is_some();
                 [activity.is_running(job), activity.is_busy(job), is_prevented]

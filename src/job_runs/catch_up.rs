@@ -263,7 +263,7 @@ mod tests {
             deadline: at(5400),
             default_window: HALF_AN_HOUR,
             is_requested: false,
-            activity: Activity { dispatched: &[], unfinished: &Unfinished::default() },
+            activity: Activity { dispatched: Some(&[]), unfinished: &Unfinished::default() },
             dkron: &Tags([("version".into(), "4.0.8".into())].into()),
             nodes: &nodes(&[(0, "a")]),
             logs: &logs("as", lines),

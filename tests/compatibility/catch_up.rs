@@ -89,7 +89,7 @@ fn a_waiting_miss_is_started_only_if_it_meets_the_rule() {
                 deadline: miss.outcome.deadline()?,
                 default_window: None,
                 is_requested: false,
-                activity: Activity { dispatched: &[], unfinished: &Unfinished::default() },
+                activity: Activity { dispatched: Some(&[]), unfinished: &Unfinished::default() },
                 dkron: &dkron_ha::dkron::types::Tags::default(),
                 nodes: &report.nodes,
                 logs: &Logs::default(),

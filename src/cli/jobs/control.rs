@@ -87,12 +87,14 @@ async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> a
             .await
             .or_else(|error| force.then(JobsStatus::default).ok_or(error))?
             .unfinished();
-        let activity = Activity { dispatched: &dkron.dispatched_executions().await?, unfinished };
+        let dispatched = dkron.dispatched_executions().await.ok().or(force.then(Vec::new));
+        let activity = Activity { dispatched: dispatched.as_deref(), unfinished };
         if let Some(overlap) = activity.prevents_start(name, &before, &dkron.own_tags().await?) {
             let reason = match overlap {
                 Overlap::Dispatched(run) | Overlap::WithoutResult(run) => format!("{} is unfinished", describe(run)),
                 Overlap::SeenRunning => "a run is still active in its container".into(),
                 Overlap::Blocked => "an unfinished execution blocks it".into(),
+                Overlap::Unknown => "dkron fails to list its runs (pass --force if you know that it has none)".into(),
             };
             let detail = format!("{name} forbids overlapping runs, and {reason}; wait for it, or see {status}");
             bail!(JobError::new(RUN_IN_PROGRESS, detail));

@@ -94,7 +94,7 @@ async fn read_local_zone(client: &Client, leader: &Pod) -> Option<TimeZone> {
 impl List {
     fn new(jobs: &Jobs, observed: &Observed<'_>) -> Self {
         let unfinished = &observed.status.unfinished();
-        let activity = Activity { dispatched: observed.dispatched, unfinished };
+        let activity = Activity { dispatched: Some(observed.dispatched), unfinished };
         let too_long: BTreeSet<_> = observed.status.long_runs.iter().map(|run| &*run.job).collect();
         let never_run = observed.status.audit.iter().flat_map(|audit| audit.never_run.values().flatten());
         let never_run: BTreeSet<_> = never_run.map(String::as_str).collect();

@@ -21,6 +21,12 @@ use crate::job_runs::status::AuditStatus;
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The first polls for a reply follow each other faster, because most requests take less than a second.
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The time before the first count of a slow command, and between two counts.
+const COUNT_INTERVAL: Duration = Duration::from_secs(1);
+
 /// How long to wait for a new leader's first check of the runs.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -115,22 +121,24 @@ fn ignores_hangup() -> bool {
     mask.is_some_and(|mask| mask & 1 == 1)
 }
 
-/// Keeps `answers` up to date until all are final. Prints each start on stderr.
+/// Keeps `answers` up to date until all are final. Prints a count on stderr.
 async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -> anyhow::Result<()> {
     let began = Instant::now();
-    let mut progressed = began;
+    let (mut progressed, mut counted) = (began, began);
     // A failure of the first poll is not due to a change of leader, but usually to a missing permission.
     let mut result = Ok(posted.poll().await?);
     loop {
         match result {
             Ok(Some(reply)) if answers.as_ref() != Some(&reply.jobs) => {
                 progressed = Instant::now();
-                let before = answers.iter().flatten().filter(|job| job.answer == Answer::Started).count();
                 let count =
                     |is_counted: fn(Answer) -> bool| reply.jobs.iter().filter(|job| is_counted(job.answer)).count();
                 let (started, open) = (count(|answer| answer == Answer::Started), count(|answer| !answer.is_final()));
-                if started > before && open > 0 {
-                    _ = writeln!(io::stderr(), "{started} started, {open} to go");
+                if open > 0 && counted.elapsed() >= COUNT_INTERVAL {
+                    counted = progressed;
+                    let (done, verb) =
+                        if started > 0 { (started, "started") } else { (reply.jobs.len() - open, "checked") };
+                    _ = writeln!(io::stderr(), "{done} {verb}, {open} to go");
                 }
                 *answers = Some(reply.jobs);
                 if open == 0 {
@@ -144,7 +152,7 @@ async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -
         if began.elapsed() > TOTAL_TIMEOUT {
             bail!("not finished after {} minutes", TOTAL_TIMEOUT.as_secs() / 60);
         }
-        sleep(POLL_INTERVAL).await;
+        sleep((began.elapsed() / 8).clamp(FIRST_POLL_INTERVAL, POLL_INTERVAL)).await;
         result = posted.poll().await;
     }
 }

@@ -130,7 +130,7 @@ fn heading(answer: Answer, jobs: &str) -> String {
         Answer::Rescheduled => "rescheduled or expired",
         Answer::LeftToParent => "left to the parent job; if that fails, repeat this",
         Answer::LeftToCatchUp => "left to automatic catch-up",
-        Answer::Busy => "about to run, or still running with concurrency: forbid; repeat this later",
+        Answer::Busy => "about to run, or may still be running with concurrency: forbid; repeat this later",
         Answer::TooOld => "due before the period of --since",
     };
     format!("Left out {jobs} ({reason})")

@@ -99,8 +99,10 @@ pub(super) struct SchedulerFacts {
     pub was_replaced: bool,
     /// A new leader had restarted the period of this `@every` job, so its timer ended later.
     pub has_later_timer: bool,
-    /// dkron skipped some `forbid` job at that time, because a server did not answer.
+    /// dkron skipped some `forbid` job at that time, because it could not list the runs in progress.
     pub left_overlap_unchecked: bool,
+    /// A server failed or left at about that time.
+    pub lost_a_server: bool,
     /// The node of the failed attempt was gone, and dkron sends a retry to no other.
     pub lost_retry_node: bool,
     /// dkron logged a failure after the parent's end, which makes it drop the remaining children.
@@ -134,9 +136,11 @@ pub(super) struct Coverage {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ExecutionFacts {
-    /// The executions have been read, or the job list shows that there is none for a run that was never sent.
+    /// The executions have been read, or the job list shows that there is none for a run that was never sent. If other
+    /// runs can hold this one up, `/v1/busy` has been read too.
     pub are_known: bool,
     pub are_read: bool,
+    pub has_read_failed: bool,
     /// The disks were lost or restored after the due time.
     pub were_lost: bool,
     /// An execution from before the due time still exists, so none has been erased since.

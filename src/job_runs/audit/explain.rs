@@ -31,7 +31,8 @@ pub(super) fn find_cause(Evidence { trace, scheduler, obstacle, .. }: &Evidence)
         _ if trace.has_failed() || scheduler.lost_retry_node => Cause::NodeGone,
         _ if scheduler.has_later_timer => Cause::PeriodRestarted,
         _ if scheduler.was_replaced => Cause::NoScheduler,
-        _ if scheduler.left_overlap_unchecked => Cause::NodeGone,
+        _ if scheduler.left_overlap_unchecked && scheduler.lost_a_server => Cause::NodeGone,
+        _ if scheduler.left_overlap_unchecked => Cause::OverlapUnchecked,
         _ if scheduler.failed_after_parent => Cause::FollowUpFailed,
         _ => Cause::Unknown,
     }
@@ -76,6 +77,7 @@ fn find_doubt(evidence: &Evidence, cause: Cause) -> Doubt {
         _ if job.is_restored => Doubt::Restored,
         _ if executions.were_lost && (job.forbids_overlap || find_proof(evidence).is_none()) => Doubt::DisksLost,
         _ if *start == StartSign::Possible => Doubt::ResultLost,
+        _ if !executions.are_known && executions.has_read_failed => Doubt::ReadFailed,
         _ if !executions.are_known => Doubt::HistoryNotRead,
         _ if scheduler.is_busy_with_parent => Doubt::ParentStuck,
         _ if evidence.obstacle == Some(Obstacle::Unexamined) => Doubt::MayHaveOverlapped,

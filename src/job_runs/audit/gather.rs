@@ -149,6 +149,7 @@ impl RunSources<'_> {
             left_overlap_unchecked: self.job.job.forbids_overlap()
                 && trigger != Trigger::Retry
                 && logs.unnamed(LineKind::OverlapUnchecked).any(is_soon_after),
+            lost_a_server: nodes.has_lost_a_server(at - dispatch_limit..at + dispatch_limit),
             lost_retry_node: trigger == Trigger::Retry && after.is_some_and(has_lost_node),
             failed_after_parent: trigger == Trigger::Parent && after.is_some_and(has_failed),
             was_parent_retried: trigger == Trigger::Parent && after.is_some_and(has_failed_attempt),
@@ -197,8 +198,12 @@ impl RunSources<'_> {
             && self.history.is_none_or(|history| history.is_erased_since(at, job));
         let reach_back = self.history.is_some_and(|history| history.reaches_back_to(at));
         let was_cleared = job.results() > 0 && job.last_result().is_none() && !reach_back;
+        let lacks_dispatched = self.audit.dispatched.is_none();
+        let is_plain = self.is_scheduled() && !job.forbids_overlap();
+        let is_silent = !lacks_dispatched && self.was_never_sent() && self.job.is_silent_since(at);
         ExecutionFacts {
-            are_known: self.history.is_some() || (self.was_never_sent() && self.job.is_silent_since(at)),
+            are_known: (self.history.is_some() && (is_plain || !lacks_dispatched)) || is_silent,
+            has_read_failed: lacks_dispatched || self.audit.has_read_failed,
             are_read: self.history.is_some(),
             were_lost: self.audit.gaps.iter().any(|gap| gap.is_history_lost && at <= gap.stopped_by),
             reach_back,

@@ -11,6 +11,7 @@
 //! | `due` | When was it due? |
 //! | `starts` | Which executions and log lines belong to a due time? |
 //! | `overlap` | Which other runs were in its way? |
+//! | `partial` | Has the run reached all of its nodes? |
 //! | `unexpected` | Has dkron given up on a run that has no due time? |
 //! | `dispatch_limit` | How long does dkron try to reach a node? |
 //! | `gather`, `evidence` | What is known about one due time? |
@@ -25,6 +26,7 @@ mod evidence;
 mod explain;
 mod gather;
 mod overlap;
+mod partial;
 mod rule;
 mod starts;
 #[cfg(test)]
@@ -44,12 +46,13 @@ use super::Jobs;
 use super::activity::{Activity, Unfinished};
 use super::history::History;
 use super::logs::Logs;
-use super::report::{Cause, DISPATCH_DELAY, Gap, HeldBack, JobMark, JobStamp, Miss, NodeHistory, Trigger};
+use super::report::{Cause, DISPATCH_DELAY, Doubt, Gap, HeldBack, JobMark, JobStamp, Miss, NodeHistory, Trigger};
 use super::schedule::Schedule;
 use crate::dkron::types::{Execution, Job};
 use due::Due;
 use evidence::Evidence;
 use explain::Explanation;
+use partial::Reach;
 use rule::Verdict;
 
 /// What one round of the audit knows about the cluster.
@@ -66,10 +69,12 @@ pub struct Audit<'a> {
     pub now: Timestamp,
     pub gaps: &'a [Gap],
     pub nodes: &'a NodeHistory,
-    /// The executions in dkron's `/v1/busy`.
-    pub dispatched: &'a [Execution],
+    /// See [`Activity::dispatched`].
+    pub dispatched: Option<&'a [Execution]>,
     /// The same from the previous round.
     pub dispatched_before: &'a [Execution],
+    /// Whether dkron has failed to list the executions of the job that is being checked.
+    pub has_read_failed: bool,
     pub unfinished: &'a Unfinished,
     pub logs: &'a Logs,
     /// See [`dispatch_limit()`].
@@ -167,16 +172,26 @@ impl<'a> JobAudit<'a> {
         let mut postponed = None;
         let mut held_back = None;
         for (index, due) in due_times.iter().enumerate() {
-            let evidence = self.gather(due, self.span_of(due, &due_times[index + 1..]), &lines, history);
+            let span = self.span_of(due, &due_times[index + 1..]);
+            let evidence = self.gather(due, span.clone(), &lines, history);
             let miss =
                 || Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, explain::find_cause(&evidence)) };
+            // The job list shows only the latest result, so earlier runs may have been due as well.
+            let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
+            let undecided_since = if is_exact { due.at } else { self.checked_until() };
             let verdict = rule::judge(&evidence);
             let miss = match verdict {
-                Verdict::Started | Verdict::NotDue => continue,
+                Verdict::NotDue => continue,
+                Verdict::Started => match self.find_reach(due, span, &lines, history) {
+                    Reach::AllNodes => continue,
+                    Reach::StillSending => {
+                        undecided.get_or_insert(undecided_since);
+                        continue;
+                    }
+                    Reach::SomeNodes(cause) => Miss { cause, outcome: Doubt::PartlyStarted.into(), ..miss() },
+                },
                 _ if wait::is_too_early(&evidence) => {
-                    // The job list shows only the latest result, so earlier runs may have been due as well.
-                    let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
-                    undecided.get_or_insert(if is_exact { due.at } else { self.checked_until() });
+                    undecided.get_or_insert(undecided_since);
                     continue;
                 }
                 Verdict::Missed(proof) => {

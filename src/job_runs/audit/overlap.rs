@@ -17,7 +17,8 @@ impl JobAudit<'_> {
         if !self.job.forbids_overlap() || due.trigger == Trigger::Retry {
             return None;
         }
-        let Audit { jobs, gaps, dispatched, unfinished, .. } = *self.audit;
+        let Audit { jobs, gaps, unfinished, .. } = *self.audit;
+        let dispatched = self.audit.dispatched.unwrap_or_default();
         // A restored job waits for a run of the lost cluster, which has no execution here.
         if self.job.restore_mark().is_some() && unfinished.blocked.contains(&*self.job.name) {
             return Some(Obstacle::LostResult);
@@ -78,7 +79,7 @@ impl JobAudit<'_> {
             |run: &Execution| run.ended_at().is_some() && due.after.is_some_and(|after| run.group > after.group);
         let is_ambiguous = now.duration_since(due.at) <= MAX_AMBIGUITY && self.dispatched(parent).any(is_later_chain);
         // The previous round counts too, because no relative is in `/v1/busy` in the moment between two of them.
-        let mut relatives = dispatched.iter().chain(dispatched_before);
+        let mut relatives = dispatched.into_iter().flatten().chain(dispatched_before);
         let is_relative =
             |run: &Execution| jobs.descends_from(&run.job_name, parent) && !nodes.has_failed(&run.node_name);
         // The parent's own execution is not listed if the server that dispatched it has restarted.

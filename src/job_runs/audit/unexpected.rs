@@ -40,7 +40,7 @@ impl JobAudit<'_> {
         }
     }
 
-    /// A run on several nodes counts as started if it has reached one of them.
+    /// If the run has reached one of several nodes, it has a start, and `partial` reports it.
     fn has_reached_no_node(&self, failure: &Line, lines: &[Line]) -> bool {
         let dispatch = failure.at - self.audit.dispatch_limit..failure.at + DISPATCH_DELAY;
         let count = |kind| lines.iter().filter(|line| line.kind == kind && dispatch.contains(&line.at)).count();

@@ -75,9 +75,10 @@ impl Auditor {
             let mut start = logged.received_at;
             if start.is_none() && (has_new_result || (logged.sent_at.is_some() && !logged.has_failed())) {
                 self.later_runs.unread.insert(name.clone());
-                if reads < MAX_READS {
-                    reads += 1;
-                    let Current { job, history } = Current::read(env, name).await?;
+                reads += 1;
+                if reads <= MAX_READS
+                    && let Some(Current { job, history }) = self.tolerate(Current::read(env, name).await)?
+                {
                     let logged = self.trace(&open, &history, dispatch_limit, env.now());
                     start = find_start(job.as_ref(), &history, &logged, open.since);
                     // The history may have been erased since the job list was read.

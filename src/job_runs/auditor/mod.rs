@@ -62,10 +62,11 @@ pub trait Environment: DkronTransport {
     /// Asks the wrapper at this address.
     fn read_run_log(&self, ip: IpAddr, query: RunLogQuery) -> impl Future<Output = LogAnswer> + Send;
 
-    /// Asks dkron in the background to run a job, after `delay`.
-    /// The receiver gets a message once it is certain that dkron will not
-    /// start the run later: it has answered, or has never received the request.
-    fn request_run(&self, job: &str, delay: Duration) -> oneshot::Receiver<RunAnswer>;
+    /// Asks dkron in the background to run a job. The receiver gets a message once it is certain that dkron will not start
+    /// the run later: it has answered, or has never received the request.
+    ///
+    /// The requests are sent in order. The next one waits for this one's answer, but for at most `head_start`.
+    fn request_run(&self, job: &str, head_start: Duration) -> oneshot::Receiver<RunAnswer>;
 
     fn namespace(&self) -> &str;
 
@@ -136,6 +137,8 @@ pub struct Auditor {
     arrivals: requests::Arrivals,
     /// The replies as of the last step whose findings were stored.
     replies: Vec<Reply>,
+    /// The first request of this step that has failed without ending it.
+    failure: Option<DkronError>,
     pub news: News,
 }
 
@@ -172,6 +175,7 @@ impl Auditor {
             examined: requests::Examined::new(),
             arrivals: requests::Arrivals::new(),
             replies: Vec::new(),
+            failure: None,
             news: News::default(),
         })
     }
@@ -181,6 +185,7 @@ impl Auditor {
     /// # Errors
     /// Fails if a request fails. Findings that could not be stored are kept for the next step.
     pub async fn step(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), AuditError> {
+        self.failure = None;
         let audited = self.audit(env, observed).await;
         self.accept_requests(&observed.requests, env.now());
         self.store(env).await?;
@@ -191,7 +196,18 @@ impl Auditor {
             self.replies =
                 observed.requests.iter().map(|request| self.public_reply(request, observed, env.now())).collect();
         }
-        Ok(())
+        self.failure.take().map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Lets the step go on after a read that only some jobs need. It still fails at its end.
+    fn tolerate<V>(&mut self, read: Result<V, DkronError>) -> Result<Option<V>, DkronError> {
+        match read {
+            Err(error @ (DkronError::Status { .. } | DkronError::Failed(_))) => {
+                self.failure.get_or_insert(error);
+                Ok(None)
+            }
+            read => read.map(Some),
+        }
     }
 
     async fn audit(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), DkronError> {
@@ -279,7 +295,12 @@ impl Auditor {
 
     /// Whether the next step should follow soon, because catch-ups are being started.
     pub fn is_catching_up(&self) -> bool {
-        self.starts.has_backlog || self.replies.iter().flat_map(|reply| &reply.jobs).any(|job| !job.answer.is_final())
+        self.starts.has_backlog || self.open_answers() > 0
+    }
+
+    /// The number of jobs for which a command is waiting.
+    pub fn open_answers(&self) -> usize {
+        self.replies.iter().flat_map(|reply| &reply.jobs).filter(|job| !job.answer.is_final()).count()
     }
 
     pub fn status(&self, now: Timestamp) -> AuditStatus {

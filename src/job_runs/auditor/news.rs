@@ -17,11 +17,18 @@ pub struct News {
     unknown: BTreeSet<String>,
     /// When a miss with each cause was last announced.
     announced_at: BTreeMap<Cause, Timestamp>,
-    caught_up: VecDeque<String>,
+    caught_up: VecDeque<Start>,
     /// The jobs that could not be caught up, by the reason.
     failed: BTreeMap<&'static str, BTreeSet<String>>,
     /// The number of finished catch-ups that the metrics have not counted yet, by their outcome.
     pub outcomes: BTreeMap<&'static str, u64>,
+}
+
+#[derive(Debug)]
+struct Start {
+    job: String,
+    note: String,
+    is_requested: bool,
 }
 
 /// The misses with one cause.
@@ -64,10 +71,9 @@ impl News {
                 let asker = if miss.request().is_some() { "a person asked for that" } else { "it asks for catch-up" };
                 let proof =
                     miss.proof.map(|proof| format!("; dkron had not started the scheduled run: {}", proof.text()));
-                self.caught_up.push_back(format!(
-                    "started {name}, {late} s after it was due at {due:.0}, because {asker}{}",
-                    proof.unwrap_or_default()
-                ));
+                let proof = proof.unwrap_or_default();
+                let note = format!("started {name}, {late} s after it was due at {due:.0}, because {asker}{proof}");
+                self.caught_up.push_back(Start { job: job.clone(), note, is_requested: miss.request().is_some() });
                 ("started", None)
             }
             Outcome::Expired => ("expired", Some("the deadline passed before the job could be started")),
@@ -114,11 +120,19 @@ impl News {
 
     /// The note of the next Event `RunCaughtUp`.
     pub fn caught_up_note(&self) -> Option<String> {
-        self.caught_up.front().cloned()
+        let count = self.starts_in_next_note();
+        let names = list_names(self.caught_up.iter().take(count).map(|start| &*start.job));
+        let shared = (count > 1).then(|| format!("started {names}, because a person asked for that"));
+        shared.or_else(|| Some(self.caught_up.front()?.note.clone()))
     }
 
     pub fn clear_caught_up(&mut self) {
-        self.caught_up.pop_front();
+        self.caught_up.drain(..self.starts_in_next_note().min(self.caught_up.len()));
+    }
+
+    /// The starts of a command share an Event, because writing one takes longer than starting a job.
+    fn starts_in_next_note(&self) -> usize {
+        self.caught_up.iter().take_while(|start| start.is_requested).count().max(1)
     }
 
     /// The note of the next Event `CatchUpFailed`.

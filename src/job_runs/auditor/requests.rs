@@ -3,27 +3,37 @@
 
 use std::collections::HashMap;
 
+use futures_util::{StreamExt as _, stream};
 use k8s_openapi::jiff::Timestamp;
-use tracing::{Instrument as _, error_span};
+use tracing::error_span;
 
-use super::starts::{BATCH_SIZE, Current, Facts, Pending, Wanted};
+use super::starts::{Current, Facts, Pending, Wanted};
 use super::{Auditor, Environment, Observed};
-use crate::dkron::{Dkron, DkronError};
+use crate::dkron::{Dkron, DkronError, parse_listed_job};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Activity;
 use crate::job_runs::catch_up::CatchUp;
+use crate::job_runs::history::History;
 use crate::job_runs::repair::decide::{self, Examination, JobMisses, Ruling};
 use crate::job_runs::repair::{Action, Answer, JobAnswer, LIFETIME, Reply, Request};
 use crate::job_runs::report::{Miss, Transition};
 
 /// The number of jobs whose executions one step reads for a request.
-const MAX_EXAMINED: usize = 50;
+const MAX_READS: usize = 50;
+
+const CONCURRENT_READS: usize = 4;
 
 /// The answers for the jobs that each request has examined. A request examines a job only once.
 pub(super) type Examined = HashMap<u32, HashMap<String, Answer>>;
 
 /// When this leader first saw each request.
 pub(super) type Arrivals = HashMap<u32, Timestamp>;
+
+/// A job that a request has yet to examine.
+struct Candidate {
+    miss: Miss,
+    is_left_to_parent: bool,
+}
 
 impl Auditor {
     /// Records dismissals and the starts that commands have made themselves, and forgets the requests that have ended.
@@ -44,12 +54,13 @@ impl Auditor {
         }
     }
 
-    /// Examines the next jobs of each request. Returns those to start now, in the order of their due times.
+    /// Examines the next jobs of each request. Returns up to `room` to start now, in the order of their due times.
     pub(super) async fn select_requested(
         &mut self,
         env: &impl Environment,
         jobs: &Jobs,
         observed: &Observed<'_>,
+        room: usize,
     ) -> Result<Vec<Wanted>, DkronError> {
         let mut wanted = Vec::<Wanted>::new();
         for request in observed.requests.iter().filter(|request| !matches!(request.action, Action::Dismiss { .. })) {
@@ -57,10 +68,11 @@ impl Auditor {
             if reply.jobs.is_empty() {
                 continue;
             }
-            let dispatched = Dkron(env).dispatched_executions().await?;
-            let activity = Activity { dispatched: &dispatched, unfinished: &observed.unfinished };
+            let dispatched = self.tolerate(Dkron(env).dispatched_executions().await)?;
+            let activity = Activity { dispatched: dispatched.as_deref(), unfinished: &observed.unfinished };
             let facts = Facts { observed, jobs, activity, now: env.now() };
-            let mut examined = 0;
+            let limit = if request.is_repair() { room - wanted.len() } else { usize::MAX };
+            let mut candidates = Vec::new();
             for JobAnswer { job: name, answer, .. } in &reply.jobs {
                 if self.examined(request, name).is_some() {
                     continue;
@@ -68,33 +80,34 @@ impl Auditor {
                 if let Some(ruling) = decide::settle(*answer, jobs.get(name), request.id, facts.now) {
                     self.carry_out(request, name, ruling, facts.now);
                 }
-                let has_room = examined < MAX_EXAMINED && wanted.len() < BATCH_SIZE;
                 if *answer == Answer::Pending
-                    && has_room
+                    && candidates.len() < limit
                     && wanted.iter().all(|other| *other.job.name != **name)
                     && let Some(miss) = self.report.listed(name).max_by_key(|miss| miss.last_due).cloned()
                     && let Some(is_left_to_parent) =
                         decide::will_parent_start(&miss, &reply, &self.report, jobs, activity, facts.now)
                 {
-                    examined += 1;
-                    let examination = self.examine(env, request, miss, is_left_to_parent, &facts);
-                    wanted.extend(examination.instrument(error_span!("request", id = request.id)).await?);
+                    candidates.push(Candidate { miss, is_left_to_parent });
                 }
+            }
+            let reads = read_candidates(env, &candidates).await?;
+            for (candidate, read) in candidates.into_iter().zip(reads) {
+                let _span = error_span!("request", id = request.id).entered();
+                wanted
+                    .extend(self.tolerate(read)?.and_then(|current| self.examine(request, candidate, current, &facts)));
             }
         }
         Ok(wanted)
     }
 
     /// Returns the job if it is to be started, and otherwise remembers why not.
-    async fn examine(
+    fn examine(
         &mut self,
-        env: &impl Environment,
         request: &Request,
-        miss: Miss,
-        is_left_to_parent: bool,
+        Candidate { miss, is_left_to_parent }: Candidate,
+        Current { job, history }: Current,
         facts: &Facts<'_>,
-    ) -> Result<Option<Wanted>, DkronError> {
-        let Current { job, history } = Current::read(env, &miss.job).await?;
+    ) -> Option<Wanted> {
         let deadline = request.until + LIFETIME;
         let pending = Pending { miss, deadline, claimed_at: None };
         let decision = CatchUp { is_requested: true, ..self.describe(&pending, job.as_ref(), facts) }.decide(&history);
@@ -104,12 +117,12 @@ impl Auditor {
         match (Examination { miss, job: job.as_ref(), decision, is_left_to_parent, has_node }).rule(request.id) {
             Some(Ruling { answer: Answer::WouldStart, .. }) if request.is_repair() => {
                 let claim = Transition::ClaimFor { request: request.id, due: miss.last_due, deadline };
-                return Ok(job.map(|job| Wanted { job, claim }));
+                return job.map(|job| Wanted { job, claim });
             }
             Some(ruling) => self.carry_out(request, &miss.job, ruling, facts.now),
             None => {}
         }
-        Ok(None)
+        None
     }
 
     fn carry_out(&mut self, request: &Request, job: &str, Ruling { answer, transition }: Ruling, now: Timestamp) {
@@ -165,4 +178,28 @@ impl Auditor {
         };
         Reply { id: request.id, jobs }
     }
+}
+
+/// Reads each job with its executions. Only a plan can have more than [`MAX_READS`] candidates. It starts nothing, so it
+/// then makes do with one new job list: dkron would scan its whole store for the executions of each job.
+async fn read_candidates(
+    env: &impl Environment,
+    candidates: &[Candidate],
+) -> Result<Vec<Result<Current, DkronError>>, DkronError> {
+    let names = || candidates.iter().map(|candidate| &*candidate.miss.job);
+    if candidates.len() <= MAX_READS {
+        let reads: Vec<_> = names().map(|name| Current::read(env, name)).collect();
+        return Ok(stream::iter(reads).buffered(CONCURRENT_READS).collect().await);
+    }
+    let mut listed: HashMap<_, _> = names().map(|name| (name, None)).collect();
+    let dkron = Dkron(env);
+    let read = dkron.for_each_job(|json| {
+        let job = parse_listed_job(json)?;
+        if let Some(slot) = listed.get_mut(&*job.name) {
+            *slot = Some(job);
+        }
+        Ok(())
+    });
+    read.await.or_else(|error| if error == DkronError::JobTooLarge { Ok(()) } else { Err(error) })?;
+    Ok(names().map(|name| Ok(Current { job: listed.remove(name).flatten(), history: History::default() })).collect())
 }

@@ -205,7 +205,8 @@ impl Auditor {
             now,
             gaps: &self.report.gaps,
             nodes: &self.report.nodes,
-            dispatched: &[],
+            dispatched: Some(&[]),
+            has_read_failed: false,
             dispatched_before: &self.rounds.dispatched,
             unfinished: &observed.unfinished,
             logs: &self.logs,
@@ -255,23 +256,24 @@ impl Auditor {
     ) -> Result<Round, DkronError> {
         let now = env.now();
         // Read `/v1/busy` first. A run that ends in between then shows as finished in its job's executions.
-        let dispatched = Dkron(env).dispatched_executions().await?;
+        let dispatched = self.tolerate(Dkron(env).dispatched_executions().await)?;
         for DueJob { need, job, .. } in due_jobs {
             consume_budget().await;
             let budget = &mut self.rounds.budget;
             let started = env.now();
-            let mut history = None;
             let can_read =
                 if need == Need::Required { budget.is_available(started) } else { budget.has_spare(started) };
+            let mut history = None;
             if can_read {
-                history = read_history(env, jobs, job, self.dkron.retries_broken_streams()).await?;
+                let read = read_history(env, jobs, job, self.dkron.retries_broken_streams()).await;
                 budget.charge(env.now().duration_since(started));
-                if history.is_none() {
+                if matches!(read, Ok(None)) {
                     // The job has just been deleted. The next round settles its mark.
                     let mark = self.report.marks.get(&*job.name);
                     findings.marks.extend(mark.map(|mark| (job.name.to_string(), mark.clone())));
                     continue;
                 }
+                history = self.tolerate(read)?.flatten();
             }
             let own = || history.iter().flat_map(|history| &history.own);
             if self.notice_dispatches(job, own().map(Execution::dispatched_at), now) {
@@ -281,12 +283,15 @@ impl Auditor {
                 let is_own = self.report.gaps.last().is_none_or(|gap| gap.end < execution.dispatched_at());
                 self.logs.expect_lines_of(execution, is_own);
             }
-            let audit = Audit { dispatched: &dispatched, ..self.facts(jobs, observed, now) };
+            let has_read_failed = can_read && history.is_none();
+            let audit = Audit { dispatched: dispatched.as_deref(), has_read_failed, ..self.facts(jobs, observed, now) };
             if let Ok(job_audit) = JobAudit::new(&audit, job, &self.previous(job, jobs)) {
                 findings.add(job, job_audit.check(history.as_ref()));
             }
         }
-        self.rounds.dispatched = dispatched;
+        if let Some(dispatched) = dispatched {
+            self.rounds.dispatched = dispatched;
+        }
         Ok(Round::Complete)
     }
 

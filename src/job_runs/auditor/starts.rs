@@ -23,18 +23,22 @@ use crate::job_runs::repair::Answer;
 use crate::job_runs::report::{Miss, MissState, Outcome, Transition};
 use crate::job_runs::trace::would_receivers_have_logged;
 
-/// The number of jobs that one step examines closely, and so at most starts. Steps are at least a second apart.
-pub(super) const BATCH_SIZE: usize = 10;
+/// The number of jobs that one step examines closely for catch-up, and so at most starts.
+const BATCH_SIZE: usize = 10;
 
-/// No more jobs are started while this many claims have no execution.
+/// No more jobs are started while this many claims have no execution. A crash of the leader leaves them to a person.
 const MAX_OPEN_CLAIMS: usize = 50;
+
+/// The same for the jobs of requests, which wait for their turn with an open claim.
+const MAX_REQUESTED_CLAIMS: usize = 25;
 
 /// How long to wait before a job is examined again that could not be started.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
-/// The jobs of a request are started this far apart, so that they start in order. Catch-up does not wait, because a claim
-/// that has not reached dkron when the leader stops is left to a person.
-const REQUESTED_SPACING: Duration = Duration::from_millis(50);
+/// A request starts a job once the previous one has ended, or has had this long to start. That keeps their order, and
+/// gives dkron no burst. Catch-up does not wait, because a claim that has not reached dkron when the leader stops is left
+/// to a person.
+const HEAD_START: Duration = Duration::from_millis(50);
 
 /// The alert fires once dkron has failed this often to deliver a catch-up.
 const ALARMING_FAILURES: u32 = 2;
@@ -105,7 +109,8 @@ impl Auditor {
         }
         let mut open_claims = 0;
         for claim in &claimed {
-            open_claims += usize::from(!self.confirm(env, claim, observed.dispatch_limit).await?);
+            let is_resolved = self.confirm(env, claim, observed.dispatch_limit).await;
+            open_claims += usize::from(self.tolerate(is_resolved)? != Some(true));
         }
         let resolved = std::mem::take(&mut self.starts.resolved);
         if !resolved.is_empty() {
@@ -115,12 +120,14 @@ impl Auditor {
         if let Some(jobs) = observed.jobs.filter(|_| open_claims < MAX_OPEN_CLAIMS && !observed.is_terminating) {
             batch = self.select(env, jobs, observed, waiting).await?;
             if batch.is_empty() && self.rounds.has_begun {
-                wanted = self.select_requested(env, jobs, observed).await?;
+                wanted = self
+                    .select_requested(env, jobs, observed, MAX_REQUESTED_CLAIMS.saturating_sub(open_claims))
+                    .await?;
             }
         }
 
         let at = env.now();
-        let spacing = if wanted.is_empty() { Duration::ZERO } else { REQUESTED_SPACING };
+        let head_start = if wanted.is_empty() { Duration::ZERO } else { HEAD_START };
         batch.retain(|job| self.change(&job.name, &Transition::Claim, at));
         for Wanted { job, claim } in wanted {
             batch.extend(self.change(&job.name, &claim, at).then_some(job));
@@ -134,13 +141,13 @@ impl Auditor {
         }
         if !batch.is_empty() {
             self.starts.has_backlog = true;
-            // One line for each batch, so that a large outage adds about one a second.
+            // One line for each batch, so that a large outage does not flood the log.
             let jobs: Vec<_> = batch.iter().filter_map(|job| self.describe_claim(&job.name)).collect();
             tracing::info!(jobs = jobs.join("; "), "claimed missed runs, and asked dkron to start their jobs");
         }
-        for (position, job) in (0..).zip(batch) {
+        for job in batch {
             let request = RunCall {
-                receiver: env.request_run(&job.name, spacing * position),
+                receiver: env.request_run(&job.name, head_start),
                 answer: None,
                 answered_by: None,
                 tags: job.tags_checksum(),
@@ -256,8 +263,8 @@ impl Auditor {
             return Ok(Vec::new());
         }
         waiting.sort_by_key(|pending| pending.deadline);
-        let dispatched = Dkron(env).dispatched_executions().await?;
-        let activity = Activity { dispatched: &dispatched, unfinished: &observed.unfinished };
+        let dispatched = self.tolerate(Dkron(env).dispatched_executions().await)?;
+        let activity = Activity { dispatched: dispatched.as_deref(), unfinished: &observed.unfinished };
         let mut batch = Vec::new();
         let mut examined = 0;
         for pending in waiting {
@@ -266,9 +273,10 @@ impl Auditor {
             let mut job = None;
             if decision.is_none() && examined < BATCH_SIZE {
                 examined += 1;
-                let current = Current::read(env, &pending.miss.job).await?;
-                decision = Some(self.describe(&pending, current.job.as_ref(), &facts).decide(&current.history));
-                job = current.job;
+                let current = self.tolerate(Current::read(env, &pending.miss.job).await)?;
+                let decide = |it: &Current| self.describe(&pending, it.job.as_ref(), &facts).decide(&it.history);
+                decision = Some(current.as_ref().map_or(Decision::Wait, decide));
+                job = current.and_then(|current| current.job);
                 if decision == Some(Decision::Wait) {
                     self.starts.postponed.insert(pending.miss.job.clone(), facts.now + RETRY_DELAY);
                 }

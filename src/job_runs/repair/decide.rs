@@ -162,7 +162,7 @@ pub fn will_parent_start(
         }
         _ => false,
     };
-    ancestors().all(|other| other.answer.is_final()).then(|| {
+    (activity.dispatched.is_some() && ancestors().all(|other| other.answer.is_final())).then(|| {
         ancestors().any(|JobAnswer { answer, .. }| matches!(answer, Answer::WouldStart | Answer::LeftToCatchUp))
             || report.misses.iter().any(may_be_running)
             || starters.iter().any(|ancestor| activity.is_busy(ancestor))
@@ -226,7 +226,8 @@ mod tests {
         let (jobs, miss) = (Jobs::new(vec![parent, child], at(0)), Miss::new("job", at(10), Cause::NoNode));
         let ran = Miss { outcome: Outcome::Superseded { at: at(20) }, ..Miss::new("parent", at(5), Cause::NoNode) };
         let report = Report { misses: vec![ran], ..Report::default() };
-        let activity = Activity { dispatched: &[], unfinished: &crate::job_runs::activity::Unfinished::default() };
+        let activity =
+            Activity { dispatched: Some(&[]), unfinished: &crate::job_runs::activity::Unfinished::default() };
         let will_start = |now| will_parent_start(&miss, &Reply::default(), &report, &jobs, activity, at(now));
         assert_eq!([60, 1000].map(will_start), [Some(true), Some(false)]);
     }

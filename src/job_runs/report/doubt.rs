@@ -11,6 +11,8 @@ pub enum Doubt {
     HistoryErased,
     ErasedSince,
     HistoryNotRead,
+    ReadFailed,
+    PartlyStarted,
     ResultLost,
     LogMissing,
     MayHaveOverlapped,
@@ -61,6 +63,8 @@ impl Doubt {
                 "the run was lost, but the job's history has been erased since, so it may have been made up"
             }
             Self::HistoryNotRead => "too many jobs were due to read the executions of each",
+            Self::ReadFailed => "dkron failed to list the job's executions, or the runs in progress",
+            Self::PartlyStarted => "it started on only some of its nodes, and a new start would repeat it on those",
             Self::JobWasNew => "the job was created, enabled or rescheduled at about that time",
             Self::ResultLost => "a node received the run or its parent's run, but dkron has no result for it",
             Self::LogMissing => {

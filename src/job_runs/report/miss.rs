@@ -73,6 +73,8 @@ pub enum Cause {
     FollowUpFailed,
     /// The parent of this child has succeeded only on a retry.
     ParentRetried,
+    /// The job forbids overlapping runs, and dkron failed to list the runs in progress although no server was gone.
+    OverlapUnchecked,
     #[serde(other)]
     Unknown,
 }
@@ -129,6 +131,7 @@ impl Cause {
             Self::PeriodRestarted => "period restarted",
             Self::FollowUpFailed => "follow-up failed",
             Self::ParentRetried => "parent was retried",
+            Self::OverlapUnchecked => "overlap unchecked",
             Self::Unknown => "not known",
         }
     }

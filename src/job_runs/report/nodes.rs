@@ -2,6 +2,7 @@
 //! before a run has been decided.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -106,6 +107,11 @@ impl NodeHistory {
     pub fn has_failed(&self, node: &str) -> bool {
         let last_stay = self.stays.iter().rfind(|stay| stay.node == node);
         last_stay.and_then(|stay| stay.end).is_some_and(|end| end.has_failed)
+    }
+
+    pub fn has_lost_a_server(&self, during: Range<Timestamp>) -> bool {
+        let has_ended = |end: End| during.start < end.noticed_at && end.last_seen < during.end;
+        self.stays.iter().any(|stay| stay.tags.is_server() && stay.end.is_some_and(has_ended))
     }
 
     /// Whether the node was seen to be missing at `time`, or at the next read.

@@ -53,6 +53,8 @@ pub struct FakeDkron {
     /// A JSON key that has another name in every response, as it might in a new dkron.
     pub renamed_field: Option<&'static str>,
     pub is_job_list_failing: bool,
+    /// The paths that are answered with 500.
+    pub failing_paths: Vec<&'static str>,
     /// The polls of the sidecar get no usable answer, although the scheduler may be running.
     pub are_polls_failing: bool,
 }
@@ -78,6 +80,7 @@ impl FakeDkron {
             run_log: None,
             renamed_field: None,
             is_job_list_failing: false,
+            failing_paths: Vec::new(),
             are_polls_failing: false,
         }
     }
@@ -94,6 +97,7 @@ impl FakeDkron {
         let tags = json!({"version": self.version, "rpc_addr": format!("127.0.0.1:{}", self.rpc_port)});
         let now = Timestamp::now().as_millisecond();
         let json = match path.split('/').skip(1).collect::<Vec<_>>()[..] {
+            _ if self.failing_paths.contains(&path) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
             ["v1"] => json!({"tags": tags}),
             ["v1", "isleader"] | ["debug", "vars"] if self.are_polls_failing => {
                 return StatusCode::GATEWAY_TIMEOUT.into_response();

@@ -27,7 +27,9 @@ fn the_leader_logs_why_it_gave_up() {
         "1 50-50 NoNode"
     );
     assert_eq!(result(attempted(), &[(50, Sent), (97, Failed)]), "1 50-50 NodeGone");
-    assert_eq!(result(forbid("50 0 0 * * *"), &[(60, OverlapUnchecked)]), "1 50-50 NodeGone");
+    let unchecked = || Case::new(forbid("50 0 0 * * *"), []).logged("aso", &[(60, OverlapUnchecked)]);
+    assert_eq!(unchecked().result(), "1 50-50 OverlapUnchecked");
+    assert_eq!(Case { nodes: nodes(&[(-500, "aso"), (65, "asO")]), ..unchecked() }.result(), "1 50-50 NodeGone");
     assert_eq!(result(forbid("50 0 0 * * *"), &[(50, Skipped)]), "");
     assert_eq!(result(attempted(), &[(50, Sent)]), "1 50-50 NoCause", "it neither arrived nor failed");
     assert_eq!(result(attempted(), &[(150, Sent), (151, Failed)]), "50?");

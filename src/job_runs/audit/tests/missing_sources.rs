@@ -147,3 +147,37 @@ fn a_missing_source_never_turns_a_run_into_a_miss() {
     }
     assert_eq!(proofs.len(), 6, "the stories only reach {proofs:?}");
 }
+
+#[test]
+fn without_the_runs_in_progress_only_the_jobs_that_can_wait_for_others_are_undecided() {
+    let result = |case: Case, now| Case { is_busy_failing: true, now, ..case }.result();
+    assert_eq!(result(Case::new(at_50(), []).logged("as", &[(50, NoNode)]), 200), "1 50-50 NoNode");
+    let skipped = || Case::new(forbid("50 0 0 * * *"), [finished(0, 1)]).logged("as", &[(50, OverlapUnchecked)]);
+    assert_eq!([result(skipped(), 200), result(skipped(), 700)], ["50?", "1 50-50 ReadFailed"]);
+    assert_eq!(skipped().result(), "1 50-50 OverlapUnchecked");
+    let child = || Case::child(vec![], &[finished(10, 2)]).logged("as", &[(12, NoNode)]);
+    assert_eq!([child().result(), result(child(), 200)], ["1 12-12 NoNode", "12?"]);
+}
+
+#[test]
+fn a_run_that_reaches_only_some_of_its_nodes_is_reported_and_never_caught_up() {
+    let case = |lines: &[Logged], now| Case { now, ..Case::new(at_50(), [finished(50, 1)]).logged("as", lines) };
+    let partial = [(50, Sent), (50, Sent), (50, Received), (97, Unreachable), (97, Failed)];
+    assert_eq!(case(&partial[..3], 101).result(), "50?");
+    assert_eq!(case(&partial[..3], 200).result(), "", "a node without a log has received it");
+    assert_eq!(case(&partial, 200).result(), "1 50-50 PartlyStarted");
+    assert_eq!(Case { history: None, ..case(&partial, 200) }.result(), "1 50-50 PartlyStarted");
+    assert_eq!(case(&partial, 200).check().misses[0].stamp, None);
+    let by_hand = [(50, Sent), (50, Received), (52, Sent), (99, Unreachable), (99, Failed)];
+    assert_eq!(case(&by_hand, 200).result(), "");
+}
+
+#[test]
+fn a_job_that_asks_for_two_nodes_is_reported_when_it_has_just_lost_one() {
+    let tags = [crate::dkron::types::JobTag { key: "pool".into(), value: "workers:2".into() }];
+    let job = Job { tags: tags.into(), ..at_50() };
+    let result = |reads| Case { nodes: nodes(reads), ..Case::new(job.clone(), [finished(50, 1)]) }.result();
+    assert_eq!(result(&[(-500, "abs"), (10, "aBs"), (90, "aBs")]), "1 50-50 PartlyStarted");
+    assert_eq!(result(&[(-500, "abs"), (10, "acs"), (90, "acs")]), "");
+    assert_eq!(result(&[(-500, "as"), (90, "as")]), "");
+}

@@ -13,7 +13,9 @@ use crate::job_runs::report::{Cause, Change, Doubt, Outcome, Proof};
 use crate::job_runs::test_data::{Logged, MIDNIGHT, at, finished, job, logs, nodes, running};
 use crate::job_runs::zones::Zones;
 
-const DOUBTS: [Doubt; 15] = [
+const DOUBTS: [Doubt; 17] = [
+    Doubt::ReadFailed,
+    Doubt::PartlyStarted,
     Doubt::LateResult,
     Doubt::MayHaveOverlapped,
     Doubt::LogMissing,
@@ -47,6 +49,7 @@ struct Case {
     gaps: Vec<Gap>,
     nodes: NodeHistory,
     dispatched: Vec<Execution>,
+    is_busy_failing: bool,
     unfinished: Unfinished,
     logs: Logs,
     history: Option<History>,
@@ -69,6 +72,7 @@ impl Case {
             gaps: Vec::new(),
             nodes: NodeHistory::default(),
             dispatched: Vec::new(),
+            is_busy_failing: false,
             unfinished: Unfinished::default(),
             logs: Logs::default(),
             history: Some(History { own: executions.into_iter().collect(), ..History::default() }),
@@ -102,7 +106,8 @@ impl Case {
             now: at(self.now),
             gaps: &self.gaps,
             nodes: &self.nodes,
-            dispatched: &self.dispatched,
+            dispatched: Some(&*self.dispatched).filter(|_| !self.is_busy_failing),
+            has_read_failed: false,
             dispatched_before: &[],
             unfinished: &self.unfinished,
             logs: &self.logs,

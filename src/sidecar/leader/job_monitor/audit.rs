@@ -29,6 +29,9 @@ use crate::sidecar::leader::paused_jobs;
 /// some seconds after a server has died, and the clusters of a namespace can write the ConfigMap at the same time.
 const TOLERATED_FAILURES: u32 = 5;
 
+/// The time between two steps while a command is making progress. It doubles with each step that makes none.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+
 /// The audit of one scheduler. It outlives [`Self::run`], so that the scheduler's stop can be recorded.
 pub struct AuditLoop<'a> {
     context: &'a Context,
@@ -162,10 +165,12 @@ impl Steps<'_> {
         }
         let auditor = Auditor::open(&records, start, heartbeat.as_ref()).await?;
         let auditor = &mut opened.insert(Opened { auditor, dispatch_limit }).auditor;
+        let mut pause = timing.retry_delay;
         loop {
             let jobs = self.term.jobs.newer_than(start.started_by);
             let read_at = jobs.as_ref().map_or(start.started_by, |jobs| jobs.read_at);
             let requests = self.context.run_requests();
+            let open_before = auditor.open_answers();
             let result = auditor.step(&records, &self.observe(jobs.as_deref(), &requests, dispatch_limit)).await;
             // A step without a job list does little, so its success does not show that a failure has ended.
             let is_conclusive = jobs.is_some() || result.is_err();
@@ -183,13 +188,18 @@ impl Steps<'_> {
                 progress.send_replace(auditor.progress());
                 self.announce(auditor, &status).await;
             }
-            sleep(timing.retry_delay).await;
-            if !auditor.is_catching_up() {
-                let remaining = timing.audit_interval.saturating_sub(timing.retry_delay);
-                tokio::select! {
-                    _ = timeout(remaining, self.term.jobs.wait_for_newer(read_at)) => {}
-                    () = self.context.wait_for_other_requests(&requests) => {}
+            let has_progressed = auditor.open_answers() != open_before && result.is_ok();
+            pause = if has_progressed { MIN_PAUSE } else { 2 * pause }.min(timing.retry_delay);
+            let idle = async {
+                sleep(pause).await;
+                if !auditor.is_catching_up() {
+                    let remaining = timing.audit_interval.saturating_sub(pause);
+                    _ = timeout(remaining, self.term.jobs.wait_for_newer(read_at)).await;
                 }
+            };
+            tokio::select! {
+                () = idle => {}
+                () = self.context.wait_for_other_requests(&requests) => {}
             }
         }
     }

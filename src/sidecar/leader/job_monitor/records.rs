@@ -4,6 +4,8 @@
 //! All clusters in a namespace share the two objects. Each applies its own keys, as a separate field manager.
 
 use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -12,8 +14,8 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::{ObjectMeta, Patch, PatchParams};
-use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::sync::{Mutex, oneshot};
+use tokio::time::{sleep, timeout};
 
 use crate::common::k8s::error::root_cause;
 use crate::common::k8s::request::within;
@@ -37,6 +39,8 @@ pub struct Records<'a> {
     context: &'a Context,
     /// A round can read the executions of hundreds of jobs, so the requests share their connections.
     dkron: DkronSession<'a>,
+    /// Held by the request to run a job whose turn it is. The lock is fair, so it keeps their order.
+    turn: Arc<Mutex<()>>,
     cluster: String,
     pub cluster_id: Option<String>,
 }
@@ -47,7 +51,13 @@ impl<'a> Records<'a> {
         let state = events::fetch_wrapper_state(&context.config).await;
         let state = state.ok_or_else(|| AuditError::Unavailable("the wrapper does not answer".into()))?;
         let cluster_id = state.owner.and_then(|owner| owner.cluster_id).map(|id| id.to_string());
-        Ok(Self { context, dkron: context.config.dkron.session(), cluster: state.cluster, cluster_id })
+        Ok(Self {
+            context,
+            dkron: context.config.dkron.session(),
+            turn: Arc::default(),
+            cluster: state.cluster,
+            cluster_id,
+        })
     }
 
     pub async fn read_heartbeat(&self) -> Result<Option<Heartbeat>, AuditError> {
@@ -117,17 +127,20 @@ impl Environment for Records<'_> {
         }
     }
 
-    fn request_run(&self, job: &str, delay: Duration) -> oneshot::Receiver<RunAnswer> {
+    fn request_run(&self, job: &str, head_start: Duration) -> oneshot::Receiver<RunAnswer> {
         let (mut answer, receiver) = oneshot::channel();
-        let (api, job) = (self.context.config.dkron.clone(), job.to_owned());
+        let (api, job, turn) = (self.context.config.dkron.clone(), job.to_owned(), Arc::clone(&self.turn));
         tokio::spawn(async move {
-            if !delay.is_zero() {
-                sleep(delay).await;
-            }
-            let dkron = Dkron(&api);
-            let result = tokio::select! {
-                result = dkron.run_job(&job) => result,
-                _ = async { tokio::join!(answer.closed(), sleep(MIN_RUN_REQUEST_TIME)) } => return,
+            let (turn, dkron) = (turn.lock().await, Dkron(&api));
+            let mut run = pin!(dkron.run_job(&job));
+            let early = if head_start.is_zero() { None } else { timeout(head_start, &mut run).await.ok() };
+            drop(turn);
+            let result = match early {
+                Some(result) => result,
+                None => tokio::select! {
+                    result = run => result,
+                    _ = async { tokio::join!(answer.closed(), sleep(MIN_RUN_REQUEST_TIME)) } => return,
+                },
             };
             let _ = match result {
                 Ok(status) if status.is_success() => answer.send(RunAnswer::Dispatched),

@@ -105,18 +105,19 @@ impl<'a> Unblocker<'a> {
             queue.extend(self.watchlist.consider(job, jobs, executions, is_blocking, now));
         }
         queue.sort_by_key(Candidate::rank);
+        let mut result = Ok(());
         for candidate in queue {
             let read_at = Timestamp::now();
             if !self.budget.is_available(read_at) {
                 break;
             }
-            let unfinished = self.read_unfinished(&candidate.job.name).await?;
+            let unfinished = self.read_unfinished(&candidate.job.name).await;
             self.budget.charge(Timestamp::now().duration_since(read_at));
-            self.watchlist.record_read(&candidate, jobs, unfinished, read_at);
+            result = result.and(unfinished.map(|runs| self.watchlist.record_read(&candidate, jobs, runs, read_at)));
         }
         let found = self.watchlist.long_runs(jobs);
         self.context.show(|status| status.long_runs = found);
-        Ok(())
+        result
     }
 
     async fn read_unfinished(&self, job: &str) -> Result<Vec<Execution>, DkronError> {

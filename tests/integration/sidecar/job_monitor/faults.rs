@@ -6,7 +6,7 @@ use serde_json::json;
 use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};
 
 use super::{Fixture, SEVERAL_POLLS, hours_ago};
-use crate::fake_dkron::Scheduler;
+use crate::fake_dkron::{Scheduler, parse_jobs};
 use crate::net::get;
 
 impl Fixture {
@@ -97,4 +97,24 @@ async fn a_leader_that_may_neither_read_nor_label_its_pod_reports_that() {
     fixture.wait_for_error("DKHA-622", true).await;
     fixture.kubernetes.state().forbidden_resource = None;
     fixture.wait_for_error("DKHA-622", false).await;
+}
+
+#[tokio::test]
+async fn neither_a_failing_route_nor_an_absurd_job_stops_the_catch_up_of_the_others() {
+    let fixture = Fixture::after_an_outage().await;
+    let (schedule, metadata) = (format!("@at {:.0}", hours_ago(1)), json!({"dkron-ha.io/catch-up": "2h"}));
+    let job = |name: &str| json!({"name": name, "schedule": schedule, "metadata": metadata});
+    let (mut forbid, mut huge) = (job("forbid"), job("a-huge"));
+    (forbid["concurrency"], huge["owner"]) = ("forbid".into(), "x".repeat(9 << 20).into());
+    fixture.dkron().api.jobs = parse_jobs([job("a-broken"), huge, job(&"a".repeat(70_000)), job("bill"), forbid]);
+    fixture.dkron().failing_paths = vec!["/v1/busy", "/v1/jobs/a-broken/executions"];
+    fixture.dkron().scheduler = Scheduler::Started;
+    wait_until("the catch-up", || fixture.dkron().started == ["bill"]).await;
+    fixture.wait_for_cause("was left out").await;
+
+    fixture.dkron().api.jobs.remove("a-huge");
+    fixture.wait_for_cause("has a name of over 1000 bytes").await;
+    assert_eq!(fixture.dkron().started, ["bill"]);
+    fixture.dkron().failing_paths.clear();
+    wait_until("the other catch-ups", || fixture.dkron().started.len() == 3).await;
 }

@@ -273,3 +273,19 @@ async fn a_dismissal_waits_for_a_run_that_is_due_but_undecided() {
     fixture.dkron().api.jobs.clear();
     fixture.wait_for_status(|status| has_answers(status, Answer::Dismissed)).await;
 }
+
+#[tokio::test]
+async fn a_large_plan_reads_no_job_by_itself_and_sees_the_latest_changes() {
+    let fixture =
+        Fixture::with_lost_runs((100..220).map(|number| due_job(&format!("job-{number}"), 1)).collect()).await;
+    fixture.dkron().failing_paths = vec!["/v1/jobs/job-100", "/v1/jobs/job-100/executions"];
+    fixture.dkron().job("job-101").disabled = true;
+    let plan = fixture.ask(1, Action::Plan { since: hours_ago(24) }).await;
+    assert_eq!(plan[..2], answers([("job-100", Answer::WouldStart), ("job-101", Answer::Disabled)]));
+    assert_eq!(plan.iter().filter(|(_, answer)| *answer == Answer::WouldStart).count(), 119);
+
+    fixture.dkron().failing_paths.clear();
+    fixture.ask(2, run_missed()).await;
+    let started = fixture.dkron().started.clone();
+    assert!(started.len() == 119 && started.is_sorted_by(|a, b| a < b), "{started:?}");
+}

@@ -37,7 +37,7 @@ mod stops;
 pub mod terraform;
 mod upgrade;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use test_support::scenario::{Need, Tier};
@@ -78,6 +78,11 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, job_recovery::audit::node_without_grpc),
     scenario!(Release, Shared, job_recovery::audit::one_offs_saved_again),
     scenario!(Release, Shared, job_recovery::audit::failed_notification),
+    scenario!(Release, Shared, job_recovery::audit::child_of_a_retried_parent),
+    scenario!(Release, Shared, job_recovery::audit::disabled_at_the_due_time),
+    scenario!(Release, Shared, job_recovery::audit::large_outputs),
+    scenario!(Release, Shared, job_recovery::audit::one_of_two_nodes),
+    scenario!(Release, Shared, job_recovery::audit::request_outlives_its_container),
     scenario!(Release, Shared, job_recovery::audit::edited_without_a_node).timed(),
     scenario!(Release, Shared, job_recovery::audit::saved_during_an_election),
     scenario!(Release, Shared, job_recovery::audit::lost_result),
@@ -149,7 +154,6 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, job_recovery::audit::unreachable_node),
     scenario!(Release, Shared, job_recovery::repair::alert_to_end),
     scenario!(Release, Shared, job_recovery::repair::change_of_leader),
-    scenario!(Extended, Shared, job_recovery::repair::thousand_jobs),
     scenario!(Release, Shared, job_recovery::missed::outage_without_volumes),
     scenario!(Release, Shared, job_recovery::missed::outage_with_volumes),
     scenario!(Release, Shared, adoption::opts_in_without_volumes).timed(),
@@ -248,6 +252,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Alone, job_runs::routine_operations).timed(),
     scenario!(Measurement, Alone, jobs::resumes_a_large_restore),
     scenario!(Measurement, Alone, jobs::restore_speed),
+    scenario!(Measurement, Alone, job_recovery::repair::speed),
     scenario!(Extended, Alone, jobs::resumes_without_repeating_runs).timed(),
     scenario!(Extended, Alone, jobs::survives_a_slow_log_replay),
     scenario!(Measurement, Alone, job_recovery::benchmark::many_jobs),
@@ -315,4 +320,13 @@ fn is_full_run() -> bool {
 /// Returns how often to repeat an operation: `full` times if [`is_full_run`] is true, and otherwise `default` times.
 fn repetitions(default: usize, full: usize) -> usize {
     if is_full_run() { full } else { default }
+}
+
+fn time<T>(work: impl FnOnce() -> Result<T>) -> Result<Duration> {
+    let started_at = Instant::now();
+    work().map(|_| started_at.elapsed())
+}
+
+fn millis(time: Duration) -> String {
+    format!("{} ms", time.as_millis())
 }

@@ -6,13 +6,14 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow, ensure};
+use dkron_ha::common::names::port::DKRON_HTTP;
 use nix::sys::signal::Signal;
-use test_support::pod_client;
 use test_support::report::Row;
 use test_support::wait::wait_until;
 use test_support::workload::jobs::{Job, Schedule, Tag};
 use test_support::workload::ledger::Ledger;
 use test_support::workload::unix_time;
+use test_support::{http, pod_client};
 
 use super::{run_cli, runs_of, scale, send_signal, sleep_until, stop_all_servers, wait_for_heartbeat};
 use crate::cluster::Cluster;
@@ -22,7 +23,7 @@ use crate::network::CONTROL_PLANE_IP;
 use crate::prometheus::{Prometheus, Setup};
 use crate::report::RowExt as _;
 use crate::scenarios::jobs::wait_for_leader;
-use crate::scenarios::{STARTUP_TIMEOUT, seconds};
+use crate::scenarios::{STARTUP_TIMEOUT, millis, seconds, time};
 use crate::servers::Servers;
 
 const RUN_MISSED: [&str; 3] = ["jobs", "run", "--missed"];
@@ -40,15 +41,16 @@ struct Incident<'c> {
 }
 
 impl<'c> Incident<'c> {
-    fn cause(cluster: &'c Cluster, count: u64) -> Result<Self> {
+    /// Each job takes `run_seconds`. If that is not zero, the command starts 20 jobs a second, and can be interrupted.
+    fn cause(cluster: &'c Cluster, count: u64, run_seconds: u64) -> Result<Self> {
         let servers = Servers::apply(cluster, "repair", MANIFEST_WITH_VOLUMES)?;
         servers.wait_until_healthy(3, STARTUP_TIMEOUT)?;
         wait_for_heartbeat(&servers)?;
         let (ledger, leader) = (Ledger::start(CONTROL_PLANE_IP)?, wait_for_leader(&servers)?);
-        let due = unix_time().as_secs() + 45 + count / 20;
+        let due = unix_time().as_secs() + 45 + count / 40;
         let jobs: Vec<_> = (0..count).map(|number| format!("daily-{number:04}")).collect();
         for name in &jobs {
-            let job = Job::new(name, Schedule::At(due), 0, &Tag::server());
+            let job = Job::new(name, Schedule::At(due), run_seconds, &Tag::server());
             pod_client::jobs::send(leader, &job.definition(ledger.address))?;
         }
         sleep_until(seconds(due - 25))?;
@@ -70,7 +72,8 @@ impl<'c> Incident<'c> {
     }
 
     fn jobs_with_runs(&self, is_counted: impl Fn(usize) -> bool) -> BTreeSet<String> {
-        self.jobs.iter().filter(|job| is_counted(runs_of(&self.ledger, job).len())).cloned().collect()
+        let runs = self.ledger.runs();
+        self.jobs.iter().filter(|job| is_counted(runs.iter().filter(|run| run.job == **job).count())).cloned().collect()
     }
 
     fn wait_for_runs(&self, count: usize) -> Result<()> {
@@ -118,7 +121,7 @@ impl<'c> Incident<'c> {
 
 /// One job is started alone. For the others, a command is interrupted, and then two people repeat it at once.
 pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
-    let incident = Incident::cause(cluster, 40)?;
+    let incident = Incident::cause(cluster, 120, 1)?;
     let servers = &incident.servers;
     let prometheus =
         Prometheus::start_with(cluster, &servers.namespace, Setup { own_rules: RELEASED_RULE, ..Setup::default() })?;
@@ -130,7 +133,7 @@ pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
     })?;
 
     let plan = run_cli(servers, &["jobs", "run", "--missed", "dkron", "--dry-run"])?.ok()?.stdout;
-    ensure!(plan.contains("Would start 40 jobs") && incident.ledger.runs().is_empty(), "unexpected plan: {plan}");
+    ensure!(plan.contains("Would start 120 jobs") && incident.ledger.runs().is_empty(), "unexpected plan: {plan}");
     run_cli(servers, &["jobs", "run", &incident.jobs[0]])?.ok()?;
     ensure!(incident.listed_as("caughtUp")? == [incident.jobs[0].clone()].into(), "the start was not recorded");
     incident.wait_for_runs(1)?;
@@ -142,19 +145,19 @@ pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
     let alert_lasted = repaired_at.elapsed();
 
     let repeat = run_cli(servers, &RUN_MISSED)?.ok()?.stdout;
-    incident.wait_for_runs(40)?;
+    incident.wait_for_runs(120)?;
     let wrong = incident.jobs_with_runs(|runs| runs != 1);
     let status = wait_until("`status` to show the audit", STARTUP_TIMEOUT, || {
         Ok(Some(run_cli(servers, &["status"])?.stdout).filter(|text| text.contains("Missed:")))
     })?;
     Row::new(
         cluster,
-        "40 lost jobs; `jobs run --missed` with Ctrl-C, and twice at once",
+        "120 lost jobs; `jobs run --missed` with Ctrl-C, and twice at once",
         "each runs once; the alert ends",
     )
     .measure("seconds until the alert ends", alert_lasted.as_secs())
     .check(wrong.is_empty(), &format!("did not run exactly once: {wrong:?}"))
-    .check(repeat.starts_with("Left out 40 jobs (already started"), &repeat)
+    .check(repeat.starts_with("Left out 120 jobs (already started"), &repeat)
     .check(!status.contains("lost a run"), &status)
     .check(!incident.has_request()?, "a request was left behind")
     .finish()
@@ -162,7 +165,7 @@ pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
 
 /// One job is dismissed, and two commands are ended by signals. The leader's container is killed while a third is starting jobs.
 pub fn change_of_leader(cluster: &Cluster) -> Result<()> {
-    let mut incident = Incident::cause(cluster, 100)?;
+    let mut incident = Incident::cause(cluster, 300, 1)?;
     let dismissed = incident.jobs.remove(0);
     run_cli(&incident.servers, &["jobs", "dismiss", &dismissed])?.ok()?;
     ensure!(incident.listed_as("dismissed")? == [dismissed.clone()].into(), "the dismissal was not recorded");
@@ -180,7 +183,7 @@ pub fn change_of_leader(cluster: &Cluster) -> Result<()> {
     let repeated = incident.jobs_with_runs(|runs| runs > 1);
     Row::new(
         cluster,
-        "100 lost jobs; the leader is killed during `jobs run --missed`",
+        "300 lost jobs; the leader is killed during `jobs run --missed`",
         "none runs twice; doubts are listed",
     )
     .measure("in doubt", incident.jobs.iter().filter(|job| is_in_doubt(job)).count())
@@ -190,19 +193,36 @@ pub fn change_of_leader(cluster: &Cluster) -> Result<()> {
     .finish()
 }
 
-pub fn thousand_jobs(cluster: &Cluster) -> Result<()> {
-    let incident = Incident::cause(cluster, 1000)?;
-    let gaps_before = super::gaps(&incident.servers)?.len();
-    let (leader, began) = (incident.servers.leader()?.name, Instant::now());
-    let summary = incident.run_missed_while(|| Ok(()))?;
-    ensure!(summary.starts_with("Started 1000 jobs"), "unexpected summary: {summary}");
-    let duration = began.elapsed();
-    incident.wait_for_runs(1000)?;
+/// Times the plan beside one listing of the jobs, and the starts beside a loop over dkron's `/run`.
+pub fn speed(cluster: &Cluster) -> Result<()> {
+    [40, 400, 4000].map(|count| measure_speed(cluster, count)).into_iter().collect()
+}
+
+fn measure_speed(cluster: &Cluster, count: u64) -> Result<()> {
+    let incident = Incident::cause(cluster, count, 0)?;
+    let servers = &incident.servers;
+    let (leader, gaps_before) = (servers.leader()?.name, super::gaps(servers)?.len());
+    let listing = time(|| run_cli(servers, &["jobs", "list"])?.ok())?;
+    let expect = |output: &str, verb| {
+        ensure!(output.starts_with(&format!("{verb} {count} jobs")), "unexpected output: {output}");
+        Ok(())
+    };
+    let plan = time(|| expect(&run_cli(servers, &["jobs", "run", "--missed", "--dry-run"])?.stdout, "Would start"))?;
+    let starts = time(|| expect(&incident.run_missed_while(|| Ok(()))?, "Started"))?;
+    incident.wait_for_runs(incident.jobs.len())?;
     let wrong = incident.jobs_with_runs(|runs| runs != 1);
-    let is_same_term =
-        incident.servers.leader()?.name == leader && super::gaps(&incident.servers)?.len() == gaps_before;
-    Row::new(cluster, "1,000 lost jobs; `jobs run --missed`", "each runs once; no election")
-        .measure("seconds", duration.as_secs())
+    let is_same_term = servers.leader()?.name == leader && super::gaps(servers)?.len() == gaps_before;
+    let address = (servers.leader_address()?, DKRON_HTTP);
+    let run = |job| http::request(address, "POST", &format!("/v1/jobs/{job}/run"), None, seconds(30)).map(drop);
+    let floor = time(|| incident.jobs.iter().try_for_each(run))?;
+    servers.run_kubectl(&["delete", "statefulset/dkron", "--cascade=foreground"])?;
+    Row::new(cluster, &format!("{count} lost jobs; `jobs run --missed`"), "3 times the floors; each runs once")
+        .measure("jobs list", millis(listing))
+        .measure("plan", millis(plan))
+        .measure("loop over /run", millis(floor))
+        .measure("starts", millis(starts))
+        .at_most(plan, (3 * listing).max(seconds(3)), "the plan")
+        .at_most(starts, 3 * floor, "starting the jobs")
         .check(wrong.is_empty(), &format!("did not run exactly once: {wrong:?}"))
         .check(is_same_term, "there was an election")
         .finish()

@@ -1,7 +1,7 @@
 //! A benchmark of `dkron-ha jobs restore` at a distance from the API server, beside dkron's own `/v1/restore`.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -10,6 +10,7 @@ use test_support::report::{Row, Times};
 
 use crate::cluster::Cluster;
 use crate::report::RowExt as _;
+use crate::scenarios::{millis, time};
 use crate::{ledger, slow_link};
 
 use super::definitions::custom_job;
@@ -19,11 +20,6 @@ const ROUND_TRIP: Duration = Duration::from_millis(50);
 
 /// The short commands are repeated, and their median counts.
 const REPEATS: usize = 5;
-
-fn time<T>(work: impl FnOnce() -> Result<T>) -> Result<Duration> {
-    let started_at = Instant::now();
-    work().map(|_| started_at.elapsed())
-}
 
 pub fn restore_speed(cluster: &Cluster) -> Result<()> {
     let concurrency = |number: usize| if number.is_multiple_of(3) { "forbid" } else { "allow" };
@@ -68,7 +64,6 @@ fn compare(cluster: &Cluster, description: &str, jobs: &Value) -> Result<()> {
     for servers in [&theirs, &ours] {
         servers.run_kubectl(&["delete", "statefulset/dkron", "--cascade=foreground"])?;
     }
-    let millis = |time: Duration| format!("{} ms", time.as_millis());
     Row::new(
         cluster,
         &format!("`jobs restore` of {description} at 50 ms"),

@@ -46,6 +46,10 @@ impl JobApi {
         self.call("POST", &format!("/v1/jobs/{job}/run")).map(drop)
     }
 
+    pub fn busy(self) -> Result<Value> {
+        self.call("GET", "/v1/busy")
+    }
+
     pub fn export(self) -> Result<Value> {
         self.call("GET", "/v1/jobs")
     }

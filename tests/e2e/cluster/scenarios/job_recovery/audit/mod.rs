@@ -4,6 +4,7 @@ mod agents;
 mod bursts;
 mod children;
 mod deployments;
+mod dropped;
 mod edits;
 mod elections;
 mod faults;
@@ -53,15 +54,18 @@ pub use agents::start_far_agent;
 pub use bursts::{crash_in_a_burst, leader_killed_in_a_burst, only_server_killed_in_a_burst};
 pub use children::{failed_notification, late_results, lost_result, skip_during_a_notification};
 pub use deployments::{edited_without_a_node, one_offs_saved_again};
+pub use dropped::{child_of_a_retried_parent, disabled_at_the_due_time, large_outputs};
 pub use edits::edited_jobs;
 pub use elections::saved_during_an_election;
 pub use heartbeats::{killed_before_its_first_heartbeat, killed_while_its_sidecar_is_down};
 pub use logs::{log_on_a_terminal, log_printed_by_a_job};
-pub use outages::{created_before_a_power_loss, one_offs_without_a_volume, outage_with_a_plain_agent};
+pub use outages::{
+    created_before_a_power_loss, one_offs_without_a_volume, outage_with_a_plain_agent, request_outlives_its_container,
+};
 pub use periods::{every_without_volumes, leader_replaced_in_a_period, saved_again};
 pub use random_edits::{random_operator, random_operator_and_faults};
 pub use restores::{restored_namespace, restored_volume};
-pub use unreachable::{node_without_grpc, undelivered_catch_up, unreachable_node};
+pub use unreachable::{node_without_grpc, one_of_two_nodes, undelivered_catch_up, unreachable_node};
 
 /// The time that the leader's sidecar needs to see a new job. An earlier miss is only reported as unknown.
 const NEW_JOB_DELAY: u64 = 40;

@@ -4,11 +4,12 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use test_support::report::Row;
 use test_support::wait::wait_until;
+use test_support::workload::jobs::{Job, Schedule, Tag};
 
 use crate::cluster::Cluster;
 use crate::ledger::{MANIFEST_WITH_VOLUMES, manifest_without_volumes};
 use crate::report::RowExt as _;
-use crate::scenarios::job_recovery::{scale, sleep_until, wait_for_backup};
+use crate::scenarios::job_recovery::{Crash, scale, sleep_until, wait_for_backup, wait_for_unfinished_execution};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 
 use super::single_server::{SingleServer, daily, in_seconds, on_an_agent, once};
@@ -79,4 +80,21 @@ fn check_caught_up(server: &SingleServer<'_>, scenario: &str, jobs: &[&str]) -> 
         row = row.check(server.starts(job).len() == 1 && missed.outcomes(job) == ["caughtUp"], &failure);
     }
     row.finish()
+}
+
+/// The server that has received the request goes on with it, as web servers do.
+pub fn request_outlives_its_container(cluster: &Cluster) -> Result<()> {
+    let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
+    let job = Job::new("billing", Schedule::Every { period: 10, offset: 0 }, 80, &Tag::server()).over_http();
+    let mut definition = job.definition(server.ledger.address);
+    definition["executor_config"]["timeout"] = json!("90");
+    server.api()?.save(&definition)?;
+    wait_for_unfinished_execution(&server.servers, "billing")?;
+    Crash::Container.cause(&server.servers, &server.servers.get("dkron-0")?)?;
+    let second = wait_until("the next request", seconds(240), || Ok(server.starts("billing").get(1).copied()))?;
+    let distance = second.saturating_sub(server.starts("billing")[0]);
+    Row::new(cluster, "the container is killed during the request of a `forbid` job", "no request overlaps it")
+        .measure_time("the next request began after", distance)
+        .check(distance >= job.duration, "two requests overlapped")
+        .finish()
 }

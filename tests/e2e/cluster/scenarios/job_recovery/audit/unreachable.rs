@@ -7,7 +7,7 @@ use test_support::report::Row;
 use crate::cluster::Cluster;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::report::RowExt as _;
-use crate::scenarios::job_recovery::sleep_until;
+use crate::scenarios::job_recovery::{run_cli, sleep_until};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 
 use super::NEW_JOB_DELAY;
@@ -76,7 +76,24 @@ pub fn undelivered_catch_up(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// Runs iptables in the network namespace of the only agent.
+pub fn one_of_two_nodes(cluster: &Cluster) -> Result<()> {
+    let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
+    server.start_agents(2)?;
+    change_firewall(&server, "--append", DROP_GRPC)?;
+    let due = in_seconds(NEW_JOB_DELAY);
+    server.save_with(JOB, &daily(due), &json!({"tags": {"worker": "cron"}}))?;
+    sleep_until(seconds(due))?;
+    let missed = server.await_report(|missed| missed.has_alerted_for(JOB))?;
+    change_firewall(&server, "--delete", DROP_GRPC)?;
+    let summary = run_cli(&server.servers, &["jobs", "run", "--missed"])?.stdout;
+    let is_partial = missed.of(JOB).iter().any(|miss| miss.outcome.reason.contains("only some of its nodes"));
+    Row::new(cluster, "a run reaches one of its two nodes", "it is reported, and not started again")
+        .check(is_partial && missed.misses.len() == 1, &format!("listed {:?}", missed.misses))
+        .check(summary.starts_with("In doubt about 1 job") && server.starts(JOB).len() == 1, &summary)
+        .finish()
+}
+
+/// Runs iptables in the network namespace of the last agent.
 fn change_firewall(server: &SingleServer<'_>, command: &str, rule: &str) -> Result<()> {
     let agent = server.servers.find_dkron_process(&server.servers.list_agents()?.pop().context("no agent")?)?;
     server.servers.run_shell(&format!("nsenter --target {agent} --net iptables {command} {rule}")).map(drop)

@@ -10,6 +10,8 @@ pub enum Exit {
     Success,
     /// Exit code 1: an object was rejected, a check failed, or a cluster does not have exactly one leader.
     Failure,
+    /// Exit code 2: `jobs diff` has failed. Its exit code 1 means that something differs.
+    Trouble,
     /// Exit code 3: no check failed, but some could not be run.
     Inconclusive,
 }
@@ -19,6 +21,7 @@ pub fn report(result: anyhow::Result<Exit>) -> ExitCode {
     match result {
         Ok(Exit::Success) => ExitCode::SUCCESS,
         Ok(Exit::Failure) => ExitCode::FAILURE,
+        Ok(Exit::Trouble) => ExitCode::from(2),
         Ok(Exit::Inconclusive) => ExitCode::from(3),
         // It is not an error if the reader closes the pipe early, as `head` does.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,

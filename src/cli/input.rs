@@ -10,15 +10,23 @@ use crate::common::k8s::manifest::{self, Document};
 /// Reads all documents from the files and directories, in order.
 pub fn read_documents(paths: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
+    for input in read_inputs(paths)? {
+        documents.extend(manifest::read(&input.bytes).context(input.name)?);
+    }
+    Ok(documents)
+}
+
+/// Reads the files, and those in the directories, in order.
+pub fn read_inputs(paths: &[PathBuf]) -> anyhow::Result<Vec<InputFile>> {
+    let mut inputs = Vec::new();
     for path in paths {
         let files =
             if path.is_dir() { list_manifests(path).with_context(|| input_name(path))? } else { vec![path.clone()] };
         for file in files {
-            let input = read_input(&file)?;
-            documents.extend(manifest::read(&input.bytes).context(input.name)?);
+            inputs.push(read_input(&file)?);
         }
     }
-    Ok(documents)
+    Ok(inputs)
 }
 
 /// Like kubectl, takes the YAML and JSON files in the order of their names, and leaves out subdirectories.

@@ -145,6 +145,7 @@ codes! {
     RESTORE_AWAITS_RUN = 412, "restored jobs stay disabled until their earlier runs have ended";
     RESTORE_AWAITS_NODE = 413, "restored jobs stay disabled because a node cannot be asked for its runs";
     JOBS_LOST_WITHOUT_BACKUP = 414, "the cluster has lost jobs that were not backed up";
+    JOB_FILE_INVALID = 415, "a job file has a mistake, so no job was changed";
 
     KUBERNETES_TOO_OLD = 501, "the Kubernetes version is too old";
     INSTALLATION_INCOMPLETE = 502, "part of the dkron-ha installation is missing";
@@ -188,6 +189,7 @@ codes! {
     LEADER_SERVICE_WRONG = 622, "the leader Service does not point to the leader";
     RUN_TOO_LONG = 623, "a run takes too long";
     EXPECTED_DURATION_INVALID = 624, "a job has an invalid value for dkron-ha.io/expected-duration";
+    PAUSE_OVERDUE = 625, "jobs are still paused after the planned end of their pause";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.

@@ -9,6 +9,9 @@ pub const DOMAIN: &str = "dkron-ha.io";
 /// The key in a dkron job's `metadata` that marks the job as disabled by a restore.
 pub const RESTORE_MARK_KEY: &str = "dkron-ha.io/restore";
 
+/// The key in a dkron job's `metadata` that marks the job as disabled by `dkron-ha jobs pause`.
+pub const PAUSE_KEY: &str = "dkron-ha.io/pause";
+
 /// The maximum length of a user-supplied value, argument or script that dkron-ha parses.
 ///
 /// Linux refuses to start a program with a longer argument or environment variable.
@@ -350,6 +353,8 @@ pub mod object {
     pub const SCHEDULER_LEASE: &str = "dkron-ha-scheduler";
     /// The ConfigMap in a workload namespace that lists each dkron cluster's missed runs.
     pub const MISSED_RUNS_CONFIG_MAP: &str = "dkron-ha-missed-runs";
+    /// The ConfigMap in a workload namespace that lists the jobs that `dkron-ha jobs apply` manages in each dkron cluster.
+    pub const APPLIED_JOBS_CONFIG_MAP: &str = "dkron-ha-applied-jobs";
     /// The `type` of the job backup Secret.
     pub const JOB_BACKUP_SECRET_TYPE: &str = "dkron-ha.io/jobs";
 }

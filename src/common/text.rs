@@ -83,6 +83,15 @@ pub fn is_unprintable(character: char) -> bool {
     character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// Returns the one of the `known` names of which `name` is probably a misspelling.
+#[cfg(feature = "webhook")]
+pub fn closest_name<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let distance = |known: &str| strsim::damerau_levenshtein(known, name);
+    // The edit distance needs memory for every pair of characters, which is too much for a very long `name`.
+    let comparable = known.into_iter().filter(|known| name.len() <= 2 * known.len());
+    comparable.min_by_key(|known| distance(known)).filter(|known| distance(known) <= 1 + known.len() / 3)
+}
+
 /// Formats a count with its noun, such as `1 job` or `3 jobs`.
 pub fn count_of(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
-use super::types::{Execution, Job, Member, Nodes, Tags};
+use super::types::{Execution, ExecutionWithOutput, Job, Member, Nodes, Tags};
 use super::{DkronError, if_found};
 use crate::common::json_array::{ArrayError, JsonArray, MAX_ITEM_BYTES};
 use crate::common::text::excerpt;
@@ -161,14 +161,7 @@ impl<T: DkronTransport> Dkron<'_, T> {
 
     /// Reads the end of the output of a job's latest failed execution, if dkron still has one.
     pub async fn last_error(&self, job: &str, max_bytes: usize) -> Result<Option<String>, DkronError> {
-        #[derive(Deserialize)]
-        struct WithOutput {
-            #[serde(flatten)]
-            execution: Execution,
-            #[serde(default)]
-            output: String,
-        }
-        let all: Vec<WithOutput> = self.executions_with_output(job, max_bytes).await?;
+        let all: Vec<ExecutionWithOutput> = self.executions_with_output(job, max_bytes).await?;
         let failed = all.into_iter().filter(|run| !run.execution.success && run.execution.ended_at().is_some());
         Ok(failed.max_by_key(|run| run.execution.finished_at).map(|run| run.output))
     }

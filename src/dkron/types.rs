@@ -12,7 +12,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::common::names::{RESTORE_MARK_KEY, annotation};
+use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY, annotation};
 
 /// The newest release of dkron with which the conformance tests have run.
 pub const NEWEST_TESTED_RELEASE: [u32; 3] = [4, 1, 2];
@@ -95,6 +95,7 @@ pub struct Metadata {
     pub catch_up: Option<Box<str>>,
     pub expected_duration: Option<Box<str>>,
     pub restore_mark: Option<Box<str>>,
+    pub pause: Option<Box<str>>,
 }
 
 /// A tag that a node must have to run a job. The value may end with a colon and the number of nodes to choose.
@@ -150,6 +151,20 @@ impl Job {
     /// The value of `dkron-ha.io/restore`.
     pub fn restore_mark(&self) -> Option<&str> {
         self.metadata.as_ref()?.restore_mark.as_deref()
+    }
+
+    /// The value of `dkron-ha.io/pause`. It only counts while the job is disabled.
+    pub fn pause(&self) -> Option<&str> {
+        self.metadata.as_ref()?.pause.as_deref()
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.disabled && self.pause().is_some()
+    }
+
+    /// Whether the job's owner has disabled it. A paused job is still due, and runs again after its pause.
+    pub fn is_switched_off(&self) -> bool {
+        self.disabled && !self.is_paused()
     }
 
     /// Whether dkron may choose a node with these tags, if it is in the leader's region.
@@ -295,6 +310,14 @@ impl Execution {
     }
 }
 
+#[derive(Debug, Deserialize)]
+pub struct ExecutionWithOutput {
+    #[serde(flatten)]
+    pub execution: Execution,
+    #[serde(default)]
+    pub output: String,
+}
+
 /// A server or agent, as Serf knows it.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -380,6 +403,7 @@ fn own_metadata<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box
         catch_up: all.remove(annotation::CATCH_UP),
         expected_duration: all.remove(annotation::EXPECTED_DURATION),
         restore_mark: all.remove(RESTORE_MARK_KEY),
+        pause: all.remove(PAUSE_KEY),
     };
     Ok((own != Metadata::default()).then(|| Box::new(own)))
 }

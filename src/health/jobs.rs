@@ -7,8 +7,8 @@ use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, explain};
 use crate::common::diagnostics::{
     CATCH_UP_INVALID, CHILD_DECLARED_TWICE, EXPECTED_DURATION_INVALID, JOB_BLOCKED, JOB_NEVER_RUNS, JOBS_FAILING,
-    JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, PLUGIN_EXITED, RESTART_NEEDED, RUN_TOO_LONG,
-    RUNS_MISSED, RUNS_NOT_CHECKED,
+    JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, PAUSE_OVERDUE, PLUGIN_EXITED, RESTART_NEEDED,
+    RUN_TOO_LONG, RUNS_MISSED, RUNS_NOT_CHECKED,
 };
 use crate::common::text::{Names, as_argument, count_of, excerpt, list_names};
 use crate::job_runs::long_runs::LongRun;
@@ -57,6 +57,13 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
         let lasting = survey.without_node.iter().filter(|group| group.since < survey.at);
         findings.extend(lasting.map(|group| describe_missing_node(group, survey)));
         findings.extend(check_failing(cluster, survey));
+        for paused in survey.pauses.iter().filter(|paused| paused.pause.until < cluster.now) {
+            let place = format!("-n {namespace} --set {name}");
+            let fix = format!("dkron-ha jobs resume --all {place}, or repeat `dkron-ha jobs pause` with a new --for");
+            findings.push(
+                Finding::new(Error, PAUSE_OVERDUE, format!("still paused: {paused}"), fix).about(paused.jobs.clone()),
+            );
+        }
         if survey.repeated_children.count > 0 {
             let children = survey.repeated_children.clone();
             let problem =

@@ -293,6 +293,7 @@ fn passes_on_what_the_sidecar_reports_with_its_code() {
         (json!({"runningSince": ago(900), "audit": {"checkedUntil": ago(400)}}), "error 605"),
         (json!({"runningSince": ago(400)}), "error 605"),
         (inactive, "warning 618"),
+        (json!({"survey": {"pauses": [{"until": ago(1)}, {"until": ago(-60)}]}}), "error 625"),
     ] {
         let found = Case::healthy().with(json!({"jobs": status})).describe();
         assert!(found.starts_with(expected) && found.lines().count() == 1, "{found}");

@@ -12,13 +12,15 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
 use super::definition;
-use super::pause;
+use super::pause::{self, Mark};
 use super::plan::{Action, Phase, Rejected, Step};
 use super::source::{Definitions, JobSource};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::text::list_names;
+use crate::dkron::types::Job;
 use crate::dkron::{Dkron, DkronTransport, TOO_LARGE, Written};
+use crate::job_runs::maintenance::Pause;
 
 /// dkron saves the jobs of an upload one after the other, and none if one is invalid. So there are several small ones.
 const JOBS_PER_UPLOAD: usize = 50;
@@ -122,6 +124,18 @@ impl<T: DkronTransport> Writer<'_, T> {
         Ok(applied)
     }
 
+    /// Carries out `phases`, one after the other.
+    ///
+    /// # Errors
+    /// The same as for [`Self::apply`].
+    pub async fn apply_all(&self, phases: &[Phase<'_>], source: &JobSource) -> Result<Applied, JobError> {
+        let mut applied = Applied::default();
+        for phase in phases {
+            applied.extend(self.apply(phase, source).await?);
+        }
+        Ok(applied)
+    }
+
     /// Uploads the sequences that `/v1/restore` can take, and returns the names of the jobs that dkron has saved.
     async fn upload(&self, phase: &Phase<'_>, source: &JobSource) -> Result<BTreeSet<String>, JobError> {
         let mut sequences =
@@ -168,18 +182,33 @@ impl<T: DkronTransport> Writer<'_, T> {
     /// Returns `None` if a client has made the step obsolete.
     async fn send(&self, Write { step, body }: Write<'_>) -> Result<Option<Written>, JobError> {
         let (dkron, job) = (Dkron(self.dkron), step.job);
+        let read = |current: &str| Job::from_definition(current).map_err(|_| not_an_object(step));
         let body = match (step.action, dkron.job_json(&job.name).await?) {
-            (Action::Create, None) | (Action::Update, Some(_)) => body,
+            (Action::Create, None) => Ok(body),
+            (Action::Update, Some(current)) => match Pause::of(&read(&current)?).filter(|_| !job.disabled) {
+                // A held job is disabled by its mark, and stays so for its pause.
+                Some(pause) => pause::set_mark(&body, step.mark.map(|_| Mark::HeldDisabled), true)
+                    .and_then(|body| pause::set_pause(&body, Some(&pause))),
+                None => Ok(body),
+            },
+            (Action::Pause(pause), Some(current)) => match read(&current)? {
+                job if job.is_switched_off() => return Ok(None),
+                job => pause::set_pause(&current, Some(&pause.continuing(Pause::of(&job).unwrap_or(pause.clone())))),
+            },
+            (Action::Resume, Some(current)) => match read(&current)? {
+                now if now.pause().is_some() && now.disabled == job.disabled => pause::set_pause(&current, None),
+                _ => return Ok(None),
+            },
             (Action::Delete, Some(current)) if pause::find_mark(&current) == job.mark => {
                 return Ok(Some(dkron.delete_job(&job.name).await?));
             }
             // This edits the job as dkron has it now, so a client's changes to a paused job are preserved.
             (Action::ChangeMark, Some(current)) if pause::find_mark(&current) == job.mark => {
-                pause::set_mark(&current, step.mark, job.disabled).map_err(|_| not_an_object(step))?
+                pause::set_mark(&current, step.mark, job.disabled)
             }
             _ => return Ok(None),
         };
-        Ok(Some(dkron.write_job(body).await?))
+        Ok(Some(dkron.write_job(body.map_err(|_| not_an_object(step))?).await?))
     }
 }
 

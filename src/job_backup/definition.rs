@@ -13,8 +13,8 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::JobFields;
 use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD};
 use super::pause::{self, Mark};
-use crate::common::names::RESTORE_MARK_KEY;
-use crate::job_runs::schedule::Schedule;
+use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY};
+use crate::job_runs::schedule::{Schedule, is_one_off};
 use crate::job_runs::zones::Zones;
 
 /// What the planner needs to know about a job. The whole definition stays in its [list](super::source).
@@ -28,14 +28,18 @@ pub struct JobSummary {
     pub parent: Box<str>,
     /// The names that the job lists to run after it.
     pub dependents: Box<[Box<str>]>,
-    /// Equal for two jobs that dkron would store with the same settings, whatever their marks are.
+    /// Equal for two jobs that dkron would store with the same settings, whatever their marks and pauses are.
     pub digest: u64,
     /// Whether the job is disabled once its mark has been removed.
     pub disabled: bool,
     pub mark: Option<Mark>,
+    /// Whether the job's metadata has a [pause](crate::job_runs::maintenance). The job is only paused if it is disabled too.
+    pub has_pause: bool,
     pub ephemeral: bool,
     pub forbids_overlap: bool,
     pub is_shell: bool,
+    /// The time of an `@after` job. Saving the job soon afterwards makes dkron run it again.
+    pub repeats_from: Option<Timestamp>,
     /// The time of an `ephemeral` job that is due only once.
     pub only_run: Option<Timestamp>,
     /// The path of a field whose value has the wrong type.
@@ -78,6 +82,9 @@ struct Settings {
 impl Settings {
     /// Changes the values to those that dkron would list.
     fn normalize(&mut self) {
+        if self.concurrency.is_empty() {
+            self.concurrency = "allow".into();
+        }
         let processors = self.processors.values_mut().map(Option::get_or_insert_default);
         for map in processors.chain([&mut self.tags, &mut self.metadata, &mut self.executor_config]) {
             for value in map.values_mut() {
@@ -135,16 +142,21 @@ pub fn summarize(index: usize, job: &RawValue) -> Option<JobSummary> {
     };
     let mark = settings.metadata.remove(RESTORE_MARK_KEY).and_then(|text| Mark::parse(&text?, settings.disabled));
     settings.disabled &= matches!(mark, None | Some(Mark::HeldDisabled));
+    let (disabled, has_pause) = (settings.disabled, settings.metadata.remove(PAUSE_KEY).is_some());
+    settings.disabled &= !has_pause;
     settings.normalize();
-    let schedule = settings.ephemeral.then(|| Schedule::parse(&summary.name, &settings.schedule, "", &Zones::UTC));
+    let schedule = is_one_off(&settings.schedule).then(|| Schedule::parse("", &settings.schedule, "", &Zones::UTC));
+    let only_run = if let Some(Ok(Schedule::Once(due))) = schedule { Some(due) } else { None };
     Some(JobSummary {
         digest: BuildHasherDefault::<DefaultHasher>::new().hash_one((&summary.parent, &settings)),
-        disabled: settings.disabled,
+        disabled,
         mark,
+        has_pause,
         ephemeral: settings.ephemeral,
         forbids_overlap: settings.concurrency == "forbid",
         is_shell: settings.executor == "shell",
-        only_run: if let Some(Ok(Schedule::Once(due))) = schedule { Some(due) } else { None },
+        repeats_from: only_run.filter(|_| settings.schedule.starts_with("@after ")),
+        only_run: only_run.filter(|_| settings.ephemeral),
         ..summary
     })
 }

@@ -19,7 +19,7 @@ use crate::common::job_error::JobError;
 pub const MAX_JSON_BYTES: usize = 16 << 20;
 
 /// The job fields that dkron maintains itself. All other fields are backed up, including any that a later dkron adds.
-const RUNTIME_FIELDS: [&str; 7] =
+pub const RUNTIME_FIELDS: [&str; 7] =
     ["id", "success_count", "error_count", "last_success", "last_error", "status", "next"];
 
 /// The job field that lists the jobs to run after this one, in order.

@@ -10,6 +10,9 @@
 //! | [`kept`] | the list that retains jobs for a manual restore | no |
 //! | [`one_off`] | whether a job that deletes itself may have run since the backup | no |
 //! | [`definition`] | reads one job as dkron does | no |
+//! | [`file`] | reads and writes the jobs of a JSON or YAML file | no |
+//! | [`check`] | finds the mistakes in such a job | no |
+//! | [`managed`] | which jobs `dkron-ha jobs apply` wants, and which it may delete | no |
 //! | [`source`] | the jobs of a file, a backup or a cluster, as the planner needs them | no |
 //! | [`plan`] | the steps that turn a cluster's jobs into the wanted ones | no |
 //! | [`pause`] | the marks with which a restore keeps a job from running | no |
@@ -18,10 +21,13 @@
 //! | [`sync`] | one round of the automatic backup | yes |
 
 pub mod apply;
+pub mod check;
 pub mod definition;
+pub mod file;
 pub mod items;
 pub mod kept;
 pub mod list;
+pub mod managed;
 pub mod one_off;
 pub mod pause;
 pub mod plan;

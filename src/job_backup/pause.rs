@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::to_raw_value;
 
 use super::JobFields;
-use crate::common::names::RESTORE_MARK_KEY;
+use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY};
 use crate::dkron::types::Job;
+use crate::job_runs::maintenance::Pause;
 
 const DISABLED_FIELD: &str = "disabled";
 const METADATA_FIELD: &str = "metadata";
@@ -77,11 +78,23 @@ pub fn find_mark(job: &str) -> Option<Mark> {
 /// # Errors
 /// Fails if the job or its `metadata` is not a JSON object.
 pub fn set_mark(job: &str, mark: Option<Mark>, is_disabled: bool) -> serde_json::Result<String> {
+    set_metadata(job, RESTORE_MARK_KEY, mark, is_disabled)
+}
+
+/// Returns the job with this [maintenance pause](crate::job_runs::maintenance), or enabled and without one.
+///
+/// # Errors
+/// The same as for [`set_mark`].
+pub fn set_pause(job: &str, pause: Option<&Pause>) -> serde_json::Result<String> {
+    set_metadata(job, PAUSE_KEY, pause.map(serde_json::to_string).transpose()?, false)
+}
+
+fn set_metadata(job: &str, key: &str, mark: Option<impl Serialize>, is_disabled: bool) -> serde_json::Result<String> {
     let disabled = to_raw_value(&(is_disabled || mark.is_some()))?;
     let mark = mark.map(|mark| to_raw_value(&mark)).transpose()?;
     let mut metadata = serde_json::from_str::<PauseState<'_>>(job)?.metadata.unwrap_or_default();
-    metadata.remove(RESTORE_MARK_KEY);
-    metadata.extend(mark.as_deref().map(|mark| (RESTORE_MARK_KEY.to_owned(), mark)));
+    metadata.remove(key);
+    metadata.extend(mark.as_deref().map(|mark| (key.to_owned(), mark)));
     let metadata = to_raw_value(&Some(metadata).filter(|metadata| !metadata.is_empty()))?;
     let mut fields: JobFields<'_> = serde_json::from_str(job)?;
     fields.insert(DISABLED_FIELD.into(), &disabled);

@@ -14,6 +14,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::definition::JobSummary;
 use super::pause::Mark;
 use crate::common::text::list_names;
+use crate::job_runs::maintenance::Pause;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Goal {
@@ -44,7 +45,7 @@ pub enum Origin {
 pub struct Step<'a> {
     /// The wanted job for `Create` and `Update`, and otherwise the cluster's.
     pub job: &'a JobSummary,
-    pub action: Action,
+    pub action: Action<'a>,
     /// The mark that the job gets.
     pub mark: Option<Mark>,
     /// The job's `dependent_jobs` at this step. Up to dkron 4.0.8, a request without them drops the job's children.
@@ -52,11 +53,13 @@ pub struct Step<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum Action<'a> {
     Create,
     Update,
     Delete,
     ChangeMark,
+    Pause(&'a Pause),
+    Resume,
 }
 
 /// Sequences of steps. The steps of one sequence run in order, and the sequences are independent of each other.
@@ -169,7 +172,8 @@ impl<'a> Planner<'a> {
             Some(wanted) => self.saved.contains(parent) || !self.differs(wanted),
             None => parent.is_empty() || (self.goal.scope == Scope::Missing && self.existing.contains_key(parent)),
         };
-        (!has_parent).then(|| format!("its parent {} is missing", list_names([parent])))
+        let problem = if self.wanted.contains_key(parent) { "cannot be saved" } else { "is missing" };
+        (!has_parent).then(|| format!("its parent {} {problem}", list_names([parent])))
     }
 
     /// dkron only deletes an `ephemeral` job that is enabled and has no children.
@@ -248,15 +252,44 @@ pub fn change_marks<'a>(
     selected: &[&'a JobSummary],
     new_mark: impl Fn(&JobSummary) -> Option<Mark>,
 ) -> [Phase<'a>; 2] {
+    children_first(existing, selected, |job| {
+        let dependents = job.dependents.iter().map(|name| &**name).collect();
+        (new_mark(job) != job.mark).then(|| Step { job, action: Action::ChangeMark, mark: new_mark(job), dependents })
+    })
+}
+
+/// Plans to pause the `selected` jobs, or to resume them if there is no `pause`. No parent runs without its children.
+pub fn change_pause<'a>(
+    existing: &'a [JobSummary],
+    selected: &[&'a JobSummary],
+    pause: Option<&'a Pause>,
+) -> [Phase<'a>; 2] {
+    let action = pause.map_or(Action::Resume, Action::Pause);
+    let mut phases =
+        children_first(existing, selected, |job| Some(Step { job, action, mark: None, dependents: [].into() }));
+    phases.rotate_left(pause.is_some().into());
+    phases
+}
+
+fn children_first<'a>(
+    existing: &'a [JobSummary],
+    selected: &[&'a JobSummary],
+    step_for: impl Fn(&'a JobSummary) -> Option<Step<'a>>,
+) -> [Phase<'a>; 2] {
     let (all, chosen) = (by_name(existing), by_name(selected.iter().copied()));
     let mut phases = [Phase::new(), Phase::new()];
-    for job in selected.iter().filter(|job| new_mark(job) != job.mark) {
-        let is_topmost = !ancestors(job, &all).any(|ancestor| chosen.contains_key(&*ancestor.name));
-        let dependents = job.dependents.iter().map(|name| &**name).collect();
-        let step = Step { job, action: Action::ChangeMark, mark: new_mark(job), dependents };
+    for step in selected.iter().filter_map(|job| step_for(job)) {
+        let is_topmost = !ancestors(step.job, &all).any(|ancestor| chosen.contains_key(&*ancestor.name));
         phases[usize::from(is_topmost)].push(vec![step]);
     }
     phases
+}
+
+/// The `selected` jobs, and those that run after them.
+pub fn with_descendants<'a>(existing: &'a [JobSummary], selected: &[&'a JobSummary]) -> Vec<&'a JobSummary> {
+    let (all, chosen) = (by_name(existing), by_name(selected.iter().copied()));
+    let is_chosen = |job: &JobSummary| chosen.contains_key(&*job.name);
+    existing.iter().filter(|job| is_chosen(job) || ancestors(job, &all).any(is_chosen)).collect()
 }
 
 /// The ancestors of `job` among `jobs`. The limit ends a cycle.

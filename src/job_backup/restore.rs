@@ -107,10 +107,7 @@ pub async fn enable(
     let forbid_jobs: Vec<_> = forbid_jobs.map(|job| ForbidJob { name: &job.name, is_shell: job.is_shell }).collect();
     let waiting = if forbid_jobs.is_empty() { [].into() } else { writer.dkron.find_earlier_runs(&forbid_jobs).await };
     let new_mark = |job: &JobSummary| waiting.contains_key(&*job.name).then_some(Mark::AwaitingRun);
-    let mut applied = Applied::default();
-    for phase in plan::change_marks(&listed.jobs, &selected, new_mark) {
-        applied.extend(writer.apply(&phase, listed).await?);
-    }
+    let applied = writer.apply_all(&plan::change_marks(&listed.jobs, &selected, new_mark), listed).await?;
     if let Some(error) = applied.rejection() {
         return Err(JobError::transient(format!("failed to enable {}", error.detail)));
     }

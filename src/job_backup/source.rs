@@ -1,7 +1,7 @@
 //! The jobs of a file, a backup or a cluster. Only their summaries are in memory, so that the sidecar can restore a
 //! list of many megabytes. Does no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter::Enumerate;
 
 use serde_json::value::RawValue;
@@ -12,7 +12,6 @@ use super::list::JobList;
 use super::one_off::Unobserved;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
-use crate::common::text::list_names;
 
 /// A valid job list.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,25 +43,6 @@ impl JobSource {
     /// Fails if `json` is not an array of jobs.
     pub fn from_json(json: Vec<u8>) -> Result<Self, JobError> {
         Self::new(EncodedList::Json(json))
-    }
-
-    /// Parses a file that a user may have written: a list of jobs, or a single job.
-    ///
-    /// # Errors
-    /// Fails if `text` is neither, or if two jobs have the same name.
-    pub fn from_file(text: &str) -> Result<Self, JobError> {
-        // A message about the syntax has the line and column, and quotes nothing.
-        let json: &RawValue =
-            serde_json::from_str(text).map_err(|error| unreadable(format!("the file is not valid JSON: {error}")))?;
-        let list = if json.get().starts_with('{') { format!("[{json}]") } else { json.get().to_owned() };
-        let source = Self::from_json(list.into())?;
-        let mut names = BTreeSet::new();
-        let repeated: BTreeSet<_> =
-            source.jobs.iter().map(|job| &*job.name).filter(|name| !names.insert(*name)).collect();
-        if !repeated.is_empty() {
-            return Err(unreadable(format!("more than one job is named {}; keep one of each", list_names(repeated))));
-        }
-        Ok(source)
     }
 
     /// Parses a compressed job list.
@@ -158,15 +138,6 @@ fn unreadable(detail: String) -> JobError {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_file_may_hold_a_single_job_but_no_name_twice() {
-        assert_eq!(JobSource::from_file(" {\"name\": \"a\"}\n").unwrap().jobs.len(), 1);
-        let error = |text| JobSource::from_file(text).unwrap_err().detail;
-        assert!(error(r#"[{"name": "a"}, {"name": "b"}, {"name": "a"}]"#).starts_with("more than one job is named a;"));
-        let syntax = error("[\n  {\"name\": \"a\",\n   \"password\": hunter2}\n]");
-        assert!(syntax.ends_with("at line 3 column 16") && !syntax.contains("hunter2"), "{syntax}");
-    }
 
     #[test]
     fn rejects_an_invalid_list_without_quoting_it() {

@@ -13,8 +13,8 @@ pub struct Unfinished {
     /// The run is active, although no server is waiting for its result.
     pub running: BTreeSet<String>,
     pub blocked: BTreeSet<String>,
-    /// When the runs were dispatched whose result dkron will not record, as far as anyone can tell.
-    pub lost: BTreeMap<String, BTreeSet<Timestamp>>,
+    /// When the runs were dispatched whose result dkron will not record, as far as anyone can tell, and to which node.
+    pub lost: BTreeMap<String, BTreeMap<Timestamp, String>>,
 }
 
 /// What is known about the runs in progress.

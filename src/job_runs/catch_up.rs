@@ -138,7 +138,7 @@ impl CatchUp<'_> {
             return Some(Decision::Finish(outcome));
         }
         let is_wanted = self.is_requested || is_requested(job, self.default_window);
-        if job.disabled || !job.is_active_at(self.now) || !is_wanted {
+        if job.is_switched_off() || !job.is_active_at(self.now) || !is_wanted {
             return Some(Decision::Finish(Outcome::Cancelled));
         }
         if self.now > self.deadline {
@@ -153,7 +153,7 @@ impl CatchUp<'_> {
         let may_overlap =
             job.forbids_overlap() && self.activity.prevents_start(&job.name, &history.own, self.dkron).is_some();
         let is_being_sent = logged.dispatch == Some(Dispatch::InProgress);
-        (is_being_sent || may_overlap || !self.nodes.has_node_for(job)).then_some(Decision::Wait)
+        (job.is_paused() || is_being_sent || may_overlap || !self.nodes.has_node_for(job)).then_some(Decision::Wait)
     }
 }
 
@@ -375,7 +375,12 @@ mod tests {
         assert_eq!(outcome(&with("1h30s"), None), Outcome::Waiting { deadline: at(3630) });
         assert_eq!(outcome(&with("90s"), HALF_AN_HOUR), Outcome::Expired);
         assert_eq!(outcome(&with("0"), HALF_AN_HOUR), Outcome::Lost);
-        for invalid in ["", "30", "m", "-5m", "1.5h", "30 m", "1d", "721h", "99999999999999999999s", "３m"] {
+        let minutes = |text| parse_window(text).unwrap().map(|window| window.as_mins());
+        assert_eq!(
+            ["1d", "30 min", "1h30m", "1.5h", "0s"].map(minutes),
+            [Some(1440), Some(30), Some(90), Some(90), None]
+        );
+        for invalid in ["", "30", "m", "-5m", "500ms", "1 month", "31d", "721h", "99999999999999999999s", "３m"] {
             assert_eq!(window_of(&with(invalid), HALF_AN_HOUR), Err(InvalidWindow), "{invalid}");
             assert_eq!(outcome(&with(invalid), HALF_AN_HOUR), Outcome::Lost);
         }

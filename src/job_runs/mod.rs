@@ -15,6 +15,7 @@
 //! | [`unblock`] | which executions have lost their result, and whether to close them | no |
 //! | [`repair`] | the requests of `dkron-ha jobs run`, and their answers | no |
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
+//! | [`maintenance`] | the pause of `dkron-ha jobs pause` | no |
 //! | [`state`] | whether a job is going to run | no |
 //! | [`survey`] | the states of all jobs, and the live nodes | no |
 //! | [`status`] | what the leader's sidecar serves, and the request to unblock a job | no |
@@ -31,6 +32,7 @@ pub mod history;
 mod jobs;
 pub mod logs;
 pub mod long_runs;
+pub mod maintenance;
 pub mod repair;
 pub mod report;
 pub mod schedule;

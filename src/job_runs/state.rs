@@ -30,6 +30,7 @@ pub enum JobState {
     Failing,
     Running,
     Ok,
+    Paused,
     /// Its `starts_at` is in the future.
     NotStarted,
     /// It is a child of a job that will not run.
@@ -56,7 +57,9 @@ impl JobState {
     }
 
     fn why_idle(job: &Job, now: Timestamp) -> Option<Self> {
-        if job.disabled {
+        if job.is_paused() {
+            Some(Self::Paused)
+        } else if job.disabled {
             Some(Self::Disabled)
         } else if job.expires_at.is_some_and(|end| end <= now) {
             Some(Self::Expired)
@@ -86,6 +89,7 @@ impl JobState {
             Self::Failing => "failing",
             Self::Running => "running",
             Self::Ok => "ok",
+            Self::Paused => "paused",
             Self::NotStarted => "starts later",
             Self::ParentIdle => "parent inactive",
             Self::NoNextRun => "never due again",

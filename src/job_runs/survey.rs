@@ -9,6 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::Jobs;
+use super::maintenance::PausedGroup;
 use super::state::JobState;
 use crate::common::text::{Names, excerpt};
 use crate::dkron::types::{Job, JobTag, Member, Nodes};
@@ -34,6 +35,7 @@ pub struct Survey {
     /// When a run of any job last failed.
     pub last_failure: Option<Timestamp>,
     pub inactive: BTreeMap<JobState, Names>,
+    pub pauses: Vec<PausedGroup>,
     /// The enabled child jobs that their parent lists more than once.
     pub repeated_children: Names,
     /// The live members, in any region.
@@ -99,7 +101,8 @@ impl Survey {
         let tags = tags.filter(|(key, _)| !INTERNAL_TAGS.contains(&key.as_str()));
         let tags: BTreeSet<_> = tags.map(|(key, value)| format!("{key}={value}")).collect();
         let node_tags = tags.iter().map(String::as_str).collect();
-        let mut survey = Self { at: jobs.read_at, members: members.collect(), node_tags, ..Self::default() };
+        let pauses = PausedGroup::list(jobs.all());
+        let mut survey = Self { at: jobs.read_at, pauses, members: members.collect(), node_tags, ..Self::default() };
 
         let mut counter = NodeCounter::new(nodes);
         for job in jobs.all() {
@@ -110,6 +113,7 @@ impl Survey {
             match JobState::of(job, jobs, counter.count(job) > 0, jobs.read_at) {
                 JobState::NoNode => survey.add_without_node(job, nodes, previous),
                 JobState::Failing => survey.add_failing(job),
+                JobState::Paused => {}
                 state if state.is_inactive() => survey.inactive.entry(state).or_default().add(&job.name),
                 _ => {}
             }

@@ -1,10 +1,10 @@
-//! `dkron-ha jobs export`, and the complete job list that `dkron-ha jobs restore` needs too.
+//! `dkron-ha jobs export`, and the complete job list that the commands which change jobs need too.
 
 use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Client;
 use tokio::time::sleep;
 
@@ -12,36 +12,54 @@ use crate::cli::api_client::{self, PodProxy, find_leader_pod};
 use crate::cli::kubernetes::ClusterFlags;
 use crate::cli::progress::with_progress;
 use crate::common::job_error::JobError;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::manifest;
 use crate::common::names::object;
 use crate::dkron::Dkron;
 use crate::job_backup::list::{self, JobList};
 use crate::job_backup::pause::Mark;
-use crate::job_backup::restore;
 use crate::job_backup::store::{self, Version};
+use crate::job_backup::{file, restore};
 
 /// How long to wait for a new leader to start its scheduler and restore the backup. With 10,000 jobs that can take over a minute.
 const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(120);
 
 const SCHEDULER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub fn export(cluster: &ClusterFlags, set: Option<&str>, backup_version: Option<Version>) -> anyhow::Result<()> {
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum ExportFormat {
+    Json,
+    Yaml,
+}
+
+pub fn export(
+    cluster: &ClusterFlags,
+    set: Option<&str>,
+    backup_version: Option<Version>,
+    format: ExportFormat,
+) -> anyhow::Result<()> {
     let compressed = cluster.with_client(async |client| match backup_version {
         Some(version) => read_backup(client, set, version).await,
         None => Ok(read_from_leader(&client, set).await?.jobs.compressed),
     })?;
-    io::stdout().write_all(&list::decompress(&compressed, usize::MAX)?).context("standard output")
+    let json = list::decompress(&compressed, usize::MAX)?;
+    let output = match format {
+        ExportFormat::Json => json,
+        ExportFormat::Yaml => {
+            let jobs: Vec<_> = serde_json::from_slice::<Vec<_>>(&json)?.into_iter().map(file::readable).collect();
+            manifest::to_yaml(&serde_json::to_string(&jobs)?)?.into()
+        }
+    };
+    io::stdout().write_all(&output).context("standard output")
 }
 
-pub struct LeaderJobs<'a> {
-    pub cluster: String,
-    pub leader: PodProxy<'a>,
+pub struct LeaderJobs {
+    pub pod: Pod,
     pub jobs: JobList,
 }
 
 /// Reads the leader's jobs once its list is complete. It is not while the leader is replaying its Raft log, or while its
 /// sidecar is restoring the backup.
-pub async fn read_from_leader<'a>(client: &'a Client, set: Option<&str>) -> anyhow::Result<LeaderJobs<'a>> {
+pub async fn read_from_leader(client: &Client, set: Option<&str>) -> anyhow::Result<LeaderJobs> {
     let started = Instant::now();
     let is_ready = async |leader: &PodProxy<'_>| {
         let is_running = Dkron(leader).is_scheduler_running().await;
@@ -58,11 +76,7 @@ pub async fn read_from_leader<'a>(client: &'a Client, set: Option<&str>) -> anyh
                     obstacle = "the backup is being restored";
                 // Check again, in case dkron was restarted while the list was being read.
                 } else if is_ready(&leader).await? {
-                    return Ok(LeaderJobs {
-                        cluster: pod.metadata.server_of().unwrap_or_default().into(),
-                        leader,
-                        jobs,
-                    });
+                    return Ok(LeaderJobs { pod, jobs });
                 }
             }
             let namespace = client.default_namespace();

@@ -35,19 +35,20 @@ const UNBLOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the sidecar to record a start in the list of missed runs.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(40);
 
-struct Start {
-    message: String,
-    /// By the leader's clock. `None` if the job's executions are gone.
-    at: Option<Timestamp>,
+pub struct Start {
+    pub message: String,
+    pub job: Job,
+    /// `None` if the job's executions are gone.
+    pub execution: Option<Execution>,
 }
 
-/// Starts one run of a job, and returns a message once dkron has recorded its start. It does not wait for the end.
-pub async fn run(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<String> {
-    let Start { message, at } = start(client, set, name, force).await?;
-    Ok(match record(client, set, name, at).await {
-        Ok(()) => message,
-        Err(error) => format!("{message}\nThe list of missed runs may not show this start: {error:#}"),
-    })
+/// Starts one run of a job, and returns once dkron has recorded its start. It does not wait for the end.
+pub async fn run(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<Start> {
+    let mut start = start(client, set, name, force).await?;
+    if let Err(error) = record(client, set, name, start.execution.as_ref().map(Execution::dispatched_at)).await {
+        start.message = format!("{}\nThe list of missed runs may not show this start: {error:#}", start.message);
+    }
+    Ok(start)
 }
 
 /// Has the leader's sidecar record the start, if the job has lost a run or may have.
@@ -56,7 +57,7 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
     if !timeout_at(deadline, missed::read(client, set, None)).await??.has_open_run_of(name) {
         return Ok(());
     }
-    let checked_until = timeout_at(deadline, wait_until_checked(client, set)).await??.checked_until;
+    let checked_until = timeout_at(deadline, wait_until_checked(client, set, None)).await??.checked_until;
     let action = Action::Record { job: name.into() };
     let mut posted =
         Posted::new(client, set, Request { id: fastrand::u32(..), until: at.unwrap_or(checked_until), action });
@@ -76,7 +77,8 @@ async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> a
     let leader = PodProxy::to_dkron(client, &pod);
     let dkron = Dkron(&leader);
     let job = read_job(client, &dkron, name).await?;
-    ensure!(!job.disabled, JobError::new(JOB_NOT_AVAILABLE, format!("{name} is disabled; enable it first")));
+    let state = if job.is_paused() { "paused; resume" } else { "disabled; enable" };
+    ensure!(!job.disabled, JobError::new(JOB_NOT_AVAILABLE, format!("{name} is {state} it first")));
     let is_stopped = dkron.is_scheduler_running().await? == Some(false);
     let status = format!("`dkron-ha status -n {}`", client.default_namespace());
     ensure!(!is_stopped, JobError::new(JOB_NOT_AVAILABLE, format!("the scheduler is not running; see {status}")));
@@ -107,11 +109,11 @@ async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> a
         let response = timeout(POLL_INTERVAL, &mut request).await.ok();
         let Some(executions) = if_found(dkron.executions(name).await)? else {
             // dkron deletes an ephemeral job after its run.
-            return Ok(Start { message: format!("started {name}, which no longer exists"), at: None });
+            return Ok(Start { message: format!("started {name}, which no longer exists"), job, execution: None });
         };
         if let Some(started) = executions.iter().find(|execution| !before.iter().any(|old| old.is_same(execution))) {
             let message = format!("started {name} on {}", printable(&started.node_name));
-            return Ok(Start { message, at: Some(started.dispatched_at()) });
+            return Ok(Start { message, job, execution: Some(started.clone()) });
         }
         let advice = "check the job's executions before you try again, because the run may still start";
         let detail = match response {

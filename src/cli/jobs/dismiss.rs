@@ -6,16 +6,15 @@ use anyhow::ensure;
 use kube::Client;
 
 use super::request::{Posted, wait_until_checked};
-use super::run_missed::format_groups;
+use super::run_missed::{ensure_answered, format_groups};
 use crate::cli::progress::with_progress;
-use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUNS_NOT_CHECKED};
+use crate::common::diagnostics::RUNS_NOT_CHECKED;
 use crate::common::job_error::JobError;
-use crate::common::text::list_names;
 use crate::job_runs::repair::{Action, Request, Selection};
 
 /// Dismisses the open misses of the jobs with these `names`, or of all jobs if there is no name.
 pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow::Result<()> {
-    let audit = with_progress("Waiting for the check of the runs", wait_until_checked(client, set)).await?;
+    let audit = with_progress("Waiting for the check of the runs", wait_until_checked(client, set, None)).await?;
     let too_old = "the leader's sidecar is too old for this; restart the servers to upgrade it";
     ensure!(audit.takes_dismissals, JobError::new(RUNS_NOT_CHECKED, too_old));
     let jobs = if names.is_empty() { Selection::All } else { Selection::Named(names.iter().cloned().collect()) };
@@ -26,13 +25,7 @@ pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow
     write!(io::stdout(), "{}", format_groups(&answers, audit.checked_until)?)?;
     result?;
 
-    let unknown: Vec<_> =
-        names.iter().map(String::as_str).filter(|name| answers.iter().all(|it| it.job != *name)).collect();
-    let list = format!("dkron-ha jobs missed {}", super::place(client, set));
-    ensure!(
-        unknown.is_empty(),
-        JobError::new(JOB_NOT_AVAILABLE, format!("no miss is recorded for {}; see `{list}`", list_names(unknown)))
-    );
+    ensure_answered(client, set, names, &answers)?;
     if answers.is_empty() {
         writeln!(io::stdout(), "No miss is open.")?;
     }

@@ -20,6 +20,7 @@ use crate::dkron::types::{Execution, Nodes};
 use crate::health::PodSummary;
 use crate::job_backup::pause::Mark;
 use crate::job_runs::activity::Activity;
+use crate::job_runs::maintenance::PausedGroup;
 use crate::job_runs::state::{JobState, next_run};
 use crate::job_runs::status::JobsStatus;
 use crate::job_runs::survey::NodeCounter;
@@ -34,6 +35,7 @@ const MAX_CELL_BYTES: usize = 30;
 #[derive(Debug, Serialize)]
 pub struct List {
     jobs: Vec<ListedJob>,
+    pauses: Vec<PausedGroup>,
 }
 
 #[derive(Debug, Serialize)]
@@ -130,7 +132,7 @@ impl List {
             });
         }
         entries.sort_by_key(|entry| entry.state);
-        Self { jobs: entries }
+        Self { jobs: entries, pauses: PausedGroup::list(jobs.all()) }
     }
 
     pub fn format(&self) -> Result<String, fmt::Error> {
@@ -147,6 +149,7 @@ impl List {
             let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
             writeln!(text, "{}", cells.join("  ").trim_end())?;
         }
+        self.pauses.iter().try_for_each(|paused| write!(text, "\nPaused: {paused}\n"))?;
         Ok(text)
     }
 }

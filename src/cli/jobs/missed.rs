@@ -16,7 +16,9 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
 use crate::job_runs::repair::since_flag;
-use crate::job_runs::report::{GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger};
+use crate::job_runs::report::{
+    Cause, GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger,
+};
 
 /// A heartbeat may be this late before the scheduler counts as not seen. That covers a transfer of leadership.
 const HEARTBEAT_TOLERANCE: SignedDuration = SignedDuration::from_secs(10);
@@ -86,7 +88,7 @@ pub async fn read(client: &Client, set: Option<&str>, since: Option<SignedDurati
 impl Missed {
     fn new(mut report: Report, heartbeat: Option<&Heartbeat>, now: Timestamp) -> Self {
         let gaps = report.gap_log();
-        report.misses.sort_by_key(|miss| miss.last_due);
+        report.misses.sort_by_key(|miss| (miss.last_due, miss.trigger == Trigger::Parent));
         let oldest_open = report.oldest_open_run();
         let is_unverifiable =
             |miss: &&Miss| miss.state() == MissState::Lost && report.may_lack_runs_after(miss.last_due);
@@ -111,6 +113,11 @@ impl Missed {
         self.misses
             .iter()
             .any(|miss| miss.job == job && (miss.state().needs_a_person() || miss.state() == MissState::RanSince))
+    }
+
+    /// The runs that were due in a pause, and that can still be made up.
+    pub fn paused(&self) -> impl Iterator<Item = &Miss> {
+        self.misses.iter().filter(|miss| miss.cause == Cause::Paused && miss.state() == MissState::Lost)
     }
 
     pub fn format(&self) -> Result<String, fmt::Error> {
@@ -147,7 +154,9 @@ impl Missed {
             let Self { place, since_flag, .. } = self;
             writeln!(text, "To start the jobs that have lost a run: dkron-ha jobs run --missed {place}{since_flag}")?;
         }
-        if let Some(miss) = self.misses.iter().rfind(|miss| miss.state() == MissState::InDoubt) {
+        // Starting a parent also starts its children, so a child that was started first would run twice.
+        let in_doubt = self.misses.iter().filter(|miss| miss.state() == MissState::InDoubt);
+        if let Some(miss) = in_doubt.max_by_key(|miss| miss.trigger != Trigger::Parent) {
             writeln!(
                 text,
                 "To start a job that has not run after all: dkron-ha jobs run {} {}",
@@ -162,7 +171,7 @@ impl Missed {
     fn format_table(&self, text: &mut String) -> fmt::Result {
         // The name comes last, so that a long one does not push the other columns out of line.
         let mut row = |[runs, first, last, cause, outcome, job]: [&str; 6]| {
-            writeln!(text, "{runs:6}  {first:20}  {last:20}  {cause:16}  {outcome:11}  {job}")
+            writeln!(text, "{runs:6}  {first:20}  {last:20}  {cause:18}  {outcome:11}  {job}")
         };
         row(["MISSED", "FIRST DUE", "LAST DUE", "CAUSE", "OUTCOME", "JOB"])?;
         let mut reasons = BTreeMap::<_, Vec<_>>::new();
@@ -178,6 +187,8 @@ impl Missed {
                 Trigger::Retry => " (retry)",
             };
             let later = if miss.ran_since && miss.outcome.is_in_doubt() { " (ran since)" } else { "" };
+            let node = miss.node.as_deref().filter(|_| miss.is_unknown());
+            let node = node.map(|node| format!(" (on {})", list_names([node]))).unwrap_or_default();
             let [first, last] = [miss.first_due, miss.last_due].map(|time| format!("{time:.0}"));
             row([
                 &runs,
@@ -185,7 +196,7 @@ impl Missed {
                 &last,
                 miss.cause.text(),
                 miss.outcome_text(),
-                &(printable(&miss.job) + trigger + later),
+                &(printable(&miss.job) + trigger + &node + later),
             ])?;
         }
         writeln!(text)?;
@@ -199,7 +210,6 @@ impl Missed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job_runs::report::Cause;
 
     fn at(time: &str) -> Timestamp {
         format!("2026-06-01T{time}Z").parse().unwrap()
@@ -210,7 +220,11 @@ mod tests {
         let miss = |job, time, cause| Miss::new(job, at(time), cause);
         let misses = vec![
             Miss { runs: 100, at_least: true, ..miss("bill\u{1b}[2J", "09:00:00", Cause::NoScheduler) },
-            Miss { outcome: Outcome::unknown("why".into()), ..miss("odd", "10:00:00", Cause::Unknown) },
+            Miss {
+                outcome: Outcome::unknown("why".into()),
+                node: Some("a".into()),
+                ..miss("odd", "10:00:00", Cause::Unknown)
+            },
             Miss {
                 trigger: Trigger::Retry,
                 outcome: Outcome::CaughtUp { at: at("08:01:00") },
@@ -218,10 +232,10 @@ mod tests {
             },
         ];
         let expected = "\
-MISSED  FIRST DUE             LAST DUE              CAUSE             OUTCOME      JOB
-1       2026-06-01T08:00:00Z  2026-06-01T08:00:00Z  node was gone     caught up    export (retry)
-100+    2026-06-01T09:00:00Z  2026-06-01T09:00:00Z  no scheduler      lost         bill[2J
-?       2026-06-01T10:00:00Z  2026-06-01T10:00:00Z  not known         unknown      odd
+MISSED  FIRST DUE             LAST DUE              CAUSE               OUTCOME      JOB
+1       2026-06-01T08:00:00Z  2026-06-01T08:00:00Z  node was gone       caught up    export (retry)
+100+    2026-06-01T09:00:00Z  2026-06-01T09:00:00Z  no scheduler        lost         bill[2J
+?       2026-06-01T10:00:00Z  2026-06-01T10:00:00Z  not known           unknown      odd (on a)
 
 Unknown for odd: why.
 Runs have been checked up to 2026-06-01T11:59:00Z.

@@ -1,32 +1,43 @@
-//! `dkron-ha jobs`: lists, exports and restores a dkron cluster's jobs, lists missed runs, and starts or unblocks a job.
+//! `dkron-ha jobs`: the commands for a dkron cluster's jobs and their runs.
 
+mod apply;
 mod backup;
 mod control;
 mod dismiss;
+mod files;
+mod leader;
 mod list;
 mod missed;
+mod pause;
 mod request;
 mod restore;
+mod run;
 mod run_missed;
+mod wait;
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use k8s_openapi::jiff::SignedDuration;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 
-use super::exit::Exit;
+use super::exit::{self, Exit};
 use super::kubernetes::ClusterFlags;
 use super::output::OutputFormat;
 use super::progress::with_progress;
+use crate::common::config::options::parse_duration;
+use crate::common::text::excerpt;
 use crate::job_backup::store::Version;
-use crate::job_runs::repair::DEFAULT_PERIOD;
-use run_missed::RunMissed;
+use crate::job_runs::maintenance::{MAX_REASON_BYTES, Pause};
+use apply::{JobFiles, Mode};
+use backup::ExportFormat;
+use pause::PauseTarget;
+use run::RunArgs;
 
-/// List, export, restore, start or unblock the jobs of a dkron cluster, or list or dismiss missed runs
+/// List, apply, export, pause or start the jobs of a dkron cluster, or deal with missed runs
 ///
-/// Reaches dkron through the Kubernetes API server. Exports are in dkron's own JSON format, without executions.
+/// Reaches dkron through the Kubernetes API server.
 #[derive(Debug, Args)]
 pub struct Jobs {
     #[command(subcommand)]
@@ -45,23 +56,58 @@ enum JobsCommand {
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
         output: OutputFormat,
     },
-    /// Print all jobs as JSON, including any passwords in them
+    /// Print all jobs without their executions, including any passwords in them
     Export {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
         /// Read the job backup in the Secret dkron-ha-jobs instead, which works even if no server is running
         #[arg(long, value_name = "VERSION", num_args = 0..=1, require_equals = true, default_missing_value = "latest")]
         copy: Option<Version>,
+        /// Output format. JSON is dkron's own, and YAML leaves out the fields that have their default
+        #[arg(short, long, value_name = "FORMAT", default_value = "json")]
+        output: ExportFormat,
     },
+    /// Create and update jobs from JSON or YAML files
+    ///
+    /// Checks all jobs before it changes any, saves only those that differ, and is safe to repeat. A paused job stays paused.
+    Apply {
+        #[command(flatten)]
+        files: JobFiles,
+        /// Print what would change, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Show what `jobs apply` would change
+    ///
+    /// Exits with 0 if nothing differs, with 1 if something does, and with 2 after an error.
+    Diff(JobFiles),
+    /// Keep jobs from running until `jobs resume`
+    ///
+    /// The runs that are due meanwhile are listed by `jobs missed`, but fire no alert and are not caught up. It is safe to repeat, which also sets a new --for.
+    Pause {
+        #[command(flatten)]
+        target: PauseTarget,
+        /// Alert if the pause lasts longer than this. It never ends by itself
+        #[arg(long = "for", value_name = "DURATION", value_parser = parse_period, default_value = "1h")]
+        period: SignedDuration,
+        /// Shown by `status` and `jobs list`
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+        /// Return only once no run of those jobs or their children is left
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Enable the jobs that `jobs pause` has disabled, and count the runs that were due meanwhile
+    Resume(PauseTarget),
     /// Create the jobs from a file, or decide about those that an automatic restore has held back
     ///
     /// No job runs until all have been created. If the restore of a file is interrupted, repeat it with --missing.
     Restore {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
-        /// A JSON list of jobs, such as the output of `jobs export`, or a single job; - for stdin
+        /// A JSON or YAML file of jobs, a directory of such files, or - for stdin; can be repeated
         #[arg(short, long = "filename", value_name = "FILE", required_unless_present_any = ["enable", "discard"])]
-        filename: Option<PathBuf>,
+        filename: Vec<PathBuf>,
         /// Allow a cluster that already has jobs: create the missing jobs and leave existing ones unchanged
         #[arg(long)]
         missing: bool,
@@ -77,7 +123,7 @@ enum JobsCommand {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
         /// Only list the runs that were due within this time, such as 90m or 48h [default: all that are stored]
-        #[arg(long, value_name = "DURATION", value_parser = parse_since)]
+        #[arg(long, value_name = "DURATION", value_parser = parse_period)]
         since: Option<SignedDuration>,
         /// Output format
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
@@ -90,28 +136,9 @@ enum JobsCommand {
     /// --missed leaves out the jobs that have run since or were changed, and the runs that may have started. It is safe to
     /// repeat. It exits with 1 if a start has failed. It also starts jobs that have opted out of catch-up, so read the plan of --dry-run first.
     #[command(
-        override_usage = "dkron-ha jobs run [OPTIONS] <JOB> [SET]\n       dkron-ha jobs run [OPTIONS] --missed [SET]"
+        override_usage = "dkron-ha jobs run [OPTIONS] <JOB> [SET]\n       dkron-ha jobs run [OPTIONS] --missed [JOB]..."
     )]
-    Run {
-        /// Name of the job
-        #[arg(required_unless_present = "missed")]
-        job: Option<String>,
-        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
-        #[arg(conflicts_with = "missed")]
-        set: Option<String>,
-        /// Start each job that has lost a run, once, in the order of their due times
-        #[arg(long)]
-        missed: bool,
-        /// Only the runs that were due within this time, such as 90m or 48h [default: 24h]
-        #[arg(long, value_name = "DURATION", value_parser = parse_since, requires = "missed")]
-        since: Option<SignedDuration>,
-        /// Show what --missed would do, and change nothing
-        #[arg(long, requires = "missed")]
-        dry_run: bool,
-        /// Start a job with `concurrency: forbid` even if dkron or the leader's sidecar cannot be asked whether it is running
-        #[arg(long, conflicts_with = "missed")]
-        force: bool,
-    },
+    Run(RunArgs),
     /// Close the misses of jobs that must not run late, or whose unknown run you have checked
     ///
     /// Starts nothing, and is safe to repeat. Neither `jobs run --missed` nor catch-up starts a job for a dismissed miss. A later miss counts again.
@@ -151,12 +178,33 @@ impl Jobs {
                     OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&list)?)?,
                 }
             }
-            JobsCommand::Export { set, copy } => backup::export(&self.cluster, set.as_deref(), *copy)?,
-            JobsCommand::Restore { set, filename: Some(file), missing, .. } => {
-                restore::from_file(&self.cluster, set.as_deref(), file, *missing)?;
+            JobsCommand::Export { set, copy, output } => backup::export(&self.cluster, set.as_deref(), *copy, *output)?,
+            JobsCommand::Apply { files, dry_run } => {
+                let mode = if *dry_run { Mode::DryRun } else { Mode::Apply };
+                return self.cluster.with_client(async |client| files.run(&client, mode).await);
             }
-            JobsCommand::Restore { set, enable: true, .. } => restore::enable_held(&self.cluster, set.as_deref())?,
-            JobsCommand::Restore { set, .. } => restore::discard_held(&self.cluster, set.as_deref())?,
+            JobsCommand::Diff(files) => {
+                let result = self.cluster.with_client(async |client| files.run(&client, Mode::Diff).await);
+                return Ok(result.unwrap_or_else(|error| {
+                    exit::report(Err(error));
+                    Exit::Trouble
+                }));
+            }
+            JobsCommand::Pause { target, period, reason, wait } => {
+                let (since, reason) =
+                    (Timestamp::now(), excerpt(reason.as_deref().unwrap_or_default(), MAX_REASON_BYTES));
+                let pause = Pause { until: since.checked_add(*period)?, reason, since };
+                self.cluster.with_client(async |client| target.pause(&client, &pause, *wait).await)?;
+            }
+            JobsCommand::Resume(target) => self.cluster.with_client(async |client| target.resume(&client).await)?,
+            JobsCommand::Restore { set, filename, missing, enable, discard } => {
+                let (set, files) = (set.as_deref(), files::read(filename)?);
+                self.cluster.with_client(async |client| match (enable, discard) {
+                    (true, _) => restore::enable_held(&client, set).await,
+                    (_, true) => restore::discard_held(&client, set).await,
+                    _ => restore::from_files(&client, set, &files, *missing).await,
+                })?;
+            }
             JobsCommand::Missed { set, since, output } => {
                 let missed =
                     self.cluster.with_client(async |client| missed::read(&client, set.as_deref(), *since).await)?;
@@ -165,47 +213,33 @@ impl Jobs {
                     OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&missed)?)?,
                 }
             }
-            // With --missed, the only argument names the cluster.
-            JobsCommand::Run { job: set, missed: true, since, dry_run, .. } => {
-                let command =
-                    RunMissed { set: set.as_deref(), since: since.unwrap_or(DEFAULT_PERIOD), is_dry_run: *dry_run };
-                return self.cluster.with_client(async |client| command.run(&client).await);
-            }
-            JobsCommand::Run { job, set, force, .. } => {
-                let job = job.as_deref().unwrap_or_default();
-                self.print_outcome("Starting the job", async |client| {
-                    control::run(client, set.as_deref(), job, *force).await
-                })?;
-            }
+            JobsCommand::Run(run) => return self.cluster.with_client(async |client| run.run(&client).await),
             JobsCommand::Dismiss { jobs, set, .. } => {
                 self.cluster.with_client(async |client| dismiss::run(&client, set.as_deref(), jobs).await)?;
             }
             JobsCommand::Unblock { job, set, force } => {
-                let unblock = async |client: &Client| control::unblock(client, set.as_deref(), job, *force).await;
-                self.print_outcome("Unblocking the job", unblock)?;
+                let unblock = async |client| {
+                    with_progress("Unblocking the job", control::unblock(&client, set.as_deref(), job, *force)).await
+                };
+                writeln!(io::stdout(), "{}", self.cluster.with_client(unblock)?)?;
             }
         }
         Ok(Exit::Success)
     }
-
-    /// Runs `action` with a progress message, and prints the message that it returns.
-    fn print_outcome(
-        &self,
-        progress: &'static str,
-        action: impl AsyncFnOnce(&Client) -> anyhow::Result<String>,
-    ) -> anyhow::Result<()> {
-        let message = self.cluster.with_client(async |client| with_progress(progress, action(&client)).await)?;
-        Ok(writeln!(io::stdout(), "{message}")?)
-    }
 }
 
-fn parse_since(text: &str) -> Result<SignedDuration, &'static str> {
-    text.parse().ok().filter(SignedDuration::is_positive).ok_or("use a duration such as 90m or 48h")
+fn parse_period(text: &str) -> Result<SignedDuration, &'static str> {
+    parse_duration(text).ok_or("use a duration such as 90m, 48h or 7d")
 }
 
 /// The arguments with which a command in a hint selects the same cluster.
 fn place(client: &Client, set: Option<&str>) -> String {
     format!("{}-n {}", set.map(|set| format!("{set} ")).unwrap_or_default(), client.default_namespace())
+}
+
+/// The same for a command that takes several jobs.
+fn flag_place(client: &Client, set: Option<&str>) -> String {
+    format!("{}{}", if set.is_some() { "--set " } else { "" }, place(client, set))
 }
 
 /// `jobs dismiss` takes several jobs, so it needs a flag for the set in [`place`].

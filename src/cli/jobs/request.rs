@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
 use serde_json::json;
@@ -36,9 +37,13 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(150);
 /// The command ends before its request [expires](crate::job_runs::repair::LIFETIME).
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started.
+/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started, and until `time`.
 /// Fails if that sidecar takes no requests.
-pub async fn wait_until_checked(client: &Client, set: Option<&str>) -> anyhow::Result<AuditStatus> {
+pub async fn wait_until_checked(
+    client: &Client,
+    set: Option<&str>,
+    time: Option<Timestamp>,
+) -> anyhow::Result<AuditStatus> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     loop {
         let pod = find_leader_pod(client, set).await?;
@@ -48,7 +53,7 @@ pub async fn wait_until_checked(client: &Client, set: Option<&str>) -> anyhow::R
             Some(audit) if audit.replies.is_none() => {
                 format!("the sidecar of {name} is too old for this; restart the servers to upgrade it")
             }
-            Some(audit) if Some(audit.checked_until) >= status.running_since => return Ok(audit),
+            Some(audit) if Some(audit.checked_until) >= status.running_since.max(time) => return Ok(audit),
             _ if Instant::now() >= deadline => format!(
                 "the sidecar of {name} has not checked the runs, or is too old to; see `dkron-ha status -n {namespace}`"
             ),
@@ -146,7 +151,9 @@ async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -
                 }
             }
             Err(error) if progressed.elapsed() > STALL_TIMEOUT => return Err(error),
-            _ if progressed.elapsed() > STALL_TIMEOUT => bail!("the leader's sidecar makes no progress"),
+            _ if progressed.elapsed() > STALL_TIMEOUT => {
+                bail!("the leader's sidecar makes no progress, or is older than this program")
+            }
             _ => {}
         }
         if began.elapsed() > TOTAL_TIMEOUT {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::io::{self, Write as _};
 
+use anyhow::ensure;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 
@@ -11,22 +12,30 @@ use super::request::{Posted, wait_until_checked};
 use crate::cli::exit::Exit;
 use crate::cli::progress::with_progress;
 use crate::cli::text_wrap::{printable, wrap};
-use crate::common::text::count_of;
+use crate::common::diagnostics::JOB_NOT_AVAILABLE;
+use crate::common::job_error::JobError;
+use crate::common::text::{count_of, list_names};
 use crate::job_runs::repair::{Action, Answer, Caution, JobAnswer, Request, since_flag};
 
 pub struct RunMissed<'a> {
     pub set: Option<&'a str>,
+    /// Empty for all jobs.
+    pub jobs: &'a [String],
     pub since: SignedDuration,
     pub is_dry_run: bool,
 }
 
 impl RunMissed<'_> {
     pub async fn run(&self, client: &Client) -> anyhow::Result<Exit> {
-        let until = with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set))
+        let until = with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set, None))
             .await?
             .checked_until;
         let since = until.checked_sub(self.since).unwrap_or(Timestamp::UNIX_EPOCH);
-        let action = if self.is_dry_run { Action::Plan { since } } else { Action::RunMissed { since } };
+        let action = match (self.jobs, self.is_dry_run) {
+            ([], true) => Action::Plan { since },
+            ([], false) => Action::RunMissed { since },
+            (jobs, is_plan) => Action::Named { since, jobs: jobs.iter().cloned().collect(), is_plan },
+        };
         let posted = Posted::new(client, self.set, Request { id: fastrand::u32(..), until, action });
         let mut answers = None;
         let result = posted.complete(&mut answers).await;
@@ -36,9 +45,27 @@ impl RunMissed<'_> {
             write!(io::stdout(), "{}", Summary { answers, since, now: Timestamp::now(), place: &place }.format()?)?;
         }
         result?;
+        ensure_answered(client, self.set, self.jobs, answers.as_deref().unwrap_or_default())?;
         let has_failed = |job: &JobAnswer| matches!(job.answer, Answer::Failed | Answer::Unconfirmed | Answer::NoNode);
         Ok(if !self.is_dry_run && answers.iter().flatten().any(has_failed) { Exit::Failure } else { Exit::Success })
     }
+}
+
+/// Fails if the sidecar knows no miss of a job that the user has named.
+pub fn ensure_answered(
+    client: &Client,
+    set: Option<&str>,
+    names: &[String],
+    answers: &[JobAnswer],
+) -> anyhow::Result<()> {
+    let unknown: Vec<_> =
+        names.iter().map(String::as_str).filter(|name| answers.iter().all(|it| it.job != *name)).collect();
+    let list = format!("dkron-ha jobs missed {}", super::place(client, set));
+    ensure!(
+        unknown.is_empty(),
+        JobError::new(JOB_NOT_AVAILABLE, format!("no miss is recorded for {}; see `{list}`", list_names(unknown)))
+    );
+    Ok(())
 }
 
 struct Summary<'a> {
@@ -127,6 +154,7 @@ fn heading(answer: Answer, jobs: &str) -> String {
         Answer::RanSince => "ran since",
         Answer::Deleted => "deleted",
         Answer::Disabled => "disabled",
+        Answer::Paused => "paused; repeat this after `jobs resume`",
         Answer::Rescheduled => "rescheduled or expired",
         Answer::LeftToParent => "left to the parent job; if that fails, repeat this",
         Answer::LeftToCatchUp => "left to automatic catch-up",

@@ -30,6 +30,8 @@ pub fn format_jobs(
     let mut text = wrap(&format!("Scheduler: {scheduler}"), "");
     if status.scheduler != SchedulerState::Stopped {
         text += &format_running(status, dispatched, now);
+        let pauses = status.survey.iter().flat_map(|survey| &survey.pauses);
+        text.extend(pauses.map(|paused| wrap(&format!("Paused: {paused}"), "")));
         text += &format_inactive(status, arguments);
         text.extend(
             status

@@ -54,12 +54,7 @@ fn invalid_value(path: Pointer, value: &str, cause: &InvalidOptionValue) -> Reje
 
 fn unknown_annotation(path: Pointer, name: &str) -> Rejection {
     let known_names = || TABLE.iter().map(|option| option.name);
-    let distance = |known: &str| strsim::damerau_levenshtein(known, name);
-    // Only compare `name` with known annotation names that are at least half as long. Computing the edit distance needs
-    // memory for every pair of characters, which is too much for a very long `name`.
-    let comparable = known_names().filter(|known| name.len() <= 2 * known.len());
-    let closest = comparable.min_by_key(|known| distance(known)).filter(|known| distance(known) <= 1 + known.len() / 3);
-    let fix = match closest {
+    let fix = match crate::common::text::closest_name(name, known_names()) {
         _ if ["inject", "injection"].contains(&name) => "this is a label, so move it to metadata.labels".into(),
         Some(known) => format!("did you mean {DOMAIN}/{known}?"),
         None => format!("valid names: {}", known_names().collect::<Vec<_>>().join(", ")),

@@ -38,6 +38,10 @@ impl JobAudit<'_> {
             Some(Change::LostResults) if !has_lost_disks() => self.mark.add_doubt(Doubt::HistoryErased, now),
             _ => {}
         }
+        if std::mem::replace(&mut self.mark.is_paused, self.job.is_paused()) && !self.job.is_paused() {
+            // Enabling a job restarts its period.
+            (self.mark.resumed_by, self.mark.period_start) = (Some(now), self.period().map(|_| now));
+        }
         self.mark.retagged_at = previous.had_other_tags.then_some(now).or(self.mark.retagged_at);
         let due_at = self.checked_until() + SignedDuration::from_nanos(1);
         let late = previous.new_result.filter(|end| *end < due_at).map(|ended_at| LateResult {

@@ -49,6 +49,15 @@ pub(super) enum StartSign {
     Certain,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum PauseSign {
+    #[default]
+    None,
+    /// The pause began or ended at about the due time.
+    Possible,
+    Certain,
+}
+
 /// What stood in the way of a `forbid` job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Obstacle {
@@ -61,6 +70,7 @@ pub(super) enum Obstacle {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct JobFacts {
     pub forbids_overlap: bool,
+    pub pause: PauseSign,
     /// The due time is the end of an `@every` period.
     pub is_periodic: bool,
     /// How long after the due time the job was first seen, if it may have been created or enabled in between.

@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::SignedDuration;
 
 use super::evidence::{Evidence, Obstacle, StartSign};
-use super::rule::find_proof;
+use super::rule::{find_proof, was_paused};
 use crate::common::protocol::run_log::LineKind;
 use crate::job_runs::logs::Dispatch;
 use crate::job_runs::report::{Cause, Doubt};
@@ -21,8 +21,9 @@ pub(super) enum Explanation {
     Doubt(Doubt),
 }
 
-pub(super) fn find_cause(Evidence { trace, scheduler, obstacle, .. }: &Evidence) -> Cause {
+pub(super) fn find_cause(evidence @ Evidence { trace, scheduler, obstacle, .. }: &Evidence) -> Cause {
     match (trace.unsent, trace.dispatch) {
+        _ if was_paused(evidence) => Cause::Paused,
         (Some(LineKind::NoNode), _) => Cause::NoNode,
         (_, Some(Dispatch::Delivered)) => Cause::Unknown,
         _ if scheduler.was_parent_retried => Cause::ParentRetried,

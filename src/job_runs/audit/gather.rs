@@ -6,12 +6,13 @@ use std::ops::Range;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::due::{Due, Start};
-use super::evidence::{Coverage, Evidence, ExecutionFacts, JobFacts, SchedulerFacts, StartSign, Times};
+use super::evidence::{Coverage, Evidence, ExecutionFacts, JobFacts, PauseSign, SchedulerFacts, StartSign, Times};
 use super::{Audit, JobAudit};
 use crate::common::protocol::run_log::LineKind;
 use crate::dkron::types::Execution;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::{Dispatch, Line};
+use crate::job_runs::maintenance::Pause;
 use crate::job_runs::report::{DISPATCH_DELAY, Doubt, Gap, NeverRuns, Stay, Trigger};
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::trace::{CONNECT_TIMEOUT, Trace, Tracer, would_receivers_have_logged};
@@ -27,6 +28,9 @@ const DELAY_PER_JOB: SignedDuration = SignedDuration::from_millis(30);
 
 /// A result that is this soon after a due time can be from a run that was started at that time.
 const SHORT_RUN: SignedDuration = SignedDuration::from_secs(10);
+
+/// The clock of the command that pauses a job may be this far ahead.
+const PAUSE_TOLERANCE: SignedDuration = SignedDuration::from_mins(1);
 
 /// One due time, and the sources that can say something about it.
 struct RunSources<'a> {
@@ -45,6 +49,20 @@ struct RunSources<'a> {
 }
 
 impl JobAudit<'_> {
+    /// The node on which a run in doubt may have started: one that has received it, or else one without a complete log.
+    pub(super) fn find_suspected_node(&self, due: &Due<'_>, lines: &[&Line]) -> Option<Box<str>> {
+        let Audit { logs, nodes, dispatch_limit, .. } = *self.audit;
+        if let Start::Received(at) = due.start {
+            return lines.iter().find(|line| line.at == at).map(|line| (*line.node).into());
+        }
+        let during = due.earliest_dispatch()..(due.at + dispatch_limit).min(self.audit.until).max(due.at);
+        let stays = nodes.stays_between(self.job, during.start, during.end);
+        let mut unlogged =
+            stays.filter(|stay| !logs.would_show(&stay.node, LineKind::Received, &self.job.name, during.clone()));
+        let first = unlogged.next()?;
+        unlogged.all(|other| other.node == first.node).then(|| (*first.node).into())
+    }
+
     /// `lines` are those about the job that belong to no execution. The ones within `span` count for this due time.
     pub(super) fn gather(
         &self,
@@ -113,6 +131,12 @@ impl RunSources<'_> {
         let is_disagreement = |doubt: &Doubt| matches!(doubt, Doubt::DkronDisagrees | Doubt::Other);
         JobFacts {
             forbids_overlap: job.forbids_overlap(),
+            pause: match Pause::of(job).map(|pause| pause.since.duration_since(at)) {
+                Some(lead) if !lead.is_positive() => PauseSign::Certain,
+                Some(lead) if lead < PAUSE_TOLERANCE => PauseSign::Possible,
+                _ if mark.resumed_by >= Some(at) => PauseSign::Possible,
+                _ => PauseSign::None,
+            },
             is_periodic: period.is_some(),
             first_seen_after: first_seen.map(|since| since.duration_since(at)),
             is_too_new: first_seen.is_some() && (trigger == Trigger::Parent || is_too_late || is_frequent()),
@@ -200,7 +224,7 @@ impl RunSources<'_> {
         let was_cleared = job.results() > 0 && job.last_result().is_none() && !reach_back;
         let lacks_dispatched = self.audit.dispatched.is_none();
         let is_plain = self.is_scheduled() && !job.forbids_overlap();
-        let is_silent = !lacks_dispatched && self.was_never_sent() && self.job.is_silent_since(at);
+        let is_silent = !lacks_dispatched && (self.was_never_sent() || job.is_paused()) && self.job.is_silent_since(at);
         ExecutionFacts {
             are_known: (self.history.is_some() && (is_plain || !lacks_dispatched)) || is_silent,
             has_read_failed: lacks_dispatched || self.audit.has_read_failed,

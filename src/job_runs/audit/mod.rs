@@ -46,7 +46,9 @@ use super::Jobs;
 use super::activity::{Activity, Unfinished};
 use super::history::History;
 use super::logs::Logs;
-use super::report::{Cause, DISPATCH_DELAY, Doubt, Gap, HeldBack, JobMark, JobStamp, Miss, NodeHistory, Trigger};
+use super::report::{
+    Cause, DISPATCH_DELAY, Doubt, Gap, HeldBack, JobMark, JobStamp, Miss, NodeHistory, Proof, Trigger,
+};
 use super::schedule::Schedule;
 use crate::dkron::types::{Execution, Job};
 use due::Due;
@@ -85,7 +87,7 @@ pub struct Audit<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     Required,
-    /// The job was only due while no scheduler was running, and has no result since.
+    /// The job was only due while it was paused or no scheduler was running, and has no result since.
     ConfirmsMiss,
     /// The job list shows that the job has run, or is running.
     ConfirmsRun,
@@ -150,7 +152,7 @@ impl<'a> JobAudit<'a> {
         let was_idle = |due: &Due<'_>| self.audit.gaps.iter().any(|gap| gap.was_idle_at(due.at));
         Some(if self.has_latest_result(&due_times) {
             Need::ConfirmsRun
-        } else if self.is_silent_since(first.at) && due_times.iter().all(was_idle) {
+        } else if self.is_silent_since(first.at) && (self.job.is_paused() || due_times.iter().all(was_idle)) {
             Need::ConfirmsMiss
         } else {
             Need::Required
@@ -190,7 +192,7 @@ impl<'a> JobAudit<'a> {
                     }
                     Reach::SomeNodes(cause) => Miss { cause, outcome: Doubt::PartlyStarted.into(), ..miss() },
                 },
-                _ if wait::is_too_early(&evidence) => {
+                _ if verdict != Verdict::Missed(Proof::Paused) && wait::is_too_early(&evidence) => {
                     undecided.get_or_insert(undecided_since);
                     continue;
                 }
@@ -199,7 +201,9 @@ impl<'a> JobAudit<'a> {
                     Miss { stamp, proof: Some(proof), ..miss() }
                 }
                 Verdict::Unknown => match explain::explain(&evidence) {
-                    Explanation::Doubt(doubt) => Miss { outcome: doubt.into(), ..miss() },
+                    Explanation::Doubt(doubt) => {
+                        Miss { outcome: doubt.into(), node: self.find_suspected_node(due, &lines), ..miss() }
+                    }
                     Explanation::Postponed if undecided.is_none() => {
                         postponed = Some(due.at);
                         continue;
@@ -240,6 +244,8 @@ impl<'a> JobAudit<'a> {
                 .or(held_back),
             known_since,
             predates_gap: self.mark.predates_gap && known_since.is_some(),
+            is_paused: self.mark.is_paused,
+            resumed_by: self.mark.resumed_by.filter(|time| *time > checked_until),
             may_lack_timer_at: self.mark.may_lack_timer_at.filter(|due| *due > checked_until),
             period_start,
             timer_ends_at: self
@@ -276,6 +282,7 @@ impl<'a> JobAudit<'a> {
             last.last_due = last.last_due.max(miss.last_due);
             last.first_due = last.first_due.min(miss.first_due);
             last.at_least |= miss.at_least;
+            last.node = miss.node;
         } else {
             misses.push(miss);
         }
@@ -323,7 +330,7 @@ impl<'a> JobAudit<'a> {
 /// Counts a run that a fault has hit, and whose report waits for the verdict on an earlier run.
 fn hold_back(held_back: &mut Option<HeldBack>, miss: &Miss) {
     let Miss { first_due: at, trigger, cause, .. } = *miss;
-    if cause == Cause::Unknown || miss.outcome.follows_an_edit() {
+    if matches!(cause, Cause::Unknown | Cause::Paused) || miss.outcome.follows_an_edit() {
         return;
     }
     let held = held_back.get_or_insert(HeldBack { runs: 0, missed: 0, first_due: at, last_due: at, trigger, cause });

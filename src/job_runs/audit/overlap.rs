@@ -57,7 +57,7 @@ impl JobAudit<'_> {
         let is_lost = |run: &Execution| {
             run.was_closed()
                 || (run.ended_at().is_none()
-                    && unfinished.lost.get(&run.job_name).is_some_and(|lost| lost.contains(&run.dispatched_at())))
+                    && unfinished.lost.get(&run.job_name).is_some_and(|lost| lost.contains_key(&run.dispatched_at())))
         };
 
         if earlier().chain(descendants().filter(is_in_chain)).any(|run| is_at_work(run) || has_ended_later(run)) {

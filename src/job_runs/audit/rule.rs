@@ -7,7 +7,7 @@
 //! started. The second was for an agent whose complete log lacks it, so it was missed. The third was for the leader
 //! itself. That log is gone, and a command can start before its execution is stored, so the third is unknown.
 
-use super::evidence::{Evidence, Obstacle, StartSign};
+use super::evidence::{Evidence, Obstacle, PauseSign, StartSign};
 use crate::job_runs::logs::Dispatch;
 use crate::job_runs::report::Proof;
 
@@ -29,9 +29,20 @@ pub(super) fn judge(evidence: &Evidence) -> Verdict {
         return Verdict::NotDue;
     }
     match find_proof(evidence) {
+        _ if was_paused(evidence) => Verdict::Missed(Proof::Paused),
         Some(proof) if was_certainly_due(evidence) && was_given_up(evidence) => Verdict::Missed(proof),
         _ => Verdict::Unknown,
     }
+}
+
+/// Only a person can have a job started for such a run.
+pub(super) fn was_paused(evidence: &Evidence) -> bool {
+    let is_explained = match evidence.job.pause {
+        PauseSign::Certain => true,
+        PauseSign::Possible => !has_met_a_fault(evidence),
+        PauseSign::None => false,
+    };
+    is_explained && evidence.executions.are_known && !evidence.was_attempted()
 }
 
 /// dkron's skip of a `forbid` job is right, unless the previous run's result is lost or may be.
@@ -73,10 +84,14 @@ fn was_certainly_due(Evidence { job, scheduler, executions, obstacle, .. }: &Evi
 
 /// A proof only says that the run has not started so far. Without a fault, dkron may just be slow, or the job may have been
 /// disabled for a moment. A dispatch that has never failed may be waiting on a stalled node.
-fn was_given_up(Evidence { scheduler, trace, obstacle, .. }: &Evidence) -> bool {
+fn was_given_up(evidence @ Evidence { scheduler, trace, .. }: &Evidence) -> bool {
     let is_at_work =
         scheduler.may_still_send || scheduler.is_busy_with_parent || trace.dispatch == Some(Dispatch::Delivered);
-    let has_met_a_fault = trace.was_dropped()
+    has_met_a_fault(evidence) && !is_at_work
+}
+
+fn has_met_a_fault(Evidence { scheduler, trace, obstacle, .. }: &Evidence) -> bool {
+    trace.was_dropped()
         || trace.has_failed()
         || obstacle.is_some()
         || scheduler.was_replaced
@@ -84,6 +99,5 @@ fn was_given_up(Evidence { scheduler, trace, obstacle, .. }: &Evidence) -> bool 
         || scheduler.left_overlap_unchecked
         || scheduler.lost_retry_node
         || scheduler.failed_after_parent
-        || scheduler.was_parent_retried;
-    has_met_a_fault && !is_at_work
+        || scheduler.was_parent_retried
 }

@@ -49,7 +49,7 @@ impl Auditor {
                         self.is_changed |= miss.apply(&Transition::Dismiss { request, until }, now);
                     }
                 }
-                Action::RunMissed { .. } | Action::Plan { .. } => {}
+                Action::RunMissed { .. } | Action::Plan { .. } | Action::Named { .. } => {}
             }
         }
     }
@@ -155,8 +155,11 @@ impl Auditor {
         };
         let jobs = match &request.action {
             Action::Record { .. } => Vec::new(),
-            Action::RunMissed { since } | Action::Plan { since } => {
+            action @ (Action::RunMissed { since } | Action::Plan { since } | Action::Named { since, .. }) => {
                 let answer = |losses: JobMisses<'_>| {
+                    if matches!(action, Action::Named { jobs, .. } if !jobs.contains(&losses.latest.job)) {
+                        return None;
+                    }
                     let examined = self.examined(request, &losses.latest.job);
                     Some(describe(losses.latest, losses.answer(&self.report, request.id, examined)?))
                 };

@@ -15,8 +15,10 @@ use crate::job_runs::budget::Budget;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::Line;
 use crate::job_runs::report::{
-    Cause, Change, DISPATCH_DELAY, Doubt, Gap, JobMark, JobStamp, KnownJobs, Miss, Outcome, RETENTION, Report, Trigger,
+    Cause, Change, DISPATCH_DELAY, Doubt, Gap, JobMark, JobStamp, KnownJobs, Miss, MissState, Outcome, RETENTION,
+    Report, Trigger,
 };
+use crate::job_runs::schedule::is_one_off;
 use crate::job_runs::{Jobs, catch_up};
 
 /// How far behind the mark a new leader looks for a result that its predecessor has not seen.
@@ -217,7 +219,7 @@ impl Auditor {
     /// Returns the jobs whose executions matter, the most urgent first, and checks all others.
     async fn find_due_jobs<'a>(&self, jobs: &'a Jobs, audit: &Audit<'_>, findings: &mut Findings) -> Vec<DueJob<'a>> {
         let mut due_jobs = Vec::new();
-        for job in jobs.all().iter().filter(|job| !job.disabled || self.is_held(job, jobs)) {
+        for job in jobs.all().iter().filter(|job| !job.is_switched_off() || self.is_held(job, jobs)) {
             consume_budget().await;
             match JobAudit::new(audit, job, &self.previous(job, jobs)) {
                 Ok(job_audit) => {
@@ -302,15 +304,16 @@ impl Auditor {
         let mut misses = Vec::new();
         for (job, times) in &observed.unfinished.lost {
             if let Some(job) = jobs.get(job) {
-                self.notice_dispatches(job, times.iter().copied(), now);
+                self.notice_dispatches(job, times.keys().copied(), now);
             }
-            for &at in times.iter().filter(|at| now.duration_since(**at) < RETENTION) {
+            for (&at, node) in times.iter().filter(|(at, _)| now.duration_since(**at) < RETENTION) {
                 let lists_it = |miss: &Miss| {
                     let has_doubt = matches!(miss.outcome, Outcome::Unknown { doubt: Doubt::ResultLost, .. });
                     (has_doubt || miss.repair.is_some()) && (miss.first_due..=miss.last_due).contains(&at)
                 };
                 if !self.report.listed(job).any(lists_it) {
-                    misses.push(Miss { outcome: outcome.clone(), ..Miss::new(job, at, Cause::Unknown) });
+                    let node = Some(node.as_str().into());
+                    misses.push(Miss { outcome: outcome.clone(), node, ..Miss::new(job, at, Cause::Unknown) });
                 }
             }
         }
@@ -322,7 +325,12 @@ impl Auditor {
         let result_lost = Outcome::from(Doubt::ResultLost);
         let children = misses.iter().filter(|miss| miss.outcome == result_lost).flat_map(|parent| {
             let enabled = jobs.descendants(&parent.job, MAX_DESCENDANTS).into_iter().filter(|child| !child.disabled);
-            enabled.map(|child| Miss { job: child.name.to_string(), trigger: Trigger::Parent, ..parent.clone() })
+            enabled.map(|child| Miss {
+                job: child.name.to_string(),
+                trigger: Trigger::Parent,
+                node: None,
+                ..parent.clone()
+            })
         });
         misses.extend(children.collect::<Vec<_>>());
         if misses.is_empty() {
@@ -330,7 +338,7 @@ impl Auditor {
         }
         // A job whose schedule cannot be evaluated is unknown at every transfer of leadership.
         let is_transfer = self.report.gaps.last().is_some_and(Gap::is_transfer);
-        let is_notable = |miss: &Miss| miss.runs > 0 || !is_transfer;
+        let is_notable = |miss: &Miss| (miss.runs > 0 || !is_transfer) && miss.cause != Cause::Paused;
         for miss in misses.iter_mut().filter(|miss| miss.is_unknown() && is_notable(miss)) {
             miss.set_outcome(miss.outcome.clone(), now);
         }
@@ -342,10 +350,24 @@ impl Auditor {
         self.is_changed = true;
     }
 
+    /// A one-off job that was due in its pause never runs, unless dkron has started it within its `@after` period.
+    fn alert_for_paused_one_offs(&mut self, jobs: &Jobs, now: Timestamp) {
+        let is_stranded = |job: &Job| {
+            !job.disabled && is_one_off(&job.schedule) && job.results() == 0 && self.logs.about(&job.name).is_empty()
+        };
+        for miss in self.report.misses.iter_mut().filter(|miss| miss.cause == Cause::Paused && miss.lost_at.is_none()) {
+            if miss.state() == MissState::Lost && jobs.get(&miss.job).is_some_and(is_stranded) {
+                miss.set_outcome(Outcome::Lost, now);
+                self.news.add_miss(miss, true, now);
+                self.is_changed = true;
+            }
+        }
+    }
+
     /// The runs that were held back for the jobs that have since been deleted, disabled or rescheduled.
     fn left_undecided(&self, jobs: &Jobs, now: Timestamp) -> impl Iterator<Item = Miss> {
         let is_unchanged = |job: &Job| {
-            (!job.disabled || self.is_held(job, jobs)) && self.previous(job, jobs).change != Some(Change::New)
+            (!job.is_switched_off() || self.is_held(job, jobs)) && self.previous(job, jobs).change != Some(Change::New)
         };
         let held_back = self.report.marks.iter().filter_map(|(job, mark)| Some((job, mark.held_back?)));
         let changed = held_back.filter(move |(job, _)| !jobs.get(job).is_some_and(is_unchanged));
@@ -356,10 +378,10 @@ impl Auditor {
         let Findings { marks, mut misses, next_due, unchecked_jobs } = findings;
         let enabled = || jobs.all().iter().filter(|job| !job.disabled);
         let known_jobs =
-            KnownJobs::new(jobs.all().iter().filter(|job| !job.disabled || marks.contains_key(&*job.name)));
+            KnownJobs::new(jobs.all().iter().filter(|job| !job.is_switched_off() || marks.contains_key(&*job.name)));
         self.is_changed |= marks != self.report.marks || self.report.known_jobs.is_outdated_by(&known_jobs);
 
-        for miss in misses.iter_mut().filter(|miss| !miss.is_unknown()) {
+        for miss in misses.iter_mut().filter(|miss| !miss.is_unknown() && miss.cause != Cause::Paused) {
             if let Some(job) = jobs.get(&miss.job) {
                 let outcome =
                     miss.stamp.map(|_| catch_up::first_outcome(job, observed.default_window, miss.last_due, now));
@@ -370,13 +392,14 @@ impl Auditor {
         // The old marks are freed first, because adding the misses of an outage is when the sidecar needs most memory.
         self.report.marks = marks;
         self.add_misses(misses, jobs, now);
+        self.alert_for_paused_one_offs(jobs, now);
         self.report.checked_until = examined_until(&self.report, jobs);
         self.report.known_jobs = known_jobs;
 
         let has_invalid_window = |job: &&Job| catch_up::window_of(job, None).is_err();
         self.rounds.invalid_catch_up = enabled().filter(has_invalid_window).map(|job| job.name.to_string()).collect();
         self.rounds.unchecked_jobs = unchecked_jobs;
-        self.rounds.disabled = jobs.all().iter().filter(|job| job.disabled).map(Job::fingerprint).collect();
+        self.rounds.disabled = jobs.all().iter().filter(|job| job.is_switched_off()).map(Job::fingerprint).collect();
         self.rounds.disabled.sort_unstable();
         let latest = jobs.all().iter().filter(|job| job.last_result().is_some()).max_by_key(|job| job.last_result());
         self.rounds.latest_result = latest.map(JobStamp::of);

@@ -7,7 +7,7 @@ use crate::dkron::types::Job;
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Activity;
 use crate::job_runs::catch_up::{self, Decision, Window};
-use crate::job_runs::report::{Miss, MissState, Outcome, Report, Transition};
+use crate::job_runs::report::{Cause, Miss, MissState, Outcome, Report, Transition, Trigger};
 
 /// The misses of one job, as a request sees them.
 pub struct JobMisses<'a> {
@@ -29,7 +29,7 @@ impl<'a> JobMisses<'a> {
             (is_in_range || is_alerting).then_some(Self { misses, latest, is_in_range })
         };
         let mut all: Vec<_> = report.by_job().filter_map(of_job).collect();
-        all.sort_by_key(|losses| losses.latest.last_due);
+        all.sort_by_key(|losses| (losses.latest.last_due, losses.latest.trigger == Trigger::Parent));
         all
     }
 
@@ -89,7 +89,9 @@ pub fn settle(answer: Answer, job: Option<&Job>, request: u32, now: Timestamp) -
             ruling(answer, Transition::SetAside { request, outcome: Outcome::Superseded { at: now } })
         }
         (Answer::InDoubt, None) => ruling(Answer::Deleted, Transition::Abandon { request }),
-        (Answer::InDoubt, Some(job)) if job.disabled => ruling(Answer::Disabled, Transition::Abandon { request }),
+        (Answer::InDoubt, Some(job)) if job.is_switched_off() => {
+            ruling(Answer::Disabled, Transition::Abandon { request })
+        }
         _ => None,
     }
 }
@@ -111,7 +113,7 @@ impl Examination<'_> {
         let answer = match (&decision, job) {
             (_, None) => Answer::Deleted,
             (Decision::Finish(Outcome::Superseded { .. }), _) => Answer::RanSince,
-            (Decision::Finish(Outcome::Cancelled), Some(job)) if job.disabled => Answer::Disabled,
+            (Decision::Finish(Outcome::Cancelled), Some(job)) if job.is_switched_off() => Answer::Disabled,
             // Without a stamp, a due time that is not in the schedule does not prove that the schedule has changed.
             (Decision::Finish(Outcome::Cancelled), _) if miss.stamp.is_some() || miss.outcome == Outcome::Cancelled => {
                 Answer::Rescheduled
@@ -120,6 +122,7 @@ impl Examination<'_> {
             (Decision::Finish(_), _) => Answer::InDoubt,
             // The audit has yet to decide whether the erased history can have held a run.
             _ if miss.stamp.is_some_and(|stamp| stamp.is_erased_from(job)) => return None,
+            (_, Some(job)) if job.is_paused() => Answer::Paused,
             _ if self.is_left_to_parent => Answer::LeftToParent,
             (Decision::Start, _) => Answer::WouldStart,
             _ if !self.has_node => Answer::NoNode,
@@ -130,7 +133,8 @@ impl Examination<'_> {
             answer == Answer::LeftToParent || (answer == Answer::Busy && !job.is_some_and(Job::forbids_overlap));
         let transition = match decision {
             Decision::Finish(outcome) if answer != Answer::InDoubt => Some(Transition::SetAside { request, outcome }),
-            _ => is_about_to_run.then_some(Transition::LeaveToDkron { request }),
+            // This transition fires the alert until dkron has run the job.
+            _ => (is_about_to_run && miss.cause != Cause::Paused).then_some(Transition::LeaveToDkron { request }),
         };
         Some(Ruling { answer, transition })
     }
@@ -180,7 +184,7 @@ pub fn find_caution(job: &Job, default: Window, due: Timestamp, now: Timestamp) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job_runs::report::{Cause, Doubt, JobStamp};
+    use crate::job_runs::report::{Doubt, JobStamp};
     use crate::job_runs::test_data::{at, catch_up, job};
 
     #[test]

@@ -47,6 +47,10 @@ pub enum Action {
     RunMissed { since: Timestamp },
     /// Say what `RunMissed` would do.
     Plan { since: Timestamp },
+    /// One of those two for the named jobs only. It is an action of its own, because a sidecar that ignored the names
+    /// would start every job.
+    #[serde(rename_all = "camelCase")]
+    Named { since: Timestamp, jobs: BTreeSet<String>, is_plan: bool },
     /// Record that the command has started this job at `until`.
     Record { job: String },
     /// Close the misses of these jobs, and start none.
@@ -83,7 +87,7 @@ impl Request {
 
     /// Whether the request may start jobs and close misses, unlike a plan.
     pub fn is_repair(&self) -> bool {
-        matches!(self.action, Action::RunMissed { .. })
+        matches!(self.action, Action::RunMissed { .. } | Action::Named { is_plan: false, .. })
     }
 
     pub fn is_valid_at(&self, now: Timestamp) -> bool {
@@ -134,6 +138,7 @@ pub enum Answer {
     RanSince,
     Deleted,
     Disabled,
+    Paused,
     Rescheduled,
     LeftToParent,
     LeftToCatchUp,

@@ -24,6 +24,11 @@ pub struct JobMark {
     /// Whether the job was in the first list after a gap. It then existed during the gap, because creating a job needs a leader.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub predates_gap: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_paused: bool,
+    /// When the end of a pause was seen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resumed_by: Option<Timestamp>,
     /// The first due time of a job that was saved during a change of leader. dkron reads the jobs some seconds before it
     /// starts its scheduler, and drops the timer of a job that is saved in between.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -24,6 +24,9 @@ pub struct Miss {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proof: Option<Proof>,
     pub outcome: Outcome,
+    /// The node on which a run in doubt may have started, if one is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<Box<str>>,
     /// When it last became clear that one of these runs stays lost or unknown, so that someone has to be alerted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_at: Option<Timestamp>,
@@ -75,6 +78,8 @@ pub enum Cause {
     ParentRetried,
     /// The job forbids overlapping runs, and dkron failed to list the runs in progress although no server was gone.
     OverlapUnchecked,
+    /// The job was [paused](crate::job_runs::maintenance). Such a run fires no alert, and is not caught up.
+    Paused,
     #[serde(other)]
     Unknown,
 }
@@ -132,6 +137,7 @@ impl Cause {
             Self::FollowUpFailed => "follow-up failed",
             Self::ParentRetried => "parent was retried",
             Self::OverlapUnchecked => "overlap unchecked",
+            Self::Paused => "paused",
             Self::Unknown => "not known",
         }
     }
@@ -206,6 +212,7 @@ impl Miss {
             cause,
             proof: None,
             outcome: Outcome::Lost,
+            node: None,
             lost_at: None,
             stamp: None,
             repair: None,
@@ -285,6 +292,7 @@ impl Miss {
         self.last_due = self.last_due.max(later.last_due);
         self.at_least |= later.at_least;
         self.outcome = later.outcome;
+        self.node = later.node;
         self.stamp = later.stamp;
         self.ran_since = false;
     }

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Proof {
+    /// The job was disabled by a pause, and dkron has logged no attempt.
+    Paused,
     NoScheduler,
     /// dkron has logged that it had no node, could not write to Raft, or skipped the run.
     LoggedAsUnsent,
@@ -25,6 +27,7 @@ pub enum Proof {
 impl Proof {
     pub fn text(self) -> &'static str {
         match self {
+            Self::Paused => "the job was paused",
             Self::NoScheduler => "no scheduler was running at that time",
             Self::LoggedAsUnsent => "dkron logged that it sent the run to no node",
             Self::NextUnmoved => "the job's next run time had not moved, and dkron moves it before it sends a run",

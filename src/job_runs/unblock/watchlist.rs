@@ -1,6 +1,6 @@
 //! Decides whose executions a search reads, and keeps the unfinished ones that it finds.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -20,7 +20,7 @@ pub struct Watchlist {
     /// A run that was dispatched later can only lose its result together with its node.
     elected_by: Timestamp,
     /// See [`Unfinished::lost`].
-    lost: BTreeMap<String, BTreeSet<Timestamp>>,
+    lost: BTreeMap<String, BTreeMap<Timestamp, String>>,
     /// When each job's executions were last read.
     last_read: HashMap<Box<str>, Timestamp>,
     /// The jobs with a limit whose executions this leader has read.
@@ -145,7 +145,7 @@ impl Watchlist {
     }
 
     fn is_lost(&self, execution: &Execution) -> bool {
-        self.lost.get(&execution.job_name).is_some_and(|times| times.contains(&execution.dispatched_at()))
+        self.lost.get(&execution.job_name).is_some_and(|times| times.contains_key(&execution.dispatched_at()))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -166,7 +166,10 @@ impl Watchlist {
     }
 
     pub fn record_lost(&mut self, execution: &Execution) {
-        self.lost.entry(execution.job_name.clone()).or_default().insert(execution.dispatched_at());
+        self.lost
+            .entry(execution.job_name.clone())
+            .or_default()
+            .insert(execution.dispatched_at(), execution.node_name.clone());
     }
 
     pub fn long_runs(&self, jobs: &Jobs) -> Vec<LongRun> {
@@ -223,6 +226,6 @@ mod tests {
         let mut watchlist = Watchlist::new(at(100));
         watchlist.record_lost(&running(50));
         assert_eq!(search(&mut watchlist, &job("@daily"), &[], &[running(50)]), []);
-        assert_eq!(watchlist.summarize(&[]).lost["job"], [running(50).dispatched_at()].into());
+        assert_eq!(watchlist.summarize(&[]).lost["job"], [(running(50).dispatched_at(), "a".into())].into());
     }
 }

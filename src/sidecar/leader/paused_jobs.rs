@@ -11,7 +11,7 @@ use crate::common::text::Names;
 use crate::dkron::types::Job;
 use crate::job_backup::apply::{Distance, Progress, Writer};
 use crate::job_backup::pause::Mark;
-use crate::job_backup::restore;
+use crate::job_backup::{plan, restore};
 use crate::job_runs::Jobs;
 use crate::job_runs::earlier_runs::{self, Obstacle};
 
@@ -20,6 +20,10 @@ pub(super) struct PausedJobs<'a> {
     pods: &'a Pods,
     held: Names,
     has_marks_to_remove: bool,
+    /// Whether a user has enabled a paused job through dkron. With its pause left, disabling it would pause it again.
+    has_pauses_to_remove: bool,
+    /// The number of lists that come early, because `dkron-ha jobs resume` waits for the audit.
+    early_lists: u8,
 }
 
 fn is_removed_by_sidecar(mark: Mark) -> bool {
@@ -28,12 +32,21 @@ fn is_removed_by_sidecar(mark: Mark) -> bool {
 
 impl<'a> PausedJobs<'a> {
     pub fn new(context: &'a Context, pods: &'a Pods) -> Self {
-        Self { context, pods, held: Names::default(), has_marks_to_remove: false }
+        Self {
+            context,
+            pods,
+            held: Names::default(),
+            has_marks_to_remove: false,
+            has_pauses_to_remove: false,
+            early_lists: 0,
+        }
     }
 
     pub fn record(&mut self, jobs: &[Job]) {
         self.held = jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_held)).map(|job| &*job.name).collect();
         self.has_marks_to_remove = jobs.iter().filter_map(Mark::of).any(is_removed_by_sidecar);
+        self.has_pauses_to_remove = jobs.iter().any(|job| job.pause().is_some() && !job.disabled);
+        self.early_lists = if jobs.iter().any(Job::is_paused) { 2 } else { self.early_lists.saturating_sub(1) };
     }
 
     /// Acts on the recorded jobs. Returns whether the next list should come early.
@@ -42,7 +55,7 @@ impl<'a> PausedJobs<'a> {
         if self.held.count > 0 {
             problems.push(JobError::new(RESTORE_HELD, self.held.to_string()));
         }
-        if self.has_marks_to_remove {
+        if self.has_marks_to_remove || self.has_pauses_to_remove {
             let failure = |error: JobError| Some(JobError::new(RESTORE_AWAITS_RUN, error.detail));
             problems.extend(self.enable_waiting().await.unwrap_or_else(failure));
         }
@@ -50,7 +63,7 @@ impl<'a> PausedJobs<'a> {
         for problem in &problems {
             backup::warn(self.context, problem).await;
         }
-        self.has_marks_to_remove
+        self.has_marks_to_remove || self.early_lists > 0
     }
 
     /// Returns the problem of the jobs that go on waiting.
@@ -58,6 +71,8 @@ impl<'a> PausedJobs<'a> {
         let dkron = &PodEnvironment::new(self.context, self.pods);
         let writer = Writer { dkron, distance: Distance::Local, progress: &Progress::default() };
         let listed = restore::list(dkron).await?;
+        let resumed: Vec<_> = listed.jobs.iter().filter(|job| job.has_pause && !job.disabled).collect();
+        writer.apply_all(&plan::change_pause(&listed.jobs, &resumed, None), &listed).await?;
         let waiting = restore::enable(&writer, &listed, |mark, _| is_removed_by_sidecar(mark)).await?.waiting;
         let is_unknown = waiting.values().any(|obstacle| matches!(obstacle, Obstacle::Unknown { .. }));
         let code = if is_unknown { RESTORE_AWAITS_NODE } else { RESTORE_AWAITS_RUN };

@@ -228,7 +228,7 @@ async fn starts_only_the_job_that_asks_for_catch_up_and_names_one_with_an_invali
     let fixture = Fixture::after_an_outage().await;
     let schedule = fixture.dkron().job("bill").other_fields["schedule"].clone();
     let job = |name, window| json!({"name": name, "schedule": schedule, "metadata": {"dkron-ha.io/catch-up": window}});
-    fixture.dkron().api.jobs = parse_jobs([job("bill", "2h"), job("late", "30m"), job("typo", "2 hours")]);
+    fixture.dkron().api.jobs = parse_jobs([job("bill", "2h"), job("late", "30m"), job("typo", "2 huors")]);
     fixture.dkron().scheduler = Scheduler::Started;
     wait_until("the Event of the catch-up", || !fixture.notes("RunCaughtUp").is_empty()).await;
     wait_until("the Event of the invalid value", || !fixture.notes("CatchUpInvalid").is_empty()).await;

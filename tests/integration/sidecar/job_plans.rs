@@ -56,7 +56,7 @@ fn exactly() -> Goal {
 }
 
 fn file(jobs: &Value) -> JobSource {
-    JobSource::from_file(&jobs.to_string()).expect("a job list")
+    JobSource::from_json(jobs.to_string().into()).expect("a job list")
 }
 
 impl Cluster {

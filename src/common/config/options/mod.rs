@@ -8,7 +8,7 @@ mod values;
 
 pub use values::{
     JobBackupMode, Role, RolloutMode, SidecarMode, Storage, UnblockMode, is_dns_name, is_valid_cluster_size,
-    parse_catch_up_seconds, parse_cluster_size,
+    parse_catch_up_seconds, parse_cluster_size, parse_duration,
 };
 
 use crate::common::k8s::quantity;

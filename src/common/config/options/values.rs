@@ -2,6 +2,8 @@
 //!
 //! Parsing is strict: a value with different capitalization or with surrounding spaces is rejected.
 
+use k8s_openapi::jiff::{SignedDuration, Span, SpanRelativeTo};
+
 use crate::common::k8s::quantity;
 
 /// The type of an option's value.
@@ -116,23 +118,18 @@ keyword_enums! {
     }
 }
 
-/// Parses a catch-up window of at most 30 days: `0`, or whole numbers with the units `h`, `m` and `s`.
+/// Parses a duration that a user has written, such as `90s`, `1h30m`, `30 min` or `1d`. It must be at least a second.
+pub fn parse_duration(text: &str) -> Option<SignedDuration> {
+    let duration = text.trim().parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    (duration.as_secs() > 0).then_some(duration)
+}
+
+/// Parses a catch-up window: zero, or a duration of at most 30 days.
 pub fn parse_catch_up_seconds(text: &str) -> Option<u32> {
-    const MAX_SECONDS: u32 = 720 * 3600;
-    if text == "0" {
+    if text == "0" || text.parse::<Span>().is_ok_and(Span::is_zero) {
         return Some(0);
     }
-    let add_part = |sum: u32, part: &str| {
-        let (number, unit) = part.split_at_checked(part.len() - 1)?;
-        let seconds = match unit {
-            "h" => 3600,
-            "m" => 60,
-            "s" => 1,
-            _ => return None,
-        };
-        sum.checked_add(parse_digits(number)?.checked_mul(seconds)?).filter(|sum| *sum <= MAX_SECONDS)
-    };
-    text.split_inclusive(['h', 'm', 's']).try_fold(0, add_part).filter(|_| !text.is_empty())
+    parse_duration(text).filter(|window| *window <= SignedDuration::from_hours(720))?.as_secs().try_into().ok()
 }
 
 pub(super) fn parse_catch_up(text: &str) -> Option<String> {

@@ -1,6 +1,7 @@
 mod evidence;
 mod follow_ups;
 mod missing_sources;
+mod pauses;
 mod verdicts;
 
 use std::collections::BTreeSet;

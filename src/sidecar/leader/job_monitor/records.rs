@@ -135,12 +135,9 @@ impl Environment for Records<'_> {
             let mut run = pin!(dkron.run_job(&job));
             let early = if head_start.is_zero() { None } else { timeout(head_start, &mut run).await.ok() };
             drop(turn);
-            let result = match early {
-                Some(result) => result,
-                None => tokio::select! {
-                    result = run => result,
-                    _ = async { tokio::join!(answer.closed(), sleep(MIN_RUN_REQUEST_TIME)) } => return,
-                },
+            let result = tokio::select! {
+                result = async { if let Some(result) = early { result } else { run.await } } => result,
+                _ = async { tokio::join!(answer.closed(), sleep(MIN_RUN_REQUEST_TIME)) } => return,
             };
             let _ = match result {
                 Ok(status) if status.is_success() => answer.send(RunAnswer::Dispatched),

@@ -289,3 +289,37 @@ async fn a_large_plan_reads_no_job_by_itself_and_sees_the_latest_changes() {
     let started = fixture.dkron().started.clone();
     assert!(started.len() == 119 && started.is_sorted_by(|a, b| a < b), "{started:?}");
 }
+
+#[tokio::test]
+async fn a_request_for_named_jobs_starts_no_other() {
+    let fixture = Fixture::with_lost_runs(vec![due_job("bill", 1), due_job("export", 2)]).await;
+    let named = Action::Named { since: hours_ago(24), jobs: ["bill".into()].into(), is_plan: false };
+    assert_eq!(fixture.ask(1, named).await, answers([("bill", Answer::Started)]));
+    assert_eq!(fixture.dkron().started, ["bill"]);
+}
+
+#[tokio::test]
+async fn a_run_in_a_pause_waits_for_a_person_and_only_a_one_off_job_alerts_afterwards() {
+    let fixture = Fixture::after_an_outage().await;
+    let pause = json!({"since": hours_ago(4), "until": hours_ago(-1)}).to_string();
+    let metadata = json!({"dkron-ha.io/pause": pause, "dkron-ha.io/catch-up": "1d"});
+    let daily = hours_ago(1).strftime("%S %M %H * * *").to_string();
+    let jobs = [due_job("once", 2), json!({"name": "daily", "schedule": daily, "timezone": "UTC"})].map(|mut job| {
+        (job["disabled"], job["metadata"]) = (true.into(), metadata.clone());
+        job
+    });
+    fixture.dkron().api.jobs = parse_jobs(jobs);
+    fixture.dkron().scheduler = Scheduler::Started;
+    wait_until("both misses", || fixture.report().misses.iter().filter(|it| it.cause == Cause::Paused).count() == 2)
+        .await;
+    assert_eq!(fixture.ask(1, run_missed()).await, answers([("once", Answer::Paused), ("daily", Answer::Paused)]));
+    assert!(fixture.audit().await.last_lost_at.is_none() && fixture.notes("RunsMissed").is_empty());
+
+    // The sidecar removes the pause of a job that a user has enabled through dkron.
+    fixture.dkron().api.jobs.values_mut().for_each(|job| job.disabled = false);
+    wait_until("the end of the pause", || !format!("{:?}", fixture.dkron().api.jobs).contains("dkron-ha.io/pause"))
+        .await;
+    wait_until("the alert", || fixture.report().listed("once").all(|miss| miss.lost_at.is_some())).await;
+    assert!(fixture.report().listed("daily").all(|miss| miss.lost_at.is_none()) && fixture.dkron().started.is_empty());
+    assert_eq!(fixture.ask(2, run_missed()).await, answers([("once", Answer::Started), ("daily", Answer::Started)]));
+}

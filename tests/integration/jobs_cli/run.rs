@@ -1,7 +1,5 @@
-//! Runs the real `dkron-ha jobs run` against a mock API server, which also answers for the leader's dkron.
+//! `dkron-ha jobs run`.
 
-use std::net::Ipv4Addr;
-use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,7 +7,8 @@ use axum::Router;
 use axum::http::{StatusCode, Uri};
 use dkron_ha::common::names::path::JOBS_STATUS;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
+
+use crate::cluster::{Api, Cluster, Output};
 
 #[derive(Clone, Copy)]
 struct Case {
@@ -57,19 +56,7 @@ async fn run_job(case: Case) -> (Output, bool) {
         seen.fetch_or(uri.path().ends_with("/run"), Ordering::Relaxed);
         answer(uri.path(), case).map(|body| body.to_string()).ok_or(StatusCode::NOT_FOUND)
     });
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
-    let server = format!("http://{}", listener.local_addr().expect("an address"));
-    tokio::spawn(axum::serve(listener, router).into_future());
-
-    let kubeconfig = tempfile::NamedTempFile::new().expect("a file");
-    let config = json!({
-        "current-context": "test", "contexts": [{"name": "test", "context": {"cluster": "test"}}],
-        "clusters": [{"name": "test", "cluster": {"server": server}}],
-    });
-    std::fs::write(&kubeconfig, config.to_string()).expect("a kubeconfig");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
-    command.args(["jobs", "run", "bill"]).args(case.flags).env("KUBECONFIG", kubeconfig.path());
-    let output = tokio::task::spawn_blocking(move || command.output()).await.expect("no panic").expect("an output");
+    let output = Api::serve(router).await.run(&[&["run", "bill"], case.flags].concat(), "").await;
     (output, was_started.load(Ordering::Relaxed))
 }
 
@@ -77,7 +64,7 @@ async fn run_job(case: Case) -> (Output, bool) {
 async fn refuses_a_forbid_job_whose_latest_run_has_no_result_with_any_dkron() {
     for version in ["4.0.8", "4.1.2"] {
         let (output, was_started) = run_job(Case { version, has_later_run: false, ..ALLOWED }).await;
-        assert!(!was_started && String::from_utf8_lossy(&output.stderr).contains("DKHA-603"), "{version}: {output:?}");
+        assert!(!was_started && output.stderr.contains("DKHA-603"), "{version}: {output:?}");
     }
 }
 
@@ -92,8 +79,31 @@ async fn an_earlier_lost_result_only_counts_if_it_blocks_dkron_too() {
 #[tokio::test]
 async fn refuses_a_forbid_job_without_the_sidecars_answer_unless_forced() {
     let (output, was_started) = run_job(Case { has_sidecar: false, ..ALLOWED }).await;
-    assert!(!was_started && String::from_utf8_lossy(&output.stderr).contains("--force"), "{output:?}");
+    assert!(!was_started && output.stderr.contains("--force"), "{output:?}");
     let forced = Case { has_sidecar: false, flags: &["--force"], ..ALLOWED };
     assert!(run_job(forced).await.1);
     assert!(!run_job(Case { has_later_run: false, ..forced }).await.1, "dkron's own records still count");
+}
+
+#[tokio::test]
+async fn waits_for_the_last_attempt_and_exits_with_its_result() {
+    for (results, code) in [(&[true][..], 0), (&[false, true], 0), (&[false, false], 1)] {
+        let cluster = Cluster::with_jobs(&json!([{"name": "bill", "retries": 1}])).await;
+        cluster.state().attempts = results.to_vec();
+        let output = cluster.run(&["run", "bill", "--wait"], "").await;
+        let expected = ["output 1\n", "output 1\noutput 2\n"][results.len() - 1];
+        assert_eq!((output.code, &*output.stdout), (code, expected), "{output:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_argument_of_missed_names_the_cluster_if_there_is_one_of_that_name_and_otherwise_a_job() {
+    let cluster = Cluster::with_jobs(&json!([])).await;
+    for (arguments, expected) in
+        [(&["dkron"][..], json!(null)), (&["bill"], json!(["bill"])), (&["dkron", "--set", "dkron"], json!(["dkron"]))]
+    {
+        let output = cluster.run(&[&["run", "--missed"], arguments].concat(), "").await;
+        assert_eq!(cluster.state().request["jobs"], expected, "{output:?}");
+        assert_eq!(output.stderr.contains("no miss is recorded"), !expected.is_null(), "{output:?}");
+    }
 }

@@ -1,0 +1,94 @@
+//! Finds the mistakes in the jobs of a file, before any job is saved. Does no I/O.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde_json::Value;
+
+use super::file::{FileJob, known_keys};
+use crate::common::names::{DOMAIN, annotation};
+use crate::common::text::{closest_name, list_names};
+use crate::job_runs::catch_up::parse_window;
+use crate::job_runs::schedule::{find_mistake, is_go_duration, is_go_time};
+
+/// What is wrong with a job, and how to fix it. It quotes no value, because those can hold passwords.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Mistake {
+    pub file: String,
+    pub job: String,
+    pub text: String,
+}
+
+impl Mistake {
+    pub fn new(job: &FileJob, text: impl Into<String>) -> Self {
+        Self { file: job.file.clone(), job: job.text("name").into(), text: text.into() }
+    }
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: job {}: {}", self.file, list_names([&*self.job]), self.text)
+    }
+}
+
+/// Finds repeated names, and the keys that dkron would ignore. A key that resembles no known one is only a mistake if
+/// `is_new_key` denies that it comes from a newer dkron.
+pub fn check_keys(jobs: &[FileJob], is_new_key: impl Fn(&str) -> bool) -> Vec<Mistake> {
+    let (mut mistakes, mut files) = (Vec::new(), BTreeMap::new());
+    for job in jobs {
+        if let Some(other) = files.insert(job.text("name"), &job.file) {
+            mistakes.push(Mistake::new(job, format!("{other} already has a job of this name; keep one of them")));
+        }
+        for key in job.fields.keys().filter(|key| known_keys().all(|known| known != *key)) {
+            let similar = closest_name(key, known_keys());
+            let is_slip = similar.is_some_and(|known| strsim::damerau_levenshtein(known, key) <= 1);
+            let fix = similar.map_or("remove it".into(), |known| format!("did you mean {known}?"));
+            let text = format!("dkron ignores the key {}; {fix}", list_names([&**key]));
+            mistakes.extend((is_slip || !is_new_key(key)).then(|| Mistake::new(job, text)));
+        }
+    }
+    mistakes
+}
+
+/// Finds the values that dkron would reject, or with which the job could not run.
+pub fn check_values(job: &FileJob) -> Vec<Mistake> {
+    let [name, schedule, executor] = ["name", "schedule", "executor"].map(|key| job.text(key));
+    let setting = |key| job.fields.get("executor_config").and_then(|config| config[key].as_str()).unwrap_or_default();
+    // dkron also accepts a time in UTC without seconds.
+    let is_time =
+        |key| job.text(key).is_empty() || is_go_time(job.text(key)) || is_go_time(&format!("{}:00Z", job.text(key)));
+    let is_slug = name.chars().all(|letter| letter.is_lowercase() || letter.is_ascii_digit() || "-_".contains(letter));
+    let has_schedule = !schedule.is_empty();
+    let rules = [
+        (is_slug, "its name may only have lower-case letters, digits, _ and -"),
+        (has_schedule || !job.text("parent_job").is_empty(), "it needs a schedule, such as @manually, or a parent_job"),
+        (!executor.is_empty(), "it needs an executor, such as shell or http"),
+        (executor != "shell" || !setting("command").is_empty(), "it needs a command in its executor_config"),
+        (executor != "http" || !setting("url").is_empty(), "it needs a url in its executor_config"),
+        (
+            executor != "shell" || setting("timeout").is_empty() || is_go_duration(setting("timeout")),
+            "its timeout is invalid; use h, m and s without spaces, as in 1h30m",
+        ),
+        (["", "allow", "forbid"].contains(&job.text("concurrency")), "its concurrency must be allow or forbid"),
+        (is_time("starts_at") && is_time("expires_at"), "write its starts_at and expires_at as 2030-01-31T09:00:00Z"),
+    ];
+    let broken = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, text)| text);
+    let texts = broken.chain(find_mistake(name, schedule, job.text("timezone"))).map(String::from);
+    let metadata = job.fields.get("metadata").and_then(Value::as_object).into_iter().flatten();
+    texts.chain(metadata.filter_map(check_metadata)).map(|text| Mistake::new(job, text)).collect()
+}
+
+fn check_metadata((key, value): (&String, &Value)) -> Option<String> {
+    let own_keys = [annotation::CATCH_UP, annotation::EXPECTED_DURATION];
+    if own_keys.contains(&key.as_str()) {
+        let fix = "must be 0, or a duration up to 30d such as 90s or 30m";
+        return parse_window(value.as_str()?).is_err().then(|| format!("the metadata {key} {fix}"));
+    }
+    let is_meant = |known: &&str| key.starts_with(DOMAIN) || strsim::damerau_levenshtein(known, key) <= 2;
+    let fix = match closest_name(key, own_keys).filter(is_meant) {
+        Some(known) => format!("did you mean {known}?"),
+        None if key.starts_with(DOMAIN) => format!("valid keys: {}", own_keys.join(", ")),
+        None => return None,
+    };
+    Some(format!("dkron-ha ignores the metadata {}; {fix}", list_names([&**key])))
+}

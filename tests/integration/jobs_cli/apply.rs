@@ -1,0 +1,119 @@
+//! `dkron-ha jobs apply`, `diff` and `export`.
+
+use std::collections::BTreeMap;
+
+use fastrand::Rng;
+use serde_json::{Value, json};
+
+use crate::cluster::{APPLY, Cluster, DIFF, PRUNE, file_of, job};
+
+#[tokio::test]
+async fn applying_an_export_saves_nothing_in_either_format() {
+    let texts =
+        ["", "null", "~", "no", "0644", "1.10", "* x", "a: b #c", " x ", "a\nb\n\n", "\t\u{1b}\r\n", "ü😀", "<<"];
+    let odd: BTreeMap<_, _> = texts.map(|text| (text, text)).into();
+    let cluster = Cluster::with_jobs(&json!([
+        job("odd", &json!({"metadata": odd, "concurrency": "", "processors": {"log": {}}, "success_count": 3})),
+        job("b", &json!({"parent_job": "odd", "schedule": "", "disabled": true})),
+        job("a", &json!({"parent_job": "odd", "expires_at": "2030-01-01T00:00:00Z"})),
+        {"name": "123", "schedule": "@manually"},
+    ]))
+    .await;
+    for format in ["json", "yaml"] {
+        let export = cluster.ok(&["export", "-o", format], "").await;
+        assert_eq!(cluster.ok(&DIFF, &export).await, "", "{export}");
+        assert_eq!(cluster.ok(&PRUNE, &export).await, "0 changed, 4 unchanged\n");
+        let copy = Cluster::with_jobs(&json!([])).await;
+        copy.ok(&["restore", "-f", "-"], &export).await;
+        assert_eq!(copy.ok(&DIFF, &export).await, "");
+        assert_eq!(copy.state().api.jobs["odd"].dependent_jobs, Some(vec!["b".into(), "a".into()]));
+    }
+    assert_eq!(cluster.state().writes, 0);
+}
+
+#[tokio::test]
+async fn diff_and_dry_run_show_what_apply_then_does() {
+    let cluster = Cluster::with_jobs(&json!([job("same", &json!({})), job("foreign", &json!({}))])).await;
+    cluster.ok(&APPLY, file_of(&["same", "old", "edited"])).await;
+    let file =
+        json!([job("same", &json!({})), job("new", &json!({})), job("edited", &json!({"retries": 2}))]).to_string();
+    let writes = cluster.state().writes;
+    let diff = cluster.run(&DIFF, &file).await;
+    let lines = ["--- live/edited", "+retries: 2", "+name: new", "-name: old"];
+    assert!(diff.code == 1 && lines.iter().all(|line| diff.stdout.contains(line)), "{diff:?}");
+    let plan = cluster.ok(&[&PRUNE[..], &["--dry-run"]].concat(), &file).await;
+    assert_eq!(cluster.state().writes, writes);
+
+    let output = cluster.ok(&PRUNE, &file).await;
+    assert_eq!(output, "edited updated\nnew created\nold deleted\n3 changed, 1 unchanged\n");
+    assert_eq!(plan, output.replace('\n', " (dry run)\n"));
+    assert_eq!(cluster.summary(), "edited foreign new same");
+    assert_eq!(cluster.run(&DIFF, "name: [").await.code, 2);
+}
+
+#[tokio::test]
+async fn prune_refuses_an_empty_input_and_erases_no_other_history() {
+    let cluster = Cluster::with_jobs(&json!([])).await;
+    let child = job("report-1", &json!({"parent_job": "base"}));
+    cluster.ok(&APPLY, json!([job("base", &json!({})), child, job("report-12", &json!({}))]).to_string()).await;
+    for empty in ["", "[]", "# nothing\n---\n"] {
+        assert!(cluster.run(&PRUNE, empty).await.stderr.contains("the input has no job"), "{empty:?}");
+    }
+    assert!(cluster.ok(&PRUNE, file_of(&["report-12"])).await.contains("erase the executions of report-12"));
+    assert_eq!(cluster.summary(), "-base -report-1 report-12");
+    cluster.ok(&DIFF, file_of(&["report-12"])).await;
+    cluster.ok(&PRUNE, file_of(&["other"])).await;
+    assert_eq!(cluster.summary(), "other");
+}
+
+#[tokio::test]
+async fn a_finished_one_off_job_is_created_again_only_with_a_new_schedule() {
+    let cluster = Cluster::with_jobs(&json!([])).await;
+    let file = |schedule| {
+        let once = |name, schedule| job(name, &json!({"ephemeral": true, "schedule": schedule}));
+        json!([
+            once("cron", schedule),
+            once("future", "@at 2999-01-01T00:00:00Z"),
+            once("past", "@at 2020-01-01T00:00:00Z")
+        ])
+    };
+    cluster.ok(&PRUNE, file("@hourly").to_string()).await;
+    assert_eq!(cluster.summary(), "cron future");
+    cluster.state().api.jobs.clear();
+    for _ in 0..2 {
+        cluster.ok(&PRUNE, file("@hourly").to_string()).await;
+        assert_eq!(cluster.summary(), "future");
+    }
+    cluster.ok(&PRUNE, file("@weekly").to_string()).await;
+    assert_eq!(cluster.summary(), "cron future");
+}
+
+#[tokio::test]
+async fn nothing_differs_after_random_edits_however_often_apply_is_interrupted() {
+    let (mut random, cluster) = (Rng::with_seed(1), Cluster::with_jobs(&json!([])).await);
+    let mut interruptions = 0;
+    for _ in 0..15 {
+        let mut jobs = Vec::<Value>::new();
+        let mut names = ["a", "b", "c", "d", "e", "f", "g"];
+        random.shuffle(&mut names);
+        for name in &names[..random.usize(1..7)] {
+            let parent = random.choice(&jobs).filter(|_| random.bool()).map(|job| job["name"].clone());
+            jobs.push(job(
+                name,
+                &json!({"parent_job": parent, "disabled": random.u8(..4) == 0, "retries": random.u8(..2)}),
+            ));
+        }
+        let file = json!(jobs).to_string();
+        let writes = cluster.state().writes;
+        cluster.state().write_limit = Some(writes + random.usize(..8));
+        if cluster.run(&PRUNE, &file).await.code != 0 {
+            interruptions += 1;
+            assert_eq!(cluster.run(&DIFF, &file).await.code, 1, "{file}");
+        }
+        cluster.state().write_limit = None;
+        cluster.ok(&PRUNE, &file).await;
+        assert_eq!(cluster.ok(&DIFF, &file).await, "");
+        assert_eq!(cluster.state().api.jobs.len(), jobs.len(), "{file}: {}", cluster.summary());
+    }
+    assert!(interruptions > 3);
+}

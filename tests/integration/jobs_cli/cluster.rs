@@ -1,0 +1,192 @@
+//! A mock API server with one dkron cluster.
+
+use std::io::Write as _;
+use std::net::Ipv4Addr;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::{IntoResponse as _, Response};
+use k8s_openapi::jiff::Timestamp;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+use test_support::job_api::{JobApi, complete_execution, complete_job};
+use tokio::net::TcpListener;
+
+#[derive(Debug)]
+pub struct Output {
+    pub code: i32,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+pub struct Api {
+    kubeconfig: NamedTempFile,
+}
+
+impl Api {
+    pub async fn serve(router: Router) -> Self {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
+        let server = format!("http://{}", listener.local_addr().expect("an address"));
+        tokio::spawn(axum::serve(listener, router).into_future());
+        let kubeconfig = NamedTempFile::new().expect("a file");
+        let config = json!({
+            "current-context": "test", "contexts": [{"name": "test", "context": {"cluster": "test"}}],
+            "clusters": [{"name": "test", "cluster": {"server": server}}],
+        });
+        std::fs::write(&kubeconfig, config.to_string()).expect("a kubeconfig");
+        Self { kubeconfig }
+    }
+
+    /// Runs `dkron-ha jobs`.
+    pub async fn run(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> Output {
+        let mut stdin = NamedTempFile::new().expect("a file");
+        stdin.write_all(input.as_ref()).expect("a written file");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
+        command.arg("jobs").args(arguments).env("KUBECONFIG", self.kubeconfig.path());
+        command.stdin(Stdio::from(stdin.reopen().expect("a file")));
+        let output = tokio::task::spawn_blocking(move || command.output()).await.expect("no panic").expect("an output");
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
+        Output { code: output.status.code().expect("an exit code"), stdout, stderr }
+    }
+}
+
+#[derive(Default)]
+pub struct State {
+    pub api: JobApi,
+    /// The number of requests that have saved or deleted jobs.
+    pub writes: usize,
+    /// All further writes fail once there have been this many.
+    pub write_limit: Option<usize>,
+    /// Whether each attempt of a run succeeds. Each read of the executions shows one more.
+    pub attempts: Vec<bool>,
+    shown_attempts: Option<usize>,
+    /// The last request to the sidecar.
+    pub request: Value,
+    record: Option<Value>,
+}
+
+impl State {
+    fn handle(&mut self, method: &Method, path: &str, body: &[u8]) -> Response {
+        let labels = json!({"dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": "true"});
+        let path = path.split_once("/proxy").map_or(path, |(_, rest)| rest);
+        let json = match (method.as_str(), path.rsplit('/').next().unwrap_or_default()) {
+            (_, "version") => json!({"major": "1", "minor": "34", "gitVersion": "v1.34.0"}),
+            (_, "pods") => json!({"metadata": {}, "items": [{"metadata": {"name": "dkron-0", "labels": labels}}]}),
+            ("PATCH", "dkron-0") => {
+                let patch: Value = serde_json::from_slice(body).expect("a patch");
+                let request =
+                    patch["metadata"]["annotations"].as_object().and_then(|all| all.values().next()?.as_str());
+                self.request = request.map_or(self.request.clone(), |json| serde_json::from_str(json).expect("JSON"));
+                json!({"metadata": {}})
+            }
+            ("PATCH", "dkron-ha-applied-jobs") => {
+                self.record.insert(serde_json::from_slice(body).expect("JSON")).clone()
+            }
+            ("GET", "dkron-ha-applied-jobs") if self.record.is_some() => json!(self.record),
+            (_, "jobs-status") => {
+                let replies = self.request.get("id").map_or(json!([]), |id| json!([{"id": id, "jobs": []}]));
+                json!({"audit": {"checkedUntil": Timestamp::now(), "replies": replies}})
+            }
+            (_, "vars") => return "{\n\"scheduler_started\": 1\n}".into_response(),
+            (_, "v1") => json!({"tags": {}}),
+            (_, "members") => json!([]),
+            (_, "busy") => json!(
+                self.executions()
+                    .last()
+                    .filter(|_| self.shown_attempts < Some(self.attempts.len()))
+                    .into_iter()
+                    .collect::<Vec<_>>()
+            ),
+            (_, "run") => json!(self.shown_attempts.insert(0)),
+            (_, "executions") => {
+                self.shown_attempts = self.shown_attempts.map(|count| count + 1);
+                json!(self.executions())
+            }
+            ("GET", "jobs") => self.api.jobs.values().map(|job| complete_job(&json!(job))).collect(),
+            ("GET", name) if self.api.jobs.contains_key(name) => complete_job(&json!(self.api.jobs[name])),
+            ("GET", _) => {
+                let status = json!({"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404});
+                return (StatusCode::NOT_FOUND, status.to_string()).into_response();
+            }
+            _ if self.write_limit == Some(self.writes) => return StatusCode::BAD_GATEWAY.into_response(),
+            _ => {
+                self.writes += 1;
+                return self.api.handle(method, path, body);
+            }
+        };
+        json.to_string().into_response()
+    }
+
+    fn executions(&self) -> Vec<Value> {
+        let describe = |(attempt, success): (u32, &bool)| {
+            let time = format!("2026-06-01T09:00:0{attempt}Z");
+            complete_execution(&json!({
+                "job_name": "bill", "node_name": "a", "attempt": attempt, "success": success,
+                "started_at": time, "finished_at": time, "output": format!("output {attempt}\n"),
+            }))
+        };
+        (1..).zip(&self.attempts).take(self.shown_attempts.unwrap_or(0)).map(describe).collect()
+    }
+}
+
+pub struct Cluster {
+    api: Api,
+    state: Arc<Mutex<State>>,
+}
+
+impl Cluster {
+    pub async fn with_jobs(jobs: &Value) -> Self {
+        let state = Arc::new(Mutex::new(State::default()));
+        let shared = Arc::clone(&state);
+        let router = Router::new().fallback(async move |method: Method, uri: Uri, body: Bytes| {
+            shared.lock().expect("an unpoisoned lock").handle(&method, uri.path(), &body)
+        });
+        let cluster = Self { api: Api::serve(router).await, state };
+        for job in jobs.as_array().expect("a list") {
+            assert!(cluster.state().api.save(serde_json::from_value(job.clone()).expect("a job")));
+        }
+        cluster
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("an unpoisoned lock")
+    }
+
+    pub async fn run(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> Output {
+        self.api.run(arguments, input).await
+    }
+
+    /// Runs a command that must succeed, and returns its standard output.
+    pub async fn ok(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> String {
+        let output = self.run(arguments, input).await;
+        assert_eq!(output.code, 0, "{arguments:?}: {output:?}");
+        output.stdout
+    }
+
+    /// The names of the jobs. A disabled one has a minus sign.
+    pub fn summary(&self) -> String {
+        let state = self.state();
+        let names = state.api.jobs.values().map(|job| format!("{}{}", if job.disabled { "-" } else { "" }, job.name));
+        names.collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// A valid job, with `fields` merged into it.
+pub fn job(name: &str, fields: &Value) -> Value {
+    let mut job =
+        json!({"name": name, "schedule": "@daily", "executor": "shell", "executor_config": {"command": "true"}});
+    json_patch::merge(&mut job, fields);
+    job
+}
+
+/// A file of valid jobs with these names.
+pub fn file_of(names: &[&str]) -> String {
+    names.iter().map(|name| job(name, &json!({}))).collect::<Value>().to_string()
+}
+
+pub const APPLY: [&str; 3] = ["apply", "-f", "-"];
+pub const PRUNE: [&str; 4] = ["apply", "-f", "-", "--prune"];
+pub const DIFF: [&str; 4] = ["diff", "-f", "-", "--prune"];

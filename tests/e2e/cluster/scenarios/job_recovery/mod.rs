@@ -113,7 +113,7 @@ fn pinned_job(name: &str, server: &Server, period: u64, duration: u64) -> Job {
     Job::new(name, Schedule::Every { period, offset: 0 }, duration, &Tag::new("pod", &server.name))
 }
 
-fn runs_of(ledger: &Ledger, job: &str) -> Vec<Run> {
+pub fn runs_of(ledger: &Ledger, job: &str) -> Vec<Run> {
     ledger.runs().into_iter().filter(|run| run.job == job).collect()
 }
 

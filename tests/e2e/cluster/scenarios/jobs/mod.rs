@@ -11,6 +11,7 @@ mod manual;
 mod older_volumes;
 mod own_account;
 mod restore_speed;
+mod routine;
 mod usage;
 mod withdrawn;
 
@@ -25,6 +26,7 @@ pub use manual::exports_and_restores_manually;
 pub use older_volumes::survives_older_volumes;
 pub use own_account::restores_with_own_service_account;
 pub use restore_speed::restore_speed;
+pub use routine::{jobs_in_git, pause_with_a_crash, routine_speed};
 pub use usage::leader_sidecar_usage;
 pub use withdrawn::{
     a_change_during_the_stop_is_saved, a_change_is_saved_before_a_crash, a_graceful_stop_saves_last,

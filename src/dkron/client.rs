@@ -70,10 +70,6 @@ impl<T: DkronTransport> Dkron<'_, T> {
         self.for_each_item(JOBS_PATH, visit).await
     }
 
-    pub async fn jobs(&self) -> Result<Vec<Job>, DkronError> {
-        self.get_list(JOBS_PATH).await
-    }
-
     pub async fn job(&self, name: &str) -> Result<Job, DkronError> {
         self.get_json(&job_path(name)).await
     }

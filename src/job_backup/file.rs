@@ -72,6 +72,10 @@ impl FileJob {
 /// Fails if the text is neither JSON nor YAML, or holds something else.
 pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
     let text = text.trim_start_matches('\u{feff}');
+    // A failed export leaves such a file. Among other files, it would get its jobs pruned.
+    if text.trim().is_empty() {
+        return Err("the file is empty".into());
+    }
     let is_yaml = matches!(file.rsplit('.').next(), Some("yaml" | "yml")) || !text.trim_start().starts_with(['{', '[']);
     // YAML would accept a comment or a missing quote in JSON, and take it for a part of a key or a value.
     let documents: Vec<Value> = if is_yaml {

@@ -185,14 +185,15 @@ mod tests {
         );
         let proxy = PodProxy::to_port(&client, "billing", "cron-0", port::DKRON_HTTP);
         let expected = DkronError::Failed(format!("Kubernetes refused the request: {message}"));
-        assert_eq!(Dkron(&proxy).jobs().await.unwrap_err(), expected);
+        assert_eq!(Dkron(&proxy).members().await.unwrap_err(), expected);
         assert_eq!(Dkron(&proxy).is_scheduler_running().await, Err(expected));
     }
 
     #[tokio::test]
     async fn a_refusal_by_dkron_stays_one_by_dkron() {
         let client = refusing_client(&json!({"message": "the token is not valid"}));
-        let error = Dkron(&PodProxy::to_port(&client, "billing", "cron-0", port::DKRON_HTTP)).jobs().await.unwrap_err();
-        assert_eq!(error.to_string(), "dkron answered GET /v1/jobs with 403 Forbidden");
+        let error =
+            Dkron(&PodProxy::to_port(&client, "billing", "cron-0", port::DKRON_HTTP)).members().await.unwrap_err();
+        assert_eq!(error.to_string(), "dkron answered GET /v1/members with 403 Forbidden");
     }
 }

@@ -48,7 +48,6 @@ pub enum Mode {
 impl JobFiles {
     pub async fn run(&self, client: &Client, mode: Mode) -> anyhow::Result<Exit> {
         let mut files = files::read(&self.filename)?;
-        // A failed export leaves an empty file, for which --prune would delete every managed job.
         ensure!(!files.is_empty(), "the input has no job");
         for job in &mut files {
             job.fields = file::without_marks(std::mem::take(&mut job.fields));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
+use std::io::{self, Write as _};
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
@@ -15,8 +16,8 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{annotation, path};
 use crate::common::protocol::zone::ZoneFile;
 use crate::common::text::excerpt;
-use crate::dkron::Dkron;
 use crate::dkron::types::{Execution, Nodes};
+use crate::dkron::{Dkron, DkronError, parse_listed_job};
 use crate::health::PodSummary;
 use crate::job_backup::pause::Mark;
 use crate::job_runs::activity::Activity;
@@ -74,7 +75,12 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
     let pod = find_leader_pod(client, set).await?;
     let leader = PodProxy::to_dkron(client, &pod);
     let dkron = Dkron(&leader);
-    let jobs = Jobs::new(dkron.jobs().await?, Timestamp::now());
+    let mut jobs = Vec::new();
+    match dkron.for_each_job(|json| parse_listed_job(json).map(|job| jobs.push(job))).await {
+        Err(error @ DkronError::JobTooLarge) => _ = io::stderr().write_all(format!("{error}\n").as_bytes()),
+        result => result?,
+    }
+    let jobs = Jobs::new(jobs, Timestamp::now());
     // dkron cannot list its runs for some seconds after a server has died, and an old sidecar knows no blocked jobs.
     let observed = Observed {
         nodes: &dkron.nodes().await?,

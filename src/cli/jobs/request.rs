@@ -136,25 +136,25 @@ async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -
         match result {
             Ok(Some(reply)) if answers.as_ref() != Some(&reply.jobs) => {
                 progressed = Instant::now();
-                let count =
-                    |is_counted: fn(Answer) -> bool| reply.jobs.iter().filter(|job| is_counted(job.answer)).count();
-                let (started, open) = (count(|answer| answer == Answer::Started), count(|answer| !answer.is_final()));
-                if open > 0 && counted.elapsed() >= COUNT_INTERVAL {
-                    counted = progressed;
-                    let (done, verb) =
-                        if started > 0 { (started, "started") } else { (reply.jobs.len() - open, "checked") };
-                    _ = writeln!(io::stderr(), "{done} {verb}, {open} to go");
-                }
                 *answers = Some(reply.jobs);
-                if open == 0 {
-                    return Ok(());
-                }
             }
             Err(error) if progressed.elapsed() > STALL_TIMEOUT => return Err(error),
             _ if progressed.elapsed() > STALL_TIMEOUT => {
                 bail!("the leader's sidecar makes no progress, or is older than this program")
             }
             _ => {}
+        }
+        if let Some(jobs) = answers {
+            let count = |is_counted: fn(Answer) -> bool| jobs.iter().filter(|job| is_counted(job.answer)).count();
+            let (started, open) = (count(|answer| answer == Answer::Started), count(|answer| !answer.is_final()));
+            if open == 0 {
+                return Ok(());
+            }
+            if counted.elapsed() >= COUNT_INTERVAL {
+                counted = Instant::now();
+                let (done, verb) = if started > 0 { (started, "started") } else { (jobs.len() - open, "checked") };
+                _ = writeln!(io::stderr(), "{done} {verb}, {open} to go");
+            }
         }
         if began.elapsed() > TOTAL_TIMEOUT {
             bail!("not finished after {} minutes", TOTAL_TIMEOUT.as_secs() / 60);

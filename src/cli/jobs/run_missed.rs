@@ -46,7 +46,9 @@ impl RunMissed<'_> {
         }
         result?;
         ensure_answered(client, self.set, self.jobs, answers.as_deref().unwrap_or_default())?;
-        let has_failed = |job: &JobAnswer| matches!(job.answer, Answer::Failed | Answer::Unconfirmed | Answer::NoNode);
+        let has_failed = |job: &JobAnswer| {
+            matches!(job.answer, Answer::Failed | Answer::Unconfirmed | Answer::NoNode | Answer::Unchecked)
+        };
         Ok(if !self.is_dry_run && answers.iter().flatten().any(has_failed) { Exit::Failure } else { Exit::Success })
     }
 }
@@ -140,11 +142,14 @@ pub fn format_groups(answers: &[JobAnswer], now: Timestamp) -> Result<String, fm
 
 fn heading(answer: Answer, jobs: &str) -> String {
     let reason = match answer {
-        Answer::Pending => return format!("Did not get to {jobs}"),
+        Answer::Pending => {
+            return format!("Had not got to {jobs} (some may have started since; see `dkron-ha jobs missed`)");
+        }
         Answer::Starting => return format!("Was still starting {jobs}"),
         Answer::Started => return format!("Started {jobs}"),
         Answer::WouldStart => return format!("Would start {jobs}, in this order"),
         Answer::NoNode => return format!("Cannot start {jobs} (no live node has the tags)"),
+        Answer::Unchecked => return format!("Cannot start {jobs} (dkron fails to list its runs; repeat this later)"),
         Answer::Failed => return format!("Failed to start {jobs} (dkron did not deliver the run to a node)"),
         Answer::Unconfirmed => return format!("In doubt about {jobs} (dkron has recorded no execution for the start)"),
         Answer::InDoubt => return format!("In doubt about {jobs} (the run may have started, so it is left to you)"),

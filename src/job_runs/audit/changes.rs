@@ -116,7 +116,13 @@ impl JobAudit<'_> {
         } else if was_starved || postponed.is_some_and(is_a_period_overdue) {
             Some(NeverRuns::SavedTooOften)
         } else {
-            known.filter(|reason| *reason == NeverRuns::CreatedTooLate && self.job.results() == 0 && !has_started)
+            let mut dispatched = self.audit.dispatched.into_iter().flatten().chain(self.audit.dispatched_before);
+            let has_run = has_started || self.job.results() > 0;
+            known.filter(|reason| {
+                *reason == NeverRuns::CreatedTooLate
+                    && !has_run
+                    && dispatched.all(|run| *run.job_name != *self.job.name)
+            })
         }
     }
 }

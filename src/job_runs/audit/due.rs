@@ -27,6 +27,9 @@ pub(super) struct Due<'a> {
     pub trigger: Trigger,
     /// The execution of the parent or the failed attempt, if it has been read.
     pub after: Option<&'a Execution>,
+    /// Whether the parent was retried on one of several nodes. Another node may have succeeded before that one had an
+    /// execution, and dkron has then started the child at once.
+    may_be_early: bool,
     /// Whether earlier due times were left out.
     pub follows_omitted: bool,
     pub start: Start,
@@ -44,7 +47,7 @@ pub(super) enum Start {
 
 impl Due<'_> {
     fn new(at: Timestamp, trigger: Trigger) -> Self {
-        Self { at, trigger, after: None, follows_omitted: false, start: Start::None }
+        Self { at, trigger, after: None, may_be_early: false, follows_omitted: false, start: Start::None }
     }
 
     /// The earliest time at which the run can have been dispatched, on the leader's clock. The end of the run before it
@@ -54,7 +57,9 @@ impl Due<'_> {
             let duration = after.ended_at()?.duration_since(after.started_at) - CLOCK_TOLERANCE;
             after.dispatched_at().checked_add(duration.max(SignedDuration::ZERO)).ok()
         };
-        self.after.and_then(end).unwrap_or(self.at)
+        self.after
+            .and_then(|after| if self.may_be_early { Some(after.dispatched_at()) } else { end(after) })
+            .unwrap_or(self.at)
     }
 
     /// How long dkron may wait on purpose before it dispatches the run.
@@ -151,8 +156,13 @@ impl JobAudit<'_> {
         let succeeded = runs.into_values().filter(|executions| {
             executions.iter().all(|run| executions.iter().any(|other| other.success && other.is_same_run(run)))
         });
-        let last = succeeded.filter_map(|executions| executions.into_iter().max_by_key(|last| last.ended_at()));
-        last.filter_map(|execution| follow(execution, Trigger::Parent)).collect()
+        let follow_last = |executions: Vec<&'h Execution>| {
+            let last = executions.iter().max_by_key(|last| last.ended_at())?;
+            let may_be_early =
+                executions.iter().any(|run| !run.success) && executions.iter().any(|run| !run.is_same_run(last));
+            Some(Due { may_be_early, ..follow(last, Trigger::Parent)? })
+        };
+        succeeded.filter_map(follow_last).collect()
     }
 
     /// Up to dkron 4.0.9, an attempt with a broken stream gets no retry, because it may have succeeded. Only for those

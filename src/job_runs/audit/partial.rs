@@ -12,13 +12,13 @@ use super::{Audit, JobAudit};
 use crate::common::protocol::run_log::LineKind;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::{Dispatch, Line};
-use crate::job_runs::report::{Cause, Trigger};
+use crate::job_runs::report::{Cause, Stay, Trigger};
 use crate::job_runs::trace::Tracer;
 
 /// dkron sends a run to all of its nodes at once, and waits at least twice this long before a retry.
 const SAME_DISPATCH: SignedDuration = SignedDuration::from_millis(250);
 
-/// A job that has had fewer nodes than it asks for since this long ago is meant to run on those.
+/// A job that has had fewer nodes for this long is meant to run on those.
 const SHORTAGE_PERIOD: SignedDuration = SignedDuration::from_mins(15);
 
 pub(super) enum Reach {
@@ -64,12 +64,13 @@ impl JobAudit<'_> {
         }
     }
 
-    /// Whether the job's tags ask for more nodes than were alive at `time`, and it has recently had enough.
+    /// Whether the job's tags name a number of nodes, and a recent failure has left it with fewer. To dkron, that number is
+    /// only a maximum, so a node that has left gracefully or has never existed does not count.
     fn has_lost_a_node(&self, time: Timestamp) -> bool {
-        let count_since = |from| {
-            self.audit.nodes.stays_between(self.job, from, time).map(|stay| &stay.node).collect::<BTreeSet<_>>().len()
-        };
-        let wanted = self.job.max_nodes();
-        wanted < usize::MAX && count_since(time) < wanted && wanted <= count_since(time - SHORTAGE_PERIOD)
+        let (nodes, wanted) = (self.audit.nodes, self.job.max_nodes());
+        let count_at =
+            |time| nodes.stays_between(self.job, time, time).map(|stay| &stay.node).collect::<BTreeSet<_>>().len();
+        let mut failures = nodes.stays_between(self.job, time - SHORTAGE_PERIOD, time).filter_map(Stay::failed_after);
+        wanted < usize::MAX && failures.any(|before| before < time && count_at(time) < count_at(before).min(wanted))
     }
 }

@@ -112,9 +112,11 @@ impl Auditor {
         let pending = Pending { miss, deadline, claimed_at: None };
         let decision = CatchUp { is_requested: true, ..self.describe(&pending, job.as_ref(), facts) }.decide(&history);
         let has_node = job.as_ref().is_some_and(|job| self.report.nodes.has_node_for(job));
-        let miss = &pending.miss;
+        let (miss, knows_runs) = (&pending.miss, facts.activity.dispatched.is_some());
         tracing::debug!(job = miss.job, ?decision, is_left_to_parent, has_node, "examined a job for a command");
-        match (Examination { miss, job: job.as_ref(), decision, is_left_to_parent, has_node }).rule(request.id) {
+        match (Examination { miss, job: job.as_ref(), decision, is_left_to_parent, has_node, knows_runs })
+            .rule(request.id)
+        {
             Some(Ruling { answer: Answer::WouldStart, .. }) if request.is_repair() => {
                 let claim = Transition::ClaimFor { request: request.id, due: miss.last_due, deadline };
                 return job.map(|job| Wanted { job, claim });

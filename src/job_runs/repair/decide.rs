@@ -104,6 +104,8 @@ pub struct Examination<'a> {
     pub decision: Decision,
     pub is_left_to_parent: bool,
     pub has_node: bool,
+    /// Whether dkron has listed the runs in progress.
+    pub knows_runs: bool,
 }
 
 impl Examination<'_> {
@@ -123,6 +125,9 @@ impl Examination<'_> {
             // The audit has yet to decide whether the erased history can have held a run.
             _ if miss.stamp.is_some_and(|stamp| stamp.is_erased_from(job)) => return None,
             (_, Some(job)) if job.is_paused() => Answer::Paused,
+            (_, Some(job)) if !self.knows_runs && (job.forbids_overlap() || !job.parent_job.is_empty()) => {
+                Answer::Unchecked
+            }
             _ if self.is_left_to_parent => Answer::LeftToParent,
             (Decision::Start, _) => Answer::WouldStart,
             _ if !self.has_node => Answer::NoNode,
@@ -166,7 +171,7 @@ pub fn will_parent_start(
         }
         _ => false,
     };
-    (activity.dispatched.is_some() && ancestors().all(|other| other.answer.is_final())).then(|| {
+    ancestors().all(|other| other.answer.is_final()).then(|| {
         ancestors().any(|JobAnswer { answer, .. }| matches!(answer, Answer::WouldStart | Answer::LeftToCatchUp))
             || report.misses.iter().any(may_be_running)
             || starters.iter().any(|ancestor| activity.is_busy(ancestor))
@@ -214,9 +219,15 @@ mod tests {
         ];
         for (job, decision, answer, state) in table {
             let mut miss = Miss { stamp: Some(JobStamp::of(&daily())), ..Miss::new("job", at(10), Cause::NoNode) };
-            let ruling =
-                Examination { miss: &miss, job: job.as_ref(), decision, is_left_to_parent: false, has_node: true }
-                    .rule(1);
+            let ruling = Examination {
+                miss: &miss,
+                job: job.as_ref(),
+                decision,
+                is_left_to_parent: false,
+                has_node: true,
+                knows_runs: true,
+            }
+            .rule(1);
             assert_eq!(ruling.as_ref().map(|ruling| ruling.answer), answer);
             ruling.and_then(|ruling| ruling.transition).map(|transition| miss.apply(&transition, at(30)));
             assert_eq!(miss.state(), state, "{answer:?}");

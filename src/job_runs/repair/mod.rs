@@ -146,6 +146,8 @@ pub enum Answer {
     Busy,
     TooOld,
     NoNode,
+    /// The job forbids overlapping runs or has a parent, and dkron fails to list the runs in progress.
+    Unchecked,
     /// dkron has not delivered the run to a node.
     Failed,
     /// This request has led to no execution, and dkron's answer is unknown.

@@ -45,6 +45,11 @@ struct End {
 }
 
 impl Stay {
+    /// When the node was last seen alive, if it has failed since.
+    pub fn failed_after(&self) -> Option<Timestamp> {
+        self.end.filter(|end| end.has_failed).map(|end| end.last_seen)
+    }
+
     fn overlaps(&self, from: Timestamp, to: Timestamp) -> bool {
         self.absent_at < to && self.end.is_none_or(|end| from < end.noticed_at)
     }

@@ -56,7 +56,8 @@ async fn prune_refuses_an_empty_input_and_erases_no_other_history() {
     let cluster = Cluster::with_jobs(&json!([])).await;
     let child = job("report-1", &json!({"parent_job": "base"}));
     cluster.ok(&APPLY, json!([job("base", &json!({})), child, job("report-12", &json!({}))]).to_string()).await;
-    for empty in ["", "[]", "# nothing\n---\n"] {
+    assert!(cluster.run(&PRUNE, "\n").await.stderr.contains("the file is empty"));
+    for empty in ["[]", "# nothing\n---\n"] {
         assert!(cluster.run(&PRUNE, empty).await.stderr.contains("the input has no job"), "{empty:?}");
     }
     assert!(cluster.ok(&PRUNE, file_of(&["report-12"])).await.contains("erase the executions of report-12"));

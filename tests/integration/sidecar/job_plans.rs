@@ -205,7 +205,7 @@ async fn a_job_that_cannot_be_restored_is_named_with_its_cause_and_holds_up_no_o
             {"name": "typed", "executor_config": {"password": 12345}},
         ]))
         .await;
-    let expected = "typed: its field executor_config.password has the wrong type; orphan: its parent typed is missing; \
+    let expected = "typed: its field executor_config.password has the wrong type; orphan: its parent typed cannot be saved; \
                     a, b: its parents form a cycle";
     assert_eq!(created.applied.rejection().expect("a problem").detail, expected);
     assert_eq!(cluster.names(), ["good"]);

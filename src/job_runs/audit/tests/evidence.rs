@@ -290,6 +290,8 @@ fn a_one_off_job_that_was_disabled_at_its_time_never_runs() {
     assert_eq!(never_runs(0, &[]), Some(NeverRuns::CreatedTooLate));
     assert_eq!(never_runs(60, &[]), Some(NeverRuns::CreatedTooLate), "a new leader has not seen it disabled");
     assert_eq!(never_runs(0, &[running(50)]), None, "it was enabled just in time");
+    let toggled = Case { change: Some(Change::New), from: 60, ..Case::new(job(&format!("@at {}", at(50))), []) };
+    assert_eq!(Case { dispatched: vec![running(50)], ..toggled }.check().mark.never_runs, None, "it is still running");
 }
 
 #[test]

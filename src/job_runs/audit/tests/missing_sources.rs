@@ -173,11 +173,13 @@ fn a_run_that_reaches_only_some_of_its_nodes_is_reported_and_never_caught_up() {
 }
 
 #[test]
-fn a_job_that_asks_for_two_nodes_is_reported_when_it_has_just_lost_one() {
+fn a_job_that_asks_for_two_nodes_is_reported_when_one_has_just_failed() {
     let tags = [crate::dkron::types::JobTag { key: "pool".into(), value: "workers:2".into() }];
     let job = Job { tags: tags.into(), ..at_50() };
     let result = |reads| Case { nodes: nodes(reads), ..Case::new(job.clone(), [finished(50, 1)]) }.result();
     assert_eq!(result(&[(-500, "abs"), (10, "aBs"), (90, "aBs")]), "1 50-50 PartlyStarted");
-    assert_eq!(result(&[(-500, "abs"), (10, "acs"), (90, "acs")]), "");
+    assert_eq!(result(&[(-500, "abs"), (10, "aBcs"), (90, "acs")]), "", "it has been replaced");
+    assert_eq!(result(&[(-500, "abs"), (10, "as"), (90, "as")]), "", "it was scaled down");
+    assert_eq!(result(&[(-500, "as"), (10, "Acs"), (90, "cs")]), "", "the job has always had one");
     assert_eq!(result(&[(-500, "as"), (90, "as")]), "");
 }

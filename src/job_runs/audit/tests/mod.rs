@@ -309,6 +309,12 @@ fn a_child_is_missed_if_its_parent_succeeds_only_on_a_retry() {
     assert!(missed.check().misses[0].stamp.is_some(), "it can be caught up");
     assert_eq!(case(vec![finished(16, 1)], retry(finished(10, 5))).result(), "");
     assert_eq!(case(Vec::new(), retry(failed(10, 5))).result(), "");
+
+    let elsewhere = Execution { node_name: "b".into(), ..finished(10, 0) };
+    let on_two_nodes =
+        |own| Case::child(own, &[elsewhere.clone(), failed(10, 2), retry(finished(10, 25))]).logged("as", &[]);
+    assert_eq!(on_two_nodes(Vec::new()).result(), "1 15-15 ParentRetried");
+    assert_eq!(on_two_nodes(vec![finished(10, 0)]).result(), "", "the other node's success has started it");
 }
 
 #[test]

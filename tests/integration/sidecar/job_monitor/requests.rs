@@ -323,3 +323,20 @@ async fn a_run_in_a_pause_waits_for_a_person_and_only_a_one_off_job_alerts_after
     assert!(fixture.report().listed("daily").all(|miss| miss.lost_at.is_none()) && fixture.dkron().started.is_empty());
     assert_eq!(fixture.ask(2, run_missed()).await, answers([("once", Answer::Started), ("daily", Answer::Started)]));
 }
+
+#[tokio::test]
+async fn without_the_runs_in_progress_only_a_child_or_a_forbid_job_is_left_out() {
+    let (mut forbid, child) = (due_job("forbid", 2), json!({"name": "child", "parent_job": "off"}));
+    forbid["concurrency"] = "forbid".into();
+    let jobs = vec![forbid, child, due_job("plain", 1), json!({"name": "off", "dependent_jobs": ["child"]})];
+    let miss = |(index, hours): (usize, i64)| {
+        let job = types::Job::from_definition(&jobs[index].to_string()).expect("a job");
+        Miss { stamp: Some(JobStamp::of(&job)), ..Miss::new(&job.name, hours_ago(hours), Cause::NoNode) }
+    };
+    let report = Report { misses: [(1, 6), (0, 5), (2, 4)].map(miss).into(), ..Report::default() };
+    let fixture = Fixture::with_report(report, jobs).await;
+    wait_until("the audit", || fixture.report().misses.len() == 5).await;
+    fixture.dkron().failing_paths = vec!["/v1/busy"];
+    let expected = [("child", Answer::Unchecked), ("forbid", Answer::Unchecked), ("plain", Answer::Started)];
+    assert_eq!(fixture.ask(1, run_missed()).await, answers(expected));
+}

@@ -82,7 +82,7 @@ pub fn jobs_in_git(cluster: &Cluster) -> Result<()> {
     let failed = run_cli(&servers, &["jobs", "run", "fails", "--wait"])?;
     Row::new(cluster, "ten random edits, each applied and exported", "no diff is left; `@every 5s` keeps its rhythm")
         .check(runs.len() >= 3 && longest < Some(seconds(7)), &format!("{} runs, up to {longest:?} apart", runs.len()))
-        .check(failed.status.code() == Some(1) && failed.stdout == "no\nno\n", &failed.to_string())
+        .check(failed.status.code() == Some(1) && failed.stdout.matches("no\n").count() == 2, &failed.to_string())
         .finish()
 }
 

@@ -40,7 +40,7 @@ pub fn of_code(code: Code) -> Coverage {
         514 => NoFinding("running servers are not affected, and `check` reports an object that is missing"),
         516 => NoAlert("the sidecar may not read budgets; the jobs run, and the drain that fails names the cause"),
         518 => OutsideAlert("DkronTokenNotRenewed"),
-        603 | 606 => NoFinding("it is the answer to a command"),
+        415 | 603 | 606 => NoFinding("it is the answer to a command"),
         604 => NoAlert("it is advice; a run that the restarted period costs is DKHA-602"),
         610 => OutsideAlert("DkronNoLeader"),
         611 => OutsideAlert("DkronTwoLeaders"),

@@ -30,7 +30,7 @@ pub fn read_inputs(paths: &[PathBuf]) -> anyhow::Result<Vec<InputFile>> {
 }
 
 /// Like kubectl, takes the YAML and JSON files in the order of their names, and leaves out subdirectories.
-fn list_manifests(directory: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn list_manifests(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     files.retain(|file| {
         file.is_file() && file.extension().is_some_and(|it| it == "yaml" || it == "yml" || it == "json")

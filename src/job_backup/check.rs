@@ -59,7 +59,12 @@ pub fn check_values(job: &FileJob) -> Vec<Mistake> {
         |key| job.text(key).is_empty() || is_go_time(job.text(key)) || is_go_time(&format!("{}:00Z", job.text(key)));
     let is_slug = name.chars().all(|letter| letter.is_lowercase() || letter.is_ascii_digit() || "-_".contains(letter));
     let has_schedule = !schedule.is_empty();
+    let entries = |key| job.fields.get(key).and_then(Value::as_object).into_iter().flatten();
+    // YAML reads `{command: bill 1,2}` as a command and a key `2`, and `{pool:a}` as one key.
+    let has_bare_key =
+        ["tags", "executor_config", "metadata"].into_iter().flat_map(entries).any(|(_, it)| it.is_null());
     let rules = [
+        (!has_bare_key, "it has a key without a value; put a space after a colon, and quote a value that has a comma"),
         (is_slug, "its name may only have lower-case letters, digits, _ and -"),
         (has_schedule || !job.text("parent_job").is_empty(), "it needs a schedule, such as @manually, or a parent_job"),
         (!executor.is_empty(), "it needs an executor, such as shell or http"),
@@ -74,8 +79,16 @@ pub fn check_values(job: &FileJob) -> Vec<Mistake> {
     ];
     let broken = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, text)| text);
     let texts = broken.chain(find_mistake(name, schedule, job.text("timezone"))).map(String::from);
-    let metadata = job.fields.get("metadata").and_then(Value::as_object).into_iter().flatten();
-    texts.chain(metadata.filter_map(check_metadata)).map(|text| Mistake::new(job, text)).collect()
+    let settings = entries("executor_config").filter(|_| executor == "shell").filter_map(|(key, _)| check_setting(key));
+    let texts = texts.chain(settings).chain(entries("metadata").filter_map(check_metadata));
+    texts.map(|text| Mistake::new(job, text)).collect()
+}
+
+/// Other keys are accepted, because a newer dkron may have them.
+fn check_setting(key: &str) -> Option<String> {
+    let known = ["command", "shell", "env", "cwd", "timeout", "payload"];
+    let meant = known.iter().find(|known| strsim::damerau_levenshtein(known, &key.to_lowercase()) <= 1)?;
+    (*meant != key).then(|| format!("the shell executor ignores {}; did you mean {meant}?", list_names([key])))
 }
 
 fn check_metadata((key, value): (&String, &Value)) -> Option<String> {

@@ -81,11 +81,12 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
     let documents: Vec<Value> = if is_yaml {
         let options = serde_saphyr::options! {
             with_snippet: false,
+            reject_unsupported_tags: true,
             budget: serde_saphyr::budget! {
                 max_documents: 100_000, max_events: 8_000_000, max_nodes: 4_000_000, enforce_alias_anchor_ratio: false,
             },
         };
-        let advice = "a value needs quotes if it begins with @ or *, or has a colon before a space";
+        let advice = "a value needs quotes if it begins with @, * or !, or has a colon before a space";
         let documents: Vec<Yaml> = serde_saphyr::from_str_multiple_with_options(text, options)
             .map_err(|error| format!("the file is not valid YAML for jobs: {error}; {advice}"))?;
         documents.into_iter().map(|document| document.0).collect()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::Timestamp;
@@ -13,7 +13,7 @@ use kube::{Api, Client};
 use similar::TextDiff;
 
 use super::files::{self, ensure_no_mistakes};
-use super::leader::{Leader, change_jobs, note, report_rejected, report_waiting};
+use super::leader::{Leader, MAX_SAVES, change_jobs, list_settled, note, report_rejected, report_waiting};
 use crate::cli::exit::Exit;
 use crate::cli::text_wrap::printable;
 use crate::common::k8s::manifest;
@@ -25,6 +25,7 @@ use crate::job_backup::managed::{Input, Managed, Wanted};
 use crate::job_backup::pause::Mark;
 use crate::job_backup::plan::{Action, Plan, Step};
 use crate::job_backup::restore;
+use crate::job_backup::source::JobSource;
 
 #[derive(Debug, Args)]
 pub struct JobFiles {
@@ -49,6 +50,9 @@ impl JobFiles {
     pub async fn run(&self, client: &Client, mode: Mode) -> anyhow::Result<Exit> {
         let mut files = files::read(&self.filename)?;
         ensure!(!files.is_empty(), "the input has no job");
+        if self.prune {
+            files::ensure_no_skipped_directory(&self.filename)?;
+        }
         for job in &mut files {
             job.fields = file::without_marks(std::mem::take(&mut job.fields));
         }
@@ -121,7 +125,14 @@ async fn carry_out(
     if applied.rejected.is_empty() {
         applied.extend(writer.apply(&plan.deletions, input.existing).await?);
     }
-    let relisted = if applied.planned > 0 { Some(restore::list(writer.dkron).await?) } else { None };
+    let updated: BTreeSet<_> =
+        steps(plan).filter(|step| step.action == Action::Update).map(|it| &*it.job.name).collect();
+    let mut relisted = None;
+    if !updated.is_empty() && applied.rejected.is_empty() {
+        relisted = Some(repeat_undone(writer, input, wanted, &updated).await?);
+    } else if applied.planned > 0 {
+        relisted = Some(restore::list(writer.dkron).await?);
+    }
     let listed = relisted.as_ref().unwrap_or(input.existing);
     let mut managed = input.managed.after(input.files, &listed.jobs);
     if input.prunes {
@@ -140,6 +151,27 @@ async fn carry_out(
     report_rejected(&applied)?;
     ensure!(applied.count == applied.planned, "another client has changed some of the jobs meanwhile");
     Ok(())
+}
+
+/// Saves the `updated` jobs again that dkron has changed back, and returns the final list.
+async fn repeat_undone(
+    writer: &Writer<'_, Leader<'_>>,
+    input: &Input<'_>,
+    wanted: &Wanted,
+    updated: &BTreeSet<&str>,
+) -> anyhow::Result<JobSource> {
+    for _ in 1..MAX_SAVES {
+        let listed = list_settled(writer.dkron).await?;
+        let input = Input { existing: &listed, ..*input };
+        let mut undone = input.plan(wanted).saves;
+        for sequence in &mut undone {
+            sequence.retain(|step| step.action == Action::Update && updated.contains(&*step.job.name));
+        }
+        if writer.apply(&undone, &wanted.source).await?.planned == 0 {
+            return Ok(listed);
+        }
+    }
+    bail!("some jobs keep changing back; check whether another client saves them")
 }
 
 fn print_plan(input: &Input<'_>, wanted: &Wanted, plan: &Plan<'_>, suffix: &str) -> io::Result<()> {
@@ -165,9 +197,10 @@ fn print_plan(input: &Input<'_>, wanted: &Wanted, plan: &Plan<'_>, suffix: &str)
         verbs.len(),
         input.files.iter().filter(is_unchanged).count()
     )?;
-    let has_pause = input.existing.jobs.iter().any(|job| job.has_pause && job.disabled);
-    let created = steps(plan).filter(|step| has_pause && step.action == Action::Create).map(|step| &*step.job.name);
-    note(created, "not part of the current pause; repeat `dkron-ha jobs pause` to include new jobs")
+    let paused: BTreeSet<_> = input.existing.jobs.iter().filter(|job| job.has_pause).map(|job| &job.name).collect();
+    let is_enabled = |step: &&Step<'_>| step.action != Action::Delete && !step.job.disabled;
+    let running = steps(plan).filter(is_enabled).filter(|step| !paused.is_empty() && !paused.contains(&step.job.name));
+    note(running.map(|step| &*step.job.name), "not part of the current pause; `dkron-ha jobs pause` adds a job to it")
 }
 
 fn print_diff(input: &Input<'_>, wanted: &Wanted, plan: &Plan<'_>) -> anyhow::Result<Exit> {

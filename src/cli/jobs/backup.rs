@@ -38,7 +38,7 @@ pub fn export(
     format: ExportFormat,
 ) -> anyhow::Result<()> {
     let compressed = cluster.with_client(async |client| match backup_version {
-        Some(version) => read_backup(client, set, version).await,
+        Some(version) => read_backup(&client, set, version).await,
         None => Ok(read_from_leader(&client, set).await?.jobs.compressed),
     })?;
     let json = list::decompress(&compressed, usize::MAX)?;
@@ -91,10 +91,10 @@ pub async fn read_from_leader(client: &Client, set: Option<&str>) -> anyhow::Res
 /// Reads a dkron cluster's compressed job backup from the Secret `dkron-ha-jobs`. The sidecar checks which cluster
 /// wrote a backup before it restores it. This function skips that check, so that a user can recover a backup that the
 /// sidecar refuses to restore.
-async fn read_backup(client: Client, set: Option<&str>, version: Version) -> anyhow::Result<Vec<u8>> {
+pub async fn read_backup(client: &Client, set: Option<&str>, version: Version) -> anyhow::Result<Vec<u8>> {
     let namespace = client.default_namespace();
     let secret: Secret =
-        api_client::get(&client, &format!("/api/v1/namespaces/{namespace}/secrets/{}", object::JOB_BACKUP_SECRET))
+        api_client::get(client, &format!("/api/v1/namespaces/{namespace}/secrets/{}", object::JOB_BACKUP_SECRET))
             .await?;
     let mut data = secret.data.unwrap_or_default();
     let key_suffix = store::list_key("", version);

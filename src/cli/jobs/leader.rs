@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io::{self, Write as _};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use axum::body::Body;
 use hyper::{Method, Response};
@@ -13,6 +14,7 @@ use super::backup::{LeaderJobs, read_from_leader};
 use crate::cli::api_client::{self, PodProxy, labelled};
 use crate::cli::cluster_health::ProxiedWrappers;
 use crate::cli::progress::with_progress;
+use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::label;
 use crate::common::text::list_names;
@@ -21,9 +23,21 @@ use crate::dkron::{Dkron, DkronError, DkronTransport};
 use crate::health::{PodSummary, RunSearch};
 use crate::job_backup::apply::{Applied, Distance, Progress, Writer};
 use crate::job_backup::pause::Mark;
-use crate::job_backup::restore::{Enabled, Target};
+use crate::job_backup::restore::{self, Enabled, Target};
 use crate::job_backup::source::JobSource;
 use crate::job_runs::earlier_runs::{self, ForbidJob, Obstacles};
+
+/// When dkron starts a run, it reads the job and saves all of it again. That undoes a save which comes in between.
+const OVERWRITE_WINDOW: Duration = Duration::from_millis(200);
+
+/// How often a command saves a job that keeps changing back.
+pub const MAX_SAVES: usize = 5;
+
+/// Lists the jobs once dkron can no longer [undo](OVERWRITE_WINDOW) a save.
+pub async fn list_settled(leader: &Leader<'_>) -> Result<JobSource, JobError> {
+    tokio::time::sleep(OVERWRITE_WINDOW).await;
+    restore::list(leader).await
+}
 
 /// Lists the leader's jobs, and runs `change` with a progress line.
 pub async fn change_jobs<T>(
@@ -68,6 +82,8 @@ pub fn report_rejected(applied: &Applied) -> anyhow::Result<()> {
 pub struct Leader<'a> {
     client: &'a Client,
     pub cluster: String,
+    /// Whether its Raft state outlives the pod.
+    pub has_volume: bool,
     proxy: PodProxy<'a>,
     /// Whether the cluster has jobs that its sidecar's restore has left disabled.
     defers_to_sidecar: bool,
@@ -76,7 +92,8 @@ pub struct Leader<'a> {
 impl<'a> Leader<'a> {
     pub fn new(client: &'a Client, pod: &Pod) -> Self {
         let cluster = pod.metadata.server_of().unwrap_or_default().into();
-        Self { client, cluster, proxy: PodProxy::to_dkron(client, pod), defers_to_sidecar: false }
+        let has_volume = PodSummary::new(pod).is_some_and(|pod| !pod.persistent_mounts.is_empty());
+        Self { client, cluster, has_volume, proxy: PodProxy::to_dkron(client, pod), defers_to_sidecar: false }
     }
 }
 

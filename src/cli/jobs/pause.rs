@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
@@ -10,8 +10,9 @@ use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use tokio::time::sleep;
 
-use super::leader::{Leader, change_jobs, note};
-use super::request::wait_until_checked;
+use super::backup::read_backup;
+use super::leader::{Leader, MAX_SAVES, change_jobs, list_settled, note};
+use super::request::{POLL_INTERVAL, wait_until_checked};
 use super::{flag_place, missed};
 use crate::cli::api_client::find_leader_pod;
 use crate::cli::progress::with_progress;
@@ -22,14 +23,18 @@ use crate::dkron::Dkron;
 use crate::job_backup::apply::Writer;
 use crate::job_backup::definition::JobSummary;
 use crate::job_backup::plan;
-use crate::job_backup::restore::{self, Target as _};
+use crate::job_backup::restore::Target as _;
 use crate::job_backup::source::JobSource;
+use crate::job_backup::store::Version;
 use crate::job_runs::earlier_runs::ForbidJob;
 use crate::job_runs::maintenance::Pause;
 use crate::job_runs::repair::since_flag;
 
 /// A run that dkron has just sent shows on its node within this time.
 const WAIT_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The sidecar saves a change within 10 s, unless it has many jobs or has just saved several times.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub struct PauseTarget {
@@ -44,10 +49,18 @@ pub struct PauseTarget {
     set: Option<String>,
 }
 
+struct Changed<'a> {
+    count: usize,
+    /// The jobs that needed the change. A client may have deleted or disabled some of them.
+    names: BTreeSet<&'a str>,
+    /// The jobs that are left to a restore.
+    restored: Vec<&'a str>,
+}
+
 impl PauseTarget {
     pub async fn pause(&self, client: &Client, pause: &Pause, waits: bool) -> anyhow::Result<()> {
         let listed = change_jobs(client, self.set.as_deref(), async |writer, listed| {
-            let (count, restored) = self.change(writer, &listed, Some(pause)).await?;
+            let Changed { count, names, restored } = self.change(writer, &listed, Some(pause)).await?;
             writeln!(
                 io::stdout(),
                 "paused {}; an alert fires unless you resume by {:.0}",
@@ -58,6 +71,9 @@ impl PauseTarget {
                 restored.into_iter(),
                 "not paused, because a restore keeps it disabled; repeat this once that has ended",
             )?;
+            if !writer.dkron.has_volume {
+                wait_for_backup(client, &writer.dkron.cluster, &names).await?;
+            }
             Ok(listed)
         })
         .await?;
@@ -72,7 +88,7 @@ impl PauseTarget {
     pub async fn resume(&self, client: &Client) -> anyhow::Result<()> {
         let set = self.set.as_deref();
         change_jobs(client, set, async |writer, listed| {
-            let (count, restored) = self.change(writer, &listed, None).await?;
+            let Changed { count, restored, .. } = self.change(writer, &listed, None).await?;
             writeln!(io::stdout(), "resumed {}", count_of(count, "job"))?;
             Ok(note(
                 restored.into_iter(),
@@ -112,13 +128,12 @@ impl PauseTarget {
         Ok(selected)
     }
 
-    /// Returns the number of jobs that it has changed, and those that it has left to a restore.
     async fn change<'a>(
         &self,
         writer: &Writer<'_, Leader<'_>>,
         listed: &'a JobSource,
         pause: Option<&Pause>,
-    ) -> anyhow::Result<(usize, Vec<&'a str>)> {
+    ) -> anyhow::Result<Changed<'a>> {
         let needs_change = |job: &&JobSummary| match pause {
             // Enabling an `@after` job again would repeat its run.
             Some(pause) => job.has_pause || (!job.disabled && job.repeats_from.is_none_or(|due| due > pause.since)),
@@ -127,22 +142,30 @@ impl PauseTarget {
         let (selected, restored): (Vec<_>, Vec<_>) =
             self.select(listed)?.into_iter().filter(needs_change).partition(|job| job.mark.is_none());
         let advice = "not all jobs were changed; it is safe to repeat the command";
-        let applied =
-            writer.apply_all(&plan::change_pause(&listed.jobs, &selected, pause), listed).await.context(advice)?;
-        applied.rejection().map_or(Ok(()), Err).context(advice)?;
-        // The pod proxy answers 404 once the leader's pod is gone, which looks like a job that was deleted.
-        if applied.count < applied.planned {
-            let names: BTreeSet<_> = selected.iter().map(|job| &job.name).collect();
-            let is_left = |job: &JobSummary| if pause.is_some() { !job.disabled } else { job.has_pause };
-            let current = restore::list(writer.dkron).await.context(advice)?;
-            ensure!(!current.jobs.iter().any(|job| names.contains(&job.name) && is_left(job)), advice);
+        let save = async |listed: &JobSource, jobs: &[&JobSummary]| {
+            let applied = writer.apply_all(&plan::change_pause(&listed.jobs, jobs, pause), listed).await?;
+            applied.rejection().map_or(Ok(applied.count), Err)
+        };
+        let count = save(listed, &selected).await.context(advice)?;
+        let names: BTreeSet<_> = selected.iter().map(|job| &*job.name).collect();
+        let is_left = |job: &&JobSummary| {
+            names.contains(&*job.name) && if pause.is_some() { !job.disabled } else { job.has_pause }
+        };
+        for saves in (1..).take_while(|_| !names.is_empty()) {
+            let current = list_settled(writer.dkron).await.context(advice)?;
+            let left: Vec<_> = current.jobs.iter().filter(is_left).collect();
+            if left.is_empty() {
+                break;
+            }
+            ensure!(saves < MAX_SAVES, advice);
+            save(&current, &left).await.context(advice)?;
         }
         // A new leader's scheduler ignores what is saved before it starts.
         ensure!(
             Dkron(writer.dkron).is_scheduler_running().await.context(advice)? != Some(false),
             "the leader has changed; repeat the command"
         );
-        Ok((applied.count, restored.into_iter().map(|job| &*job.name).collect()))
+        Ok(Changed { count, names, restored: restored.into_iter().map(|job| &*job.name).collect() })
     }
 
     /// dkron forgets a run when the server that sent it restarts, so the wrappers are asked too.
@@ -170,4 +193,19 @@ impl PauseTarget {
             sleep(WAIT_INTERVAL).await;
         }
     }
+}
+
+/// Until the backup has the pause, servers that crash and lose their data would restore the jobs as enabled.
+async fn wait_for_backup(client: &Client, cluster: &str, jobs: &BTreeSet<&str>) -> anyhow::Result<()> {
+    let started = Instant::now();
+    while let Ok(backup) = read_backup(client, Some(cluster), Version::Latest).await
+        && JobSource::from_gzip(backup, usize::MAX)?.jobs.iter().any(|job| !job.disabled && jobs.contains(&*job.name))
+    {
+        ensure!(
+            started.elapsed() < BACKUP_TIMEOUT,
+            "the jobs are paused, but not in the backup, so a restore could end the pause; see `dkron-ha status`"
+        );
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }

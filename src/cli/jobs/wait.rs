@@ -84,6 +84,9 @@ fn is_last_attempt<'a>(run: &Execution, mut all: impl Iterator<Item = &'a Execut
 
 /// Prints the output of each attempt on stdout, and its result on stderr.
 pub fn print(mut attempts: Vec<ExecutionWithOutput>) -> anyhow::Result<Exit> {
+    if attempts.is_empty() {
+        writeln!(io::stderr(), "the job and its output are gone; dkron deletes an ephemeral job when it succeeds")?;
+    }
     attempts.sort_by_key(|attempt| attempt.execution.started_at);
     let mut exit = Exit::Success;
     for ExecutionWithOutput { execution, output } in &attempts {

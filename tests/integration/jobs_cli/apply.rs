@@ -118,3 +118,16 @@ async fn nothing_differs_after_random_edits_however_often_apply_is_interrupted()
     }
     assert!(interruptions > 3);
 }
+
+#[tokio::test]
+async fn prune_refuses_to_skip_a_subdirectory() {
+    let (cluster, top) = (Cluster::with_jobs(&json!([])).await, tempfile::tempdir().expect("a directory"));
+    let inner = top.path().join("team/billing");
+    std::fs::create_dir_all(&inner).expect("a directory");
+    std::fs::write(top.path().join("a.json"), file_of(&["a"])).expect("a file");
+    std::fs::write(inner.join("b.json"), file_of(&["b"])).expect("a file");
+    let [top, inner] = [top.path(), &inner].map(|path| path.to_str().expect("text"));
+    cluster.ok(&["apply", "--prune", "-f", top, "-f", inner], "").await;
+    assert!(cluster.run(&["apply", "--prune", "-f", top], "").await.stderr.contains(&format!("add `-f {inner}`")));
+    assert_eq!(cluster.summary(), "a b");
+}

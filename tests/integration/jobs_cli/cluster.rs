@@ -60,6 +60,8 @@ pub struct State {
     pub writes: usize,
     /// All further writes fail once there have been this many.
     pub write_limit: Option<usize>,
+    /// The number of saves that dkron confirms and then undoes.
+    pub undone_saves: usize,
     /// Whether each attempt of a run succeeds. Each read of the executions shows one more.
     pub attempts: Vec<bool>,
     shown_attempts: Option<usize>,
@@ -112,6 +114,10 @@ impl State {
                 return (StatusCode::NOT_FOUND, status.to_string()).into_response();
             }
             _ if self.write_limit == Some(self.writes) => return StatusCode::BAD_GATEWAY.into_response(),
+            ("POST", "jobs") if self.undone_saves > 0 => {
+                self.undone_saves -= 1;
+                json!({})
+            }
             _ => {
                 self.writes += 1;
                 return self.api.handle(method, path, body);

@@ -12,6 +12,7 @@ async fn a_mistake_names_the_file_the_job_and_the_fix_and_changes_nothing() {
         (json!({"colour": "red"}), "ignores the key colour; remove it"),
         (json!({"executor": null}), "it needs an executor"),
         (json!({"executor_config": {"timeout": "1 hour"}}), "its timeout is invalid"),
+        (json!({"executor_config": {"timeot": "1h"}}), "did you mean timeout?"),
         (json!({"schedule": null}), "it needs a schedule"),
         (json!({"schedule": "0 9 * * *"}), "needs six"),
         (json!({"schedule": "0 0 9 * * 7"}), "Sunday as 0"),
@@ -32,6 +33,14 @@ async fn a_mistake_names_the_file_the_job_and_the_fix_and_changes_nothing() {
         let output = cluster.run(&APPLY, json!([job("good", &json!({})), job("bad", &fields)]).to_string()).await;
         let names_it = |line: &str| line.contains("standard input: job bad: ") && line.contains(fix);
         assert!(output.code == 1 && output.stderr.lines().any(names_it), "{fields}: {output:?}");
+    }
+    for (line, fix) in [
+        ("executor_config: {command: bill --ids 1,2}", "quote a value that has a comma"),
+        ("executor_config: {command: bill}\ntags: {pool:billing}", "put a space after a colon"),
+        ("executor_config:\n  command: !grep x", "begins with @, * or !"),
+    ] {
+        let output = cluster.run(&APPLY, format!("name: a\nschedule: '@daily'\nexecutor: shell\n{line}")).await;
+        assert!(output.stderr.contains(fix), "{line}: {output:?}");
     }
     assert!(cluster.run(&APPLY, file_of(&["a", "a"])).await.stderr.contains("already has a job of this name"));
     assert_eq!(cluster.state().writes, 0);

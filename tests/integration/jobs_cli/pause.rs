@@ -61,3 +61,16 @@ async fn a_pause_outlasts_apply_and_restore_but_not_a_file_that_disables_the_job
     cluster.ok(&["resume", "--all"], "").await;
     assert_eq!(cluster.summary(), "after bill -child -off");
 }
+
+#[tokio::test]
+async fn a_save_that_dkron_undoes_is_repeated() {
+    let cluster = Cluster::with_jobs(&json!([job("a", &json!({}))])).await;
+    let edited = job("a", &json!({"retries": 1})).to_string();
+    for command in [&APPLY[..], &["pause", "a"]] {
+        cluster.state().undone_saves = 100;
+        assert_eq!(cluster.run(command, &edited).await.code, 1);
+        cluster.state().undone_saves = 2;
+        cluster.ok(command, &edited).await;
+    }
+    assert_eq!((cluster.summary(), cluster.ok(&DIFF, &edited).await), ("-a".into(), String::new()));
+}

@@ -2,6 +2,7 @@
 //!
 //! clap turns the doc comments on commands, flags and flag values into `--help` text.
 
+mod adoption;
 pub mod api_client;
 mod certificate_flags;
 mod certs;
@@ -56,6 +57,14 @@ enum Command {
     Check(check::command::Check),
     Status(status::command::Status),
     Explain(explain::Explain),
+    /// Inject a running dkron cluster, one pod at a time
+    ///
+    /// Prints its plan and asks first. It saves the jobs, labels the namespace, and replaces the followers, the leader and the agents, each at a quiet moment. It changes no manifest, and is safe to interrupt and repeat.
+    OptIn(adoption::Adoption),
+    /// Turn an injected cluster back into plain dkron, one pod at a time
+    ///
+    /// The reverse of opt-in. It refuses if the plain manifests could not form a cluster again.
+    OptOut(adoption::Adoption),
     Uninject(uninject::Uninject),
     Jobs(jobs::Jobs),
     Serve(serve::Serve),
@@ -88,6 +97,8 @@ pub fn main() -> ExitCode {
         Command::Check(command) => command.run(),
         Command::Status(command) => command.run(),
         Command::Explain(command) => command.run(),
+        Command::OptIn(command) => command.run(adoption::Direction::In),
+        Command::OptOut(command) => command.run(adoption::Direction::Out),
         Command::Uninject(command) => command.run(),
         Command::Completion { shell } => print_completion(shell),
         Command::Jobs(command) => command.run(),

@@ -80,6 +80,7 @@ codes! {
     MALFORMED_OBJECT = 12, "the object does not match the schema of its kind";
     SERVER_WITHOUT_WRAPPER = 13, "the server pod was not injected and would start without the wrapper";
     INVALID_LABEL = 14, "a dkron-ha.io label is invalid and would have no effect";
+    ROLLOUT_LOSES_JOBS = 15, "this rollout would lose every job";
 
     EXPECT_BELOW_REPLICAS = 101, "--bootstrap-expect is below the replica count, so the replica count is used";
     PROBE_KEPT = 102, "a probe was left unchanged and may fail while dkron waits for its peers";
@@ -164,6 +165,9 @@ codes! {
     SEVERAL_BUDGETS = 516, "several disruption budgets select one server";
     AGENTS_NEED_INJECTION = 517, "agents cannot join their cluster without injection";
     TOKEN_NOT_RENEWED = 518, "the sidecar's token is missing, or has not been renewed";
+    CANNOT_OPT = 519, "the cluster cannot be opted in or out safely";
+    NOT_FOR_PRODUCTION = 520, "a setting is not fit for production";
+    OPTED_OUT = 521, "a dkron cluster has opted out, so its runs are not checked";
 
     JOB_BLOCKED = 601, "a job is blocked by an execution whose result was lost";
     RUNS_MISSED = 602, "runs were due but did not start";

@@ -355,6 +355,8 @@ pub mod object {
     pub const MISSED_RUNS_CONFIG_MAP: &str = "dkron-ha-missed-runs";
     /// The ConfigMap in a workload namespace that lists the jobs that `dkron-ha jobs apply` manages in each dkron cluster.
     pub const APPLIED_JOBS_CONFIG_MAP: &str = "dkron-ha-applied-jobs";
+    /// With a cluster's name appended, the Secret in which `dkron-ha opt-in` keeps the jobs while it replaces a pod.
+    pub const SAVED_JOBS_PREFIX: &str = "dkron-ha-saved-jobs-";
     /// The `type` of the job backup Secret.
     pub const JOB_BACKUP_SECRET_TYPE: &str = "dkron-ha.io/jobs";
 }

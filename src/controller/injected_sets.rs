@@ -54,7 +54,7 @@ fn is_injected_member(pod: &Pod, set: &str) -> bool {
 /// Returns `None` if the webhook would skip it without a warning, for example because it does not run dkron.
 pub fn explain_uninjected(engine: &Engine, namespace: &str, set: &StatefulSet) -> Option<String> {
     let restart = format!(
-        "it has pods from before the namespace was opted in; to inject them, run kubectl rollout restart statefulset/{}",
+        "it has pods from before the namespace was opted in; to inject them, run dkron-ha opt-in -n {namespace} {}",
         set.name_any()
     );
     if set.metadata.is_injected() {
@@ -95,7 +95,7 @@ mod tests {
     fn explains_uninjected_dkron_sets_and_ignores_other_sets() {
         let server_args = json!(["agent", "--server"]);
         let dkron = |args: &Value, labels: &Value| explain("dkron/dkron:4.1.2", args, labels);
-        assert!(dkron(&server_args, &json!({})).unwrap().contains("kubectl rollout restart statefulset/dkron"));
+        assert!(dkron(&server_args, &json!({})).unwrap().contains("run dkron-ha opt-in"));
         assert!(dkron(&json!(["agent", "-server"]), &json!({})).unwrap().starts_with("DKHA-122"));
         let join_args = json!(["agent", "--server", "--retry-join=192.0.2.9"]);
         assert!(dkron(&join_args, &json!({})).unwrap().starts_with("DKHA-119"));

@@ -70,6 +70,22 @@ impl<T: DkronTransport> Dkron<'_, T> {
         self.for_each_item(JOBS_PATH, visit).await
     }
 
+    pub async fn jobs(&self) -> Result<Vec<Job>, DkronError> {
+        self.get_list(JOBS_PATH).await
+    }
+
+    pub async fn count_jobs(&self) -> Result<usize, DkronError> {
+        let path = format!("{JOBS_PATH}?_start=0&_end=0");
+        let response = self.exchange(Method::GET, &path, String::new(), REQUEST_TIMEOUT).await?;
+        let count = response.headers().get("x-total-count").and_then(|count| count.to_str().ok()?.parse().ok());
+        count.ok_or_else(|| get_failed(&path, "it has no count"))
+    }
+
+    /// Stops the scheduler, waits for the runs that it has started, stops Raft, and leaves Serf. The process goes on.
+    pub async fn leave(&self) -> Result<(), DkronError> {
+        self.exchange(Method::POST, "/v1/leave", String::new(), LIST_TIMEOUT).await.map(drop)
+    }
+
     pub async fn job(&self, name: &str) -> Result<Job, DkronError> {
         self.get_json(&job_path(name)).await
     }

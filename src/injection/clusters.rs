@@ -26,6 +26,11 @@ pub trait ClusterLookup: Send + Sync {
         None
     }
 
+    /// Whether the StatefulSet is known to have a ready pod, and no injected one.
+    fn is_running_plain(&self, _namespace: &str, _set: &str) -> bool {
+        false
+    }
+
     /// Whether `namespace` is known to lack the label that opts it in.
     fn has_opted_out(&self, _namespace: &str) -> bool {
         false
@@ -78,6 +83,7 @@ pub struct KnownSet {
     pub(super) uid: String,
     pub created_at: Option<Timestamp>,
     pub ordinals: Range<u32>,
+    pub has_ready_pod: bool,
     /// The role with which its pods are injected. `None` if they are not.
     pub role: Option<Role>,
     /// The cluster whose servers it runs.

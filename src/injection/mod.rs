@@ -19,6 +19,7 @@ pub mod json;
 mod object;
 mod other_workload;
 mod pod;
+mod profile;
 mod stateful_set;
 pub mod uninject;
 mod verdict;
@@ -32,6 +33,7 @@ pub use analysis::identity::set_of_ownerless_pod;
 pub use clusters::{ClusterLookup, KnownCluster, KnownClusters, KnownSet, NoClusters, SetMember};
 pub use object::{MAX_CONTAINERS, Object};
 pub use pod::exemption;
+pub use profile::Profile;
 pub use verdict::{Decision, MAX_WARNING_LENGTH, Rejection, Verdict, Warning};
 
 use crate::common::config::options::is_dns_name;

@@ -20,7 +20,7 @@ use super::object::{ManagedFields, Metadata, Object, UpdateStrategy};
 use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
 use super::{Engine, KnownCluster, KnownClusters, KnownSet, Request, injected_template};
-use crate::common::config::options::{Options, Role, RolloutMode};
+use crate::common::config::options::{Options, Role, RolloutMode, Storage};
 use crate::common::diagnostics;
 use crate::common::dkron_args::OwnNames;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -97,7 +97,15 @@ impl KnownSet {
         });
         let cluster = (role == Some(Role::Server)).then(|| KnownCluster::of(set));
         let created_at = set.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        Self { uid: set.metadata.uid.clone().unwrap_or_default(), created_at, ordinals: set.ordinals(), role, cluster }
+        let has_ready_pod = set.status.as_ref().is_some_and(|status| status.ready_replicas > Some(0));
+        Self {
+            uid: set.metadata.uid.clone().unwrap_or_default(),
+            created_at,
+            ordinals: set.ordinals(),
+            has_ready_pod,
+            role,
+            cluster,
+        }
     }
 }
 
@@ -124,6 +132,7 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     let mut admission = SetAdmission { engine, request, template, edit: Edit::default(), warnings: Vec::new() };
     if !keeps_template {
         admission.check(injected.is_some())?;
+        admission.keep_jobs().or_reject()?;
     }
     let SetAdmission { template, edit, .. } = &mut admission;
     if let Some(injected) = injected {
@@ -185,6 +194,29 @@ impl SetAdmission<'_, '_> {
             self.warnings.extend(shared_service.into_iter().chain(self.template.workload.setting_warnings()));
         }
         Continue(())
+    }
+
+    /// The only server has no peer to get its jobs from, and no backup before it is injected.
+    fn keep_jobs(&self) -> Result<(), Rejection> {
+        let Request { namespace, object, old_object, .. } = *self.request;
+        let name = &*object.metadata.name;
+        let old = old_object.filter(|old| self.template.role == Role::Server && old.spec.replicas() == 1);
+        let is_ephemeral = |template: &Object<'_>| {
+            let hints = Hints { is_opted_in: true, is_long_running: true };
+            let workload = Workload::analyze(template, template_path(), &self.engine.settings.options, hints);
+            workload.continue_value().is_some_and(|workload| workload.storage.value == Some(Storage::Ephemeral))
+        };
+        if !old.and_then(|old| old.spec.template.as_deref()).is_some_and(is_ephemeral)
+            || !self.engine.clusters.is_running_plain(namespace, name)
+        {
+            return Ok(());
+        }
+        Err(Rejection {
+            code: diagnostics::ROLLOUT_LOSES_JOBS,
+            path: template_path(),
+            problem: "the only server has no volume and is not injected yet, so a restart would lose its jobs".into(),
+            fix: format!("run `dkron-ha opt-in -n {namespace} {name}` first"),
+        })
     }
 
     /// Sets `podManagementPolicy` and `serviceName`, which Kubernetes does not allow to change after creation, unless the

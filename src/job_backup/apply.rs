@@ -47,7 +47,7 @@ pub enum Distance {
 impl Distance {
     /// Concurrent writes hide the round trips, and let Raft commit several together.
     fn concurrent_writes(self) -> usize {
-        if self == Self::Local { 8 } else { 32 }
+        if self == Self::Local { 8 } else { 64 }
     }
 }
 

@@ -1,13 +1,13 @@
-//! An in-memory list of the StatefulSets and the opted-in namespaces, kept up to date by watches.
+//! An in-memory list of the StatefulSets, the opted-in namespaces and the injected servers, kept up to date by watches.
 //!
 //! Admission requests look them up here, so a lookup never calls the API server. Memory use grows with the number
-//! of those, not with the number of pods or of other namespaces.
+//! of those, not with the number of other pods or namespaces.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Namespace;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
 use kube::{Api, Client};
@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::config::options::Options;
 use crate::common::k8s::cache::Cache;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::label;
 use crate::injection::{ClusterLookup, KnownClusters, KnownSet, SetMember};
 
@@ -34,12 +35,19 @@ pub struct ClusterCache {
     sets: Cache<KnownSet>,
     /// It never syncs unless [`Self::with_namespaces`] is called.
     opted_in: Cache<()>,
+    /// The cluster of each injected server. The same holds for it.
+    servers: Cache<String>,
     waiting: Arc<Semaphore>,
 }
 
 impl ClusterCache {
     fn new(sets: Cache<KnownSet>) -> Self {
-        Self { sets, opted_in: Cache::default(), waiting: Arc::new(Semaphore::new(MAX_WAITING_REQUESTS)) }
+        Self {
+            sets,
+            opted_in: Cache::default(),
+            servers: Cache::default(),
+            waiting: Arc::new(Semaphore::new(MAX_WAITING_REQUESTS)),
+        }
     }
 
     /// Starts watching the StatefulSets, and waits for the initial list, so that a new webhook replica gives the same
@@ -64,11 +72,14 @@ impl ClusterCache {
         Self::new(sets)
     }
 
-    /// Also watches the opted-in namespaces, which only an installation with the controller may do.
+    /// Also watches the opted-in namespaces and the injected servers, which only an installation with the controller may do.
     #[must_use]
     pub fn with_namespaces(self, client: Client) -> Self {
         let selection = ListParams::default().labels(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
+        let servers = ListParams::default().labels(&format!("{},{}", label::INJECTED, label::SERVER_OF));
+        let cluster_of = |pod: &PartialObjectMeta<Pod>| pod.metadata.server_of().map(str::to_owned);
         Self {
+            servers: Cache::spawn(Api::all(client.clone()), servers, cluster_of),
             opted_in: Cache::spawn(Api::<PartialObjectMeta<Namespace>>::all(client), selection, |_| Some(())),
             ..self
         }
@@ -97,6 +108,12 @@ impl ClusterLookup for ClusterCache {
         })
     }
 
+    fn is_running_plain(&self, namespace: &str, set: &str) -> bool {
+        self.servers.has_synced()
+            && self.sets.get(namespace, set).is_some_and(|set| set.has_ready_pod)
+            && self.servers.list(namespace).iter().all(|cluster| cluster != set)
+    }
+
     fn has_opted_out(&self, namespace: &str) -> bool {
         self.opted_in.has_synced() && self.opted_in.get("", namespace).is_none()
     }
@@ -111,7 +128,7 @@ mod tests {
 
     use super::*;
     use crate::common::config::settings::Settings;
-    use crate::injection::{Decision, Engine, Kind, KnownCluster};
+    use crate::injection::{Decision, Engine, Kind, KnownCluster, Request};
 
     fn set(name: &str, is_server: bool) -> StatefulSet {
         let service = if name == "a" { "s" } else { "" };
@@ -147,6 +164,31 @@ mod tests {
             record(&cache, &Event::Apply(scaled));
             assert_eq!(request.join().unwrap().unwrap().ordinals, 0..3);
         });
+    }
+
+    #[test]
+    fn refuses_a_rollout_only_for_a_running_plain_single_server_without_a_volume() {
+        let is_refused = |replicas: i32, ready: i32, is_injected: bool| {
+            let cache = ClusterCache::new(Cache::default());
+            let mut old = set("a", true);
+            old.spec.as_mut().unwrap().replicas = Some(replicas);
+            old.status.get_or_insert_default().ready_replicas = Some(ready);
+            record(&cache, &Event::InitApply(old.clone()));
+            record(&cache, &Event::InitDone);
+            let pod: Pod =
+                serde_json::from_value(json!({"metadata": {"name": "a-0", "namespace": "billing"}})).unwrap();
+            for event in [Event::InitApply(pod), Event::InitDone] {
+                cache.servers.apply(&event, |_| is_injected.then(|| "a".into()));
+            }
+            let json = serde_json::to_string(&old).unwrap();
+            let object = &serde_json::from_str(&json).unwrap();
+            let templates = Some(("{}", r#"{"metadata": {}}"#));
+            let request =
+                Request { kind: Kind::StatefulSet, namespace: "billing", object, old_object: Some(object), templates };
+            matches!(Engine::new(Settings::default(), Box::new(cache)).decide(&request).decision, Decision::Reject(_))
+        };
+        assert!(is_refused(1, 1, false));
+        assert!(!is_refused(1, 1, true) && !is_refused(1, 0, false) && !is_refused(3, 3, false));
     }
 
     #[test]

@@ -148,8 +148,10 @@ const NOT_IN_PID_1: &[&str] =
 
 /// The modules that may talk to the API server.
 const KUBERNETES_CLIENTS: &[&str] = &[
+    "cli::adoption",
     "cli::api_client",
     "cli::check::fetch",
+    "cli::check::production",
     "cli::cluster_health",
     "cli::http_proxy::client",
     "cli::jobs",

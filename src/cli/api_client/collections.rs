@@ -31,6 +31,7 @@ pub struct Collection {
 
 impl Collection {
     pub const STATEFUL_SETS: Self = Self::of::<StatefulSet>();
+    pub const PODS: Self = Self::of::<Pod>();
     pub const INJECTED_PODS: Self = Self { selector: label::INJECTED, ..Self::of::<Pod>() };
     pub const SERVICE_ACCOUNTS: Self = Self::of::<ServiceAccount>();
     pub const ROLE_BINDINGS: Self = Self::of::<RoleBinding>();

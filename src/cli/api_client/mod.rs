@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use crate::dkron;
 
 pub use list::{ByNamespace, labelled, list, list_by_namespace};
-pub use proxy::{POD_TIMEOUT, PodProxy, find_leader_pod, list_servers};
+pub use proxy::{POD_TIMEOUT, PodProxy, cluster_of, find_leader_pod, list_servers};
 pub use response::{ApiError, ApiResult, optional_object, parse_items};
 
 /// The timeout of a request to the API server. It is longer than the API server's own timeout for admission webhooks.

@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use axum::body::{Body, to_bytes};
+use futures_util::future::join_all;
 use hyper::{Method, Response, StatusCode};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::Client;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::timeout;
 
 use crate::cli::api_client::{ApiError, ApiResult, labelled, list};
+use crate::common::config::options::Role;
 use crate::common::diagnostics::API_ON_LOOPBACK;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
@@ -20,6 +22,7 @@ use crate::common::names::{env, label, path, port};
 use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::text::excerpt;
 use crate::dkron::{DkronError, DkronTransport};
+use crate::injection::Profile;
 
 /// The timeout of a request to a pod through the API server's pod proxy. Without it, the API server would wait 30
 /// seconds for a pod on a dead node.
@@ -59,7 +62,8 @@ impl<'a> PodProxy<'a> {
 
     /// Targets dkron's HTTP API in a server pod.
     pub fn to_dkron(client: &'a Client, pod: &Pod) -> Self {
-        Self::new(client, pod, pod.custom_port(env::DKRON_HTTP_PORT).unwrap_or(port::DKRON_HTTP))
+        let plain_port = || Profile::of(pod).filter(|_| !pod.metadata.is_injected()).map(|profile| profile.http_port);
+        Self::new(client, pod, pod.custom_port(env::DKRON_HTTP_PORT).or_else(plain_port).unwrap_or(port::DKRON_HTTP))
     }
 
     /// Targets dkron's HTTP API on the leader of `cluster`, or of the only cluster in the namespace.
@@ -77,6 +81,11 @@ impl<'a> PodProxy<'a> {
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> ApiResult<T> {
         let result = timeout(POD_TIMEOUT, super::get(self.client, &self.url_path(path))).await;
         result.unwrap_or_else(|_| Err(ApiError { status: 0, message: format!("no response within {POD_TIMEOUT:?}") }))
+    }
+
+    /// Asks dkron itself. A follower answers 404.
+    pub async fn is_leader(&self) -> bool {
+        self.get::<IgnoredAny>("/v1/isleader").await.is_ok()
     }
 
     fn url_path(&self, path: &str) -> String {
@@ -100,24 +109,43 @@ impl<'a> PodProxy<'a> {
     }
 }
 
-/// Returns the pod that is labelled as the leader of `cluster`, or of the only cluster in the namespace.
+/// Returns the leader of `cluster`, or of the only cluster in the namespace. Injected servers come first, and one that is
+/// not injected is only found if none of those has the leader label.
 ///
 /// # Errors
-/// Fails if the cluster cannot be found, or none of its pods has the leader label.
+/// Fails if the cluster cannot be found, or has no leader.
 pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::Result<Pod> {
-    let pods = list_servers(client).await?;
-    let clusters = pods.iter().filter_map(|pod| pod.metadata.server_of()).collect();
     let namespace = client.default_namespace();
     let description = format!("running dkron cluster in namespace {namespace}");
+    let select =
+        |pods: &[Pod]| super::select_cluster(cluster, &pods.iter().filter_map(cluster_of).collect(), &description);
+    let mut pods = list_servers(client).await?;
+    if let Ok(cluster) = select(&pods)
+        && let Some(index) = pods.iter().position(|pod| cluster_of(pod) == Some(&cluster) && pod.metadata.is_leader())
+    {
+        return Ok(pods.swap_remove(index));
+    }
+    let unlabelled = labelled(&format!("!{}", label::SERVER_OF));
+    let others: Vec<Pod> = list(client, &format!("/api/v1/namespaces/{namespace}/pods"), &unlabelled).await?;
+    let is_server = |pod: &Pod| {
+        pod.metadata.owning_set().is_some() && Profile::of(pod).is_some_and(|it| it.role != Some(Role::Agent))
+    };
+    pods.extend(others.into_iter().filter(is_server));
     anyhow::ensure!(!pods.is_empty(), "found no {description}; run `dkron-ha status -n {namespace}` to see why");
-    let cluster = super::select_cluster(cluster, &clusters, &description)?;
-    let leader = pods.into_iter().find(|pod| pod.metadata.server_of() == Some(&cluster) && pod.metadata.is_leader());
-    leader.with_context(|| {
+    let cluster = select(&pods)?;
+    pods.retain(|pod| cluster_of(pod) == Some(&cluster) && !pod.metadata.is_injected());
+    let answers = join_all(pods.iter().map(async |pod| PodProxy::to_dkron(client, pod).is_leader().await)).await;
+    pods.into_iter().zip(answers).find_map(|(pod, leads)| leads.then_some(pod)).with_context(|| {
         format!(
             "cluster {cluster} has no leader, or its pod lacks the leader label; \
              run `dkron-ha status -n {namespace} {cluster}` to see why"
         )
     })
+}
+
+/// The cluster of a server, whether or not that is injected.
+pub fn cluster_of(server: &Pod) -> Option<&str> {
+    server.metadata.server_of().or(server.metadata.owning_set())
 }
 
 /// Lists the server pods in the client's namespace.

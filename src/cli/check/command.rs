@@ -25,6 +25,9 @@ pub struct Check {
     /// given with --namespace
     #[arg(long)]
     pre: bool,
+    /// Also check the settings that the production guide asks for
+    #[arg(long, conflicts_with = "pre")]
+    production: bool,
     /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,
@@ -36,7 +39,11 @@ impl Check {
     pub fn run(self) -> anyhow::Result<Exit> {
         let namespace = self.cluster.namespace.as_deref();
         let results = self.cluster.with_client(async |client| {
-            Ok(with_progress("Running checks", Box::pin(fetch::run_checks(&client, self.pre, namespace))).await?)
+            Ok(with_progress(
+                "Running checks",
+                Box::pin(fetch::run_checks(&client, self.pre, self.production, namespace)),
+            )
+            .await?)
         })?;
         let overall = results.iter().map(|result| result.outcome).max().unwrap_or(Outcome::Ok);
         match self.output {

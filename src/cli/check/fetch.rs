@@ -2,6 +2,8 @@
 //!
 //! Nothing is changed in the cluster. Every POST is a dry run or an access review, and neither is stored.
 
+use std::future::ready;
+
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use hyper::Method;
@@ -9,6 +11,7 @@ use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReviewStatus};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::version::Info;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
@@ -16,6 +19,7 @@ use kube::{Client, Resource as _};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
+use tokio::join;
 
 use crate::cli::api_client::collections::{Collection, Collections};
 use crate::cli::api_client::{self, ApiError, ApiResult, PodProxy, get, labelled, list, parse_items, send};
@@ -24,7 +28,7 @@ use crate::cli::check::installation::{
 };
 use crate::cli::check::monitoring::{self, Monitors};
 use crate::cli::check::namespace::{NamespaceSnapshot, UnlistedKind};
-use crate::cli::check::{CheckResult, Outcome, Topic, admission, cluster, installation};
+use crate::cli::check::{CheckResult, Outcome, Topic, admission, cluster, installation, production};
 use crate::cli::cluster_health::{self, SETTLE_TIME};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
@@ -34,11 +38,18 @@ use crate::controller::api_resource;
 use crate::health::{self, Cluster};
 use crate::install;
 
-/// The number of namespaces that are checked at once. Each has at most one request in flight.
-const MAX_CONCURRENT_NAMESPACES: usize = 8;
+/// The number of namespaces that are checked at once, and of test pods in each.
+const MAX_CONCURRENT_NAMESPACES: usize = 16;
+const MAX_CONCURRENT_PODS: usize = 64;
 
 const SECRET_TOPIC: Topic = Topic { unit: "namespace", statement: "the job backup's Secret can be created" };
 const ADMISSION_TOPIC: Topic = Topic { unit: "test pod", statement: "admitted by the webhook, quotas and policies" };
+
+#[derive(Clone, Copy)]
+struct Scope<'a> {
+    install_namespace: &'a str,
+    for_production: bool,
+}
 
 /// Runs all checks.
 ///
@@ -50,6 +61,7 @@ const ADMISSION_TOPIC: Topic = Topic { unit: "test pod", statement: "admitted by
 pub async fn run_checks(
     client: &Client,
     pre_install: bool,
+    for_production: bool,
     namespace: Option<&str>,
 ) -> Result<Vec<CheckResult>, ApiError> {
     let mut results = vec![installation::check_version(&get::<Info>(client, "/version").await?.git_version)];
@@ -59,15 +71,18 @@ pub async fn run_checks(
     }
     let configuration = api_client::installation::get_configuration(client).await.ok();
     let install_namespace = api_client::installation::namespace(configuration.as_ref());
-    results.extend(check_installation(client, install_namespace, configuration.as_ref()).await);
-    results.extend(check_monitoring(client, install_namespace).await);
-    results.extend(match namespace {
-        Some(name) => {
-            let object = get(client, &format!("/api/v1/namespaces/{name}")).await;
-            check_namespace(client, &Collections::default(), name, object, install_namespace).await
-        }
-        None => check_opted_in_namespaces(client, install_namespace).await,
-    });
+    let scope = Scope { install_namespace, for_production };
+    let namespaces = async {
+        let Some(name) = namespace else { return check_opted_in_namespaces(client, scope).await };
+        let path = format!("/api/v1/namespaces/{name}");
+        Box::pin(check_namespace(client, &Collections::default(), name, get(client, &path), scope)).await
+    };
+    let (installation, monitoring, namespaces) = join!(
+        Box::pin(check_installation(client, scope, configuration.as_ref())),
+        check_monitoring(client, install_namespace),
+        Box::pin(namespaces)
+    );
+    results.extend(installation.into_iter().chain(monitoring).chain(namespaces));
     Ok(results)
 }
 
@@ -128,7 +143,7 @@ async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<C
 /// Checks the dkron-ha installation in `namespace`: its objects, `caBundle`, RBAC permissions and webhook pods.
 async fn check_installation(
     client: &Client,
-    namespace: &str,
+    Scope { install_namespace: namespace, for_production }: Scope<'_>,
     configuration: Option<&MutatingWebhookConfiguration>,
 ) -> Vec<CheckResult> {
     let deployment = api_client::installation::get_deployment(client, namespace).await.ok();
@@ -136,7 +151,15 @@ async fn check_installation(
     let objects: Vec<InstalledObject> = parse_items(&manifests);
     let now = Timestamp::now().as_second();
     let look_up = |(manifest, expected)| look_up(client, manifest, expected);
-    let stored = join_all(manifests.iter().zip(&objects).map(look_up)).await;
+    // Collect the permissions that the webhook needs from its Role and `ClusterRole`, which are both named `dkron-ha`.
+    // Filtering by name alone is enough, because the other installation objects with that name have no `rules`.
+    let roles = objects.iter().filter(|object| deployment.is_some() && object.metadata.name() == INSTALLATION);
+    let user = format!("system:serviceaccount:{namespace}:{INSTALLATION}");
+    let (stored, reviews, pods) = join!(
+        join_all(manifests.iter().zip(&objects).map(look_up)),
+        join_all(roles.flat_map(installation::role_permissions).map(|it| review_access(client, Some(&user), it))),
+        join_all(deployment.iter().map(|deployment| check_webhook_pods(client, namespace, deployment, now))),
+    );
     let mut results = vec![CheckResult::new(
         format!("dkron-ha is fully installed in namespace {namespace}"),
         format!("the installation in namespace {namespace} is missing or incomplete"),
@@ -144,19 +167,12 @@ async fn check_installation(
     )];
     results.extend(configuration.map(|configuration| installation::check_ca_bundle(configuration, now)));
     let Some(deployment) = deployment else { return results };
-
-    // Collect the permissions that the webhook needs from its Role and `ClusterRole`, which are both named `dkron-ha`.
-    // Filtering by name alone is enough, because the other installation objects with that name have no `rules`.
-    let roles = objects.iter().filter(|object| object.metadata.name() == INSTALLATION);
-    let permissions = roles.flat_map(installation::role_permissions);
-    let user = format!("system:serviceaccount:{namespace}:{INSTALLATION}");
-    let reviews = join_all(permissions.map(|permission| review_access(client, Some(&user), permission))).await;
     results.push(CheckResult::new(
         "the webhook has the RBAC permissions that it needs",
         "the webhook lacks RBAC permissions",
         installation::check_permissions(reviews, FIX_REINSTALL),
     ));
-    results.extend(check_webhook_pods(client, namespace, &deployment, now).await);
+    results.extend(pods.into_iter().flatten().chain(for_production.then(|| production::check_webhook(&deployment))));
     results
 }
 
@@ -173,19 +189,19 @@ async fn check_webhook_pods(client: &Client, namespace: &str, deployment: &Deplo
         PodProxy::new(client, pod, port.and_then(|port| port.container_port.try_into().ok()).unwrap_or_default())
     };
     let ask = async |pod| Replica { readiness: admin_port(&pod).get(path::READYZ).await, pod };
-    let replicas = join_all(pods.into_iter().map(ask)).await;
+    let running: Vec<_> = pods.iter().filter(|pod| pod.is_running()).cloned().collect();
+    let check = async |pod| installation::check_serving_certificate(pod, admin_port(pod).get(path::METRICS).await, now);
+    let (replicas, certificates) = join!(join_all(pods.into_iter().map(ask)), join_all(running.iter().map(check)));
     let mut results = vec![CheckResult::new(
         "all webhook replicas are ready",
         "the webhook Deployment is unhealthy",
         Ok(installation::replica_faults(deployment, &replicas)),
     )];
-    for Replica { pod, .. } in replicas.iter().filter(|replica| replica.pod.is_running()) {
-        results.push(installation::check_serving_certificate(pod, admin_port(pod).get(path::METRICS).await, now));
-    }
+    results.extend(certificates);
     results
 }
 
-async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> Vec<CheckResult> {
+async fn check_opted_in_namespaces(client: &Client, scope: Scope<'_>) -> Vec<CheckResult> {
     let selection = labelled(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
     let response = list::<Namespace>(client, "/api/v1/namespaces", &selection).await;
     let namespaces: Vec<_> =
@@ -206,7 +222,7 @@ async fn check_opted_in_namespaces(client: &Client, install_namespace: &str) -> 
     }
     let collections = Collections::prefetch(client, &namespaces.iter().map(|it| it.metadata.name()).collect()).await;
     let check = async |object: &Namespace| {
-        check_namespace(client, &collections, object.metadata.name(), Ok(object.clone()), install_namespace).await
+        Box::pin(check_namespace(client, &collections, object.metadata.name(), ready(Ok(object.clone())), scope)).await
     };
     results.extend(stream::iter(namespaces).map(check).buffered(MAX_CONCURRENT_NAMESPACES).concat().await);
     results
@@ -216,16 +232,35 @@ async fn check_namespace(
     client: &Client,
     collections: &Collections,
     name: &str,
-    namespace_object: ApiResult<Namespace>,
-    install_namespace: &str,
+    namespace_object: impl Future<Output = ApiResult<Namespace>>,
+    Scope { install_namespace, for_production }: Scope<'_>,
 ) -> Vec<CheckResult> {
     let read_json = |collection| collections.read_manifests(client, collection, name);
     // A test pod must have every field of its template, including those of a newer Kubernetes.
-    let untyped_sets = read_json(Collection::STATEFUL_SETS).await;
-    let injected_pods = collections.read(client, Collection::INJECTED_PODS, name).await;
+    let (
+        untyped_sets,
+        workloads,
+        injected_pods,
+        service_accounts,
+        role_bindings,
+        services,
+        network_policies,
+        budgets,
+        namespace_object,
+    ) = join!(
+        read_json(Collection::STATEFUL_SETS),
+        join_all(Collection::OTHER_WORKLOADS.map(read_json)),
+        collections.read(client, Collection::INJECTED_PODS, name),
+        collections.read(client, Collection::SERVICE_ACCOUNTS, name),
+        collections.read(client, Collection::ROLE_BINDINGS, name),
+        collections.read(client, Collection::SERVICES, name),
+        collections.read(client, Collection::NETWORK_POLICIES, name),
+        collections.read(client, Collection::BUDGETS, name),
+        namespace_object,
+    );
     let (mut other_workloads, mut unlisted_kinds) = (Vec::new(), Vec::new());
-    for collection in Collection::OTHER_WORKLOADS {
-        match read_json(collection).await {
+    for (collection, listed) in Collection::OTHER_WORKLOADS.into_iter().zip(workloads) {
+        match listed {
             Ok(workloads) => other_workloads.extend(workloads),
             Err(error) => unlisted_kinds.push(UnlistedKind { kind: collection.kind, error }),
         }
@@ -237,20 +272,23 @@ async fn check_namespace(
         other_workloads,
         unlisted_kinds,
         injected_pods,
-        service_accounts: collections.read(client, Collection::SERVICE_ACCOUNTS, name).await,
-        role_bindings: collections.read(client, Collection::ROLE_BINDINGS, name).await,
-        services: collections.read(client, Collection::SERVICES, name).await,
-        network_policies: collections.read(client, Collection::NETWORK_POLICIES, name).await,
+        service_accounts,
+        role_bindings,
+        services,
+        network_policies,
         namespace_object,
     };
     let is_opted_in = snapshot.may_be_opted_in();
     mark_injected(&mut snapshot.stateful_sets, &snapshot.injected_pods, is_opted_in);
     let mut results = snapshot.run_checks();
-    results.extend(check_clusters(client, collections, &snapshot).await);
-    results.extend(check_admission(client, &snapshot, &untyped_sets.unwrap_or_default()).await);
-    if snapshot.needs_backup_secret() {
-        results.extend(explain_missing_secret(client, name).await);
-    }
+    let sets = untyped_sets.unwrap_or_default();
+    let (clusters, pods, secret) = join!(
+        Box::pin(check_clusters(client, &snapshot, budgets.as_deref().unwrap_or_default())),
+        check_admission(client, &snapshot, &sets),
+        join_all(snapshot.needs_backup_secret().then(|| explain_missing_secret(client, name))),
+    );
+    results.extend(clusters.into_iter().chain(pods).chain(secret.into_iter().flatten()));
+    results.extend(for_production.then(|| production::check_namespace(&snapshot, &budgets)));
     results
 }
 
@@ -261,19 +299,18 @@ fn mark_injected(sets: &mut ApiResult<Vec<StatefulSet>>, pods: &ApiResult<Vec<Po
 
 async fn check_clusters(
     client: &Client,
-    collections: &Collections,
     snapshot: &NamespaceSnapshot<'_>,
+    budgets: &[PodDisruptionBudget],
 ) -> Vec<CheckResult> {
     let name = snapshot.name;
-    let mut clusters =
-        observe_clusters(client, collections, name, &snapshot.stateful_sets, &snapshot.injected_pods).await;
+    let mut clusters = observe_clusters(client, budgets, name, &snapshot.stateful_sets, &snapshot.injected_pods).await;
     if clusters.iter().any(Cluster::may_be_changing) {
         tokio::time::sleep(SETTLE_TIME).await;
         let fresh = Collections::default();
         let mut sets = fresh.read(client, Collection::STATEFUL_SETS, name).await;
         let pods = fresh.read(client, Collection::INJECTED_PODS, name).await;
         mark_injected(&mut sets, &pods, snapshot.may_be_opted_in());
-        clusters = observe_clusters(client, &fresh, name, &sets, &pods).await;
+        clusters = observe_clusters(client, budgets, name, &sets, &pods).await;
     }
     let mut results = Vec::new();
     for observed in clusters {
@@ -285,16 +322,15 @@ async fn check_clusters(
 
 async fn check_admission(client: &Client, snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<CheckResult> {
     let name = snapshot.name;
-    let mut results = Vec::new();
-    for admission::TestPod { title, manifest, exists } in admission::test_pods(snapshot, sets) {
+    let check = async |admission::TestPod { title, manifest, exists }| {
         let result = CheckResult::new(
             format!("{name}: {title} passes the webhook, quotas and policies"),
             format!("{name}: {title} would be rejected or left uninjected"),
             admission::check_pod_dry_run(dry_run_create(client, name, &manifest).await, exists),
         );
-        results.push(result.in_namespace(name, ADMISSION_TOPIC));
-    }
-    results
+        result.in_namespace(name, ADMISSION_TOPIC)
+    };
+    stream::iter(admission::test_pods(snapshot, sets)).map(check).buffered(MAX_CONCURRENT_PODS).collect().await
 }
 
 /// Returns a result only if the job backup's Secret is missing, and the API server would refuse to create it.
@@ -312,19 +348,15 @@ async fn explain_missing_secret(client: &Client, namespace: &str) -> Option<Chec
 /// Observes the dkron clusters of a namespace. If its pods cannot be listed, other checks report that.
 async fn observe_clusters(
     client: &Client,
-    collections: &Collections,
+    budgets: &[PodDisruptionBudget],
     namespace: &str,
     sets: &ApiResult<Vec<StatefulSet>>,
     pods: &ApiResult<Vec<Pod>>,
 ) -> Vec<Cluster> {
     let Ok(pods) = pods else { return Vec::new() };
     let sets = sets.as_deref().unwrap_or_default();
-    let budgets = cluster_health::read_budgets(client, collections, namespace, pods).await;
-    let mut clusters = Vec::new();
-    for name in cluster_health::cluster_names(sets, pods) {
-        clusters.push(cluster_health::observe(client, namespace, name, sets, pods, &budgets).await);
-    }
-    clusters
+    let observe = |name| cluster_health::observe(client, namespace, name, sets, pods, budgets);
+    join_all(cluster_health::cluster_names(sets, pods).into_iter().map(observe)).await
 }
 
 /// Returns the objects that an installation with this webhook Deployment must have. Without a Deployment, the

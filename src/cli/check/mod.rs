@@ -1,7 +1,7 @@
 //! `dkron-ha check`: finds problems in an installation and in the namespaces that run dkron.
 //!
-//! `fetch` sends the API requests. [`installation`], [`namespace`], `admission`, `wrapper_port`, `monitoring` and
-//! `cluster` evaluate the responses, and `summary` formats the results; they do no I/O. This file has the result types,
+//! `fetch` sends the API requests. [`installation`], [`namespace`], `admission`, `wrapper_port`, `monitoring`,
+//! `production` and `cluster` evaluate the responses, and `summary` formats the results; they do no I/O. This file has the result types,
 //! whose serialized form is the stable output of `check -o json`.
 
 pub(super) mod admission;
@@ -11,6 +11,7 @@ mod fetch;
 pub mod installation;
 mod monitoring;
 pub mod namespace;
+mod production;
 mod summary;
 mod wrapper_port;
 
@@ -33,7 +34,7 @@ pub type Findings = ApiResult<Vec<Fault>>;
 pub struct Fault {
     code: String,
     #[serde(rename = "found")]
-    problem: String,
+    pub problem: String,
     #[serde(rename = "mend")]
     fix: String,
     #[serde(rename = "page")]

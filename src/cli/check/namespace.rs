@@ -14,13 +14,14 @@ use super::{CheckResult, Fault, Findings, Topic};
 use crate::cli::api_client::{ApiError, ApiResult, optional_object};
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::metadata::MetadataExt;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{EXCLUDED_NAMESPACES, join_service, label, object};
 use crate::controller::cluster::{Cluster, find_clusters};
 use crate::controller::injected_sets::{awaits_restart, explain_uninjected};
 use crate::controller::observed::{ObservedState, find_by_name};
 use crate::controller::services;
-use crate::injection::{Engine, Kind, NoClusters, Warning};
+use crate::injection::{Engine, Kind, NoClusters, Profile, Warning};
 
 /// The API server's responses for one namespace and the objects in it.
 #[derive(Debug)]
@@ -83,11 +84,15 @@ impl NamespaceSnapshot<'_> {
                     with_observed(|it, observed| it.check_network(observed, Network::agent_faults)).unwrap_or_default(),
                 ),
                 result(
-                    "all dkron StatefulSets and servers are injected",
+                    if self.opted_out().next().is_some() {
+                        "the dkron StatefulSets that have not opted out are injected"
+                    } else {
+                        "all dkron StatefulSets and servers are injected"
+                    },
                     "a dkron StatefulSet or server is not injected",
                     self.check_sets_are_injected(),
                 )
-                .with_warnings(Vec::from_iter(describe_unlisted(self.name, &self.unlisted_kinds))),
+                .with_warnings(self.opted_out().chain(describe_unlisted(self.name, &self.unlisted_kinds)).collect()),
             ]);
         }
         results
@@ -212,6 +217,22 @@ impl NamespaceSnapshot<'_> {
             pods: &observed.pods,
         };
         Ok(find_clusters(observed).iter().flat_map(|cluster| check(&network, cluster)).collect())
+    }
+
+    fn opted_out(&self) -> impl Iterator<Item = Fault> {
+        let has_opted_out = |set: &&StatefulSet| {
+            (set.metadata.has_opted_out() || set.template_metadata().is_some_and(MetadataExt::has_opted_out))
+                && Profile::of_servers(set).is_some()
+        };
+        self.stateful_sets.iter().flatten().filter(has_opted_out).map(|set| {
+            let name = set.metadata.name();
+            let problem = format!("StatefulSet {name} has the label {}=false", label::INJECT);
+            Fault::new(
+                diagnostics::OPTED_OUT,
+                problem,
+                format!("if that is not intended: dkron-ha opt-in -n {} {name}", self.name),
+            )
+        })
     }
 
     fn check_sets_are_injected(&self) -> Findings {

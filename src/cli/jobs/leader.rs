@@ -82,6 +82,7 @@ pub fn report_rejected(applied: &Applied) -> anyhow::Result<()> {
 pub struct Leader<'a> {
     client: &'a Client,
     pub cluster: String,
+    pub is_injected: bool,
     /// Whether its Raft state outlives the pod.
     pub has_volume: bool,
     proxy: PodProxy<'a>,
@@ -91,9 +92,16 @@ pub struct Leader<'a> {
 
 impl<'a> Leader<'a> {
     pub fn new(client: &'a Client, pod: &Pod) -> Self {
-        let cluster = pod.metadata.server_of().unwrap_or_default().into();
+        let cluster = api_client::cluster_of(pod).unwrap_or_default().into();
         let has_volume = PodSummary::new(pod).is_some_and(|pod| !pod.persistent_mounts.is_empty());
-        Self { client, cluster, has_volume, proxy: PodProxy::to_dkron(client, pod), defers_to_sidecar: false }
+        Self {
+            client,
+            cluster,
+            is_injected: pod.metadata.is_injected(),
+            has_volume,
+            proxy: PodProxy::to_dkron(client, pod),
+            defers_to_sidecar: false,
+        }
     }
 }
 

@@ -5,7 +5,7 @@ mod backup;
 mod control;
 mod dismiss;
 mod files;
-mod leader;
+pub(super) mod leader;
 mod list;
 mod missed;
 mod pause;
@@ -228,7 +228,7 @@ impl Jobs {
     }
 }
 
-fn parse_period(text: &str) -> Result<SignedDuration, &'static str> {
+pub(super) fn parse_period(text: &str) -> Result<SignedDuration, &'static str> {
     parse_duration(text).ok_or("use a duration such as 90m, 48h or 7d")
 }
 

@@ -60,6 +60,7 @@ struct Changed<'a> {
 impl PauseTarget {
     pub async fn pause(&self, client: &Client, pause: &Pause, waits: bool) -> anyhow::Result<()> {
         let listed = change_jobs(client, self.set.as_deref(), async |writer, listed| {
+            ensure!(writer.dkron.is_injected, "nothing would alert for a forgotten pause; run `dkron-ha opt-in` first");
             let Changed { count, names, restored } = self.change(writer, &listed, Some(pause)).await?;
             writeln!(
                 io::stdout(),
@@ -87,15 +88,19 @@ impl PauseTarget {
 
     pub async fn resume(&self, client: &Client) -> anyhow::Result<()> {
         let set = self.set.as_deref();
-        change_jobs(client, set, async |writer, listed| {
+        let is_injected = change_jobs(client, set, async |writer, listed| {
             let Changed { count, restored, .. } = self.change(writer, &listed, None).await?;
             writeln!(io::stdout(), "resumed {}", count_of(count, "job"))?;
-            Ok(note(
+            note(
                 restored.into_iter(),
                 "not resumed, because a restore holds it; repeat this after `jobs restore --enable`",
-            )?)
+            )?;
+            Ok(writer.dkron.is_injected)
         })
         .await?;
+        if !is_injected {
+            return Ok(());
+        }
         let now = Timestamp::now();
         let read = async {
             wait_until_checked(client, set, Some(now)).await?;

@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
@@ -47,6 +47,7 @@ pub async fn wait_until_checked(
     let deadline = Instant::now() + CHECK_TIMEOUT;
     loop {
         let pod = find_leader_pod(client, set).await?;
+        ensure!(pod.metadata.is_injected(), JobError::new(RUNS_NOT_CHECKED, "the leader is not injected"));
         let status = fetch_jobs_status(client, &pod).await?;
         let (name, namespace) = (pod.metadata.name(), client.default_namespace());
         let problem = match status.audit {

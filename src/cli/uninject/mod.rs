@@ -1,7 +1,7 @@
 //! `dkron-ha uninject`: undoes the injection in manifest files or in a live StatefulSet.
 
 mod agents;
-mod policies;
+pub(super) mod policies;
 mod rollback;
 
 use std::io::{self, Write as _};
@@ -180,7 +180,7 @@ async fn read_template_before_opt_in(
 }
 
 /// Returns warnings about the network policies of the namespace. A user who may not list them can still opt out.
-async fn check_live_policies(client: &Client, lost_labels: &[&str]) -> Vec<String> {
+pub(super) async fn check_live_policies(client: &Client, lost_labels: &[&str]) -> Vec<String> {
     let path = format!("/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies", client.default_namespace());
     match list(client, &path, &labelled("")).await {
         Ok(found) => found.iter().filter_map(|policy| policies::warning(policy, lost_labels)).collect(),
@@ -189,7 +189,7 @@ async fn check_live_policies(client: &Client, lost_labels: &[&str]) -> Vec<Strin
 }
 
 /// Returns warnings about the agents of the `cluster` that `set` runs, or about `set` itself if it runs agents.
-async fn check_live_agents(
+pub(super) async fn check_live_agents(
     client: &Client,
     set: &Value,
     cluster: Option<KnownCluster>,

@@ -72,7 +72,8 @@ pub struct State {
 
 impl State {
     fn handle(&mut self, method: &Method, path: &str, body: &[u8]) -> Response {
-        let labels = json!({"dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": "true"});
+        let labels =
+            json!({"dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": "true", "dkron-ha.io/injected": "true"});
         let path = path.split_once("/proxy").map_or(path, |(_, rest)| rest);
         let json = match (method.as_str(), path.rsplit('/').next().unwrap_or_default()) {
             (_, "version") => json!({"major": "1", "minor": "34", "gitVersion": "v1.34.0"}),

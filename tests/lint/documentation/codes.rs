@@ -78,6 +78,10 @@ impl ClusterLookup for OptedOut {
         KnownClusters::NotWatched
     }
 
+    fn is_running_plain(&self, _: &str, _: &str) -> bool {
+        true
+    }
+
     fn has_opted_out(&self, _: &str) -> bool {
         true
     }
@@ -107,7 +111,13 @@ fn messages_without_an_example() -> BTreeSet<String> {
     oversized[0]["args"] = json!(["agent", "--server", format!("--node-name={}", "$(LONG)".repeat(200))]);
     let mut injected = set("image", "", servers.clone());
     injected["spec"]["template"]["metadata"]["labels"] = json!({"dkron-ha.io/injected": "true"});
+    let single = |image| {
+        let mut set = set("image", image, servers.clone());
+        set["spec"]["replicas"] = json!(1);
+        set
+    };
     let objects = [
+        (single("new"), single("old")),
         (set("image", "", servers), injected),
         (set("image", "long", oversized), Value::Null),
         (pod_of_set(), Value::Null),

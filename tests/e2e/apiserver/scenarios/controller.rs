@@ -217,7 +217,7 @@ pub fn warns_once_about_a_set_created_before_opt_in(cluster: &Cluster) -> Result
         "expected exactly one Event, without repetitions: {later}"
     );
     ensure!(
-        events[0]["message"].as_str().is_some_and(|message| message.contains("rollout restart statefulset/dkron")),
+        events[0]["message"].as_str().is_some_and(|message| message.contains("run dkron-ha opt-in")),
         "the Event does not explain how to inject the StatefulSet: {events:?}"
     );
     Ok(())

@@ -26,7 +26,7 @@ const PROCEDURES: &str =
 
 /// A manifest of three servers that form a cluster without dkron-ha. They have no volumes.
 pub const RUNNING_MANIFEST: &str = include_str!("../manifests/running.yaml");
-const CHART_MANIFEST: &str = include_str!("../manifests/running-chart.yaml");
+pub const CHART_MANIFEST: &str = include_str!("../manifests/running-chart.yaml");
 
 /// Appending this to [`RUNNING_MANIFEST`] gives each server a persistent volume.
 pub const DATA_VOLUME: &str = "        volumeMounts:
@@ -118,60 +118,6 @@ fn test_opt_in(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
         .finish()
 }
 
-pub fn opts_in_one_by_one_without_volumes(cluster: &Cluster) -> Result<()> {
-    test_opt_in_one_by_one(cluster, RUNNING_MANIFEST, "without volumes")
-}
-
-pub fn opts_in_one_by_one_with_volumes(cluster: &Cluster) -> Result<()> {
-    test_opt_in_one_by_one(cluster, &format!("{RUNNING_MANIFEST}{DATA_VOLUME}"), "with volumes")
-}
-
-/// Follows the manual's procedure for a cluster whose runs matter. The old leader schedules nothing while it waits for its
-/// runs, which take up to 8 s here. No run may be missed outside that one gap.
-fn test_opt_in_one_by_one(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> {
-    let servers = start_uninjected(cluster, manifest)?;
-    create_idle_jobs(wait_for_leader(&servers, seconds(120))?)?;
-    let mut workload = servers.start_short_workload()?;
-    let started_at = Instant::now();
-    run_documented_commands(&servers, "opt-in-prepare")?;
-    let mut old: Vec<_> = servers.list()?.into_iter().map(|server| server.name).collect();
-    while !old.is_empty() {
-        let ask = markdown::commands(PROCEDURES, "opt-in-leader")?.concat();
-        let leader = servers.run_shell(&ask.replace(EXAMPLE_NAMESPACE, &servers.namespace))?.json()?;
-        let pod = old.remove(old.iter().rposition(|pod| leader["Name"] != **pod).unwrap_or(0));
-        for command in markdown::commands(PROCEDURES, "opt-in-replace")? {
-            let command = command.replace(EXAMPLE_NAMESPACE, &servers.namespace).replace("dkron-2", &pod);
-            // The suite ends a command after a minute, which is less than the manual's timeout.
-            let run = || servers.run_shell(&command);
-            if command.contains(" wait ") {
-                wait_until(&command, ROLLOUT_LIMIT, || Ok(run().ok()))?;
-            } else {
-                run()?;
-            }
-        }
-    }
-    let replaced = servers.pod_uids()?;
-    servers.wait_until_healthy(3, ROLLOUT_LIMIT)?;
-    run_documented_commands(&servers, "opt-in-finish")?;
-    servers.wait_for_rollout(ROLLOUT_LIMIT)?;
-    let elapsed = started_at.elapsed();
-    let report = workload.report()?;
-    let jobs_kept = job_names(wait_for_leader(&servers, seconds(30))?)?.len().saturating_sub(workload.job_count());
-    // The workload is even, apart from the runs at the edges of the gap.
-    let missed_time = elapsed * u32::try_from(report.missed.len())? / u32::try_from(report.due.max(1))?;
-    let expected = "all jobs; none blocked; runs are only missed while the old leader waits for its own";
-    Row::new(cluster, &format!("a running cluster is opted in one server at a time: {variant}"), expected)
-        .measure_time("three injected voters after", elapsed)
-        .check(servers.list()?.iter().all(Server::is_injected), "a server is not injected")
-        .check(servers.pod_uids()? == replaced, "restoring the strategy has restarted a pod")
-        .check(jobs_kept == IDLE_JOB_COUNT, "jobs were lost")
-        .check(report.blocked.is_empty(), &format!("blocked {:?}", report.blocked))
-        .at_most(report.longest_gap, seconds(13), "the longest scheduling gap")
-        .check(missed_time <= report.longest_gap + seconds(1), &format!("missed {:?}", report.missed))
-        .no_run_duplicated(&report)
-        .finish()
-}
-
 /// Runs the commands in the code block after `<!-- test: MARKER -->` in [`PROCEDURES`], where `MARKER` is the value
 /// of `marker`. They run in the servers' namespace.
 fn run_documented_commands(servers: &Servers<'_>, marker: &str) -> Result<()> {
@@ -198,8 +144,12 @@ fn opt_in(servers: &Servers<'_>) -> Result<Duration> {
 /// Starts three servers in a namespace in which injection is not enabled. They are started one after another, because
 /// uninjected servers that start at the same moment may never elect a leader.
 pub fn start_uninjected<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Servers<'c>> {
+    start_plain(cluster, manifest, 3)
+}
+
+pub fn start_plain<'c>(cluster: &'c Cluster, manifest: &str, count: usize) -> Result<Servers<'c>> {
     let servers = Servers::apply_uninjected(cluster, "running", &manifest.replace("replicas: 3", "replicas: 1"))?;
-    for replicas in 1..=3 {
+    for replicas in 1..=count {
         servers.run_kubectl(&["scale", "statefulset/dkron", &format!("--replicas={replicas}")])?;
         wait_until("the plain servers to pass their health check", seconds(60), || {
             let serving = servers.list()?.iter().filter(|server| server.address.is_some_and(is_serving)).count();
@@ -209,15 +159,17 @@ pub fn start_uninjected<'c>(cluster: &'c Cluster, manifest: &str) -> Result<Serv
     Ok(servers)
 }
 
-/// Waits until all three servers know a leader, and returns the leader's address. It queries dkron instead of reading
+/// Waits until all servers know a leader, and returns the leader's address. It queries dkron instead of reading
 /// the leader label, so it also works for uninjected servers.
 pub fn wait_for_leader(servers: &Servers<'_>, timeout: Duration) -> Result<Ipv4Addr> {
-    wait_until("all three servers to know a leader", timeout, || {
+    let count =
+        servers.kubectl.get_json("statefulset", &servers.namespace, &servers.set_name)?["spec"]["replicas"].take();
+    wait_until("all servers to know a leader", timeout, || {
         let addresses: Vec<Ipv4Addr> = servers.list()?.iter().filter_map(|server| server.address).collect();
         let all_follow =
             |leader| addresses.iter().all(|address| pod_client::follows(*address, leader, REQUEST_TIMEOUT));
         let leader = addresses.iter().copied().find(|address| is_leader(*address));
-        Ok(leader.filter(|leader| addresses.len() == 3 && all_follow(*leader)))
+        Ok(leader.filter(|leader| count == addresses.len() && all_follow(*leader)))
     })
 }
 

@@ -18,6 +18,7 @@ mod loaded_cluster;
 mod neighbours;
 mod nodes;
 mod on_call;
+mod opt_commands;
 mod outage;
 mod plain;
 mod policies;
@@ -162,8 +163,14 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, adoption::opts_in_with_volumes).timed(),
     scenario!(Release, Shared, adoption::opts_in_parallel_without_volumes).timed(),
     scenario!(Release, Shared, adoption::opts_in_parallel_with_volumes).timed(),
-    scenario!(Release, Shared, adoption::opts_in_one_by_one_without_volumes).timed(),
-    scenario!(Release, Shared, adoption::opts_in_one_by_one_with_volumes).timed(),
+    scenario!(Release, Shared, opt_commands::one_server),
+    scenario!(Release, Shared, opt_commands::one_server_with_a_volume),
+    scenario!(Release, Shared, opt_commands::three_servers),
+    scenario!(Release, Shared, opt_commands::three_servers_with_volumes),
+    scenario!(Extended, Shared, opt_commands::five_servers),
+    scenario!(Extended, Shared, opt_commands::five_servers_with_volumes),
+    scenario!(Extended, Shared, opt_commands::custom_chart),
+    scenario!(Release, Shared, opt_commands::busy_cluster).timed(),
     scenario!(Release, Shared, adoption::opts_in_a_custom_chart).timed(),
     scenario!(Release, Shared, adoption::opts_out).timed(),
     scenario!(Release, Shared, adoption::opts_out_with_kubernetes_discovery).timed(),

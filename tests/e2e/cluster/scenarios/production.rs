@@ -46,7 +46,11 @@ pub fn passes_check(cluster: &Cluster) -> Result<()> {
         jobs::executions(servers.leader_address()?, "invoices", &mut executions)?;
         Ok(executions.values().any(|run| run.success && run.node.starts_with("dkron-agent-")).then_some(()))
     })?;
-    wait_for_clean_check(&servers)
+    wait_for_clean_check(&servers)?;
+    let report = run_cli(&servers, &["check", "--production"])?.stdout;
+    ensure!(report.contains("the servers and agents are fit for production"), "{report}");
+    ensure!(report.contains("the webhook is not fit for production"), "the suite installs two replicas: {report}");
+    Ok(())
 }
 
 /// Flux must find the example healthy, and then see no drift, although the webhook changes the StatefulSet.

@@ -120,7 +120,7 @@ fn faulty_status(code: Code) -> Option<Value> {
         codes::NO_ACTIVE_JOB => json!({"survey": {"inactive": {"disabled": {"count": 1}}}}),
         codes::JOB_NEVER_RUNS => json!({"audit": {"neverRun": {"notListed": ["bill"]}}}),
         codes::CHILD_DECLARED_TWICE => json!({"survey": {"repeatedChildren": {"count": 1}}}),
-        codes::PAUSE_OVERDUE => json!({"survey": {"pauses": [{"until": "2020-01-01T00:00:00Z"}]}}),
+        codes::PAUSE_OVERDUE => json!({"survey": {"pauses": [{"until": LONG_AGO}]}}),
         _ => return None,
     })
 }

@@ -18,7 +18,7 @@ pub enum Coverage {
 pub fn of_code(code: Code) -> Coverage {
     use Coverage::{Complete, NoAlert, NoFinding, OutsideAlert, ReportedAs};
     match code.number() {
-        1..=14 | 201 => NoFinding("the object is rejected, so it does not run; a missing server pod is DKHA-614"),
+        1..=15 | 201 => NoFinding("the object is rejected, so it does not run; a missing server pod is DKHA-614"),
         101..=118 | 120..=125 | 129 | 130 | 133 => {
             NoFinding("kubectl prints it about a manifest, and a fault that follows has its own code")
         }
@@ -32,7 +32,7 @@ pub fn of_code(code: Code) -> Coverage {
         309 => NoFinding("the pod belongs to no cluster that dkron-ha knows, and has no sidecar"),
         311 | 313 | 607 | 608 => ReportedAs(codes::RUNS_MISSED),
         316 | 317 => ReportedAs(codes::DKRON_CRASHED),
-        501..=503 | 506 | 513 | 515 | 517 => {
+        501..=503 | 506 | 513 | 515 | 517 | 519..=521 => {
             NoFinding("it is about the installation or a namespace, and the CLI reports it")
         }
         504 | 505 => NoFinding("it is about the webhook, which `check` and two alerts of its own cover"),

@@ -207,7 +207,10 @@ fn measure_speed(cluster: &Cluster, count: u64) -> Result<()> {
         ensure!(output.starts_with(&format!("{verb} {count} jobs")), "unexpected output: {output}");
         Ok(())
     };
-    let plan = time(|| expect(&run_cli(servers, &["jobs", "run", "--missed", "--dry-run"])?.stdout, "Would start"))?;
+    let time_plan =
+        || time(|| expect(&run_cli(servers, &["jobs", "run", "--missed", "--dry-run"])?.stdout, "Would start"));
+    // The servers have only just started, so the first plan also waits for the new leader's first check of the runs.
+    let (first_plan, plan) = (time_plan()?, time_plan()?);
     let starts = time(|| expect(&incident.run_missed_while(|| Ok(()))?, "Started"))?;
     incident.wait_for_runs(incident.jobs.len())?;
     let wrong = incident.jobs_with_runs(|runs| runs != 1);
@@ -218,6 +221,7 @@ fn measure_speed(cluster: &Cluster, count: u64) -> Result<()> {
     servers.run_kubectl(&["delete", "statefulset/dkron", "--cascade=foreground"])?;
     Row::new(cluster, &format!("{count} lost jobs; `jobs run --missed`"), "3 times the floors; each runs once")
         .measure("jobs list", millis(listing))
+        .measure("first plan", millis(first_plan))
         .measure("plan", millis(plan))
         .measure("loop over /run", millis(floor))
         .measure("starts", millis(starts))

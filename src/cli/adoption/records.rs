@@ -1,0 +1,87 @@
+//! The Secret that holds the jobs while a pod is replaced, and the records that an earlier opt-in has left.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use anyhow::Context as _;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::{ByteString, NamespaceResourceScope};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
+use kube::{Api, Client, Resource, ResourceExt as _};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::steps::Replacement;
+use crate::common::names::object::{JOB_BACKUP_SECRET, MISSED_RUNS_CONFIG_MAP, SAVED_JOBS_PREFIX, SCHEDULER_LEASE};
+
+const JOBS_KEY: &str = "jobs.json.gz";
+const POD_KEY: &str = "pod-uid";
+
+pub struct Saved {
+    pub replacement: Replacement,
+    /// In the format of the backup.
+    pub jobs: Vec<u8>,
+}
+
+pub fn secret_name(set: &str) -> String {
+    format!("{SAVED_JOBS_PREFIX}{set}")
+}
+
+fn secrets(client: &Client) -> Api<Secret> {
+    Api::default_namespaced(client.clone())
+}
+
+pub async fn read(client: &Client, set: &str) -> anyhow::Result<Option<Saved>> {
+    let Some(secret) = secrets(client).get_opt(&secret_name(set)).await? else { return Ok(None) };
+    let since = secret.creation_timestamp().context("the Secret has no time")?.0;
+    let mut data = secret.data.unwrap_or_default();
+    let mut take = |key| data.remove(key).with_context(|| format!("the Secret {} lacks {key}", secret_name(set)));
+    let replacement = Replacement { uid: String::from_utf8(take(POD_KEY)?.0)?, since };
+    Ok(Some(Saved { replacement, jobs: take(JOBS_KEY)?.0 }))
+}
+
+/// Fails if the Secret exists, so two commands never replace pods at once. It is deleted with the StatefulSet, so that
+/// the jobs never reach a later installation.
+pub async fn save(client: &Client, set: &StatefulSet, pod_uid: &str, jobs: Vec<u8>) -> anyhow::Result<()> {
+    let data = [(JOBS_KEY.into(), ByteString(jobs)), (POD_KEY.into(), ByteString(pod_uid.into()))];
+    let mut secret = Secret { data: Some(data.into()), ..Secret::default() };
+    secret.metadata.name = Some(secret_name(&set.name_any()));
+    secret.owner_references_mut().extend(set.owner_ref(&()));
+    secrets(client).create(&PostParams::default(), &secret).await.context("cannot save the jobs in a Secret").map(drop)
+}
+
+pub async fn delete(client: &Client, set: &str) -> anyhow::Result<()> {
+    Ok(secrets(client).delete(&secret_name(set), &DeleteParams::default()).await.map(drop)?)
+}
+
+/// Without a sidecar, the backup no longer follows the jobs, and the time since the last heartbeat is no outage. After a
+/// later opt-in, the sidecar would restore old jobs, and catch up runs that have taken place.
+pub async fn forget(client: &Client, name: &str) -> anyhow::Result<()> {
+    let (backup, report, heartbeat) = (format!("{name}_"), format!("{name}.v"), format!("/{name}"));
+    tokio::try_join!(
+        remove_keys::<Secret>(client, JOB_BACKUP_SECRET, &["data"], |key| key.starts_with(&backup)),
+        remove_keys::<ConfigMap>(client, MISSED_RUNS_CONFIG_MAP, &["binaryData"], |key| key.starts_with(&report)),
+        remove_keys::<Lease>(client, SCHEDULER_LEASE, &["metadata", "annotations"], |key| key.ends_with(&heartbeat)),
+    )
+    .context("cannot remove the records of an earlier opt-in")
+    .map(drop)
+}
+
+async fn remove_keys<K>(client: &Client, name: &str, path: &[&str], is_own: impl Fn(&str) -> bool) -> kube::Result<()>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned + Serialize,
+{
+    let api = Api::<K>::default_namespaced(client.clone());
+    let object = json!(api.get_opt(name).await?);
+    let keys =
+        path.iter().fold(&object, |parent, field| &parent[field]).as_object().into_iter().flat_map(|map| map.keys());
+    let removals: BTreeMap<_, _> = keys.filter(|key| is_own(key)).map(|key| (key, Value::Null)).collect();
+    if !removals.is_empty() {
+        let patch = path.iter().rfold(json!(removals), |child, field| json!({*field: child}));
+        api.patch_metadata(name, &PatchParams::default(), &Patch::Merge(patch)).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,185 @@
+//! Decides what to do next, from the pods alone. Does no I/O.
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+/// Plain dkron gives up if Serf still has its name under an old address, which it has for up to a minute.
+const NAME_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
+
+/// An agent that has no successor after this time will not get one.
+const CREATION_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    In,
+    Out,
+}
+
+impl Direction {
+    pub fn goal(self) -> &'static str {
+        if self == Self::In { "injected" } else { "plain dkron" }
+    }
+}
+
+/// A server or an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "these are independent observations")]
+pub struct Node {
+    pub pod: String,
+    pub uid: String,
+    /// Its name in dkron, if it is a live member.
+    pub member: Option<String>,
+    pub created_at: Timestamp,
+    pub is_server: bool,
+    pub is_leader: bool,
+    pub is_injected: bool,
+    pub is_terminating: bool,
+    /// Whether it is a live member. A server must also follow the leader, and have its jobs.
+    pub is_healthy: bool,
+}
+
+/// The replacement of a pod, from the save of the jobs to their comparison.
+#[derive(Clone, Debug, Default)]
+pub struct Replacement {
+    pub uid: String,
+    pub since: Timestamp,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    Wait(String),
+    Replace(String),
+    Compare,
+    Done,
+}
+
+pub struct Progress<'a> {
+    pub direction: Direction,
+    pub nodes: &'a [Node],
+    pub replicas: usize,
+    pub pending: Option<&'a Replacement>,
+    pub now: Timestamp,
+}
+
+impl<'a> Progress<'a> {
+    fn is_due(&self, node: &Node) -> bool {
+        node.is_injected != (self.direction == Direction::In)
+    }
+
+    /// The pods that are still to be replaced: the followers, the leader, and then the agents. A plain agent never finds
+    /// the successor of an only server, so there the agents are injected first.
+    pub fn queue(&self) -> Vec<&'a Node> {
+        let agents_come_first = self.replicas == 1 && self.direction == Direction::In;
+        let mut queue: Vec<_> = self.nodes.iter().rev().filter(|node| self.is_due(node)).collect();
+        queue.sort_by_key(|node| (node.is_server == agents_come_first, node.is_healthy, node.is_leader));
+        queue
+    }
+
+    /// The pods that have been created since the pending replacement began.
+    fn new_nodes(&self) -> impl Iterator<Item = &'a Node> {
+        self.nodes
+            .iter()
+            .filter(|node| self.pending.is_some_and(|it| it.since <= node.created_at && it.uid != node.uid))
+    }
+
+    /// Why the next pod would fare no better than the one that has just been replaced.
+    pub fn find_setback(&self) -> Option<String> {
+        let wrong = self.new_nodes().find(|node| self.is_due(node));
+        let wrong = wrong.map(|node| format!("the new pod {} is not {}", node.pod, self.direction.goal()));
+        wrong.or_else(|| self.new_nodes().next().is_none().then(|| "the pod has no successor; see the Events".into()))
+    }
+
+    pub fn next_step(&self) -> Step {
+        let servers = || self.nodes.iter().filter(|node| node.is_server);
+        let is_pending = |node: &Node| self.pending.is_some_and(|pending| pending.uid == node.uid);
+        if let Some(node) = self.nodes.iter().find(|node| node.is_terminating && (node.is_server || is_pending(node))) {
+            return Step::Wait(format!("{} is stopping", node.pod));
+        }
+        if servers().count() < self.replicas {
+            return Step::Wait("a server's pod has not been created; see the Events of the StatefulSet".into());
+        }
+        let has_leader = servers().any(|node| node.is_leader);
+        let is_stuck =
+            |node: &Node| !node.is_injected && has_leader && self.now.duration_since(node.created_at) > NAME_TIMEOUT;
+        match servers().filter(|node| !node.is_healthy).collect::<Vec<_>>()[..] {
+            [] => {}
+            // An interrupted command may have made this server leave.
+            [node] if is_pending(node) || is_stuck(node) => return Step::Replace(node.pod.clone()),
+            _ if !has_leader => return Step::Wait("the cluster has no leader with a scheduler".into()),
+            [node, ..] => return Step::Wait(format!("{} has not joined, or has not caught up", node.pod)),
+        }
+        let Some(pending) = self.pending else {
+            let next = self.queue().into_iter().find(|node| !node.is_terminating);
+            return next.map_or(Step::Done, |node| Step::Replace(node.pod.clone()));
+        };
+        let expects_pod =
+            !self.nodes.iter().any(is_pending) && self.now.duration_since(pending.since) < CREATION_TIMEOUT;
+        match self.new_nodes().min_by_key(|node| node.is_healthy) {
+            Some(node) if !node.is_healthy => Step::Wait(format!("{} has not joined", node.pod)),
+            None if expects_pod => Step::Wait("the new agent has not been created".into()),
+            _ => Step::Compare,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a pod: `s` for a server or `a` for an agent, and then `L` for the leader, `+` for an injected pod, `n` for
+    /// a new one, `?` for an unhealthy one and `x` for a terminating one. `pending` is the position of the replaced pod.
+    fn next(direction: Direction, pods: &str, pending: Option<usize>) -> Step {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let node = |(index, word): (usize, &str)| Node {
+            pod: index.to_string(),
+            uid: if word.contains('n') { "new".into() } else { index.to_string() },
+            member: None,
+            created_at: at(if word.contains('n') { 990 } else { 0 }),
+            is_server: word.contains('s'),
+            is_leader: word.contains('L'),
+            is_injected: word.contains('+'),
+            is_terminating: word.contains('x'),
+            is_healthy: !word.contains('?'),
+        };
+        let nodes: Vec<_> = pods.split(' ').enumerate().map(node).collect();
+        let pending = pending.map(|index| Replacement { uid: index.to_string(), since: at(980) });
+        let replicas = if pods.matches('s').count() > 1 { 3 } else { 1 };
+        Progress { direction, nodes: &nodes, replicas, pending: pending.as_ref(), now: at(1000) }.next_step()
+    }
+
+    fn replace(index: usize) -> Step {
+        Step::Replace(index.to_string())
+    }
+
+    #[test]
+    fn replaces_the_followers_the_leader_and_then_the_agents() {
+        let steps = ["s s sL a", "s s+ sL a", "s+ s+ sL a", "s+L s+ s+ a", "s+L s+ s+ a+"]
+            .map(|pods| next(Direction::In, pods, None));
+        assert_eq!(steps, [replace(1), replace(0), replace(2), replace(3), Step::Done]);
+        assert_eq!([next(Direction::In, "sL a", None), next(Direction::Out, "s+L a+", None)], [replace(1), replace(0)]);
+    }
+
+    #[test]
+    fn takes_no_healthy_server_while_another_is_missing() {
+        for (pods, pending) in [
+            ("s sL", None),
+            ("s sL sx", Some(2)),
+            ("s sL s+n?", Some(2)),
+            ("s? sL s?", None),
+            ("s? s? s?", None),
+            ("s sL s+?", None),
+        ] {
+            assert!(matches!(next(Direction::In, pods, pending), Step::Wait(_)), "{pods}");
+        }
+        assert_eq!(next(Direction::In, "s? sL s", None), replace(0), "the broken one goes first");
+        assert!(matches!(next(Direction::In, "s?", None), Step::Wait(_)), "its jobs have not been saved");
+    }
+
+    #[test]
+    fn continues_after_an_interruption_at_each_point() {
+        assert_eq!(next(Direction::In, "s sL s", Some(2)), Step::Compare, "the jobs were only saved");
+        assert_eq!(next(Direction::In, "s?", Some(0)), replace(0), "the server has left");
+        assert_eq!(next(Direction::In, "s sL s+n", Some(2)), Step::Compare);
+        assert!(matches!(next(Direction::In, "s+L s+ s+ a+n?", Some(3)), Step::Wait(_)));
+        assert_eq!(next(Direction::Out, "s sL s+n", Some(2)), Step::Compare, "an opt-in is being undone");
+    }
+}

@@ -1,0 +1,52 @@
+//! What the manifest of a pod says about its dkron, whether or not that pod is or would be injected.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use serde::Serialize;
+
+use super::analysis::workload::Workload;
+use super::container::find_dkron::Hints;
+use super::json::Pointer;
+use super::object::Object;
+use crate::common::config::options::{Options, Role, Storage};
+use crate::common::names::port;
+
+/// A field is `None` if the manifest does not show its value.
+#[derive(Clone, Debug)]
+pub struct Profile {
+    /// The name of dkron's container.
+    pub container: String,
+    pub role: Option<Role>,
+    pub storage: Option<Storage>,
+    pub http_port: u16,
+    pub join_targets: Vec<Option<String>>,
+    pub bootstrap_expect: Option<usize>,
+    pub encrypts_gossip: bool,
+    /// Whether a script or a configuration file may have further settings.
+    pub may_have_hidden_settings: bool,
+}
+
+impl Profile {
+    /// Returns `None` unless the pod or pod template runs dkron.
+    pub fn of(pod: &impl Serialize) -> Option<Self> {
+        let json = serde_json::to_string(pod).ok()?;
+        let pod: Object<'_> = serde_json::from_str(&json).ok()?;
+        let hints = Hints { is_opted_in: false, is_long_running: true };
+        let Workload { container, role, storage, http_port, .. } =
+            Workload::analyze(&pod, Pointer::root(), &Options::builtin(), hints).continue_value()?;
+        Some(Self {
+            container: container.spec.name.to_string(),
+            role: role.value,
+            storage: storage.value,
+            http_port: http_port.value.unwrap_or(port::DKRON_HTTP),
+            join_targets: container.join_targets(),
+            bootstrap_expect: container.setting("bootstrap-expect").value.and_then(|text| text.parse().ok()),
+            encrypts_gossip: container.setting("encrypt").is_configured(),
+            may_have_hidden_settings: container.may_have_hidden_settings(),
+        })
+    }
+
+    /// For the template of a StatefulSet, which counts as one of servers unless it shows otherwise.
+    pub fn of_servers(set: &StatefulSet) -> Option<Self> {
+        Self::of(&set.spec.as_ref()?.template).filter(|profile| profile.role != Some(Role::Agent))
+    }
+}

@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD, RUNTIME_FIELDS};
 use super::source::JobSource;
 use crate::common::job_error::JobError;
+use crate::common::k8s::manifest::describe_yaml_error;
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY};
 
 /// A job, with its keys in lower case and without the values that are `null`, as dkron reads it.
@@ -87,8 +88,11 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
             },
         };
         let advice = "a value needs quotes if it begins with @, * or !, or has a colon before a space";
-        let documents: Vec<Yaml> = serde_saphyr::from_str_multiple_with_options(text, options)
-            .map_err(|error| format!("the file is not valid YAML for jobs: {error}; {advice}"))?;
+        let documents: Vec<Yaml> =
+            serde_saphyr::from_str_multiple_with_options(text, options).map_err(|error| match error {
+                serde_saphyr::Error::Budget { .. } => describe_yaml_error(&error),
+                _ => format!("the file is not valid YAML for jobs: {error}; {advice}"),
+            })?;
         documents.into_iter().map(|document| document.0).collect()
     } else {
         let documents = serde_json::Deserializer::from_str(text).into_iter().collect::<Result<_, _>>();

@@ -180,3 +180,17 @@ const SYNTAX_FRAGMENTS: &[&str] = &[
     "\r",
     "\0",
 ];
+
+#[test]
+fn a_refusal_names_the_limit_in_words() {
+    let nested = |depth: usize| format!("{}1{}", r#"{"a": "#.repeat(depth), "}".repeat(depth));
+    assert!(manifest::read(nested(127).as_bytes()).is_ok());
+    for (text, limit) in [
+        (nested(128), "line 1: the object is nested more than 127 levels deep"),
+        (format!("---\n{}", nested(70)), "line 2: the file is nested more than 64 levels deep"),
+        ("---\na: 1\n".repeat(100_001), "the file has more than 100000 documents"),
+    ] {
+        let error = manifest::read(text.as_bytes()).expect_err("a refusal").to_string();
+        assert!(error.contains(limit), "{error}");
+    }
+}

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Map, Value};
+use serde_saphyr::budget::BudgetBreach;
 
 const NO_BREAK_SPACE: char = '\u{a0}';
 
@@ -45,8 +46,12 @@ pub enum ReadError {
     )]
     NoBreakSpace(usize),
     /// The input is neither YAML nor JSON, or it exceeds the parser's limits.
-    #[error(transparent)]
-    Syntax(#[from] serde_saphyr::Error),
+    #[error("{}", describe_yaml_error(.0))]
+    Syntax(serde_saphyr::Error),
+    #[error(
+        "line {0}: the object is nested more than 127 levels deep, or has a number or an escape that is out of range"
+    )]
+    Unreadable(usize),
     /// The document is a scalar or a list.
     #[error("line {0}: the document is not a Kubernetes object; expected a map at the top level")]
     NotAnObject(usize),
@@ -69,7 +74,11 @@ pub enum WriteError {
 pub fn read(bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
     let text = &*decode_text(bytes)?;
     let documents = match parse_json_stream(text) {
-        Some(documents) => documents,
+        // The split checks only the syntax. Whoever parses a document later relies on its success.
+        Some(documents) => match documents.iter().find(|it| serde_json::from_str::<Value>(&it.json).is_err()) {
+            Some(document) => return Err(ReadError::Unreadable(document.line)),
+            None => documents,
+        },
         None => yaml::parse(text).map_err(|error| explain_syntax_error(text, error))?,
     };
     // Look for non-breaking spaces even though parsing succeeded. A manifest that is indented with them can be valid
@@ -83,6 +92,18 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
         Some(document) => Err(ReadError::NotAnObject(document.line)),
         None => Ok(documents),
     }
+}
+
+/// Names a limit of the parser in words. Each is exceeded by one when the parser stops.
+pub fn describe_yaml_error(error: &serde_saphyr::Error) -> String {
+    let serde_saphyr::Error::Budget { breach, location } = error else { return error.to_string() };
+    let problem = match breach {
+        BudgetBreach::Depth { depth } => format!("is nested more than {} levels deep", depth - 1),
+        BudgetBreach::Documents { documents } => format!("has more than {} documents; split it", documents - 1),
+        BudgetBreach::Nodes { nodes } => format!("has more than {} keys and values; split it", nodes - 1),
+        _ => "is too large, counting what its aliases repeat; split it".into(),
+    };
+    format!("line {}: the file {problem}", location.line())
 }
 
 /// Replaces a YAML syntax error with a more helpful one if the text shows a common copy-and-paste mistake.

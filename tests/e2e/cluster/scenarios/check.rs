@@ -274,7 +274,8 @@ fn run_case(servers: &Servers<'_>, case: &Case) -> Result<()> {
         ensure!(find_fix(servers, case)?.is_none(), "{message:?} is reported before the fault was caused");
         run_script(servers, script)?;
     }
-    let fix = wait_until(&format!("{message:?} to be reported"), seconds(45), || find_fix(servers, case))
+    // A pod that cannot start becomes a finding after a minute.
+    let fix = wait_until(&format!("{message:?} to be reported"), seconds(90), || find_fix(servers, case))
         .with_context(|| run_script(servers, "dkron-ha check -n $NS || true").unwrap_or_default())?;
     println!("    DKHA-{code} | {message} | {fix}");
     let repair_script = match repair {

@@ -10,7 +10,7 @@
 //! | [`kept`] | the list that retains jobs for a manual restore | no |
 //! | [`one_off`] | whether a job that deletes itself may have run since the backup | no |
 //! | [`definition`] | reads one job as dkron does | no |
-//! | [`file`] | reads and writes the jobs of a JSON or YAML file | no |
+//! | [`file`](mod@file) | reads and writes the jobs of a JSON or YAML file | no |
 //! | [`check`] | finds the mistakes in such a job | no |
 //! | [`managed`] | which jobs `dkron-ha jobs apply` wants, and which it may delete | no |
 //! | [`source`] | the jobs of a file, a backup or a cluster, as the planner needs them | no |

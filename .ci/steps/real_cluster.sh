@@ -1,6 +1,5 @@
 # shellcheck shell=bash
 
-first_release=43cc76b
 previous_release=b41b0672
 
 step_real_cluster() {
@@ -17,9 +16,8 @@ build_previous_image() {
 
 run_real_cluster() (
   [ "$DKRON_HA_TEST_RUN" != default ] || export DKRON_HA_TEST_RUN=all DKRON_HA_ADDONS=1
-  if is_run measurements extended; then DKRON_HA_FIRST_IMAGE_TAR=$(image/released "$first_release") || return 1; fi
   DKRON_HA_PREVIOUS_IMAGE_TAR=$(build_previous_image) || return 1
-  export DKRON_HA_FIRST_IMAGE_TAR DKRON_HA_PREVIOUS_IMAGE_TAR DKRON_HA_PROGRESS=$PROGRESS/scenarios
+  export DKRON_HA_PREVIOUS_IMAGE_TAR DKRON_HA_PROGRESS=$PROGRESS/scenarios
   [ -n "$RESUME" ] || rm -rf "$DKRON_HA_PROGRESS"
   mkdir -p "$DKRON_HA_PROGRESS" || return 1
   trap 'is_checkout_unchanged || rm -rf "$DKRON_HA_PROGRESS"' EXIT

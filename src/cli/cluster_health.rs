@@ -117,7 +117,6 @@ pub async fn observe(
                 cluster.last_errors = fetch_last_errors(client, leader, &status).await;
                 JobsReport::Received(Box::new(status))
             }
-            Err(error) if error.status == 404 => JobsReport::Unsupported,
             Err(error) => JobsReport::Failed(error.message),
         };
     }
@@ -180,15 +179,12 @@ async fn find_shared_service(
 /// Asks the sidecar in the leader's pod whether jobs are running.
 ///
 /// # Errors
-/// Fails if the sidecar cannot be reached. The status is 404 if it is from a release that does not monitor jobs.
+/// Fails if the sidecar cannot be reached.
 pub async fn fetch_jobs_status(client: &Client, leader: &Pod) -> Result<JobsStatus, ApiError> {
     let pod = leader.metadata.name();
-    let body = PodProxy::to_sidecar(client, leader).get(path::JOBS_STATUS).await.map_err(|error| {
-        let message = match error.status {
-            404 => format!("the sidecar of {pod} is too old to monitor jobs; restart the servers"),
-            _ => format!("cannot query the sidecar of {pod}: {}", error.message),
-        };
-        ApiError { message, ..error }
+    let body = PodProxy::to_sidecar(client, leader).get(path::JOBS_STATUS).await.map_err(|error| ApiError {
+        message: format!("cannot query the sidecar of {pod}: {}", error.message),
+        ..error
     })?;
     serde_json::from_value(body).map_err(|_| ApiError { status: 0, message: format!("invalid response from {pod}") })
 }

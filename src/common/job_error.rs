@@ -31,7 +31,7 @@ impl From<JobError> for String {
     }
 }
 
-/// The job monitor of an earlier release gives no code, and a later release may give one that is unknown here.
+/// A later release may give a code that is unknown here.
 impl From<String> for JobError {
     fn from(message: String) -> Self {
         let parsed = message.split_once(": ").and_then(|(code, rest)| {

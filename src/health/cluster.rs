@@ -66,7 +66,7 @@ pub struct Server {
     pub pod: PodSummary,
     /// The state that the wrapper reports, or why it could not be asked.
     pub state: Result<WrapperState, String>,
-    /// Empty if the wrapper could not be asked, or is from an earlier release.
+    /// Empty if the wrapper could not be asked.
     pub diagnosis: Diagnosis,
 }
 
@@ -100,8 +100,6 @@ pub enum JobsReport {
     #[default]
     NoLeader,
     Received(Box<JobsStatus>),
-    /// The sidecar is from a release that does not monitor jobs.
-    Unsupported,
     Failed(String),
 }
 

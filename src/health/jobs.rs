@@ -30,16 +30,6 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
         JobsReport::Failed(error) => {
             return vec![Finding::new(Unknown, RUNS_NOT_CHECKED, error, explain(RUNS_NOT_CHECKED))];
         }
-        // The sidecar of an earlier release is no fault. It must not change the exit code of a healthy installation.
-        JobsReport::Unsupported => {
-            let fix = format!("kubectl -n {namespace} rollout restart statefulset/{name}");
-            return vec![Finding::new(
-                Warning,
-                RUNS_NOT_CHECKED,
-                "the leader's sidecar is too old to monitor jobs",
-                fix,
-            )];
-        }
         JobsReport::Received(status) => status,
     };
     let mut findings = check_blocked(cluster, &status.blocked);

@@ -242,7 +242,7 @@ mod tests {
     }
 
     fn miss_of(job: Option<&Job>) -> Miss {
-        Miss { stamp: job.map(JobStamp::of), ..Miss::new("job", at(3600), Cause::NoNode) }
+        Miss::new("job", at(3600), Cause::NoNode).with_stamp(job.map(JobStamp::of))
     }
 
     fn decide_about(miss: &Miss, job: Option<&Job>, executions: &[Execution], now: i64) -> Decision {
@@ -325,10 +325,10 @@ mod tests {
         let unknown = |doubt: Doubt| Decision::Finish(doubt.into());
         assert_eq!(decide(old(), daily()), Decision::Start);
         assert_eq!(decide(old(), job("0 0 2 * * *")), Decision::Finish(Outcome::Cancelled));
-        assert_eq!(decide(Miss { cause: Cause::Unknown, ..old() }, daily()), unknown(Doubt::NoCause));
+        assert_eq!(decide(Miss::new("job", at(3600), Cause::Unknown), daily()), unknown(Doubt::NoCause));
         assert_eq!(decide(old(), Job { has_status: true, ..daily() }), unknown(Doubt::HistoryErased));
         assert_eq!(decide(old(), job("@every 1h")), unknown(Doubt::EarlierRelease));
-        assert_eq!(decide(Miss { trigger: Trigger::Retry, ..old() }, daily()), unknown(Doubt::EarlierRelease));
+        assert_eq!(decide(old().with_trigger(Trigger::Retry), daily()), unknown(Doubt::EarlierRelease));
     }
 
     #[test]

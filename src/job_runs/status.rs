@@ -24,7 +24,7 @@ pub struct JobsStatus {
     pub scheduler: SchedulerState,
     /// Since when the sidecar has been waiting for the scheduler to start, if it is.
     pub waiting_since: Option<Timestamp>,
-    /// When the scheduler started. `None` until then, and from the sidecar of an earlier release.
+    /// When the scheduler started. `None` until then.
     pub running_since: Option<Timestamp>,
     /// The number of jobs. `None` until the scheduler has started and the jobs have been read.
     pub count: Option<usize>,
@@ -46,9 +46,9 @@ pub struct JobsStatus {
     /// Why the leader label cannot be set on this pod, or reset on another.
     pub label_error: Option<JobError>,
     pub token_problem: Option<TokenProblem>,
-    /// `None` until the audit has begun, and from a sidecar that only reports gaps.
+    /// `None` until the audit has begun.
     pub audit: Option<AuditStatus>,
-    /// `None` until the jobs and members have been read, and from the sidecar of an earlier release.
+    /// `None` until the jobs and members have been read.
     pub survey: Option<Survey>,
     pub backup: BackupStatus,
     /// The jobs that have recently vanished, or that a restore has left out or disabled.
@@ -131,9 +131,8 @@ pub struct AuditStatus {
     pub last_lost_at: Option<Timestamp>,
     /// When a person last dealt with a miss, unless another has been found within the last hour and is still open.
     pub repaired_at: Option<Timestamp>,
-    /// The replies to the requests of `dkron-ha jobs run`. `None` from a sidecar that takes no requests.
-    pub replies: Option<Vec<Reply>>,
-    pub takes_dismissals: bool,
+    /// The replies to the requests of `dkron-ha jobs run`.
+    pub replies: Vec<Reply>,
     /// The nodes whose wrapper does not find dkron's log lines about runs.
     pub unrecognized_logs: Vec<String>,
     /// The enabled jobs whose schedule cannot be evaluated.

@@ -53,7 +53,7 @@ fn the_heartbeat_is_read_and_written_without_a_change() {
 fn the_report_keeps_every_value() {
     let mut report = stored().decode().expect("readable");
     let written = report.encode(report.checked_until).expect("small enough");
-    assert_eq!(json(written.gap_log.as_deref()), json(stored().gap_log.as_deref()));
+    assert_eq!(serde_json::json!(report.gap_log()), json(stored().gap_log.as_deref()));
 
     let mut original = json(stored().report.as_deref());
     for mark in original["marks"].as_object_mut().expect("marks").values_mut() {
@@ -86,7 +86,7 @@ fn a_waiting_miss_is_started_only_if_it_meets_the_rule() {
             let catch_up = CatchUp {
                 job: jobs.get(&miss.job),
                 miss,
-                deadline: miss.outcome.deadline()?,
+                deadline: miss.outcome().deadline()?,
                 default_window: None,
                 is_requested: false,
                 activity: Activity { dispatched: Some(&[]), unfinished: &Unfinished::default() },

@@ -1,16 +1,13 @@
-//! Checks that files and HTTP responses written by the first release (commit 43cc76b) can still be read completely.
+//! Checks that the files written by the first release (commit 43cc76b) can still be read completely.
 
 use std::fs;
 use std::path::PathBuf;
 
 use dkron_ha::common::moment::Moment;
 use dkron_ha::common::protocol::desired_file;
-use dkron_ha::common::protocol::notices::Notices;
-use dkron_ha::common::protocol::state::{DiskState, Phase, WrapperState};
-use dkron_ha::wrapper::agent::MemberReport;
 use dkron_ha::wrapper::disk::marker;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 fn file(name: &str) -> PathBuf {
     crate::fixture("43cc76b").join(name)
@@ -40,21 +37,9 @@ fn marker_files_survive_a_round_trip() {
 }
 
 #[test]
-fn a_peers_state_is_readable() {
-    let state = serde_json::from_str::<WrapperState>(&read("state.json")).expect("a state");
-    assert_eq!((state.protocol, state.phase, state.disk, state.up), (1, Phase::Serving, DiskState::HasRaftState, true));
-    assert_eq!(state.owner.and_then(|owner| owner.cluster_id).as_deref(), Some("1f0a"));
-    assert_eq!((state.raft.map(|raft| raft.len()), state.members.len(), state.reason), (Some(1), 1, None));
-}
-
-#[test]
-fn desired_state_notices_and_member_reports_are_readable() {
+fn the_desired_state_is_readable() {
     let boot = "6a09e667-f3bc-4c90-8b2c-2b7e151628ae";
     let (desired, written) =
         desired_file::from_json(&read("desired.json"), boot, Moment(u64::MAX)).expect("a valid desired.json");
     assert_eq!((desired.replicas, desired.pods.len(), written), (3, 1, Moment(5000)));
-    let notices: Notices = serde_json::from_str(&read("notices.json")).expect("notices");
-    assert_eq!(serde_json::to_value(notices.all()).expect("JSON")[0]["reason"], json!("WaitingForServers"));
-    let seen = serde_json::from_str::<MemberReport>(&read("member.json")).expect("an answer");
-    assert!(seen.has_leader && seen.member.is_some());
 }

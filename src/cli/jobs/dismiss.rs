@@ -2,21 +2,16 @@
 
 use std::io::{self, Write as _};
 
-use anyhow::ensure;
 use kube::Client;
 
 use super::request::{Posted, wait_until_checked};
 use super::run_missed::{ensure_answered, format_groups};
 use crate::cli::progress::with_progress;
-use crate::common::diagnostics::RUNS_NOT_CHECKED;
-use crate::common::job_error::JobError;
 use crate::job_runs::repair::{Action, Request, Selection};
 
 /// Dismisses the open misses of the jobs with these `names`, or of all jobs if there is no name.
 pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow::Result<()> {
     let audit = with_progress("Waiting for the check of the runs", wait_until_checked(client, set, None)).await?;
-    let too_old = "the leader's sidecar is too old for this; restart the servers to upgrade it";
-    ensure!(audit.takes_dismissals, JobError::new(RUNS_NOT_CHECKED, too_old));
     let jobs = if names.is_empty() { Selection::All } else { Selection::Named(names.iter().cloned().collect()) };
     let request = Request { id: fastrand::u32(..), until: audit.checked_until, action: Action::Dismiss { jobs } };
     let mut answers = None;

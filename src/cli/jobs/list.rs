@@ -81,7 +81,7 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
         result => result?,
     }
     let jobs = Jobs::new(jobs, Timestamp::now());
-    // dkron cannot list its runs for some seconds after a server has died, and an old sidecar knows no blocked jobs.
+    // dkron cannot list its runs for some seconds after a server has died, and the list is of use without the sidecar.
     let observed = Observed {
         nodes: &dkron.nodes().await?,
         dispatched: &dkron.dispatched_executions().await.unwrap_or_default(),

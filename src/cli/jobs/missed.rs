@@ -16,9 +16,7 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
 use crate::job_runs::repair::since_flag;
-use crate::job_runs::report::{
-    Cause, GAP_LOG_SUFFIX, GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger,
-};
+use crate::job_runs::report::{Cause, GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger};
 
 /// A heartbeat may be this late before the scheduler counts as not seen. That covers a transfer of leadership.
 const HEARTBEAT_TOLERANCE: SignedDuration = SignedDuration::from_secs(10);
@@ -62,7 +60,7 @@ pub async fn read(client: &Client, set: Option<&str>, since: Option<SignedDurati
     // A cluster that has only just started has no key in the ConfigMap.
     let pods = api_client::list_servers(client).await?;
     let running = pods.iter().filter_map(|pod| pod.metadata.server_of());
-    let clusters = keys.keys().filter_map(|key| key.strip_suffix(GAP_LOG_SUFFIX)).chain(running).collect();
+    let clusters = keys.keys().filter_map(|key| Stored::cluster_of(key)).chain(running).collect();
     let cluster = api_client::select_cluster(set, &clusters, &format!("dkron cluster in namespace {namespace}"))?;
     let report = Stored::from_keys(keys, &cluster).decode();
     let report =
@@ -177,7 +175,7 @@ impl Missed {
         let mut reasons = BTreeMap::<_, Vec<_>>::new();
         for miss in &self.misses {
             let mut runs = format!("{}{}", miss.runs, if miss.at_least { "+" } else { "" });
-            if let Outcome::Unknown { reason, .. } = &miss.outcome {
+            if let Outcome::Unknown { reason, .. } = &miss.outcome() {
                 reasons.entry(reason).or_default().push(&*miss.job);
                 runs = "?".into();
             }
@@ -186,7 +184,7 @@ impl Missed {
                 Trigger::Parent => " (after its parent)",
                 Trigger::Retry => " (retry)",
             };
-            let later = if miss.ran_since && miss.outcome.is_in_doubt() { " (ran since)" } else { "" };
+            let later = if miss.has_run_since() && miss.outcome().is_in_doubt() { " (ran since)" } else { "" };
             let node = miss.node.as_deref().filter(|_| miss.is_unknown());
             let node = node.map(|node| format!(" (on {})", list_names([node]))).unwrap_or_default();
             let [first, last] = [miss.first_due, miss.last_due].map(|time| format!("{time:.0}"));
@@ -218,19 +216,14 @@ mod tests {
     #[test]
     fn prints_each_miss_with_its_cause_and_outcome_and_no_control_characters() {
         let miss = |job, time, cause| Miss::new(job, at(time), cause);
-        let misses = vec![
-            Miss { runs: 100, at_least: true, ..miss("bill\u{1b}[2J", "09:00:00", Cause::NoScheduler) },
-            Miss {
-                outcome: Outcome::unknown("why".into()),
-                node: Some("a".into()),
-                ..miss("odd", "10:00:00", Cause::Unknown)
-            },
-            Miss {
-                trigger: Trigger::Retry,
-                outcome: Outcome::CaughtUp { at: at("08:01:00") },
-                ..miss("export", "08:00:00.5", Cause::NodeGone)
-            },
+        let mut misses = vec![
+            miss("bill\u{1b}[2J", "09:00:00", Cause::NoScheduler),
+            miss("odd", "10:00:00", Cause::Unknown).with_outcome(Outcome::unknown("why".into())),
+            miss("export", "08:00:00.5", Cause::NodeGone)
+                .with_trigger(Trigger::Retry)
+                .with_outcome(Outcome::CaughtUp { at: at("08:01:00") }),
         ];
+        (misses[0].runs, misses[0].at_least, misses[1].node) = (100, true, Some("a".into()));
         let expected = "\
 MISSED  FIRST DUE             LAST DUE              CAUSE               OUTCOME      JOB
 1       2026-06-01T08:00:00Z  2026-06-01T08:00:00Z  node was gone       caught up    export (retry)

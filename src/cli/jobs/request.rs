@@ -38,7 +38,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(150);
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Waits until the leader's sidecar has checked the runs that were due before its scheduler started, and until `time`.
-/// Fails if that sidecar takes no requests.
 pub async fn wait_until_checked(
     client: &Client,
     set: Option<&str>,
@@ -49,21 +48,13 @@ pub async fn wait_until_checked(
         let pod = find_leader_pod(client, set).await?;
         ensure!(pod.metadata.is_injected(), JobError::new(RUNS_NOT_CHECKED, "the leader is not injected"));
         let status = fetch_jobs_status(client, &pod).await?;
+        if let Some(audit) = status.audit.filter(|audit| Some(audit.checked_until) >= status.running_since.max(time)) {
+            return Ok(audit);
+        }
         let (name, namespace) = (pod.metadata.name(), client.default_namespace());
-        let problem = match status.audit {
-            Some(audit) if audit.replies.is_none() => {
-                format!("the sidecar of {name} is too old for this; restart the servers to upgrade it")
-            }
-            Some(audit) if Some(audit.checked_until) >= status.running_since.max(time) => return Ok(audit),
-            _ if Instant::now() >= deadline => format!(
-                "the sidecar of {name} has not checked the runs, or is too old to; see `dkron-ha status -n {namespace}`"
-            ),
-            _ => {
-                sleep(POLL_INTERVAL).await;
-                continue;
-            }
-        };
-        bail!(JobError::new(RUNS_NOT_CHECKED, problem));
+        let problem = format!("the sidecar of {name} has not checked the runs; see `dkron-ha status -n {namespace}`");
+        ensure!(Instant::now() < deadline, JobError::new(RUNS_NOT_CHECKED, problem));
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -107,7 +98,7 @@ impl<'a> Posted<'a> {
             let result = annotate(self.client, name, &key, Some(serde_json::to_string(&self.request)?)).await;
             result.with_context(|| format!("cannot patch the pod {name}"))?;
         }
-        let replies = fetch_jobs_status(self.client, &pod).await?.audit.and_then(|audit| audit.replies);
+        let replies = fetch_jobs_status(self.client, &pod).await?.audit.map(|audit| audit.replies);
         Ok(replies.into_iter().flatten().find(|reply| reply.id == self.request.id))
     }
 

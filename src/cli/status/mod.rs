@@ -171,7 +171,6 @@ impl ClusterStatus {
                 Err("no leader is known")
             }
             JobsReport::NoLeader => Err("there is no single leader to ask"),
-            JobsReport::Unsupported => Err("the leader's sidecar is too old to monitor jobs"),
             JobsReport::Failed(error) => Err(error),
         }
     }

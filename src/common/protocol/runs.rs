@@ -26,9 +26,6 @@ pub struct RunActivity {
     pub sockets: Vec<PluginSocket>,
     /// The number of plugins that have outlived their dkron. Such a plugin can continue a run that has no socket.
     pub orphaned_plugins: usize,
-    /// The time zone in which dkron evaluates schedules that name none, if the wrapper can tell. Only the sidecars of
-    /// earlier releases read it.
-    pub local_zone: Option<LocalZone>,
 }
 
 /// The names with which a wrapper signs an answer about runs.
@@ -65,13 +62,4 @@ pub struct JobProcess {
 pub struct PluginSocket {
     /// `None` if the socket's file has been deleted.
     pub created_at: Option<i64>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum LocalZone {
-    /// A name from the time zone database, such as `Europe/Berlin`.
-    Name(String),
-    /// A POSIX rule, such as `CET-1CEST,M3.5.0,M10.5.0/3`.
-    Rule(String),
 }

@@ -176,12 +176,12 @@ impl<'a> JobAudit<'a> {
         for (index, due) in due_times.iter().enumerate() {
             let span = self.span_of(due, &due_times[index + 1..]);
             let evidence = self.gather(due, span.clone(), &lines, history);
-            let miss =
-                || Miss { trigger: due.trigger, ..Miss::new(&self.job.name, due.at, explain::find_cause(&evidence)) };
             // The job list shows only the latest result, so earlier runs may have been due as well.
             let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
             let undecided_since = if is_exact { due.at } else { self.checked_until() };
             let verdict = rule::judge(&evidence);
+            let mut miss = Miss::new(&self.job.name, due.at, explain::find_cause(&evidence)).with_trigger(due.trigger);
+            miss.at_least = due.follows_omitted;
             let miss = match verdict {
                 Verdict::NotDue => continue,
                 Verdict::Started => match self.find_reach(due, span, &lines, history) {
@@ -190,19 +190,23 @@ impl<'a> JobAudit<'a> {
                         undecided.get_or_insert(undecided_since);
                         continue;
                     }
-                    Reach::SomeNodes(cause) => Miss { cause, outcome: Doubt::PartlyStarted.into(), ..miss() },
+                    Reach::SomeNodes(cause) => {
+                        miss.cause = cause;
+                        miss.with_outcome(Doubt::PartlyStarted.into())
+                    }
                 },
                 _ if verdict != Verdict::Missed(Proof::Paused) && wait::is_too_early(&evidence) => {
                     undecided.get_or_insert(undecided_since);
                     continue;
                 }
                 Verdict::Missed(proof) => {
-                    let stamp = (!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job));
-                    Miss { stamp, proof: Some(proof), ..miss() }
+                    miss.proof = Some(proof);
+                    miss.with_stamp((!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job)))
                 }
                 Verdict::Unknown => match explain::explain(&evidence) {
                     Explanation::Doubt(doubt) => {
-                        Miss { outcome: doubt.into(), node: self.find_suspected_node(due, &lines), ..miss() }
+                        miss.node = self.find_suspected_node(due, &lines);
+                        miss.with_outcome(doubt.into())
                     }
                     Explanation::Postponed if undecided.is_none() => {
                         postponed = Some(due.at);
@@ -215,7 +219,7 @@ impl<'a> JobAudit<'a> {
                 hold_back(&mut held_back, &miss);
             } else {
                 judgements.push(Judgement { verdict, evidence });
-                self.add(&mut misses, Miss { at_least: due.follows_omitted, ..miss });
+                self.add(&mut misses, miss);
             }
         }
         let mark = self.next_mark(history, undecided, held_back);
@@ -273,8 +277,8 @@ impl<'a> JobAudit<'a> {
     fn add(&self, misses: &mut Vec<Miss>, miss: Miss) {
         let gap = |miss: &Miss| self.audit.gaps.iter().position(|gap| gap.contains(miss.last_due));
         let is_same_series = |last: &&mut Miss| {
-            (last.trigger, last.cause, &last.outcome, last.stamp, gap(last))
-                == (miss.trigger, miss.cause, &miss.outcome, miss.stamp, gap(&miss))
+            (last.trigger, last.cause, last.outcome(), last.stamp, gap(last))
+                == (miss.trigger, miss.cause, miss.outcome(), miss.stamp, gap(&miss))
         };
         if let Some(last) = misses.last_mut().filter(is_same_series) {
             last.runs += 1;
@@ -330,7 +334,7 @@ impl<'a> JobAudit<'a> {
 /// Counts a run that a fault has hit, and whose report waits for the verdict on an earlier run.
 fn hold_back(held_back: &mut Option<HeldBack>, miss: &Miss) {
     let Miss { first_due: at, trigger, cause, .. } = *miss;
-    if matches!(cause, Cause::Unknown | Cause::Paused) || miss.outcome.follows_an_edit() {
+    if matches!(cause, Cause::Unknown | Cause::Paused) || miss.outcome().follows_an_edit() {
         return;
     }
     let held = held_back.get_or_insert(HeldBack { runs: 0, missed: 0, first_due: at, last_due: at, trigger, cause });

@@ -36,7 +36,7 @@ impl JobAudit<'_> {
                 }
                 _ => continue,
             };
-            self.add(misses, Miss { trigger, ..Miss::new(&self.job.name, line.at, cause) });
+            self.add(misses, Miss::new(&self.job.name, line.at, cause).with_trigger(trigger));
         }
     }
 

@@ -41,7 +41,7 @@ struct OpenJob {
 impl OpenJob {
     fn of(misses: &[Miss], dispatch_limit: SignedDuration) -> Option<Self> {
         let since = |miss: &Miss| match miss.state() {
-            MissState::InDoubt => miss.lost_at.unwrap_or(miss.last_due + dispatch_limit),
+            MissState::InDoubt => miss.lost_at().unwrap_or(miss.last_due + dispatch_limit),
             _ => miss.last_due,
         };
         let latest = misses.iter().filter(|miss| miss.state().needs_a_person()).max_by_key(|miss| miss.last_due)?;

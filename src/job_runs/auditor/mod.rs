@@ -218,7 +218,7 @@ impl Auditor {
         let is_due_within = |delay| self.rounds.next_due.is_some_and(|due| due <= env.now() + delay);
         let (is_run_near, is_run_due) = (is_due_within(NODE_LOOKAHEAD), is_due_within(SignedDuration::ZERO));
         let is_waiting =
-            !observed.requests.is_empty() || self.report.misses.iter().any(|miss| miss.outcome.deadline().is_some());
+            !observed.requests.is_empty() || self.report.misses.iter().any(|miss| miss.outcome().deadline().is_some());
         let lacks_nodes = new_list.is_some_and(|jobs| jobs.nodes.is_none() || !self.rounds.has_begun);
         if is_run_near || is_waiting || lacks_nodes {
             let nodes = Dkron(env).nodes().await?;
@@ -304,9 +304,9 @@ impl Auditor {
     }
 
     pub fn status(&self, now: Timestamp) -> AuditStatus {
-        let last_lost_at = self.report.misses.iter().filter_map(|miss| miss.lost_at).max();
-        let repaired_at = self.report.misses.iter().filter_map(|miss| Some(miss.repair?.at)).max();
-        let has_alerted = |miss: &&Miss| miss.lost_at.is_some() || miss.repair.is_some();
+        let last_lost_at = self.report.misses.iter().filter_map(Miss::lost_at).max();
+        let repaired_at = self.report.misses.iter().filter_map(|miss| Some(miss.repair()?.at)).max();
+        let has_alerted = |miss: &&Miss| miss.lost_at().is_some() || miss.repair().is_some();
         let is_open = |miss: &&Miss| self.report.is_open(miss);
         let mut status = AuditStatus {
             checked_since: self.report.checked_since,
@@ -318,8 +318,7 @@ impl Auditor {
             oldest_open_run: self.report.oldest_open_run(),
             scheduler_started_at: self.scheduler_start(),
             repaired_at: repaired_at.filter(|_| last_lost_at.is_none_or(|at| now.duration_since(at) >= ALERT_PERIOD)),
-            replies: Some(self.replies.clone()),
-            takes_dismissals: true,
+            replies: self.replies.clone(),
             unchecked_jobs: self.rounds.unchecked_jobs.clone(),
             invalid_catch_up: self.rounds.invalid_catch_up.clone(),
             undelivered: self.starts.undelivered().map(str::to_owned).collect(),
@@ -331,16 +330,16 @@ impl Auditor {
         let is_recent = |time: Timestamp| now.duration_since(time) < DEFAULT_PERIOD;
         for misses in self.report.by_job() {
             let recent =
-                || misses.iter().filter(|miss| is_open(miss) || is_recent(miss.lost_at.unwrap_or(miss.last_due)));
+                || misses.iter().filter(|miss| is_open(miss) || is_recent(miss.lost_at().unwrap_or(miss.last_due)));
             let unknown = || recent().filter(|miss| miss.is_unknown() && miss.state() != MissState::Closed);
-            status.lost_jobs += usize::from(recent().any(|miss| miss.lost_at.is_some() && !miss.is_unknown()));
+            status.lost_jobs += usize::from(recent().any(|miss| miss.lost_at().is_some() && !miss.is_unknown()));
             status.unknown_jobs += usize::from(unknown().count() > 0);
             status.edited_jobs +=
-                usize::from(unknown().count() > 0 && unknown().all(|miss| miss.outcome.follows_an_edit()));
+                usize::from(unknown().count() > 0 && unknown().all(|miss| miss.outcome().follows_an_edit()));
             let open = || misses.iter().filter(is_open);
-            status.open_lost_jobs += usize::from(open().any(|miss| !miss.outcome.is_in_doubt()));
-            status.open_unknown_jobs += usize::from(open().any(|miss| miss.outcome.is_in_doubt()));
-            status.waiting_jobs += usize::from(misses.iter().any(|miss| miss.outcome.deadline().is_some()));
+            status.open_lost_jobs += usize::from(open().any(|miss| !miss.outcome().is_in_doubt()));
+            status.open_unknown_jobs += usize::from(open().any(|miss| miss.outcome().is_in_doubt()));
+            status.waiting_jobs += usize::from(misses.iter().any(|miss| miss.outcome().deadline().is_some()));
         }
         status
     }

@@ -48,7 +48,7 @@ impl News {
         if !is_new && announced_at.is_some_and(|time| now < *time + REPEAT_INTERVAL) {
             return;
         }
-        let Miss { job, runs, first_due, last_due, at_least, cause, outcome, .. } = miss.clone();
+        let Miss { job, runs, first_due, last_due, at_least, cause, .. } = miss.clone();
         if miss.is_unknown() {
             self.announced_at.insert(cause, now);
             self.unknown.insert(job);
@@ -60,7 +60,7 @@ impl News {
         misses.first_due = misses.first_due.min(first_due);
         misses.last_due = misses.last_due.max(last_due);
         misses.at_least |= at_least;
-        misses.has_catch_up |= outcome.deadline().is_some();
+        misses.has_catch_up |= miss.outcome().deadline().is_some();
     }
 
     pub(super) fn add_outcome(&mut self, miss: &Miss, outcome: &Outcome) {

@@ -15,8 +15,8 @@ use crate::job_runs::budget::Budget;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::Line;
 use crate::job_runs::report::{
-    Cause, Change, DISPATCH_DELAY, Doubt, Gap, JobMark, JobStamp, KnownJobs, Miss, MissState, Outcome, RETENTION,
-    Report, Trigger,
+    Cause, Change, DISPATCH_DELAY, Doubt, Gap, JobMark, JobStamp, KnownJobs, Miss, Outcome, RETENTION, Report,
+    Transition, Trigger,
 };
 use crate::job_runs::schedule::is_one_off;
 use crate::job_runs::{Jobs, catch_up};
@@ -235,12 +235,11 @@ impl Auditor {
                 Err(reason) => {
                     findings.unchecked_jobs.push(job.name.to_string());
                     let gap = audit.gaps.last().filter(|gap| !self.rounds.has_begun && gap.end > audit.checked_until);
-                    let miss = gap.map(|gap| Miss::new(&job.name, gap.end, Cause::NoScheduler));
-                    findings.misses.extend(miss.map(|miss| Miss {
-                        runs: 0,
-                        outcome: Outcome::unknown(reason),
-                        ..miss
-                    }));
+                    if let Some(gap) = gap {
+                        let mut miss = Miss::new(&job.name, gap.end, Cause::NoScheduler);
+                        miss.runs = 0;
+                        findings.misses.push(miss.with_outcome(Outcome::unknown(reason)));
+                    }
                 }
             }
         }
@@ -300,7 +299,6 @@ impl Auditor {
     /// Reports the runs whose result was lost, unless this leader or an earlier one has done so.
     pub(super) fn report_lost_results(&mut self, observed: &Observed<'_>, now: Timestamp) {
         let Some(jobs) = observed.jobs else { return };
-        let outcome = Outcome::from(Doubt::ResultLost);
         let mut misses = Vec::new();
         for (job, times) in &observed.unfinished.lost {
             if let Some(job) = jobs.get(job) {
@@ -308,12 +306,13 @@ impl Auditor {
             }
             for (&at, node) in times.iter().filter(|(at, _)| now.duration_since(**at) < RETENTION) {
                 let lists_it = |miss: &Miss| {
-                    let has_doubt = matches!(miss.outcome, Outcome::Unknown { doubt: Doubt::ResultLost, .. });
-                    (has_doubt || miss.repair.is_some()) && (miss.first_due..=miss.last_due).contains(&at)
+                    let has_doubt = matches!(miss.outcome(), Outcome::Unknown { doubt: Doubt::ResultLost, .. });
+                    (has_doubt || miss.repair().is_some()) && (miss.first_due..=miss.last_due).contains(&at)
                 };
                 if !self.report.listed(job).any(lists_it) {
-                    let node = Some(node.as_str().into());
-                    misses.push(Miss { outcome: outcome.clone(), node, ..Miss::new(job, at, Cause::Unknown) });
+                    let mut miss = Miss::new(job, at, Cause::Unknown).with_outcome(Doubt::ResultLost.into());
+                    miss.node = Some(node.as_str().into());
+                    misses.push(miss);
                 }
             }
         }
@@ -323,13 +322,12 @@ impl Auditor {
     fn add_misses(&mut self, mut misses: Vec<Miss>, jobs: &Jobs, now: Timestamp) {
         // dkron starts no children without their parent's result. Neither does catch-up, because the parent may have failed.
         let result_lost = Outcome::from(Doubt::ResultLost);
-        let children = misses.iter().filter(|miss| miss.outcome == result_lost).flat_map(|parent| {
+        let children = misses.iter().filter(|miss| *miss.outcome() == result_lost).flat_map(|parent| {
             let enabled = jobs.descendants(&parent.job, MAX_DESCENDANTS).into_iter().filter(|child| !child.disabled);
-            enabled.map(|child| Miss {
-                job: child.name.to_string(),
-                trigger: Trigger::Parent,
-                node: None,
-                ..parent.clone()
+            enabled.map(|child| {
+                let mut miss = parent.clone();
+                (miss.job, miss.trigger, miss.node) = (child.name.to_string(), Trigger::Parent, None);
+                miss
             })
         });
         misses.extend(children.collect::<Vec<_>>());
@@ -339,9 +337,8 @@ impl Auditor {
         // A job whose schedule cannot be evaluated is unknown at every transfer of leadership.
         let is_transfer = self.report.gaps.last().is_some_and(Gap::is_transfer);
         let is_notable = |miss: &Miss| (miss.runs > 0 || !is_transfer) && miss.cause != Cause::Paused;
-        for miss in misses.iter_mut().filter(|miss| miss.is_unknown() && is_notable(miss)) {
-            miss.set_outcome(miss.outcome.clone(), now);
-        }
+        let alert = |miss: Miss| if miss.is_unknown() && is_notable(&miss) { miss.found_at(now) } else { miss };
+        let misses = misses.into_iter().map(alert).collect();
         self.report.add(misses, now, |miss, is_new| {
             if is_notable(miss) {
                 self.news.add_miss(miss, is_new, now);
@@ -355,9 +352,9 @@ impl Auditor {
         let is_stranded = |job: &Job| {
             !job.disabled && is_one_off(&job.schedule) && job.results() == 0 && self.logs.about(&job.name).is_empty()
         };
-        for miss in self.report.misses.iter_mut().filter(|miss| miss.cause == Cause::Paused && miss.lost_at.is_none()) {
-            if miss.state() == MissState::Lost && jobs.get(&miss.job).is_some_and(is_stranded) {
-                miss.set_outcome(Outcome::Lost, now);
+        for miss in self.report.misses.iter_mut().filter(|miss| miss.cause == Cause::Paused && miss.lost_at().is_none())
+        {
+            if jobs.get(&miss.job).is_some_and(is_stranded) && miss.apply(&Transition::Strand, now) {
                 self.news.add_miss(miss, true, now);
                 self.is_changed = true;
             }
@@ -385,7 +382,7 @@ impl Auditor {
             if let Some(job) = jobs.get(&miss.job) {
                 let outcome =
                     miss.stamp.map(|_| catch_up::first_outcome(job, observed.default_window, miss.last_due, now));
-                miss.set_outcome(outcome.unwrap_or(Outcome::Lost), now);
+                *miss = miss.clone().with_outcome(outcome.unwrap_or(Outcome::Lost)).found_at(now);
             }
         }
         misses.extend(self.left_undecided(jobs, now));

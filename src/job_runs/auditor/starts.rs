@@ -102,7 +102,7 @@ impl Auditor {
     pub(super) async fn catch_up(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), AuditError> {
         self.starts.has_backlog = false;
         self.starts.postponed.retain(|_, until| *until > env.now());
-        self.starts.failures.retain(|job, _| self.report.listed(job).any(|miss| miss.outcome.deadline().is_some()));
+        self.starts.failures.retain(|job, _| self.report.listed(job).any(|miss| miss.outcome().deadline().is_some()));
         let (claimed, waiting): (Vec<_>, Vec<_>) = self.pending().partition(|pending| pending.claimed_at.is_some());
         if claimed.is_empty() && waiting.is_empty() && observed.requests.is_empty() {
             return Ok(());
@@ -167,11 +167,11 @@ impl Auditor {
     /// Lists each job with an unfinished catch-up once. A claim comes before any miss that was found after it.
     fn pending(&self) -> impl Iterator<Item = Pending> {
         self.report.by_job().filter_map(|misses| {
-            let unfinished = misses.iter().filter_map(|miss| Some((miss, miss.outcome.deadline()?)));
+            let unfinished = misses.iter().filter_map(|miss| Some((miss, miss.outcome().deadline()?)));
             let claimed_at =
                 |outcome: &Outcome| if let Outcome::Claimed { at, .. } = outcome { Some(*at) } else { None };
-            let (miss, deadline) = unfinished.max_by_key(|(miss, _)| (claimed_at(&miss.outcome), miss.last_due))?;
-            Some(Pending { miss: miss.clone(), deadline, claimed_at: claimed_at(&miss.outcome) })
+            let (miss, deadline) = unfinished.max_by_key(|(miss, _)| (claimed_at(miss.outcome()), miss.last_due))?;
+            Some(Pending { miss: miss.clone(), deadline, claimed_at: claimed_at(miss.outcome()) })
         })
     }
 
@@ -232,7 +232,7 @@ impl Auditor {
         env.confirm_leadership().await?;
         self.starts.requests.remove(job);
         for repair in
-            self.report.listed(job).filter(|miss| miss.outcome.deadline().is_some()).filter_map(|miss| miss.repair)
+            self.report.listed(job).filter(|miss| miss.outcome().deadline().is_some()).filter_map(Miss::repair)
         {
             self.examined.entry(repair.request).or_default().insert(job.to_owned(), Answer::Failed);
         }

@@ -24,8 +24,8 @@ impl<'a> JobMisses<'a> {
             let open = || misses.iter().filter(|miss| miss.first_due <= until && !miss.was_made_up_unaided());
             let is_in_range = open().any(|miss| miss.last_due >= since);
             // A run can be older than `since`, and still be the reason for the alert.
-            let is_alerting = open().any(|miss| miss.lost_at >= Some(since) || report.is_open(miss));
-            let latest = misses.iter().max_by_key(|miss| (miss.last_due, miss.outcome.is_in_doubt()))?;
+            let is_alerting = open().any(|miss| miss.lost_at() >= Some(since) || report.is_open(miss));
+            let latest = misses.iter().max_by_key(|miss| (miss.last_due, miss.outcome().is_in_doubt()))?;
             (is_in_range || is_alerting).then_some(Self { misses, latest, is_in_range })
         };
         let mut all: Vec<_> = report.by_job().filter_map(of_job).collect();
@@ -39,15 +39,15 @@ impl<'a> JobMisses<'a> {
         let latest = self.latest;
         // A request starts a job only once, even if the job loses another run in the meantime.
         let own_start = self.misses.iter().rev().filter(|miss| miss.request() == Some(request)).find_map(|miss| {
-            match miss.outcome {
+            match miss.outcome() {
                 Outcome::CaughtUp { .. } => Some(Answer::Started),
                 Outcome::Unconfirmed { .. } if miss.state() == MissState::InDoubt => Some(Answer::Unconfirmed),
                 _ => None,
             }
         });
-        let unfinished = self.misses.iter().find(|miss| miss.outcome.deadline().is_some());
+        let unfinished = self.misses.iter().find(|miss| miss.outcome().deadline().is_some());
         let has_open_doubt =
-            self.misses.iter().any(|miss| miss.state() == MissState::InDoubt && miss.lost_at.is_some());
+            self.misses.iter().any(|miss| miss.state() == MissState::InDoubt && miss.lost_at().is_some());
         let answer = match latest.state() {
             _ if own_start.is_some() => return own_start,
             _ if !self.is_in_range => return Some(Answer::TooOld),
@@ -117,7 +117,9 @@ impl Examination<'_> {
             (Decision::Finish(Outcome::Superseded { .. }), _) => Answer::RanSince,
             (Decision::Finish(Outcome::Cancelled), Some(job)) if job.is_switched_off() => Answer::Disabled,
             // Without a stamp, a due time that is not in the schedule does not prove that the schedule has changed.
-            (Decision::Finish(Outcome::Cancelled), _) if miss.stamp.is_some() || miss.outcome == Outcome::Cancelled => {
+            (Decision::Finish(Outcome::Cancelled), _)
+                if miss.stamp.is_some() || *miss.outcome() == Outcome::Cancelled =>
+            {
                 Answer::Rescheduled
             }
             (Decision::Finish(Outcome::Expired), _) => return None,
@@ -161,7 +163,7 @@ pub fn will_parent_start(
     let is_ancestor = |other: &str| starters.contains(&other);
     let ancestors = || reply.jobs.iter().filter(|other| is_ancestor(&other.job));
     // After a change of leader, a run that is still going is not among the dispatched ones.
-    let may_be_running = |other: &Miss| match other.outcome {
+    let may_be_running = |other: &Miss| match *other.outcome() {
         Outcome::CaughtUp { at } | Outcome::Superseded { at } | Outcome::Unconfirmed { at }
             if at > miss.last_due && is_ancestor(&other.job) =>
         {
@@ -218,7 +220,7 @@ mod tests {
             (Some(job("@daily")), Decision::Start, None, MissState::Lost),
         ];
         for (job, decision, answer, state) in table {
-            let mut miss = Miss { stamp: Some(JobStamp::of(&daily())), ..Miss::new("job", at(10), Cause::NoNode) };
+            let mut miss = Miss::new("job", at(10), Cause::NoNode).with_stamp(Some(JobStamp::of(&daily())));
             let ruling = Examination {
                 miss: &miss,
                 job: job.as_ref(),
@@ -239,7 +241,7 @@ mod tests {
         let (parent, child) =
             (Job { name: "parent".into(), ..job("@daily") }, Job { parent_job: "parent".into(), ..job("") });
         let (jobs, miss) = (Jobs::new(vec![parent, child], at(0)), Miss::new("job", at(10), Cause::NoNode));
-        let ran = Miss { outcome: Outcome::Superseded { at: at(20) }, ..Miss::new("parent", at(5), Cause::NoNode) };
+        let ran = Miss::new("parent", at(5), Cause::NoNode).with_outcome(Outcome::Superseded { at: at(20) });
         let report = Report { misses: vec![ran], ..Report::default() };
         let activity =
             Activity { dispatched: Some(&[]), unfinished: &crate::job_runs::activity::Unfinished::default() };

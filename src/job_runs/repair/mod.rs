@@ -130,7 +130,7 @@ pub enum Answer {
     Starting,
     Started,
     WouldStart,
-    /// Only a dismissal gets this answer or the next. The CLI of 0.7.0 would read them as `InDoubt`.
+    /// Only a dismissal gets this answer or the next.
     Dismissed,
     AlreadyClosed,
     /// Another command has started the job.

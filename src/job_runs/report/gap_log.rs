@@ -1,5 +1,5 @@
-//! The report's gaps with their misses, in the format of the releases that reported nothing else. Their sidecars and
-//! CLIs read and write it under its own key of the ConfigMap, and `jobs missed -o json` prints it as `gaps`.
+//! The report's gaps with their misses, in the format of the releases that reported nothing else. They have stored it
+//! under its own key of the ConfigMap, and `jobs missed -o json` prints it as `gaps`.
 
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! The state of a miss, and the transitions between the states.
 //!
-//! The stored form spreads the state over several fields, which earlier releases read too. [`Miss::state`] decodes them,
-//! and [`Miss::apply`] changes them.
+//! The stored form spreads the state over several fields. [`Miss::state`] decodes them, and [`Miss::apply`]
+//! changes them.
 //!
 //! ```text
 //! Waiting <-> Starting <-> Lost -> LeftToDkron
@@ -13,7 +13,7 @@
 
 use k8s_openapi::jiff::Timestamp;
 
-use super::{Doubt, JobStamp, Miss, Outcome, Repair};
+use super::{Doubt, Miss, Outcome, Repair};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MissState {
@@ -50,6 +50,8 @@ pub enum Transition {
     Decide(Outcome),
     /// dkron keeps failing to deliver the catch-up.
     Undelivered,
+    /// A run that was due in a pause will never take place, so it fires the alert after all.
+    Strand,
     /// An unfinished catch-up may already have been started.
     Distrust(Doubt),
     /// A run of the job has started at this time.
@@ -121,7 +123,7 @@ impl Miss {
             (Starting, Transition::Confirm(outcome)) | (Waiting, Transition::Decide(outcome)) => {
                 self.set_outcome(outcome, now);
             }
-            (Waiting, Transition::Undelivered) => self.lost_at = Some(now),
+            (Waiting, Transition::Undelivered) | (Lost, Transition::Strand) => self.lost_at = Some(now),
             (Waiting | Starting, Transition::Distrust(doubt)) => self.set_outcome(doubt.into(), now),
 
             (Lost | LeftToDkron, Transition::RanAt(at)) if self.last_due <= at => match self.repair {
@@ -164,8 +166,6 @@ impl Miss {
                 if self.first_due <= until =>
             {
                 self.close(Outcome::Dismissed, repair(request));
-                // 0.7.0 reads this outcome as lost. With a stamp that matches no job, it starts none even on request.
-                self.stamp = Some(JobStamp { fingerprint: 0, results: 0 });
             }
             _ => return false,
         }
@@ -182,7 +182,7 @@ impl Miss {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job_runs::report::Cause;
+    use crate::job_runs::report::{Cause, JobStamp};
     use crate::job_runs::test_data::at;
 
     /// One miss in each state, in the order of their declaration, and three more that are closed.
@@ -227,6 +227,7 @@ mod tests {
             ("L.........", Transition::Decide(Outcome::Expired)),
             ("C.........", Transition::Decide(Outcome::Superseded { at: at(40) })),
             ("W.........", Transition::Undelivered),
+            ("..L.......", Transition::Strand),
             ("DD........", Transition::Distrust(Doubt::Restored)),
             ("..RCR.....", Transition::RanAt(at(40))),
             ("..........", Transition::RanAt(at(9))),

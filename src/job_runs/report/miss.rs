@@ -23,21 +23,20 @@ pub struct Miss {
     /// What has shown that the latest of these runs did not start. It explains a start, and no decision depends on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proof: Option<Proof>,
-    pub outcome: Outcome,
+    pub(super) outcome: Outcome,
     /// The node on which a run in doubt may have started, if one is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Box<str>>,
-    /// When it last became clear that one of these runs stays lost or unknown, so that someone has to be alerted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lost_at: Option<Timestamp>,
+    pub(super) lost_at: Option<Timestamp>,
     /// The job as it was when the miss was found, for as long as the run can be made up. Earlier releases store none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stamp: Option<JobStamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub repair: Option<Repair>,
+    pub(super) repair: Option<Repair>,
     /// Whether the job has run since a run in doubt. A lost run gets the outcome `Superseded` instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub ran_since: bool,
+    pub(super) ran_since: bool,
 }
 
 /// The command that has last changed the [state](MissState) of a miss.
@@ -220,6 +219,43 @@ impl Miss {
         }
     }
 
+    /// Gives a new miss its outcome, without an alert. One that is in the report changes through [`Self::apply`].
+    #[must_use]
+    pub fn with_outcome(self, outcome: Outcome) -> Self {
+        Self { outcome, ..self }
+    }
+
+    /// Makes a new miss alert from `now` on, if its outcome needs a person.
+    #[must_use]
+    pub fn found_at(mut self, now: Timestamp) -> Self {
+        self.set_outcome(self.outcome.clone(), now);
+        self
+    }
+
+    /// Gives a new miss the state of its job, without which it cannot be made up.
+    #[must_use]
+    pub fn with_stamp(self, stamp: Option<JobStamp>) -> Self {
+        Self { stamp, ..self }
+    }
+
+    #[must_use]
+    pub fn with_trigger(self, trigger: Trigger) -> Self {
+        Self { trigger, ..self }
+    }
+
+    pub fn outcome(&self) -> &Outcome {
+        &self.outcome
+    }
+
+    /// When it last became clear that one of these runs stays lost or unknown, so that someone has to be alerted.
+    pub fn lost_at(&self) -> Option<Timestamp> {
+        self.lost_at
+    }
+
+    pub fn repair(&self) -> Option<Repair> {
+        self.repair
+    }
+
     pub fn is_unknown(&self) -> bool {
         matches!(self.outcome, Outcome::Unknown { .. })
     }
@@ -256,8 +292,7 @@ impl Miss {
         }
     }
 
-    /// Gives a new miss its outcome. One that is in the report changes through [`Self::apply`].
-    pub fn set_outcome(&mut self, outcome: Outcome, now: Timestamp) {
+    pub(super) fn set_outcome(&mut self, outcome: Outcome, now: Timestamp) {
         let is_alarming =
             outcome.is_lost() || (matches!(outcome, Outcome::Unknown { .. }) && !outcome.follows_an_edit());
         // One start makes up for one run, even if that has fired the alert while it was waiting.

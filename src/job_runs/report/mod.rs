@@ -42,7 +42,7 @@ pub use mark::{HeldBack, JobMark, JobStamp, LateResult, NeverRuns, ResultBeforeG
 pub use miss::{Cause, Miss, Outcome, Repair, Trigger};
 pub use nodes::{NodeHistory, Stay};
 pub use proof::Proof;
-pub use stored::{GAP_LOG_SUFFIX, Stored};
+pub use stored::Stored;
 
 /// The number of gaps whose misses are kept however old they are.
 const MAX_NOTABLE_GAPS: usize = 10;

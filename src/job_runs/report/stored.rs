@@ -1,4 +1,4 @@
-//! The stored form of the report: gzip-compressed JSON, under two keys per cluster.
+//! The stored form of the report: gzip-compressed JSON, under one key per cluster.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,8 +17,8 @@ use super::{Doubt, KnownJobs, NodeHistory, Outcome, Report, is_caused_by};
 /// The suffix of a cluster's key for the report. A format that older releases would misread needs a new suffix.
 const REPORT_SUFFIX: &str = ".v2.json.gz";
 
-/// The suffix of a cluster's key for the [gap log](super::GapLog).
-pub const GAP_LOG_SUFFIX: &str = ".v1.json.gz";
+/// The suffix of a cluster's key for the [gap log](super::GapLog), which is only read.
+const GAP_LOG_SUFFIX: &str = ".v1.json.gz";
 
 /// The size limit of a compressed report. All clusters in a namespace share the ConfigMap's 1 MiB.
 pub(super) const MAX_COMPRESSED_BYTES: usize = 384 << 10;
@@ -45,12 +45,14 @@ impl Stored {
         Self { report: take(REPORT_SUFFIX), gap_log: take(GAP_LOG_SUFFIX) }
     }
 
-    pub fn into_keys(self, cluster: &str) -> BTreeMap<String, ByteString> {
-        let values = [(REPORT_SUFFIX, self.report), (GAP_LOG_SUFFIX, self.gap_log)];
-        values
-            .into_iter()
-            .filter_map(|(suffix, value)| Some((format!("{cluster}{suffix}"), ByteString(value?))))
-            .collect()
+    /// The key of a cluster's report.
+    pub fn key(cluster: &str) -> String {
+        format!("{cluster}{REPORT_SUFFIX}")
+    }
+
+    /// The cluster that a key of the ConfigMap belongs to.
+    pub fn cluster_of(key: &str) -> Option<&str> {
+        key.strip_suffix(REPORT_SUFFIX).or_else(|| key.strip_suffix(GAP_LOG_SUFFIX))
     }
 
     /// Reads the report, with the gaps that a sidecar of an earlier release has added.
@@ -82,7 +84,7 @@ impl Report {
             // gzip data ends with its uncompressed size.
             let json_bytes = report.last_chunk().map_or(0, |length| u32::from_le_bytes(*length));
             if report.len() <= MAX_COMPRESSED_BYTES && u64::from(json_bytes) < MAX_JSON_BYTES {
-                return Ok(Stored { report: Some(report), gap_log: Some(compress(&self.gap_log())?) });
+                return Ok(Stored { report: Some(report), gap_log: None });
             }
             let had_lines = !std::mem::take(&mut self.lines).is_empty();
             let has_shrunk = had_lines || self.drop_proofs() || self.drop_misses(self.misses.len().div_ceil(4)) > 0;
@@ -127,7 +129,7 @@ impl Report {
     }
 }
 
-fn compress(value: &impl Serialize) -> io::Result<Vec<u8>> {
+pub(super) fn compress(value: &impl Serialize) -> io::Result<Vec<u8>> {
     let mut writer = BufWriter::new(GzEncoder::new(Vec::new(), Compression::new(COMPRESSION_LEVEL)));
     serde_json::to_writer(&mut writer, value)?;
     writer.into_inner()?.finish()

@@ -178,10 +178,11 @@ fn adds_only_the_gaps_that_an_earlier_release_has_logged_since() {
     let with_gaps = |count: i64| {
         let mut report = Report { gaps: (0..count).map(|n| gap(n * 100, n * 100 + 50)).collect(), ..Report::default() };
         report.misses = (0..count).map(|n| miss("job", n * 100 + 1, Cause::NoScheduler)).collect();
-        report.encode(at(1000)).unwrap()
+        report
     };
-    let report = Stored { report: with_gaps(1).report, gap_log: with_gaps(3).gap_log }.decode().unwrap();
-    assert_eq!(report.gap_log(), with_gaps(3).decode().unwrap().gap_log());
+    let gap_log = stored::compress(&with_gaps(3).gap_log()).ok();
+    let report = Stored { gap_log, ..with_gaps(1).encode(at(1000)).unwrap() }.decode().unwrap();
+    assert_eq!(report.gap_log(), with_gaps(3).gap_log());
     assert_eq!(report.misses.len(), 3);
 }
 

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use super::proc_fs;
 use super::table::{JobTree, ProcessTable};
-use super::{proc_fs, time_zones};
 use crate::common::clock;
 use crate::common::protocol::run_log::RunLog;
 use crate::common::protocol::runs::{JobProcess, PluginSocket, RunActivity};
@@ -106,7 +106,6 @@ impl RunObserver {
             processes: Vec::new(),
             sockets: Vec::new(),
             orphaned_plugins: table.orphaned_plugins().count(),
-            local_zone: time_zones::local_rule(),
         };
         Ok(Reading { booted_at, trees: table.job_trees(), table, sockets: None, activity, finished: Instant::now() })
     }

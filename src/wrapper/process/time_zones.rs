@@ -6,7 +6,6 @@ use std::io::{self, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 
 use super::proc_fs;
-use crate::common::protocol::runs::LocalZone;
 
 const LOCAL_TIME_FILE: &str = "/etc/localtime";
 
@@ -25,13 +24,6 @@ pub fn read(name: &str) -> io::Result<Option<Vec<u8>>> {
     let variable = |name| proc_fs::dkron_variable(name).or_else(|| std::env::var(name).ok());
     let paths = if name.is_empty() { local_paths(variable("TZ")) } else { named_paths(name, variable("ZONEINFO")) };
     paths.iter().find_map(|path| read_file(path).transpose()).transpose()
-}
-
-/// The local zone in the form that the sidecars of earlier releases read: the rule in the last line of its file.
-pub fn local_rule() -> Option<LocalZone> {
-    let Some(file) = read("").ok()? else { return Some(LocalZone::Name("UTC".into())) };
-    let last_line = file.strip_suffix(b"\n")?.rsplit(|byte| *byte == b'\n').next()?;
-    str::from_utf8(last_line).ok().filter(|rule| !rule.is_empty()).map(|rule| LocalZone::Rule(rule.into()))
 }
 
 fn local_paths(tz: Option<String>) -> Vec<PathBuf> {

@@ -204,8 +204,7 @@ impl ClusterView {
     }
 }
 
-/// Whether the peer's dkron process is running, even if its API does not answer yet. That gap can be long: under the
-/// wrapper from the first release of dkron-ha, dkron's API does not answer until dkron has joined another server.
+/// Whether the peer's dkron process is running, even if its API does not answer yet.
 pub(super) fn has_started_dkron(peer: &Peer) -> bool {
     peer.is_serving() || peer.phase() == Some(Phase::Starting)
 }

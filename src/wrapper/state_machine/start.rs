@@ -90,7 +90,6 @@ impl StateMachine {
             view.marker.peers_with_state =
                 view.peers().filter(|peer| peer.has_raft_state()).map(|peer| peer.name.pod.clone()).collect();
         }
-        let loses_complete_flag = std::mem::take(&mut view.marker.complete);
         view.raft = None;
         self.dkron = DkronProcess::new(view.now.at, mode.clone());
         self.dkron.has_started_alone = mode == StartMode::Elect && launch.join.is_empty();
@@ -100,7 +99,6 @@ impl StateMachine {
         // inconsistent with dkron's Raft state.
         let must_write_marker = launch.bootstrap_expect.is_some()
             || launch.disk != DiskPreparation::Keep
-            || loses_complete_flag
             || !view.marker.peers_with_state.is_empty();
         if must_write_marker {
             self.write_marker();

@@ -149,17 +149,17 @@ tests:
   input_series:
   - *webhook
   # In each of these three clusters, a gap ends in minute 10.
-  - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="same-pod", pod="same-pod-0"}', values: 0x9 600x90}
-  - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="new-pod", pod="new-pod-0"}', values: _x10 600x90}
-  - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="leader-gone", pod="leader-gone-0"}', values: 0x9 600x2 stale}
-  - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="leader-gone", pod="leader-gone-1"}', values: 0x100}
-  - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="no-gap", pod="no-gap-0"}', values: 0x100}
-  # A sidecar that also reports lost runs raises the alert for those, and not for runs that it has caught up.
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="same-pod", pod="same-pod-0"}', values: 0x9 600x90}
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="new-pod", pod="new-pod-0"}', values: _x10 600x90}
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="leader-gone", pod="leader-gone-0"}', values: 0x9 600x2 stale}
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="leader-gone", pod="leader-gone-1"}', values: 0x100}
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="no-gap", pod="no-gap-0"}', values: 0x100}
+  # The alert is for lost runs, and not for those that were caught up.
   - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="lost", pod="lost-0"}', values: 0x9 600x90}
   - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="caught-up", pod="caught-up-0"}', values: 0x100}
   - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="caught-up", pod="caught-up-0"}', values: 0x9 600x90}
   # A new leader reports a gap that ended more than an hour ago.
-  - {series: 'dkron_ha_label_missed_runs_timestamp_seconds{namespace="a", dkron_cluster="old-gap", pod="old-gap-0"}', values: _x69 60x30}
+  - {series: 'dkron_ha_label_lost_runs_timestamp_seconds{namespace="a", dkron_cluster="old-gap", pod="old-gap-0"}', values: _x69 60x30}
   promql_expr_test:
   - {eval_time: 9m, expr: *firing, exp_samples: []}
   - eval_time: 10m

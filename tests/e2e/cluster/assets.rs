@@ -32,8 +32,6 @@ pub struct Assets {
     pub dkron_ha: PathBuf,
     /// The dkron-ha image, as an OCI archive.
     pub image: PathBuf,
-    /// The image of dkron-ha's first release, if it has been built.
-    pub first_release_image: Option<PathBuf>,
     /// The image of the release before the current one, if it has been built.
     pub previous_release_image: Option<PathBuf>,
     /// The dkron that pods run: the real one if `DKRON_BIN` is set, and otherwise the fake one.
@@ -53,7 +51,6 @@ impl Assets {
             tool_dir: required("KUBE_ASSETS")?,
             dkron_ha: required("DKRON_HA_PROGRAM")?,
             image: required("DKRON_HA_IMAGE_TAR")?,
-            first_release_image: optional("DKRON_HA_FIRST_IMAGE_TAR"),
             previous_release_image: optional("DKRON_HA_PREVIOUS_IMAGE_TAR"),
             is_real_dkron: real_dkron.is_some(),
             fake_dkron: required("DKRON_STANDIN")?,

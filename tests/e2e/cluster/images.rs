@@ -20,9 +20,6 @@ pub const DKRON_PRO: &str = "registry.gitlab.com/distribworks/dkron-pro:4.1.2";
 /// The name that `image/pack` gives to the dkron-ha image.
 pub const DKRON_HA: &str = concat!("dkron-ha:", env!("CARGO_PKG_VERSION"));
 
-/// The image of dkron-ha's first release.
-pub const DKRON_HA_FIRST: &str = "dkron-ha:first";
-
 /// The image of the release before the current one.
 pub const DKRON_HA_PREVIOUS: &str = "dkron-ha:previous";
 
@@ -60,7 +57,6 @@ impl Images {
         let current_name = (!has_containerd_name(&assets.image)?).then_some(DKRON_HA);
         let archives = [
             // An earlier release can have the same name in its archive as the current one. The last import keeps it.
-            assets.first_release_image.clone().map(|path| Archive { path, import_as: Some(DKRON_HA_FIRST) }),
             assets.previous_release_image.clone().map(|path| Archive { path, import_as: Some(DKRON_HA_PREVIOUS) }),
             Some(Archive { path: assets.image.clone(), import_as: current_name }),
             Some(named(build_pause(directory)?)),

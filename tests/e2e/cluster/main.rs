@@ -197,10 +197,6 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     .into_iter()
     .filter(|_| !assets.is_real_dkron)
     .map(|name_prefix| Skip { name_prefix, reason: "DKRON_BIN does not name real dkron" });
-    let first_release = ["upgrade::from_the_first_release", "upgrade::mixed_wrappers_and_sidecars"]
-        .into_iter()
-        .filter(|_| assets.first_release_image.is_none())
-        .map(|name_prefix| Skip { name_prefix, reason: "DKRON_HA_FIRST_IMAGE_TAR is not set" });
     let previous_release = assets.previous_release_image.is_none().then_some(Skip {
         name_prefix: "upgrade::from_the_previous_release",
         reason: "DKRON_HA_PREVIOUS_IMAGE_TAR is not set",
@@ -210,5 +206,5 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     let terraform = (scenarios::terraform::installation().is_none())
         .then_some(Skip { name_prefix: "terraform::", reason: "DKRON_HA_OPENTOFU is not set" });
     let single = policies.into_iter().chain(alerts).chain([certificates, flux, terraform, previous_release]).flatten();
-    single.chain(real_dkron_only).chain(first_release).collect()
+    single.chain(real_dkron_only).collect()
 }

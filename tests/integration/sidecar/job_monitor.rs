@@ -187,7 +187,7 @@ async fn a_miss_behind_an_undecided_run_is_reported_although_the_job_is_deleted(
     fixture.dkron().api.jobs.clear();
     wait_until("the Event", || !fixture.notes("RunsMissed").is_empty()).await;
     let misses = fixture.report().misses;
-    assert!(misses.iter().any(|miss| miss.outcome == Outcome::Cancelled && miss.lost_at.is_some()), "{misses:?}");
+    assert!(misses.iter().any(|miss| *miss.outcome() == Outcome::Cancelled && miss.lost_at().is_some()), "{misses:?}");
 }
 
 #[tokio::test]
@@ -286,7 +286,7 @@ async fn starts_nothing_if_another_jobs_execution_shows_a_scheduler_without_hear
     fixture.dkron().scheduler = Scheduler::Started;
     wait_until("a verdict", || fixture.report().misses.iter().any(|miss| miss.job == "bill")).await;
     let misses = fixture.report().misses;
-    assert!(misses.iter().all(|miss| miss.is_unknown() && miss.lost_at.is_some()), "{misses:?}");
+    assert!(misses.iter().all(|miss| miss.is_unknown() && miss.lost_at().is_some()), "{misses:?}");
     assert!(fixture.dkron().started.is_empty());
 }
 

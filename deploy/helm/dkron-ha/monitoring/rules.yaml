@@ -80,7 +80,7 @@ spec:
       annotations:
         summary: dkron exited unexpectedly in pod {{ $labels.namespace }}/{{ $labels.pod }} and was restarted.
         description: Run "kubectl logs -n {{ $labels.namespace }} {{ $labels.pod }}" to find the cause. For the next steps, run "dkron-ha explain DkronDied".
-    # Only the leader's gauge counts. Followers report 0, and the leader's sidecar may be too old to have the metric.
+    # Only the leader's gauge counts. Followers report 0.
     - alert: DkronSchedulerStopped
       expr: max by (namespace, dkron_cluster) (dkron_ha_label_scheduler_running and on (namespace, pod) dkron_ha_wrapper_leads == 1) == 0
       for: 5m
@@ -173,7 +173,7 @@ spec:
     # 1. A miss is open: its job has not run since, and was not dismissed.
     # 2. The alert is already firing, and no leader says whether a miss is open. This bridges a change of leader.
     # 3. A run was lost within the last hour, and no person has dealt with all losses since. A timestamp also works for a new
-    #    pod, and max_over_time for one that is gone. missed_runs is only taken from old sidecars, which lack lost_runs.
+    #    pod, and max_over_time for one that is gone.
     - alert: DkronRunsMissed
       expr: |-
         max by (namespace, dkron_cluster) (dkron_ha_label_jobs_with_open_misses) > 0
@@ -182,7 +182,7 @@ spec:
           and on (namespace, dkron_cluster) ALERTS{alertname="DkronRunsMissed", alertstate="firing"}
           unless on (namespace, dkron_cluster) dkron_ha_label_jobs_with_open_misses
         ) or (
-          time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) or max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600
+          time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h])) > 0) < 3600
           unless max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_repaired_runs_timestamp_seconds[1h])) >= max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) > 0)
         )
       for: 0m

@@ -134,7 +134,7 @@ impl Case {
         let second = |time: Timestamp| time.as_second() - MIDNIGHT;
         let CheckedJob { misses, mark, .. } = self.check();
         let describe = |miss: &Miss| {
-            let doubt = DOUBTS.into_iter().find(|doubt| Outcome::from(*doubt) == miss.outcome);
+            let doubt = DOUBTS.into_iter().find(|doubt| Outcome::from(*doubt) == *miss.outcome());
             let reason = doubt.map_or_else(|| format!("{:?}", miss.cause), |doubt| format!("{doubt:?}"));
             let bound = if miss.at_least { "+" } else { "" };
             format!("{}{bound} {}-{} {reason}", miss.runs, second(miss.first_due), second(miss.last_due))

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use hyper::{Method, Response};
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
@@ -107,9 +108,8 @@ impl Environment for Records<'_> {
             }
             created.version
         };
-        config_map.binary_data = Some(data.into_keys(&self.cluster));
-        // Sidecars that only report gaps use the manager of the Lease here too. Their apply would delete the report if
-        // that manager owned it.
+        config_map.binary_data = data.report.map(|report| [(Stored::key(&self.cluster), ByteString(report))].into());
+        // An apply deletes the other keys of its manager, so each cluster has its own.
         self.apply(&format!("dkron-ha-audit-{}", self.cluster), &config_map).await
     }
 

@@ -246,15 +246,6 @@ fn without_desired_state_learns_of_new_peers_from_their_polls() {
     assert_eq!(polled.take_launch().map(|launch| (launch.bootstrap_expect, launch.join.len())), Some((None, 1)));
 }
 
-#[test]
-fn clears_an_earlier_releases_complete_flag_before_starting() {
-    let mut harness = Harness::new(0, 3, Some(Marker { complete: true, ..marker(&[0, 1, 2]) }));
-    harness.advance(11_000);
-    let actions = harness.take_actions();
-    let [Action::WriteMarker(written), Action::Start(_)] = &actions[..] else { panic!("{actions:?}") };
-    assert!(!written.complete, "after a downgrade, this server would drop the other voters");
-}
-
 /// A harness for server 0, which has had no leader for 11 s after a stopped cluster of `voters` was scaled down.
 fn scaled_while_stopped(voters: &[u32], replicas: u32) -> Harness {
     let mut harness = Harness::new(0, 3, Some(Marker { complete: true, ..marker(voters) }));

@@ -275,8 +275,6 @@ pub const ALL: &[Scenario] = &[
     scenario!(Extended, Alone, on_call::alerts_fire),
     scenario!(Release, Alone, layers::each_loss_fires_an_alert),
     scenario!(Extended, Alone, certificates::cert_manager_and_back).timed(),
-    scenario!(Extended, Alone, upgrade::from_the_first_release).timed(),
-    scenario!(Extended, Alone, upgrade::mixed_wrappers_and_sidecars),
     scenario!(Release, Alone, upgrade::from_the_previous_release).timed(),
     scenario!(Release, Alone, upgrade::from_the_previous_release_with_reports),
     scenario!(Release, Alone, upgrade::from_the_previous_release_with_own_accounts).timed(),

@@ -48,8 +48,12 @@ fn run_to_end(world: World) -> World {
 fn find_violation(world: &mut World) -> Option<String> {
     let report = world.config_map.decode().expect("a valid report");
     for job in &world.jobs {
-        let outcomes: Vec<_> =
-            report.misses.iter().filter(|miss| miss.job == job.name).map(|miss| &miss.outcome).collect();
+        let outcomes: Vec<_> = report
+            .misses
+            .iter()
+            .filter(|miss| miss.job == job.name)
+            .map(dkron_ha::job_runs::report::Miss::outcome)
+            .collect();
         let is_cleared = job.executions.iter().any(|execution| execution.remains <= Remains::Status);
         let may_start = job.has_catch_up || world.has_people;
         let situation = match (job.scheduled_starts, job.requested_starts, &outcomes[..]) {
@@ -67,7 +71,7 @@ fn find_violation(world: &mut World) -> Option<String> {
                 return Some(format!("{job:?} has the outcomes {outcomes:?}, with {lines:?} and {:?}", report.gaps));
             }
         };
-        let is_alerted = report.misses.iter().any(|miss| miss.job == job.name && miss.lost_at.is_some());
+        let is_alerted = report.misses.iter().any(|miss| miss.job == job.name && miss.lost_at().is_some());
         if job.scheduled_starts + job.requested_starts == 0 && !is_alerted {
             return Some(format!("{job:?} never started, and fires no alert: {outcomes:?}"));
         }
@@ -109,7 +113,7 @@ async fn two_people_who_run_the_missed_jobs_start_none_twice() {
         assert_eq!(find_violation(&mut world), None, "replay it with DKRON_HA_FIRST={seed} DKRON_HA_AUDITS=1");
         let misses = world.config_map.decode().expect("a valid report").misses;
         started += world.jobs.iter().filter(|job| !job.has_catch_up && job.requested_starts > 0).count();
-        left += misses.iter().filter(|miss| miss.outcome == Outcome::Lost).count();
+        left += misses.iter().filter(|miss| *miss.outcome() == Outcome::Lost).count();
     }
     assert!(left < started, "{started} lost jobs were started, and {left} were not");
 }

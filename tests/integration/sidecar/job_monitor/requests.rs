@@ -2,7 +2,7 @@
 
 use dkron_ha::dkron::types;
 use dkron_ha::job_runs::repair::{Action, Answer, Request, Selection};
-use dkron_ha::job_runs::report::{Cause, JobStamp, Miss, Outcome, Report, Trigger};
+use dkron_ha::job_runs::report::{Cause, JobStamp, Miss, Outcome, Report, Stored, Trigger};
 use dkron_ha::job_runs::status::{AuditStatus, JobsStatus};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -32,7 +32,8 @@ impl Fixture {
     async fn with_report(report: Report, jobs: Vec<Value>) -> Self {
         let fixture = Self::after_an_outage().await;
         let mut report = Report { checked_until: hours_ago(3), ..report };
-        let keys = report.encode(Timestamp::now()).expect("a small report").into_keys("dkron");
+        let stored = report.encode(Timestamp::now()).expect("a small report").report.map(k8s_openapi::ByteString);
+        let keys = json!({ Stored::key("dkron"): stored });
         let config_map = json!({"metadata": {"resourceVersion": "1"}, "binaryData": keys});
         fixture.kubernetes.state().applied.insert(super::CONFIG_MAP.into(), config_map);
         fixture.dkron().api.jobs = parse_jobs(jobs);
@@ -49,7 +50,7 @@ impl Fixture {
     async fn ask(&self, id: u32, action: Action) -> Vec<(String, Answer)> {
         self.post(&Request { id, until: Timestamp::now(), action });
         let find = |status: &JobsStatus| {
-            let replies = status.audit.as_ref()?.replies.clone()?;
+            let replies = status.audit.as_ref()?.replies.clone();
             replies.into_iter().find(|reply| reply.id == id && reply.jobs.iter().all(|job| job.answer.is_final()))
         };
         self.wait_for_status(|status| find(status).is_some()).await;
@@ -98,8 +99,8 @@ async fn leaves_a_child_to_its_parent_and_an_older_run_to_a_longer_period() {
     let stamp = JobStamp::of(&types::Job::from_definition(&child.to_string()).expect("a job"));
     let earlier = Miss::new("child", hours_ago(4), Cause::NodeGone);
     let misses = vec![
-        Miss { trigger: Trigger::Parent, stamp: Some(stamp), lost_at: Some(hours_ago(3)), ..earlier },
-        Miss { lost_at: Some(hours_ago(0)), ..Miss::new("old", hours_ago(30), Cause::NoNode) },
+        earlier.with_trigger(Trigger::Parent).with_stamp(Some(stamp)).found_at(hours_ago(3)),
+        Miss::new("old", hours_ago(30), Cause::NoNode).found_at(hours_ago(0)),
     ];
     let fixture = Fixture::with_stored(misses, vec![parent, child, due_job("old", 30)]).await;
     fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.lost_jobs == 3)).await;
@@ -169,8 +170,7 @@ async fn remembers_a_run_by_hand_after_the_job_is_recreated() {
 async fn a_job_that_was_recreated_unobserved_is_in_doubt() {
     let job = due_job("bill", 4);
     let stamp = JobStamp { results: 5, ..JobStamp::of(&types::Job::from_definition(&job.to_string()).expect("a job")) };
-    let miss =
-        Miss { stamp: Some(stamp), lost_at: Some(hours_ago(3)), ..Miss::new("bill", hours_ago(4), Cause::NoNode) };
+    let miss = Miss::new("bill", hours_ago(4), Cause::NoNode).with_stamp(Some(stamp)).found_at(hours_ago(3));
     let fixture = Fixture::with_stored(vec![miss], vec![job]).await;
     assert_eq!(fixture.ask(1, run_missed()).await, answers([("bill", Answer::InDoubt)]));
 }
@@ -188,10 +188,10 @@ async fn a_closed_miss_stays_closed_when_its_job_is_enabled_again() {
 
 #[tokio::test]
 async fn does_not_take_an_unconfirmed_catch_up_for_its_own_start() {
-    let miss = |job| Miss {
-        outcome: Outcome::Unconfirmed { at: hours_ago(4) },
-        lost_at: Some(hours_ago(3)),
-        ..Miss::new(job, hours_ago(5), Cause::NoNode)
+    let miss = |job| {
+        Miss::new(job, hours_ago(5), Cause::NoNode)
+            .with_outcome(Outcome::Unconfirmed { at: hours_ago(4) })
+            .found_at(hours_ago(3))
     };
     let job = json!({"name": "ran", "schedule": "@manually", "last_success": hours_ago(1)});
     let fixture = Fixture::with_stored(vec![miss("gone"), miss("ran")], vec![job]).await;
@@ -220,7 +220,7 @@ async fn dismissing_an_unknown_run_ends_its_alert() {
 
 /// Starts with a run of `monthly` that was lost three days ago. A report of 0.7.0 has no `alerts_from`.
 async fn with_old_loss(alerts_from: Option<Timestamp>) -> Fixture {
-    let miss = Miss { lost_at: Some(hours_ago(72)), ..Miss::new("monthly", hours_ago(72), Cause::NoNode) };
+    let miss = Miss::new("monthly", hours_ago(72), Cause::NoNode).found_at(hours_ago(72));
     let report = Report { misses: vec![miss], alerts_from, ..Report::default() };
     let fixture = Fixture::with_report(report, vec![due_job("monthly", 72)]).await;
     fixture.wait_for_status(|status| status.audit.is_some()).await;
@@ -266,7 +266,7 @@ async fn a_dismissal_waits_for_a_run_that_is_due_but_undecided() {
     fixture.hold_back_a_miss().await;
     fixture.post(&Request { id: 1, until: Timestamp::now(), action: Action::Dismiss { jobs: Selection::All } });
     let has_answers = |status: &JobsStatus, expected: Answer| {
-        let mut replies = status.audit.iter().flat_map(|audit| audit.replies.iter().flatten());
+        let mut replies = status.audit.iter().flat_map(|audit| &audit.replies);
         replies.any(|reply| reply.jobs.iter().map(|job| job.answer).eq([expected]))
     };
     fixture.wait_for_status(|status| has_answers(status, Answer::Pending)).await;
@@ -319,8 +319,10 @@ async fn a_run_in_a_pause_waits_for_a_person_and_only_a_one_off_job_alerts_after
     fixture.dkron().api.jobs.values_mut().for_each(|job| job.disabled = false);
     wait_until("the end of the pause", || !format!("{:?}", fixture.dkron().api.jobs).contains("dkron-ha.io/pause"))
         .await;
-    wait_until("the alert", || fixture.report().listed("once").all(|miss| miss.lost_at.is_some())).await;
-    assert!(fixture.report().listed("daily").all(|miss| miss.lost_at.is_none()) && fixture.dkron().started.is_empty());
+    wait_until("the alert", || fixture.report().listed("once").all(|miss| miss.lost_at().is_some())).await;
+    assert!(
+        fixture.report().listed("daily").all(|miss| miss.lost_at().is_none()) && fixture.dkron().started.is_empty()
+    );
     assert_eq!(fixture.ask(2, run_missed()).await, answers([("once", Answer::Started), ("daily", Answer::Started)]));
 }
 
@@ -331,7 +333,7 @@ async fn without_the_runs_in_progress_only_a_child_or_a_forbid_job_is_left_out()
     let jobs = vec![forbid, child, due_job("plain", 1), json!({"name": "off", "dependent_jobs": ["child"]})];
     let miss = |(index, hours): (usize, i64)| {
         let job = types::Job::from_definition(&jobs[index].to_string()).expect("a job");
-        Miss { stamp: Some(JobStamp::of(&job)), ..Miss::new(&job.name, hours_ago(hours), Cause::NoNode) }
+        Miss::new(&job.name, hours_ago(hours), Cause::NoNode).with_stamp(Some(JobStamp::of(&job)))
     };
     let report = Report { misses: [(1, 6), (0, 5), (2, 4)].map(miss).into(), ..Report::default() };
     let fixture = Fixture::with_report(report, jobs).await;

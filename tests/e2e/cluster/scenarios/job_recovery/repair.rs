@@ -20,18 +20,13 @@ use crate::cluster::Cluster;
 use crate::json::{array_items, str_or_empty};
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::network::CONTROL_PLANE_IP;
-use crate::prometheus::{Prometheus, Setup};
+use crate::prometheus::Prometheus;
 use crate::report::RowExt as _;
 use crate::scenarios::jobs::wait_for_leader;
 use crate::scenarios::{STARTUP_TIMEOUT, millis, seconds, time};
 use crate::servers::Servers;
 
 const RUN_MISSED: [&str; 3] = ["jobs", "run", "--missed"];
-
-/// `DkronRunsMissed` as 0.6.0 defines it. It is the only released rule whose metrics have changed since.
-const RELEASED_RULE: &str = "- alert: ReleasedRunsMissed
-  expr: time() - (max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_lost_runs_timestamp_seconds[1h]) or \
-    max_over_time(dkron_ha_label_missed_runs_timestamp_seconds[1h])) > 0) < 3600";
 
 /// A cluster whose daily jobs were all due while its servers were down.
 struct Incident<'c> {
@@ -123,14 +118,9 @@ impl<'c> Incident<'c> {
 pub fn alert_to_end(cluster: &Cluster) -> Result<()> {
     let incident = Incident::cause(cluster, 120, 1)?;
     let servers = &incident.servers;
-    let prometheus =
-        Prometheus::start_with(cluster, &servers.namespace, Setup { own_rules: RELEASED_RULE, ..Setup::default() })?;
+    let prometheus = Prometheus::start(cluster, &servers.namespace)?;
     let is_firing = || prometheus.alerts("firing").map(|alerts| alerts.contains("DkronRunsMissed")).ok();
     wait_until("the alert", STARTUP_TIMEOUT, || Ok((is_firing() == Some(true)).then_some(())))?;
-
-    wait_until("the released rule to fire", STARTUP_TIMEOUT, || {
-        Ok(prometheus.alerts("firing")?.contains("ReleasedRunsMissed").then_some(()))
-    })?;
 
     let plan = run_cli(servers, &["jobs", "run", "--missed", "dkron", "--dry-run"])?.ok()?.stdout;
     ensure!(plan.contains("Would start 120 jobs") && incident.ledger.runs().is_empty(), "unexpected plan: {plan}");

@@ -35,6 +35,7 @@ pub struct JsonArray {
     /// Where the search for the end of the current item has stopped.
     scan: Option<Scan>,
     has_skipped_item: bool,
+    accepts_any_size: bool,
 }
 
 #[derive(Default)]
@@ -67,6 +68,11 @@ impl Scan {
 }
 
 impl JsonArray {
+    /// For a list whose size is limited as a whole.
+    pub fn without_item_limit() -> Self {
+        Self { accepts_any_size: true, ..Self::default() }
+    }
+
     pub fn extend(&mut self, chunk: &[u8]) {
         self.buffer.drain(..std::mem::take(&mut self.position));
         self.buffer.extend_from_slice(chunk);
@@ -78,7 +84,7 @@ impl JsonArray {
         while let Some(byte) = self.buffer.get(self.position) {
             if let Some(scan) = &mut self.scan {
                 let (start, has_ended) = (self.position, scan.finds_end(&self.buffer[self.position..]));
-                scan.is_too_large |= scan.length > MAX_ITEM_BYTES;
+                scan.is_too_large |= scan.length > MAX_ITEM_BYTES && !self.accepts_any_size;
                 let is_skipped = scan.is_too_large;
                 if !has_ended && !is_skipped {
                     break;
@@ -155,7 +161,8 @@ mod tests {
     #[test]
     fn rejects_every_truncation_and_other_json() {
         let truncated = (0..LIST.trim_end().len()).map(|length| &LIST.as_bytes()[..length]);
-        let others = ["{}", "null", "[{},]", "[,{}]", "[{} {}]", "[{}][{}]", "[1]", "[{x}]"].map(str::as_bytes);
+        let others =
+            ["{}", "null", "[{},]", "[,{}]", "[{} {}]", "[{}][{}]", "[{}] x", "[1]", "[{x}]"].map(str::as_bytes);
         for json in truncated.chain(others) {
             assert_eq!(split(json, 7), Err(ArrayError::Invalid), "{}", String::from_utf8_lossy(json));
         }

@@ -1,22 +1,22 @@
 //! Reads a JSON job list one job at a time, so that a large list never has to be in memory as a whole. Does no I/O.
 
-use std::io::{self, BufRead as _, BufReader, Read, Take};
+use std::io::{BufRead as _, BufReader, Read, Take};
 
 use flate2::bufread::GzDecoder;
-use serde::Deserialize as _;
 use serde_json::value::RawValue;
 
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
+use crate::common::json_array::JsonArray;
 
 /// An iterator over the items of a JSON array. It ends after the first error.
 ///
-/// Errors only give a position, because serde's messages quote values, which may be passwords.
+/// Errors never quote the list, because it may hold passwords.
 pub struct Items<'a> {
     reader: BufReader<Take<Box<dyn Read + Send + 'a>>>,
     max_json_bytes: usize,
-    count: usize,
-    has_ended: bool,
+    /// `None` after the end.
+    array: Option<JsonArray>,
 }
 
 impl<'a> Items<'a> {
@@ -31,58 +31,28 @@ impl<'a> Items<'a> {
 
     fn new(reader: Box<dyn Read + Send + 'a>, max_json_bytes: usize) -> Self {
         let reader = BufReader::new(reader.take((max_json_bytes as u64).saturating_add(1)));
-        Self { reader, max_json_bytes, count: 0, has_ended: false }
+        Self { reader, max_json_bytes, array: Some(JsonArray::without_item_limit()) }
     }
 
-    fn read_item(&mut self) -> io::Result<Option<Box<RawValue>>> {
-        if self.count == 0 {
-            self.expect(b'[')?;
-        }
-        if self.peek()? == Some(b']') {
-            self.reader.consume(1);
-            // Read on to the end, where gzip verifies its checksum.
-            let is_complete = self.peek()?.is_none() && !self.exceeds_limit();
-            return if is_complete { Ok(None) } else { Err(io::ErrorKind::InvalidData.into()) };
-        }
-        if self.count > 0 {
-            self.expect(b',')?;
-        }
-        let item = Box::<RawValue>::deserialize(&mut serde_json::Deserializer::from_reader(&mut self.reader))?;
-        self.count += 1;
-        Ok(Some(item))
-    }
-
-    /// Skips white space, and returns the next byte without consuming it.
-    fn peek(&mut self) -> io::Result<Option<u8>> {
+    /// Reads on to the end after the last item, because gzip verifies its checksum there.
+    fn read_item(&mut self) -> Result<Option<Box<RawValue>>, String> {
+        let invalid = |_| "is truncated, or is not a JSON array of objects".to_owned();
+        let Some(mut array) = self.array.take() else { return Ok(None) };
         loop {
-            match self.reader.fill_buf()?.first() {
-                Some(byte) if byte.is_ascii_whitespace() => self.reader.consume(1),
-                byte => return Ok(byte.copied()),
+            if let Some(item) = array.next_item().map_err(invalid)?.map(RawValue::to_owned) {
+                self.array = Some(array);
+                return Ok(Some(item));
+            }
+            let chunk = self.reader.fill_buf().map_err(|error| format!("cannot be decompressed ({error})"))?;
+            array.extend(chunk);
+            match chunk.len() {
+                0 if self.reader.get_ref().limit() == 0 => {
+                    return Err(format!("exceeds {} bytes of JSON", self.max_json_bytes));
+                }
+                0 => return array.finish().map(|()| None).map_err(invalid),
+                length => self.reader.consume(length),
             }
         }
-    }
-
-    fn expect(&mut self, expected: u8) -> io::Result<()> {
-        if self.peek()?.ok_or(io::ErrorKind::UnexpectedEof)? != expected {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        self.reader.consume(1);
-        Ok(())
-    }
-
-    fn exceeds_limit(&self) -> bool {
-        self.reader.get_ref().limit() == 0
-    }
-
-    fn describe(&self, error: &io::Error) -> JobError {
-        let item = self.count + 1;
-        let problem = match error.kind() {
-            _ if self.exceeds_limit() => format!("exceeds {} bytes of JSON", self.max_json_bytes),
-            io::ErrorKind::UnexpectedEof => format!("is empty or truncated (at item {item})"),
-            io::ErrorKind::InvalidData => format!("is not a JSON array (at item {item})"),
-            _ => format!("cannot be decompressed ({error})"),
-        };
-        JobError::new(diagnostics::BACKUP_UNREADABLE, format!("the job list {problem}"))
     }
 }
 
@@ -90,12 +60,8 @@ impl Iterator for Items<'_> {
     type Item = Result<Box<RawValue>, JobError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.has_ended {
-            return None;
-        }
-        let item = self.read_item().map_err(|error| self.describe(&error)).transpose();
-        self.has_ended = !matches!(item, Some(Ok(_)));
-        item
+        let unreadable = |problem| JobError::new(diagnostics::BACKUP_UNREADABLE, format!("the job list {problem}"));
+        self.read_item().map_err(unreadable).transpose()
     }
 }
 
@@ -137,14 +103,6 @@ mod tests {
         let compressed = compress(LIST);
         for length in 0..compressed.len() {
             assert!(collect(Items::from_gzip(&compressed[..length], LIST.len())).is_err(), "{length}");
-        }
-    }
-
-    #[test]
-    fn rejects_other_json() {
-        for json in ["{}", "null", "[{},]", "[,{}]", "[{} {}]", "[{}][{}]", "[{}] x"] {
-            let error = collect(Items::from_json(json.as_bytes())).unwrap_err();
-            assert!(error.contains("not a JSON array"), "{json}: {error}");
         }
     }
 

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
 use kube::Client;
 use kube::api::ListParams;
 use kube::core::Request;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
-use crate::cli::api_client::{ApiError, ApiResult, get, parse_items};
+use crate::cli::api_client::{ApiResult, REQUEST_TIMEOUT, parse_items};
+use crate::common::k8s::list::read_pages;
 
 /// The number of objects per request, as in kubectl. A single request for a long list would time out.
 const PAGE_SIZE: u32 = 500;
@@ -58,26 +58,13 @@ async fn for_each_item(
     selection: &ListParams,
     visit: &mut impl FnMut(Value),
 ) -> ApiResult<()> {
-    #[derive(Deserialize)]
-    struct Page {
-        #[serde(default)]
-        metadata: ListMeta,
-        items: Option<Vec<Value>>,
-    }
-
-    let mut selection = selection.clone().limit(PAGE_SIZE);
-    loop {
-        let request = Request::new(path).list(&selection);
-        let request = request.map_err(|error| ApiError { status: 0, message: error.to_string() })?;
-        let page: Page = get(client, &request.uri().to_string()).await?;
-        for mut item in page.items.into_iter().flatten() {
-            // The managed fields are about half of an object's size, and nothing reads them.
-            item.pointer_mut("/metadata/managedFields").map(Value::take);
-            visit(item);
-        }
-        selection.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
-        if selection.continue_token.is_none() {
-            return Ok(());
-        }
-    }
+    let request = |params: &_| Request::new(path).list(params);
+    let parse = |item: &RawValue| {
+        let mut item: Value = serde_json::from_str(item.get()).map_err(kube::Error::SerdeError)?;
+        // The managed fields are about half of an object's size, and nothing reads them.
+        item.pointer_mut("/metadata/managedFields").map(Value::take);
+        visit(item);
+        Ok(())
+    };
+    read_pages(client, request, selection.clone().limit(PAGE_SIZE), REQUEST_TIMEOUT, parse).await.map(drop)
 }

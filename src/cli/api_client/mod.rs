@@ -16,8 +16,8 @@ use hyper::{Method, Request};
 use kube::Client;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
 
+use crate::common::k8s::request::within;
 use crate::dkron;
 
 pub use list::{ByNamespace, labelled, list, list_by_namespace};
@@ -66,23 +66,11 @@ pub async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> ApiResult<
 /// # Errors
 /// Fails if the API server returns an error status, is unreachable or times out, or if the response is not a `T`.
 pub async fn send<T: DeserializeOwned>(client: &Client, method: Method, path: &str, body: &Value) -> ApiResult<T> {
-    let response = send_json(client, method, path, body).await?;
-    T::deserialize(&response)
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let request = build_request(method, path, body.into_bytes()).map_err(kube::Error::HttpError)?;
+    let text = within(REQUEST_TIMEOUT, client.request_text(request)).await?;
+    T::deserialize(serde_json::from_str(&text).unwrap_or(Value::String(text)))
         .map_err(|error| ApiError { status: 0, message: format!("invalid response for {path}: {error}") })
-}
-
-async fn send_json(client: &Client, method: Method, path: &str, body: &Value) -> ApiResult<Value> {
-    let exchange = async {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        anyhow::Ok(client.request_text(build_request(method, path, body.into_bytes())?).await?)
-    };
-    match timeout(REQUEST_TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-        Ok(text) => Ok(serde_json::from_str(&text).unwrap_or(Value::String(text))),
-        Err(error) => Err(match error.downcast_ref() {
-            Some(kube::Error::Api(status)) => ApiError { status: status.code, message: status.message.trim().into() },
-            _ => ApiError { status: 0, message: format!("cannot reach the API server: {}", error.root_cause()) },
-        }),
-    }
 }
 
 fn build_request(method: Method, path: &str, json: Vec<u8>) -> hyper::http::Result<Request<Vec<u8>>> {

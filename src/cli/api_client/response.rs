@@ -3,6 +3,8 @@
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::common::k8s::error::root_cause;
+
 pub type ApiResult<T> = Result<T, ApiError>;
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -18,6 +20,15 @@ pub struct ApiError {
 impl From<&Self> for ApiError {
     fn from(error: &Self) -> Self {
         error.clone()
+    }
+}
+
+impl From<kube::Error> for ApiError {
+    fn from(error: kube::Error) -> Self {
+        match error {
+            kube::Error::Api(status) => Self { status: status.code, message: status.message.trim().into() },
+            error => Self { status: 0, message: format!("cannot reach the API server: {}", root_cause(&error)) },
+        }
     }
 }
 

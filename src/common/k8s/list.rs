@@ -10,7 +10,7 @@ use futures_util::{AsyncBufReadExt as _, TryFutureExt as _};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
 use kube::api::ListParams;
 use kube::core::Request;
-use kube::{Api, Resource};
+use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -69,19 +69,6 @@ pub(super) fn parse<K: DeserializeOwned>(json: &RawValue) -> kube::Result<Measur
 pub async fn for_each<K, E>(
     api: &Api<K>,
     selection: &ListParams,
-    visit: impl FnMut(Measured<K>) -> Result<(), E>,
-) -> Result<String, E>
-where
-    K: Resource + Clone + DeserializeOwned,
-    E: From<kube::Error>,
-{
-    read_pages(api, selection, SILENCE_TIMEOUT, visit).await
-}
-
-async fn read_pages<K, E>(
-    api: &Api<K>,
-    selection: &ListParams,
-    silence_timeout: Duration,
     mut visit: impl FnMut(Measured<K>) -> Result<(), E>,
 ) -> Result<String, E>
 where
@@ -89,11 +76,25 @@ where
     E: From<kube::Error>,
 {
     let collection = Request::new(api.resource_url());
-    let client = api.clone().into_client();
-    let mut params = selection.clone().limit(PAGE_SIZE);
+    let request =
+        |params: &_| if K::metadata_api() { collection.list_metadata(params) } else { collection.list(params) };
+    let params = selection.clone().limit(PAGE_SIZE);
+    read_pages(&api.clone().into_client(), request, params, SILENCE_TIMEOUT, |item| visit(parse(item)?)).await
+}
+
+/// Like [`for_each`], but leaves the objects unparsed.
+///
+/// # Errors
+/// The same as for [`for_each`].
+pub async fn read_pages<E: From<kube::Error>>(
+    client: &Client,
+    request: impl Fn(&ListParams) -> Result<hyper::Request<Vec<u8>>, kube::core::request::Error>,
+    mut params: ListParams,
+    silence_timeout: Duration,
+    mut visit: impl FnMut(&RawValue) -> Result<(), E>,
+) -> Result<String, E> {
     loop {
-        let request = if K::metadata_api() { collection.list_metadata(&params) } else { collection.list(&params) };
-        let request = request.map_err(kube::Error::BuildRequest)?;
+        let request = request(&params).map_err(kube::Error::BuildRequest)?;
         let mut response = within(silence_timeout, client.request_stream(request)).await?;
         let mut page = Page::default();
         loop {
@@ -107,7 +108,7 @@ where
             page.extend(chunk);
             response.consume_unpin(length);
             while let Some(item) = page.next_item().map_err(malformed)? {
-                visit(parse(item)?)?;
+                visit(item)?;
             }
         }
         let metadata = page.finish()?;
@@ -172,7 +173,6 @@ mod tests {
     use futures_util::{StreamExt as _, stream};
     use hyper::Response;
     use k8s_openapi::api::core::v1::Pod;
-    use kube::Client;
     use serde_json::json;
     use serde_json::value::to_raw_value;
 
@@ -197,9 +197,9 @@ mod tests {
         let start = || stream::iter([io::Result::Ok(r#"{"items":["#)]);
         let respond =
             move |_| ready(io::Result::Ok(Response::new(Body::from_stream(start().chain(stream::pending())))));
-        let pods = Api::<Pod>::all(Client::new(tower::service_fn(respond), "default"));
-        let result =
-            read_pages(&pods, &ListParams::default(), Duration::from_millis(50), |_| kube::Result::Ok(())).await;
+        let client = Client::new(tower::service_fn(respond), "default");
+        let request = |params: &_| Request::new("/api/v1/pods").list(params);
+        let result = read_pages(&client, request, ListParams::default(), Duration::from_millis(50), |_| Ok(())).await;
         assert!(result.is_err_and(|error: kube::Error| error.to_string().contains("no answer")));
     }
 

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use json_patch::jsonptr::Token;
+
 /// A path into a JSON document, stored in its escaped form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Pointer(Cow<'static, str>);
@@ -18,23 +20,10 @@ impl Pointer {
         Self(pointer.into())
     }
 
-    /// Escapes `~` and `/` in a member name, so that the name can be used as one token of a pointer.
-    pub fn escape_token(name: &str) -> Cow<'_, str> {
-        let mut token = String::new();
-        let mut copied = 0;
-        for position in memchr::memchr2_iter(b'~', b'/', name.as_bytes()) {
-            token.reserve(name.len() - copied + 1);
-            let escape = if name[position..].starts_with('~') { "~0" } else { "~1" };
-            token.extend([&name[copied..position], escape]);
-            copied = position + 1;
-        }
-        if copied == 0 { name.into() } else { (token + &name[copied..]).into() }
-    }
-
     /// Returns the pointer to the member `name` of the object at this pointer.
     #[must_use]
     pub fn key(&self, name: &str) -> Self {
-        Self([&self.0, "/", &Self::escape_token(name)].concat().into())
+        Self([&self.0, "/", Token::new(name).encoded()].concat().into())
     }
 
     /// Returns the pointer to an item of the list at this pointer.

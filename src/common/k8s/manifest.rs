@@ -1,15 +1,15 @@
 //! Parses YAML and JSON manifests the way kubectl reads them, and formats them the way kubectl prints them.
 //!
-//! There are two differences from kubectl: a `List` stays a single document, and keys keep their original order instead
-//! of being sorted. This module works on strings and does no I/O.
-
-mod yaml;
+//! Unlike in kubectl, a `List` stays a single document, keys keep their order and spelling, and a merge key (`<<`) never
+//! overrides an explicit key. This module works on strings and does no I/O.
 
 use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Map, Value};
 use serde_saphyr::budget::BudgetBreach;
+use serde_saphyr::options::DuplicateKeyPolicy;
+use serde_saphyr::{Spanned, budget, from_str_multiple_with_options, options};
 
 const NO_BREAK_SPACE: char = '\u{a0}';
 
@@ -79,7 +79,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
             Some(document) => return Err(ReadError::Unreadable(document.line)),
             None => documents,
         },
-        None => yaml::parse(text).map_err(|error| explain_syntax_error(text, error))?,
+        None => parse_yaml(text).map_err(|error| explain_syntax_error(text, error))?,
     };
     // Look for non-breaking spaces even though parsing succeeded. A manifest that is indented with them can be valid
     // YAML, but with the wrong structure.
@@ -92,6 +92,29 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
         Some(document) => Err(ReadError::NotAnObject(document.line)),
         None => Ok(documents),
     }
+}
+
+fn parse_yaml(text: &str) -> Result<Vec<Document>, serde_saphyr::Error> {
+    let options = options! {
+        // Allow duplicate keys, because kubectl silently uses the last of them.
+        duplicate_keys: DuplicateKeyPolicy::LastWins,
+        legacy_octal_numbers: true,
+        with_snippet: false,
+        // These limits fit a dump of a whole cluster, but stop a small file whose aliases expand exponentially.
+        budget: budget! {
+            max_documents: 100_000,
+            max_events: 4_000_000,
+            max_nodes: 1_000_000,
+            enforce_alias_anchor_ratio: false,
+        },
+    };
+    let values: Vec<Spanned<Value>> = from_str_multiple_with_options(text, options)?;
+    let to_document = |spanned: Spanned<Value>| Document {
+        json: spanned.value.to_string(),
+        format: Format::Yaml,
+        line: usize::try_from(spanned.referenced.line()).unwrap_or_default(),
+    };
+    Ok(values.into_iter().map(to_document).collect())
 }
 
 /// Names a limit of the parser in words. Each is exceeded by one when the parser stops.
@@ -138,24 +161,12 @@ fn has_misparsed_keys(document: &Document) -> bool {
 /// # Errors
 /// Returns [`ReadError::InvalidEncoding`] if the bytes are in neither encoding.
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, ReadError> {
-    if let Some(text) = decode_utf16(bytes) {
-        return Ok(Cow::Owned(text));
+    let (text, _encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed {
+        let line = find_line(&text, |line| line.contains(char::REPLACEMENT_CHARACTER));
+        return Err(ReadError::InvalidEncoding(line.unwrap_or(1)));
     }
-    std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
-        let valid_prefix = bytes.iter().take(error.valid_up_to());
-        ReadError::InvalidEncoding(valid_prefix.filter(|byte| **byte == b'\n').count() + 1)
-    })
-}
-
-/// Decodes UTF-16 text. Returns `None` if the bytes have no UTF-16 byte order mark, or are not valid UTF-16.
-fn decode_utf16(bytes: &[u8]) -> Option<String> {
-    let to_code_unit: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return None,
-    };
-    let code_units: Vec<u16> = bytes.chunks_exact(2).skip(1).map(|pair| to_code_unit([pair[0], pair[1]])).collect();
-    String::from_utf16(&code_units).ok()
+    Ok(text)
 }
 
 /// Splits a sequence of JSON values into documents, keeping their text. Returns `None` if any part is not JSON.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dkron_ha::cli::demo::client::WebhookClient;
+use dkron_ha::cli::commands::demo::client::WebhookClient;
 use hyper::body::Bytes;
 use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::Pid;

@@ -8,9 +8,11 @@ struct Moved {
 
 /// The modules that have moved since an earlier release, so that `--log` directives with their old paths keep working.
 /// When you move a module that logs, add it here, and update the entries that lead to it.
-const MOVED: [Moved; 15] = [
+const MOVED: [Moved; 17] = [
     Moved { from: "authority", to: "pki::ca" },
+    Moved { from: "cli::serve", to: "cli::commands::serve" },
     Moved { from: "clusters", to: "webhook::cluster_cache" },
+    Moved { from: "job_runs::auditor", to: "job_runs::audit_loop" },
     Moved { from: "label", to: "sidecar" },
     Moved { from: "label::door", to: "sidecar::api_proxy" },
     Moved { from: "label::jobs", to: "sidecar::leader::backup" },

@@ -2,33 +2,16 @@
 //!
 //! clap turns the doc comments on commands, flags and flag values into `--help` text.
 
-mod adoption;
-pub mod api_client;
 mod certificate_flags;
-mod certs;
-pub mod check;
-mod cluster_health;
-pub mod demo;
-mod diff;
+mod cluster;
+pub mod commands;
 mod exit;
-mod explain;
 mod flags;
-mod http_proxy;
-mod inject;
 mod input;
-mod jobs;
-mod kubernetes;
-mod label;
 mod log;
 pub mod log_targets;
-mod manifests;
 pub mod offline;
-mod output;
-mod progress;
-mod serve;
-mod status;
-mod text_wrap;
-mod uninject;
+mod terminal;
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};
@@ -37,6 +20,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use commands::{certs, check, demo, explain, inject, jobs, manifests, opt_in_out, serve, sidecar, status, uninject};
 use exit::Exit;
 
 /// dkron-ha turns plain dkron manifests into a highly available cluster on Kubernetes
@@ -60,15 +44,15 @@ enum Command {
     /// Inject a running dkron cluster, one pod at a time
     ///
     /// Prints its plan and asks first. It saves the jobs, labels the namespace, and replaces the followers, the leader and the agents, each at a quiet moment. It changes no manifest, and is safe to interrupt and repeat.
-    OptIn(adoption::Adoption),
+    OptIn(opt_in_out::OptInOut),
     /// Turn an injected cluster back into plain dkron, one pod at a time
     ///
     /// The reverse of opt-in. It refuses if the plain manifests could not form a cluster again.
-    OptOut(adoption::Adoption),
+    OptOut(opt_in_out::OptInOut),
     Uninject(uninject::Uninject),
     Jobs(jobs::Jobs),
     Serve(serve::Serve),
-    Label(label::Label),
+    Label(sidecar::Label),
     Certs(certs::Certs),
     /// Print a shell completion script
     Completion {
@@ -97,8 +81,8 @@ pub fn main() -> ExitCode {
         Command::Check(command) => command.run(),
         Command::Status(command) => command.run(),
         Command::Explain(command) => command.run(),
-        Command::OptIn(command) => command.run(adoption::Direction::In),
-        Command::OptOut(command) => command.run(adoption::Direction::Out),
+        Command::OptIn(command) => command.run(opt_in_out::Direction::In),
+        Command::OptOut(command) => command.run(opt_in_out::Direction::Out),
         Command::Uninject(command) => command.run(),
         Command::Completion { shell } => print_completion(shell),
         Command::Jobs(command) => command.run(),

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::failure::Failure;
 use super::plan::{Plan, PlannedEvent, RolloutStatusUpdate};
-use super::queue::Outcome;
+use super::queue::Reconciled;
 use super::rollout::Replacement;
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::names::{annotation, object};
@@ -37,7 +37,7 @@ impl Executor {
     }
 
     /// Attempts every write of the plan, even after one has failed. The outcome names one failure.
-    pub async fn execute(&self, namespace: &str, plan: &Plan) -> Outcome {
+    pub async fn execute(&self, namespace: &str, plan: &Plan) -> Reconciled {
         let mut result = Ok(());
         for patch in &plan.release {
             result = result.and(self.release(namespace, patch).await);
@@ -74,7 +74,7 @@ impl Executor {
                 result = result.and(self.publish(event).await);
             }
         }
-        Outcome { requeue_soon: plan.requeue_soon || is_plan_outdated, failure: result.and(secret_result).err() }
+        Reconciled { requeue_soon: plan.requeue_soon || is_plan_outdated, failure: result.and(secret_result).err() }
     }
 
     async fn apply(&self, namespace: &str, desired: &Value) -> Result<(), Failure> {

@@ -61,7 +61,7 @@ struct Entry {
 
 /// How a reconcile ended.
 #[derive(Clone, Debug, Default)]
-pub struct Outcome {
+pub struct Reconciled {
     pub requeue_soon: bool,
     pub failure: Option<Failure>,
 }
@@ -123,7 +123,7 @@ impl Queue {
     }
 
     /// Records the end of a reconcile, and schedules the next one. `jitter` is a random number from 0 to 1.
-    pub fn finish(&mut self, namespace: &str, outcome: Outcome, jitter: f64, now: Moment) -> Option<HealthChange> {
+    pub fn finish(&mut self, namespace: &str, outcome: Reconciled, jitter: f64, now: Moment) -> Option<HealthChange> {
         let resync_interval = self.resync_interval();
         let entry = self.entries.get_mut(namespace)?;
         let was_urgent = entry.running.take()? == Priority::Urgent;

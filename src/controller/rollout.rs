@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use self::server::Server;
+use self::server::ServerPod;
 use super::observed::servers_of;
 use crate::common::config::options::RolloutMode;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -97,7 +97,7 @@ pub fn evaluate(set: &StatefulSet, pods: &[Pod], now: Timestamp) -> Option<Rollo
     let replicas = ordinals.len();
     let (mut members, surplus): (Vec<_>, Vec<_>) = pods
         .iter()
-        .filter_map(|pod| Server::from_pod(pod, set, &revision))
+        .filter_map(|pod| ServerPod::from_pod(pod, set, &revision))
         .partition(|server| ordinals.contains(&server.ordinal));
     members.sort_by_key(|server| server.ordinal);
     let updated = members.iter().filter(|server| server.is_updated).count();
@@ -109,7 +109,7 @@ pub fn evaluate(set: &StatefulSet, pods: &[Pod], now: Timestamp) -> Option<Rollo
         let missing_ordinal = ordinals.clone().find(|ordinal| members.iter().all(|server| server.ordinal != *ordinal));
         let is_ordered = spec.pod_management_policy.as_deref() != Some("Parallel");
         let min_ready = SignedDuration::from_secs(spec.min_ready_seconds.unwrap_or(0).into());
-        let servers = Servers {
+        let servers = ServerPods {
             members: &members,
             surplus: &surplus,
             first_missing: missing_ordinal.map(|ordinal| format!("{}-{ordinal}", set.metadata.name())),
@@ -136,7 +136,7 @@ pub fn find_abandoned_server(set: &StatefulSet, pods: &[Pod]) -> Option<Replacem
     }
     let revision = status.update_revision.as_deref()?;
     let servers = pods.iter().filter(|pod| pod.metadata.server_of().is_some());
-    let servers: Vec<_> = servers.filter_map(|pod| Server::from_pod(pod, set, revision)).collect();
+    let servers: Vec<_> = servers.filter_map(|pod| ServerPod::from_pod(pod, set, revision)).collect();
     let mut unready = servers.iter().filter(|server| !server.is_ready() || server.is_terminating());
     let server = unready.next().filter(|_| unready.next().is_none())?;
     let partition = spec.update_strategy.as_ref().and_then(|it| it.rolling_update.as_ref()?.partition).unwrap_or(0);
@@ -147,11 +147,11 @@ pub fn find_abandoned_server(set: &StatefulSet, pods: &[Pod]) -> Option<Replacem
 }
 
 /// The servers of one StatefulSet.
-struct Servers<'s> {
+struct ServerPods<'s> {
     /// The servers within the StatefulSet's range of ordinals, sorted by ordinal.
-    members: &'s [Server<'s>],
+    members: &'s [ServerPod<'s>],
     /// The servers outside the StatefulSet's range of ordinals, which Kubernetes will remove.
-    surplus: &'s [Server<'s>],
+    surplus: &'s [ServerPod<'s>],
     /// The name of the first pod that should exist and does not.
     first_missing: Option<String>,
     /// Whether a pod is missing and the pod management policy is `OrderedReady`. Kubernetes then creates the missing
@@ -164,7 +164,7 @@ struct Servers<'s> {
     now: Timestamp,
 }
 
-impl<'s> Servers<'s> {
+impl<'s> ServerPods<'s> {
     /// Chooses the next step of the rollout.
     fn next_step(&self) -> Step {
         // Never delete a server pod while another one is terminating, even if the rollout did not cause that
@@ -177,7 +177,7 @@ impl<'s> Servers<'s> {
             return wait_for_missing.or_else(|| self.wait_for_updated()).unwrap_or(Step::Done);
         }
 
-        let followers_first = |server: &&Server<'_>| (server.is_leader(), server.ordinal);
+        let followers_first = |server: &&ServerPod<'_>| (server.is_leader(), server.ordinal);
         let expendable = self.outdated().filter(|server| self.is_expendable(server));
         if let Some(server) = expendable.min_by_key(followers_first) {
             return replace(server);
@@ -206,7 +206,7 @@ impl<'s> Servers<'s> {
         self.step_when_all_ready()
     }
 
-    fn outdated(&self) -> impl Iterator<Item = &'s Server<'s>> {
+    fn outdated(&self) -> impl Iterator<Item = &'s ServerPod<'s>> {
         self.members.iter().filter(|server| !server.is_updated)
     }
 
@@ -215,7 +215,7 @@ impl<'s> Servers<'s> {
     /// still be a voter.
     ///
     /// Without this exception, a rollout that fixes a pod template that never worked would wait forever for a quorum.
-    fn is_expendable(&self, server: &Server<'_>) -> bool {
+    fn is_expendable(&self, server: &ServerPod<'_>) -> bool {
         let has_never_started = !server.is_ready() && !server.has_started();
         has_never_started || (!self.is_cluster_working() && server.is_stuck_and_safe_to_delete(self.now))
     }
@@ -224,8 +224,8 @@ impl<'s> Servers<'s> {
         // With `OrderedReady`, Kubernetes creates a missing pod only once all pods with lower ordinals are ready. To
         // let it do so, the wrappers in those pods may report ready although there is no Raft leader. So while such a
         // pod is missing, the cluster only counts as working if some pod also has the label `dkron-ha.io/leader`.
-        let can_trust_readiness = !self.creation_needs_readiness || self.members.iter().any(Server::is_leader);
-        self.members.iter().any(Server::knows_a_leader) && can_trust_readiness
+        let can_trust_readiness = !self.creation_needs_readiness || self.members.iter().any(ServerPod::is_leader);
+        self.members.iter().any(ServerPod::knows_a_leader) && can_trust_readiness
     }
 
     /// Returns a step that waits for the first server that has the target revision but is not ready, if there is one.
@@ -241,7 +241,7 @@ impl<'s> Servers<'s> {
 
     /// Returns the step that replaces `server`, which is outdated and not ready. Pauses the rollout instead if too few
     /// other servers are ready for a quorum, and waits up to `STUCK_TIMEOUT` if `server` is labelled as the leader.
-    fn step_for_unready(&self, server: &Server<'_>) -> Step {
+    fn step_for_unready(&self, server: &ServerPod<'_>) -> Step {
         let replicas = self.replicas;
         let ready = self.members.iter().filter(|member| member.is_ready()).count();
         // Require a majority of the servers to be ready. In a cluster of one or two, the servers other than the unready
@@ -284,11 +284,11 @@ impl<'s> Servers<'s> {
     /// Whether one of the pods should have the label `dkron-ha.io/leader`. That is not so if the leader may be an
     /// uninjected pod, which has no sidecar to set the label, or if no server has ever known a leader.
     fn expects_leader_label(&self) -> bool {
-        self.members.iter().all(Server::is_injected) && self.members.iter().any(Server::has_seen_leader)
+        self.members.iter().all(ServerPod::is_injected) && self.members.iter().any(ServerPod::has_seen_leader)
     }
 }
 
-fn replace(server: &Server<'_>) -> Step {
+fn replace(server: &ServerPod<'_>) -> Step {
     Step::Replace(server.replacement())
 }
 

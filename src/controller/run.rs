@@ -20,7 +20,7 @@ use super::metrics::Metrics;
 use super::observed::ObservedState;
 use super::outage::{self, Availability, ClusterState};
 use super::plan::{PlannedEvent, plan};
-use super::queue::{Backlog, HealthChange, Outcome};
+use super::queue::{Backlog, HealthChange, Reconciled};
 use super::reader::ReadError;
 use super::watches::{ActiveNamespace, Watches};
 use super::{lease, read};
@@ -134,7 +134,7 @@ impl Controller {
         if result.is_err() {
             self.forget_scaled_to_zero(&namespace.name);
         }
-        let outcome = result.unwrap_or_else(|failure| Outcome { requeue_soon: false, failure: Some(failure) });
+        let outcome = result.unwrap_or_else(|failure| Reconciled { requeue_soon: false, failure: Some(failure) });
         self.config.metrics.record_reconcile(outcome.failure.is_none(), started.elapsed());
         let namespace = namespace.name;
         match self.watches.queue().finish(&namespace, outcome, fastrand::f64(), clock::now().at) {
@@ -171,7 +171,7 @@ impl Controller {
     }
 
     /// Reads one namespace, plans the changes that it needs, and makes them. Fails if the namespace cannot be read.
-    async fn reconcile(&self, namespace: &ActiveNamespace) -> Result<Outcome, Failure> {
+    async fn reconcile(&self, namespace: &ActiveNamespace) -> Result<Reconciled, Failure> {
         let ActiveNamespace { name, opted_in, .. } = namespace;
         let explain = |set: &StatefulSet| explain_uninjected(&self.engine, name, set);
         match read::observe(&self.client, name, *opted_in, &self.config.settings.options, explain).await {

@@ -10,7 +10,7 @@ use crate::common::job_error::JobError;
 use crate::common::protocol::diagnosis::{Diagnosis, VolumeFault};
 use crate::common::protocol::state::WrapperState;
 use crate::common::text::Names;
-use crate::job_runs::status::JobsStatus;
+use crate::job_runs::overview::response::JobsStatus;
 
 #[derive(Debug, Default)]
 pub struct Cluster {

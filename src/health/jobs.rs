@@ -12,10 +12,10 @@ use crate::common::diagnostics::{
 };
 use crate::common::text::{Names, as_argument, count_of, excerpt, list_names};
 use crate::job_runs::long_runs::LongRun;
-use crate::job_runs::repair::{hours_covering, since_flag};
+use crate::job_runs::overview::response::{BlockCause, BlockedJob, JobsStatus};
+use crate::job_runs::overview::summary::{FailingJob, Survey, TagGroup};
 use crate::job_runs::report::NeverRuns;
-use crate::job_runs::status::{BlockCause, BlockedJob, JobsStatus};
-use crate::job_runs::survey::{FailingJob, Survey, TagGroup};
+use crate::job_runs::requests::{hours_covering, since_flag};
 
 /// A new leader with many jobs or a long Raft log can take this long to start its scheduler.
 const SCHEDULER_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);

@@ -8,7 +8,7 @@ use super::cluster::{Agent, Server};
 use super::pod::PodSummary;
 use crate::common::names::path;
 use crate::common::protocol::diagnosis::Diagnosis;
-use crate::job_runs::survey::Survey;
+use crate::job_runs::overview::summary::Survey;
 
 /// An agent that has been running for this long should be a member.
 const JOIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);

@@ -13,7 +13,7 @@ use crate::common::job_error::JobError;
 use crate::common::k8s::leader_service;
 use crate::common::names::{annotation, object};
 use crate::common::text::{count_of, excerpt, list_names};
-use crate::job_runs::status::{JobsStatus, MAX_AUDIT_DELAY, OtherBackup, TokenProblem};
+use crate::job_runs::overview::response::{JobsStatus, MAX_AUDIT_DELAY, OtherBackup, TokenProblem};
 
 /// The leader Service follows a new leader within this time.
 const SERVICE_DELAY: SignedDuration = SignedDuration::from_secs(15);

@@ -47,7 +47,7 @@ use super::source::JobSource;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::protocol::cluster_id;
-use crate::job_runs::status::OtherBackup;
+use crate::job_runs::overview::response::OtherBackup;
 
 /// The format version of `<cluster>_record.json` and of the job lists in the Secret. Adding a field does not change the
 /// version.

@@ -24,7 +24,7 @@ use super::restore::{self, Target};
 use super::source::JobSource;
 use super::store::{self, BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Restore, Retained};
 use crate::common::job_error::JobError;
-use crate::job_runs::status::OtherBackup;
+use crate::job_runs::overview::response::OtherBackup;
 
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.
 const SECRET_RESYNC_INTERVAL: Duration = Duration::from_secs(600);

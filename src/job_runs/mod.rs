@@ -13,18 +13,16 @@
 //! | [`earlier_runs`] | whether a node may still be running a job that is being restored | no |
 //! | [`catch_up`] | whether to start a job for a missed run | no |
 //! | [`unblock`] | which executions have lost their result, and whether to close them | no |
-//! | [`repair`] | the requests of `dkron-ha jobs run`, and their answers | no |
+//! | [`requests`] | the requests of `dkron-ha jobs run`, and their answers | no |
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
 //! | [`maintenance`] | the pause of `dkron-ha jobs pause` | no |
-//! | [`state`] | whether a job is going to run | no |
-//! | [`survey`] | the states of all jobs, and the live nodes | no |
-//! | [`status`] | what the leader's sidecar serves, and the request to unblock a job | no |
+//! | [`overview`] | whether each job is going to run, and what the leader's sidecar serves about that | no |
 //! | [`budget`] | how much of dkron's time the reads of executions may take | no |
-//! | [`auditor`] | reads from dkron, stores the report, and starts jobs | yes |
+//! | [`audit_loop`] | reads from dkron, stores the report, and starts jobs | yes |
 
 pub mod activity;
 pub mod audit;
-pub mod auditor;
+pub mod audit_loop;
 pub mod budget;
 pub mod catch_up;
 pub mod earlier_runs;
@@ -33,12 +31,10 @@ mod jobs;
 pub mod logs;
 pub mod long_runs;
 pub mod maintenance;
-pub mod repair;
+pub mod overview;
 pub mod report;
+pub mod requests;
 pub mod schedule;
-pub mod state;
-pub mod status;
-pub mod survey;
 #[cfg(test)]
 mod test_data;
 pub mod trace;

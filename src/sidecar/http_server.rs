@@ -22,7 +22,7 @@ use super::wrapper_client::{self, WrapperResponse};
 use super::{SidecarConfig, api_server};
 use crate::common::names::path;
 use crate::common::probe_server;
-use crate::job_runs::status::{JobsStatus, TokenProblem};
+use crate::job_runs::overview::response::{JobsStatus, TokenProblem};
 
 /// What the routes for metrics and status read.
 #[derive(Clone)]

@@ -7,8 +7,8 @@ use prometheus_client::registry::Registry;
 
 use crate::dkron::types::Job;
 use crate::job_runs::Jobs;
+use crate::job_runs::overview::job_state::next_run;
 use crate::job_runs::schedule::is_one_off;
-use crate::job_runs::state::next_run;
 
 /// The limits that keep the page, and the series in Prometheus, small.
 const MAX_JOBS: usize = 1000;

@@ -9,7 +9,7 @@ use prometheus_client::registry::{Metric, Registry};
 
 use super::job_metrics::JobMetrics;
 use crate::health::Finding;
-use crate::job_runs::status::{JobsStatus, SchedulerState};
+use crate::job_runs::overview::response::{JobsStatus, SchedulerState};
 
 /// The content type of the `/metrics` response.
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

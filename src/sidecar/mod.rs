@@ -46,7 +46,7 @@ pub use metrics::Metrics;
 
 use crate::common::names::path;
 use crate::dkron::direct::DkronSession;
-use crate::job_runs::status::JobsStatus;
+use crate::job_runs::overview::response::JobsStatus;
 use labels::LeaderLabels;
 use wrapper_client::WrapperError;
 

@@ -37,8 +37,8 @@ use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::desired_file;
 use crate::health::Replicas;
 use crate::job_runs::catch_up::{self, Window};
-use crate::job_runs::repair::Request;
-use crate::job_runs::status::UnblockRequest;
+use crate::job_runs::overview::response::UnblockRequest;
+use crate::job_runs::requests::Request;
 
 /// The delay between a watch event and the read of the StatefulSet and its pods that it triggers. Changes tend to come
 /// in bursts, and the delay lets one read cover a whole burst.

@@ -8,12 +8,11 @@
 //! | `invocation` | parses the wrapper's command line | none |
 //! | `install` | copies the wrapper into the shared volume | files |
 //! | `run` | the main loops, which feed inputs to the state machines and carry out their actions | all kinds |
-//! | [`state_machine`] | decides how a dkron server is started, watched and stopped | none |
+//! | [`server`] | decides how a dkron server is started, watched and stopped | none |
 //! | [`agent`] | decides how a dkron agent is started, watched and stopped | none |
-//! | [`command`] | reads the user's dkron command, and rewrites its arguments and environment | none |
-//! | `shim` | runs in place of dkron when a script starts it | processes, sockets |
+//! | [`model`] | the types that those two state machines share | none |
+//! | [`settings`] | reads and rewrites dkron's arguments, environment and configuration file | files |
 //! | [`unmanaged`] | the reasons for which a server runs without high availability | none |
-//! | [`config`] | reads dkron's configuration file, and writes a copy with one added setting | files |
 //! | [`disk`] | dkron's data directory and the marker file | files |
 //! | [`dkron`] | clients for dkron's HTTP, gRPC, Raft and Serf ports | sockets |
 //! | [`polling`] | polls the peers and the local dkron | DNS, sockets |
@@ -28,8 +27,6 @@
 //! | `log` | log output | clock, stderr |
 
 pub mod agent;
-pub mod command;
-pub mod config;
 mod crash;
 pub mod disk;
 pub mod dkron;
@@ -40,13 +37,14 @@ mod install;
 mod invocation;
 mod join_probe;
 mod log;
+pub mod model;
 pub mod notices;
 pub mod output;
 pub mod polling;
 mod process;
 mod run;
-mod shim;
-pub mod state_machine;
+pub mod server;
+pub mod settings;
 mod sys;
 pub mod unmanaged;
 
@@ -74,7 +72,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             process_name::change(c"ha-init");
             run::run(find_dkron, args)
         }
-        Ok(Invocation::ExecDkron(args)) => shim::exec_dkron(args),
+        Ok(Invocation::ExecDkron(args)) => process::shim::exec_dkron(args),
         Ok(Invocation::Help) => print(HELP),
         Ok(Invocation::Version) => print(VERSION),
         Ok(Invocation::VersionAfterJoin) => {

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use super::state_machine::{Fault, Reason, RestartCause, StartMode};
+use super::model::Fault;
+use super::server::{Reason, RestartCause, StartMode};
 use crate::common::protocol::notices::{AsEvent, NoticeKind};
 
 /// How long a server must have waited for the other servers before that is published as a Kubernetes Event. Shorter

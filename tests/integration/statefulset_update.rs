@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::config::options::{Options, RolloutMode};
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::injection::{Engine, NoClusters};
-use dkron_ha::webhook::admission::{Outcome, Reviewer};
+use dkron_ha::webhook::admission::{AdmissionResult, Reviewer};
 use serde_json::{Value, json};
 use test_support::earlier_injection::injected_by_0_8_0;
 
@@ -37,7 +37,7 @@ fn uninjected_set() -> Value {
 struct Admission {
     /// The object with the webhook's patch applied.
     object: Value,
-    outcome: Outcome,
+    outcome: AdmissionResult,
     warnings: Vec<String>,
 }
 
@@ -136,12 +136,12 @@ fn changed_webhook_defaults_never_change_the_template() {
 fn a_label_that_only_the_stateful_set_has_cannot_make_its_pods_dkron() {
     let mut set = uninjected_set();
     set["metadata"]["labels"] = json!({"dkron-ha.io/inject": "true"});
-    assert_eq!(admit(&engine(), &set, None).outcome, Outcome::Patched);
+    assert_eq!(admit(&engine(), &set, None).outcome, AdmissionResult::Patched);
     let custom = json!({"name": "jobs", "image": "example.com/jobs", "command": ["/start"]});
     set["spec"]["template"]["spec"]["containers"][0] = custom;
-    assert_eq!(admit(&engine(), &set, None).outcome, Outcome::Rejected);
+    assert_eq!(admit(&engine(), &set, None).outcome, AdmissionResult::Rejected);
     set["spec"]["template"]["metadata"]["labels"]["dkron-ha.io/inject"] = "true".into();
-    assert_eq!(admit(&engine(), &set, None).outcome, Outcome::Patched);
+    assert_eq!(admit(&engine(), &set, None).outcome, AdmissionResult::Patched);
 }
 
 const ACCOUNT_FIELDS: [&str; 3] = ["serviceAccountName", "serviceAccount", "automountServiceAccountToken"];
@@ -255,8 +255,8 @@ fn a_preexisting_stateful_set_is_checked_only_when_its_template_changes() {
     old["spec"]["template"]["spec"]["volumes"] = json!([{"name": "dkron-ha", "emptyDir": {}}]);
     let mut scaled = old.clone();
     scaled["spec"]["replicas"] = json!(5);
-    assert_eq!(admit(&engine(), &scaled, Some(&old)).outcome, Outcome::Skipped);
-    assert_eq!(admit(&engine(), &restarted(&old), Some(&old)).outcome, Outcome::Rejected);
+    assert_eq!(admit(&engine(), &scaled, Some(&old)).outcome, AdmissionResult::Skipped);
+    assert_eq!(admit(&engine(), &restarted(&old), Some(&old)).outcome, AdmissionResult::Rejected);
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn a_pod_of_an_uninjected_stateful_set_is_never_rejected() {
             "kind": {"group": "", "version": "v1", "kind": "Pod"}, "object": pod}
     });
     let response = engine().review(review.to_string().as_bytes()).unwrap();
-    assert_eq!(response.labels.outcome, Outcome::Skipped);
+    assert_eq!(response.labels.outcome, AdmissionResult::Skipped);
     assert_eq!(response.labels.code.map(|code| code.to_string()).as_deref(), Some("DKHA-108"));
 }
 
@@ -296,7 +296,11 @@ fn leader_last_sets_on_delete_and_keeps_it_on_update() {
     let mut changed = with_status.clone();
     changed["spec"]["template"]["spec"]["containers"][0]["image"] = "dkron/dkron:4.1.0".into();
     let reapplied = admit(&engine(), &changed, Some(&with_status));
-    assert_ne!(reapplied.outcome, Outcome::Rejected, "the controller's status annotation must not count as unknown");
+    assert_ne!(
+        reapplied.outcome,
+        AdmissionResult::Rejected,
+        "the controller's status annotation must not count as unknown"
+    );
     assert_eq!(reapplied.object, changed);
     let options = Options { rollout: Some(RolloutMode::LeaderLast), ..Options::builtin() };
     let leader_last_engine = Engine::new(Settings { options, ..Settings::default() }, Box::new(NoClusters));
@@ -358,7 +362,7 @@ fn newer_rules_neither_reject_nor_restart_what_the_first_release_injected() {
     ] {
         let stored = injected_by_first_release(&set, is_server);
         let reapplied = admit(&engine(), &set, Some(&stored));
-        assert_ne!(reapplied.outcome, Outcome::Rejected, "{set}");
+        assert_ne!(reapplied.outcome, AdmissionResult::Rejected, "{set}");
         assert_eq!(reapplied.object["spec"]["template"], stored["spec"]["template"]);
         assert!(reapplied.warnings.is_empty(), "{:?}", reapplied.warnings);
         let pod = injected_first_pod(&stored);
@@ -416,8 +420,8 @@ fn injected_first_pod(set: &Value) -> Value {
 fn a_volume_name_conflict_or_misplaced_annotation_rejects_the_stateful_set() {
     let mut set = uninjected_set();
     set["spec"]["template"]["spec"]["volumes"] = json!([{"name": "dkron-ha", "emptyDir": {}}]);
-    assert_eq!(admit(&engine(), &set, None).outcome, Outcome::Rejected);
+    assert_eq!(admit(&engine(), &set, None).outcome, AdmissionResult::Rejected);
     let mut set = uninjected_set();
     set["metadata"]["annotations"] = json!({"dkron-ha.io/grace": "600"});
-    assert_eq!(admit(&engine(), &set, None).outcome, Outcome::Rejected);
+    assert_eq!(admit(&engine(), &set, None).outcome, AdmissionResult::Rejected);
 }

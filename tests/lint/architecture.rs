@@ -49,9 +49,9 @@ const PARTS: [Part; 13] = [
 /// Modules that only make decisions. They and their submodules must do no I/O, and may use no module of this crate that
 /// is outside this list.
 const PURE: &[&str] = &[
-    "cli::http_proxy::no_proxy",
+    "cli::cluster::http_proxy::no_proxy",
     "cli::offline",
-    "cli::text_wrap",
+    "cli::terminal::text_wrap",
     "common::config",
     "common::connection_slots",
     "common::diagnostics",
@@ -76,7 +76,8 @@ const PURE: &[&str] = &[
     "install",
     "webhook::admission",
     "wrapper::agent",
-    "wrapper::state_machine",
+    "wrapper::model",
+    "wrapper::server",
     "wrapper::unmanaged",
 ];
 
@@ -98,24 +99,24 @@ const WITHOUT_IO: &[&str] = &[
     "job_backup::store",
     "job_runs::activity",
     "job_runs::audit",
-    "job_runs::auditor::news",
+    "job_runs::audit_loop::news",
     "job_runs::budget",
     "job_runs::catch_up",
     "job_runs::earlier_runs",
     "job_runs::history",
     "job_runs::logs",
     "job_runs::long_runs",
-    "job_runs::repair",
+    "job_runs::requests",
     "job_runs::schedule",
-    "job_runs::state",
-    "job_runs::survey",
+    "job_runs::overview::job_state",
+    "job_runs::overview::summary",
     "job_runs::trace",
     "job_runs::unblock",
-    "wrapper::command",
-    "wrapper::config::format",
-    "wrapper::config::merge",
-    "wrapper::config::search",
-    "wrapper::config::values",
+    "wrapper::settings::command",
+    "wrapper::settings::config_file::format",
+    "wrapper::settings::config_file::merge",
+    "wrapper::settings::config_file::search",
+    "wrapper::settings::config_file::values",
     "wrapper::dkron::storage_error",
     "wrapper::invocation",
     "wrapper::output::error_line",
@@ -148,17 +149,17 @@ const NOT_IN_PID_1: &[&str] =
 
 /// The modules that may talk to the API server.
 const KUBERNETES_CLIENTS: &[&str] = &[
-    "cli::adoption",
-    "cli::api_client",
-    "cli::check::fetch",
-    "cli::check::production",
-    "cli::cluster_health",
-    "cli::http_proxy::client",
-    "cli::jobs",
-    "cli::kubernetes",
-    "cli::serve",
-    "cli::status::fetch",
-    "cli::uninject",
+    "cli::commands::opt_in_out",
+    "cli::cluster::api_client",
+    "cli::commands::check::fetch",
+    "cli::commands::check::production",
+    "cli::cluster::observe_health",
+    "cli::cluster::http_proxy::client",
+    "cli::commands::jobs",
+    "cli::cluster::kubeconfig",
+    "cli::commands::serve",
+    "cli::commands::status::fetch",
+    "cli::commands::uninject",
     "common::k8s::cache",
     "common::k8s::error",
     "common::k8s::leader_service",
@@ -222,10 +223,10 @@ fn parts_use_only_what_they_may() {
 }
 
 #[test]
-fn the_api_client_uses_no_command() {
+fn what_the_commands_share_uses_no_command() {
     assert_no_reference(
-        |module| is_in(module, &["cli::api_client"]),
-        |path| is_in(path, &["cli"]) && !is_in(path, &["cli::api_client"]),
+        |module| is_in(module, &["cli"]) && module != "crate::cli" && !is_in(module, &["cli::commands"]),
+        |path| is_in(path, &["cli::commands"]),
     );
 }
 

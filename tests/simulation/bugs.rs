@@ -4,7 +4,8 @@
 //! or actions so that one safety rule has no effect.
 
 use dkron_ha::common::protocol::state::{DiskState, MemberStatus, Name, PROTOCOL_VERSION, Phase, WrapperState};
-use dkron_ha::wrapper::state_machine::{Action, AddressPoll, Input, LocalServer, ProcessChange, Reply};
+use dkron_ha::wrapper::model::ProcessChange;
+use dkron_ha::wrapper::server::{Action, AddressPoll, Input, LocalServer, Reply};
 
 use crate::names::{Slot, ip_addr, ordinal_of, rpc_addr, set_of};
 use crate::world::{Event, World};

@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use dkron_ha::common::protocol::state::{Name, PROTOCOL_VERSION, Phase};
-use dkron_ha::wrapper::state_machine::{AddressPoll, Input, Reply};
+use dkron_ha::wrapper::server::{AddressPoll, Input, Reply};
 
 use crate::coverage::Counter;
 use crate::driver::{Wrapper, node_clock};

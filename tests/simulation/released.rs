@@ -7,10 +7,10 @@ use std::net::IpAddr;
 
 use dkron_ha::common::moment::{Moment, Now};
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
-use dkron_ha::wrapper::state_machine::{
-    Action, AddressPoll, DiskPreparation, DispatchedRun, DkronVersion, DkronView, Health, Input, JobTotals, Launch,
-    LocalServer, LogPosition, PeerName, PollIntervals, ProcessChange, RaftConfiguration, Reason, Reply, Restartable,
-    RunState, Storage,
+use dkron_ha::wrapper::model::{Health, ProcessChange, Restartable};
+use dkron_ha::wrapper::server::{
+    Action, AddressPoll, DiskPreparation, DispatchedRun, DkronVersion, DkronView, Input, JobTotals, Launch,
+    LocalServer, LogPosition, PeerName, PollIntervals, RaftConfiguration, Reason, Reply, RunState, Storage,
 };
 use released::common::moment as old_time;
 use released::wrapper::state_machine as old;

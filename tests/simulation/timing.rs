@@ -1,6 +1,6 @@
 //! The checks about time: how long a cluster that could schedule does not, and whether a long wait is explained.
 
-use dkron_ha::wrapper::state_machine::Reason;
+use dkron_ha::wrapper::server::Reason;
 use libtest_mimic::Trial;
 
 use crate::bugs::Bug;

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use dkron_ha::common::moment::{Moment, Now};
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
-use dkron_ha::wrapper::state_machine::{Action, Health, Input, LocalServer, PeerName, PollIntervals, StateMachine};
+use dkron_ha::wrapper::model::Health;
+use dkron_ha::wrapper::server::{Action, Input, LocalServer, PeerName, PollIntervals, StateMachine};
 
 #[cfg(feature = "released")]
 use crate::released::Released;

@@ -25,8 +25,8 @@ fn failure(cause: &str) -> Failure {
     Failure { attempt: "apply Service dkron".into(), cause: cause.into() }
 }
 
-fn failed(cause: &str) -> Outcome {
-    Outcome { requeue_soon: false, failure: Some(failure(cause)) }
+fn failed(cause: &str) -> Reconciled {
+    Reconciled { requeue_soon: false, failure: Some(failure(cause)) }
 }
 
 /// What the queue did after one reconcile.
@@ -37,7 +37,7 @@ struct Round {
 }
 
 /// Runs the next reconcile as soon as it is due.
-fn reconcile(queue: &mut Queue, outcome: Outcome) -> Round {
+fn reconcile(queue: &mut Queue, outcome: Reconciled) -> Round {
     let now = queue.next_start().unwrap();
     let namespace = queue.start_next(now).unwrap();
     let change = queue.finish(&namespace, outcome, 0.0, now);
@@ -74,7 +74,7 @@ fn urgent_work_does_not_stop_a_resync() {
 #[test]
 fn a_relist_does_not_demote_a_rollout() {
     let mut queue = after_restart(1);
-    reconcile(&mut queue, Outcome { requeue_soon: true, failure: None });
+    reconcile(&mut queue, Reconciled { requeue_soon: true, failure: None });
     queue.request("other", listed(9), START);
     queue.request("old-0", listed(0), START);
     assert_eq!(start_all(&mut queue, START), ["old-0", "other"]);
@@ -87,9 +87,9 @@ fn a_change_during_a_reconcile_causes_exactly_one_more() {
     queue.request("old-0", Priority::Urgent, START);
     queue.request("old-0", Priority::Urgent, START);
     assert_eq!(queue.start_next(START), None);
-    queue.finish("old-0", Outcome::default(), 0.0, START);
+    queue.finish("old-0", Reconciled::default(), 0.0, START);
     assert_eq!(queue.next_start(), Some(START));
-    assert_eq!(reconcile(&mut queue, Outcome::default()).seconds, 120);
+    assert_eq!(reconcile(&mut queue, Reconciled::default()).seconds, 120);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_failing_namespace_backs_off_and_is_reported_once() {
     assert_eq!(queue.backlog(START).failing, 1);
 
     assert_eq!(reconcile(&mut queue, failed("quota")).change, Some(HealthChange::Failing(failure("quota"))));
-    assert_eq!(reconcile(&mut queue, Outcome::default()).change, Some(HealthChange::Recovered));
+    assert_eq!(reconcile(&mut queue, Reconciled::default()).change, Some(HealthChange::Recovered));
     assert_eq!(queue.backlog(START).failing, 0);
     assert_eq!(reconcile(&mut queue, failed("quota")).seconds, 1);
 }
@@ -115,11 +115,11 @@ fn a_change_a_rollout_or_another_failure_overrides_the_backoff() {
     for _ in 0..10 {
         reconcile(&mut queue, failed("quota"));
     }
-    assert_eq!(reconcile(&mut queue, Outcome { requeue_soon: true, ..failed("quota") }).seconds, 2);
+    assert_eq!(reconcile(&mut queue, Reconciled { requeue_soon: true, ..failed("quota") }).seconds, 2);
     queue.request("old-0", Priority::Urgent, START);
     assert_eq!(queue.next_start(), Some(START));
     let another = Failure { attempt: "list pods".into(), cause: "timeout".into() };
-    assert_eq!(reconcile(&mut queue, Outcome { requeue_soon: false, failure: Some(another) }).seconds, 1);
+    assert_eq!(reconcile(&mut queue, Reconciled { requeue_soon: false, failure: Some(another) }).seconds, 1);
 }
 
 #[test]
@@ -137,6 +137,6 @@ fn only_the_first_retries_of_a_change_overtake_a_resync() {
 
 #[test]
 fn many_namespaces_are_resynced_less_often() {
-    let interval = |namespaces| reconcile(&mut after_restart(namespaces), Outcome::default()).seconds;
+    let interval = |namespaces| reconcile(&mut after_restart(namespaces), Reconciled::default()).seconds;
     assert_eq!([200, 1000, 5000].map(interval), [120, 250, 480]);
 }

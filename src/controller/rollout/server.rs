@@ -11,14 +11,14 @@ use crate::common::names::env;
 
 /// A server pod of a StatefulSet.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Server<'p> {
+pub(super) struct ServerPod<'p> {
     pod: &'p Pod,
     pub ordinal: u32,
     /// Whether the pod has the rollout's target revision.
     pub is_updated: bool,
 }
 
-impl<'p> Server<'p> {
+impl<'p> ServerPod<'p> {
     /// Returns `None` if the pod does not belong to `set`. `revision` is the rollout's target revision.
     pub fn from_pod(pod: &'p Pod, set: &StatefulSet, revision: &str) -> Option<Self> {
         pod.metadata.controller().filter(|owner| Some(&owner.uid) == set.metadata.uid.as_ref())?;

@@ -42,7 +42,7 @@ pub struct Miss {
 /// The command that has last changed the [state](MissState) of a miss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repair {
-    /// See [`crate::job_runs::repair::Request::id`].
+    /// See [`crate::job_runs::requests::Request::id`].
     pub request: u32,
     pub at: Timestamp,
 }

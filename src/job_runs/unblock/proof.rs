@@ -13,7 +13,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::protocol::runs::{JobProcess, RunActivity, Signature};
 use crate::dkron::types::{Execution, Member};
-use crate::job_runs::status::BlockCause;
+use crate::job_runs::overview::response::BlockCause;
 
 /// dkron opens a run's socket and starts its process within this time after the execution's `started_at`.
 const START_WINDOW_MILLIS: i64 = 10_000;

@@ -10,7 +10,7 @@ use super::proof::{ProofOfEnd, RunState};
 use crate::common::diagnostics::JOB_BLOCKED;
 use crate::common::text::as_argument;
 use crate::dkron::types::{Execution, Work};
-use crate::job_runs::status::{BlockCause, BlockedJob};
+use crate::job_runs::overview::response::{BlockCause, BlockedJob};
 
 #[derive(Clone, Debug)]
 pub struct WatchedRun {

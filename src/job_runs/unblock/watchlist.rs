@@ -10,7 +10,7 @@ use crate::dkron::types::{Execution, Job, Member};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Unfinished;
 use crate::job_runs::long_runs::{self, LongRun};
-use crate::job_runs::status::BlockedJob;
+use crate::job_runs::overview::response::BlockedJob;
 
 /// A job's descendants beyond this number are ignored.
 const MAX_DESCENDANTS: usize = 1000;

@@ -16,15 +16,15 @@
 //! | [`leaf`] | a serving certificate, with the CA and the hosts that it was issued for |
 //! | [`trust_timer`] | measures how long a CA has been in the `caBundle` |
 //! | [`repair_backoff`] | slows down repairs of an object that another writer keeps changing |
-//! | [`moment`] | a reading of the wall clock and the monotonic clock |
+//! | [`clock_reading`] | a reading of the wall clock and the monotonic clock |
 //! | [`status`] | the latest observations, shared with the readiness check and the metrics |
 //! | `reconcile` | the loop, which runs when the webhook configuration changes and at intervals |
 //! | `api_server` | the requests to the API server |
 //! | `objects` | conversions between Kubernetes objects and the types of this module |
 
 pub mod ca_set;
+pub mod clock_reading;
 pub mod leaf;
-pub mod moment;
 pub mod repair_backoff;
 pub mod rotation;
 pub mod status;
@@ -36,7 +36,7 @@ mod api_server;
 mod objects;
 mod reconcile;
 
-pub use moment::Moment;
+pub use clock_reading::ClockReading;
 pub use reconcile::{BuiltInCa, Reconciler};
 pub use rotation::Rotation;
 pub use status::TrustStatus;

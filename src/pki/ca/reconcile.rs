@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::api_server::{ApiError, ApiServer};
 use super::step::{ObservedState, SecretState, Step};
-use super::{Moment, ReconcileMetrics, Rotation, TrustStatus, WebhookConfigState, objects};
+use super::{ClockReading, ReconcileMetrics, Rotation, TrustStatus, WebhookConfigState, objects};
 use crate::common::k8s::watch;
 use crate::common::names::object::INSTALLATION;
 use crate::pki::{CertResolver, IssueError, Jitter};
@@ -143,7 +143,7 @@ impl Reconciler {
         // Use the last known webhook configuration, so that certificates are renewed even while the API server is down.
         let observed =
             ObservedState { webhook_config: WebhookConfigState::clone(&self.status.webhook_config()), secret };
-        let step = built_in_ca.rotation.next_step(&observed, Moment::now())?;
+        let step = built_in_ca.rotation.next_step(&observed, ClockReading::now())?;
         self.status.set_ca_validity(built_in_ca.rotation.ca_validity());
         match step {
             Step::Serve(cert) => {

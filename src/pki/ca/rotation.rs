@@ -45,8 +45,8 @@ use std::time::{Duration, Instant, SystemTime};
 use rustls::pki_types::CertificateDer;
 
 use super::ca_set::{CaSet, SecretData};
+use super::clock_reading::ClockReading;
 use super::leaf::IssuedLeaf;
-use super::moment::Moment;
 use super::repair_backoff::RepairBackoff;
 use super::step::{ObservedState, SecretState, Step, StoredSecret, UpdateReason};
 use super::trust_timer::TrustTimer;
@@ -152,7 +152,7 @@ impl Rotation {
     ///
     /// # Errors
     /// Fails if a CA or a certificate cannot be issued. The serving certificate is then unchanged.
-    pub fn next_step(&mut self, observed: &ObservedState, now: Moment) -> Result<Step, IssueError> {
+    pub fn next_step(&mut self, observed: &ObservedState, now: ClockReading) -> Result<Step, IssueError> {
         let config = &observed.webhook_config;
         self.track_secret_changes(&observed.secret, now.monotonic);
         self.track_trust(config, now.wall);
@@ -211,7 +211,7 @@ impl Rotation {
         &mut self,
         stored: &StoredSecret,
         config: &WebhookConfigState,
-        now: Moment,
+        now: ClockReading,
     ) -> Result<Option<UpdateReason>, IssueError> {
         let cas = match CaSet::from_secret_data(&stored.data) {
             Ok(cas) => cas,
@@ -276,7 +276,7 @@ impl Rotation {
     /// Starts serving the pending replacement certificate (`candidate`) and returns it. Returns `None` if there is no
     /// such certificate, if the `caBundle` does not trust it, or if this replica should first wait until every API
     /// server has seen the certificate's CA in the `caBundle`.
-    fn switch_to_candidate(&mut self, config: &WebhookConfigState, now: Moment) -> Option<Arc<ServingCert>> {
+    fn switch_to_candidate(&mut self, config: &WebhookConfigState, now: ClockReading) -> Option<Arc<ServingCert>> {
         let (Some(candidate), Some(config)) = (&self.candidate, config.present()) else {
             self.candidate_trust.reset();
             return None;
@@ -427,7 +427,7 @@ impl Rotation {
     /// Returns how long to wait before the next reconcile: the regular poll interval, or less if something is due
     /// sooner. That can be the renewal of the serving certificate, the end of the wait for API servers to trust a new
     /// CA, or the end of a write backoff.
-    fn next_poll_delay(&self, config: &WebhookConfigState, now: Moment) -> Duration {
+    fn next_poll_delay(&self, config: &WebhookConfigState, now: ClockReading) -> Duration {
         let poll_interval = if config.verify(&self.serving.cert, now.wall).is_ok() {
             POLL_INTERVAL.saturating_sub(self.jitter.scale(POLL_INTERVAL / 3))
         } else {

@@ -19,7 +19,7 @@ use crate::common::text::{count_of, list_names};
 use crate::job_backup::list::JobList;
 use crate::job_backup::store::{ListSummary, Retained};
 use crate::job_backup::sync::{SyncOutcome, Synchronizer};
-use crate::job_runs::status::BackupStatus;
+use crate::job_runs::overview::response::BackupStatus;
 use crate::sidecar::stateful_set::Snapshot;
 
 const EVENT_ACTION: &str = "CopyingJobs";

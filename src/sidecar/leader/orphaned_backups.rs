@@ -8,7 +8,7 @@ use kube::api::ListParams;
 use super::context::Context;
 use crate::common::k8s::request::within;
 use crate::common::names::label;
-use crate::job_runs::status::OtherBackup;
+use crate::job_runs::overview::response::OtherBackup;
 
 /// The limit on the backups that are examined, each with one or two requests.
 const MAX_BACKUPS: usize = 50;

@@ -8,7 +8,7 @@ use base64::engine::Simd;
 use base64::engine::general_purpose::PAD;
 use serde_json::json;
 
-use super::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer, managed_fields};
+use super::{AdmissionResult, ReviewError, ReviewLabels, ReviewResponse, Reviewer, managed_fields};
 use crate::common::diagnostics::{self, INFORMATIONAL};
 use crate::common::names::{annotation, label};
 use crate::injection::json::{Patch, Pointer, Raw, Text, objects, to_raw, type_mismatch};
@@ -108,7 +108,7 @@ fn handle_parse_error(text: &str, error: &serde_json::Error) -> Result<ReviewRes
     match path.as_str().strip_prefix("/request/object") {
         Some(path) if !uid.is_empty() => {
             let rejection = Rejection::malformed(Pointer::new(path.to_owned()), &expected);
-            let labels = metric_labels(None, "other", Outcome::Rejected, Some(rejection.code));
+            let labels = metric_labels(None, "other", AdmissionResult::Rejected, Some(rejection.code));
             Ok(reject(uid, &rejection, labels))
         }
         _ => Err(ReviewError::Malformed(error.to_string())),
@@ -138,7 +138,7 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
         {
             kind
         }
-        _ => return Ok(allow(uid, None, &[], labels(Outcome::Skipped, None))),
+        _ => return Ok(allow(uid, None, &[], labels(AdmissionResult::Skipped, None))),
     };
     let object = request.object.as_deref().ok_or_else(|| ReviewError::Malformed("request.object is missing".into()))?;
     let old = request.old_object.as_deref().filter(|_| operation == "UPDATE");
@@ -147,7 +147,9 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
     let Verdict { decision, warnings } =
         engine.decide(&Request { kind, namespace: &request.namespace, object, old_object: old, templates });
     Ok(match decision {
-        Decision::Patch(patch) if patch.is_empty() => allow(uid, None, &warnings, labels(Outcome::Unchanged, None)),
+        Decision::Patch(patch) if patch.is_empty() => {
+            allow(uid, None, &warnings, labels(AdmissionResult::Unchanged, None))
+        }
         Decision::Patch(patch) => {
             // Check that the patch applies to the object. If it does not, that is a bug in dkron-ha, so report an
             // internal error here instead of letting the API server fail on the patch.
@@ -155,23 +157,23 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
                 let code = diagnostics::PATCH_DOES_NOT_APPLY;
                 ReviewError::Internal(format!("{code}: {path}: the patch refers to a path that does not exist"))
             })?;
-            allow(uid, Some(patch), &warnings, labels(Outcome::Patched, None))
+            allow(uid, Some(patch), &warnings, labels(AdmissionResult::Patched, None))
         }
         Decision::Skip(code) => {
             let patch = code.filter(|_| kind == Kind::Pod).and_then(|code| exemption(object, code));
-            allow(uid, patch, &warnings, labels(Outcome::Skipped, code))
+            allow(uid, patch, &warnings, labels(AdmissionResult::Skipped, code))
         }
         Decision::Retry => {
             return Err(ReviewError::Internal("the list of dkron clusters has not arrived yet; try again".into()));
         }
-        Decision::Reject(rejection) => reject(uid, &rejection, labels(Outcome::Rejected, Some(rejection.code))),
+        Decision::Reject(rejection) => reject(uid, &rejection, labels(AdmissionResult::Rejected, Some(rejection.code))),
     })
 }
 
 fn metric_labels(
     kind: Option<Kind>,
     operation: &'static str,
-    outcome: Outcome,
+    outcome: AdmissionResult,
     code: Option<diagnostics::Code>,
 ) -> ReviewLabels {
     let kind = match kind {

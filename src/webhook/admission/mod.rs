@@ -22,14 +22,14 @@ pub struct ReviewLabels {
     pub kind: &'static str,
     /// `CREATE`, `UPDATE` or `other`.
     pub operation: &'static str,
-    pub outcome: Outcome,
+    pub outcome: AdmissionResult,
     /// The diagnostic code that explains why the object was rejected, or why it was admitted without injection.
     pub code: Option<Code>,
 }
 
 /// The decision about an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Outcome {
+pub enum AdmissionResult {
     /// Allowed with a patch.
     Patched,
     /// Allowed without a patch, because the object needs no further changes.

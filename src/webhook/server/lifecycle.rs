@@ -29,7 +29,7 @@ use crate::pki::CertResolver;
 use crate::webhook::admission::Reviewer;
 
 /// A server whose ports are open, but which is not serving yet.
-pub struct Server {
+pub struct BoundServer {
     webhook_listener: TcpListener,
     admin_listener: TcpListener,
     acceptor: TlsAcceptor,
@@ -52,11 +52,11 @@ pub enum ShutdownOutcome {
 }
 
 impl Config {
-    /// Opens both ports. Connections queue up until [`Server::run`] serves them.
+    /// Opens both ports. Connections queue up until [`BoundServer::run`] serves them.
     ///
     /// # Errors
     /// Fails if a port cannot be bound, or TLS cannot be set up.
-    pub async fn bind(mut self, reviewer: Arc<dyn Reviewer>) -> Result<Server, ServeError> {
+    pub async fn bind(mut self, reviewer: Arc<dyn Reviewer>) -> Result<BoundServer, ServeError> {
         let pair = Arc::clone(&self.certificates.initial);
         renewal::log_certificate(&pair, self.certificates.files.as_ref(), "loaded the serving certificate");
         let metrics = Arc::new(Metrics::new(std::mem::take(&mut self.registry)));
@@ -64,7 +64,7 @@ impl Config {
         let acceptor = tls::acceptor(Arc::clone(&served))?;
         let webhook_listener = listen("webhook", self.webhook_addr).await?;
         let admin_listener = listen("admin", self.admin_addr).await?;
-        Ok(Server {
+        Ok(BoundServer {
             webhook_listener,
             admin_listener,
             acceptor,
@@ -91,7 +91,7 @@ fn is_ipv6_unavailable(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
 
-impl Server {
+impl BoundServer {
     /// Returns the address of the HTTPS port.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use prometheus_client::registry::{Metric, Registry};
 
 use super::readiness::REASONS;
 use crate::pki::ca::ReconcileMetrics;
-use crate::webhook::admission::{Outcome, ReviewLabels};
+use crate::webhook::admission::{AdmissionResult, ReviewLabels};
 
 /// The content type of the `/metrics` response.
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -211,12 +211,12 @@ impl ReconcileMetrics for Metrics {
 }
 
 /// Returns the name of an outcome in metrics and logs.
-pub fn outcome_label(outcome: Outcome) -> &'static str {
+pub fn outcome_label(outcome: AdmissionResult) -> &'static str {
     match outcome {
-        Outcome::Patched => "patched",
-        Outcome::Unchanged => "unchanged",
-        Outcome::Skipped => "skipped",
-        Outcome::Rejected => "rejected",
+        AdmissionResult::Patched => "patched",
+        AdmissionResult::Unchanged => "unchanged",
+        AdmissionResult::Skipped => "skipped",
+        AdmissionResult::Rejected => "rejected",
     }
 }
 
@@ -231,7 +231,7 @@ mod tests {
         let review = ReviewLabels {
             kind: "Pod",
             operation: "CREATE",
-            outcome: Outcome::Rejected,
+            outcome: AdmissionResult::Rejected,
             code: Some(diagnostics::UNKNOWN_ANNOTATION),
         };
         metrics.record_review(&review, Duration::from_micros(150));
@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn a_review_without_a_code_has_an_empty_label() {
         let metrics = Metrics::new(new_registry());
-        let review = ReviewLabels { kind: "other", operation: "other", outcome: Outcome::Skipped, code: None };
+        let review = ReviewLabels { kind: "other", operation: "other", outcome: AdmissionResult::Skipped, code: None };
         metrics.record_review(&review, Duration::ZERO);
         assert!(metrics.render().unwrap().contains("outcome=\"skipped\",code=\"\"} 1"));
     }

@@ -1,7 +1,7 @@
 //! The webhook's HTTPS server and its admin port. The server enforces resource limits, and passes each request body to
 //! a [`Reviewer`](crate::webhook::admission::Reviewer). It makes no decisions about objects.
 //!
-//! [`Config::bind`] opens the ports and returns a [`Server`]. [`Server::run`] then serves until a [`Shutdown`] is
+//! [`Config::bind`] opens the ports and returns a [`BoundServer`]. [`BoundServer::run`] then serves until a [`Shutdown`] is
 //! requested.
 //!
 //! | module | purpose |
@@ -37,7 +37,7 @@ pub mod shutdown;
 pub mod tls;
 
 pub use config::{Config, Drain, ServeError};
-pub use lifecycle::{Server, ShutdownOutcome};
+pub use lifecycle::{BoundServer, ShutdownOutcome};
 pub use limits::Limits;
 pub use metrics::{Metrics, new_registry};
 pub use shutdown::{Shutdown, ShutdownTrigger};

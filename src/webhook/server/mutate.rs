@@ -12,7 +12,7 @@ use tracing::{Instrument as _, error_span};
 use super::app_state::AppState;
 use super::http_error::HttpError;
 use super::{deadline, metrics};
-use crate::webhook::admission::{Outcome, ReviewResponse};
+use crate::webhook::admission::{AdmissionResult, ReviewResponse};
 
 pub async fn mutate(State(state): State<Arc<AppState>>, request: Request) -> Response<Body> {
     // The reviewer records the fields once it has parsed the body.
@@ -50,7 +50,7 @@ fn log_review(review: &ReviewResponse, micros: u128) {
     let kind = labels.kind;
     let operation = labels.operation;
     let outcome = metrics::outcome_label(labels.outcome);
-    if labels.outcome == Outcome::Rejected {
+    if labels.outcome == AdmissionResult::Rejected {
         tracing::info!(kind, operation, outcome, code, micros, "handled an admission request");
     } else {
         tracing::debug!(kind, operation, outcome, code, micros, "handled an admission request");

@@ -13,7 +13,7 @@ enum Requested {
     Abort,
 }
 
-/// Receives shutdown requests, for example in [`Server::run`](super::Server::run).
+/// Receives shutdown requests, for example in [`BoundServer::run`](super::BoundServer::run).
 #[derive(Clone, Debug)]
 pub struct Shutdown(watch::Receiver<Requested>);
 

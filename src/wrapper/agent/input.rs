@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::protocol::announcement::{Announcement, ClusterRef};
 use crate::common::protocol::state::{MemberStatus, Name, SerfMember};
-use crate::wrapper::state_machine::{Outcome, ProcessChange, Restartable};
+use crate::wrapper::model::{ProcessChange, RequestResult, Restartable};
 
 /// This agent's identity and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub struct Membership {
     /// The IP that dkron advertises, or will advertise.
     pub own_ip: Option<IpAddr>,
     /// A server's response, or the reason why none answered.
-    pub report: Outcome<MemberReport>,
+    pub report: RequestResult<MemberReport>,
 }
 
 /// An event for the state machine to process.
@@ -79,9 +79,9 @@ pub enum Input {
     /// The leader of a cluster has announced itself. That need not be this agent's cluster.
     Announced(Announcement),
     /// The response to `Action::Introduce`.
-    Introduced(SocketAddr, Outcome<()>),
+    Introduced(SocketAddr, RequestResult<()>),
     /// The response to `Action::DelayExit`.
-    ExitDelayed(Outcome<()>),
+    ExitDelayed(RequestResult<()>),
     /// The response to `Action::CountJobs`: the number of jobs that are running on this agent.
     JobsCounted(usize),
     /// The response to `Action::CheckRestart`.

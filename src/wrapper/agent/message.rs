@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::diagnostics;
 use crate::common::protocol::state::Name;
-use crate::wrapper::state_machine::{Fault, write_with_code};
+use crate::wrapper::model::{Fault, write_with_code};
 
 /// A log message about an agent. `Display` gives the text.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@
 //! A dkron that never gets through its first join, as when its query may not list pods, cannot be introduced, because it
 //! accepts no runs. It is restarted with the address of a server that its join setting selects.
 //!
-//! Like the [`state_machine`](super::state_machine) of a server, this module does no I/O: [`Input`]s and the current
+//! Like the state machine of a [`server`](super::server), this module does no I/O: [`Input`]s and the current
 //! time go in, and [`Action`]s come out.
 
 mod discovery;
@@ -20,9 +20,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use self::servers::Servers;
-use super::state_machine::{
-    Fault, Health, Outcome, ProcessChange, REPLACEMENT_TIMEOUT, Restartable, SIGTERM_EXIT_CODE,
-};
+use super::model::{Fault, Health, ProcessChange, REPLACEMENT_TIMEOUT, RequestResult, Restartable, SIGTERM_EXIT_CODE};
 use crate::common::moment::{ConditionTimer, Moment};
 use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::state::{MemberStatus, Name};
@@ -389,7 +387,7 @@ impl Agent {
     }
 
     /// On SIGTERM, dkron itself stops taking new jobs and waits for the running ones.
-    fn on_exit_delayed(&mut self, now: Moment, outcome: Outcome<()>) {
+    fn on_exit_delayed(&mut self, now: Moment, outcome: RequestResult<()>) {
         self.record_accepting_runs(now, outcome.is_ok());
         let error = outcome.err().filter(|_| self.is_member());
         self.actions.extend(error.map(|error| Action::Log(AgentMessage::ExitNotDelayed(error))));
@@ -494,7 +492,7 @@ impl Agent {
         now.since(self.standing_since.max(self.started_at)) >= timeout + jitter(&self.local.node)
     }
 
-    fn on_introduced(&mut self, now: Moment, server: SocketAddr, outcome: Outcome<()>) {
+    fn on_introduced(&mut self, now: Moment, server: SocketAddr, outcome: RequestResult<()>) {
         match outcome {
             _ if self.is_member() => {}
             Ok(()) => self.log_once(AgentMessage::Introduced(server)),

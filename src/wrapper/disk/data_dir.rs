@@ -14,7 +14,7 @@ use super::marker::{self, MarkerError};
 use super::raft_configuration::{self, Edit, Stored};
 use crate::common::protocol::diagnosis::{Volume, VolumeFault};
 use crate::common::protocol::state::{DiskState, RaftServer};
-use crate::wrapper::state_machine::Marker;
+use crate::wrapper::server::Marker;
 
 /// The subdirectory in which dkron keeps its Raft state.
 const RAFT_DIR: &str = "raft";

@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use crate::common::atomic_file::{self, WriteMode};
-use crate::wrapper::state_machine::Marker;
+use crate::wrapper::server::Marker;
 
 /// The name of the wrapper's marker file, which describes the Raft state on this disk. The file is stored in dkron's
 /// data directory, so that it is kept or lost together with that state.

@@ -62,12 +62,12 @@ struct RaftSnapshot {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Configuration {
-    servers: Vec<Server>,
+    servers: Vec<StoredServer>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Server {
+struct StoredServer {
     suffrage: u8,
     #[serde(rename = "ID")]
     id: String,
@@ -76,7 +76,7 @@ struct Server {
 
 impl Configuration {
     fn members(&self) -> Vec<RaftServer> {
-        let convert = |server: &Server| RaftServer {
+        let convert = |server: &StoredServer| RaftServer {
             id: server.id.as_str().into(),
             address: server.address.as_str().into(),
             voter: server.suffrage == VOTER,
@@ -87,7 +87,7 @@ impl Configuration {
     /// Returns `None` if `edit` changes nothing.
     fn edited(&self, edit: &Edit<'_>) -> Option<Self> {
         let members = Some(edit(&self.members())).filter(|new| *new != self.members())?;
-        let convert = |member: &RaftServer| Server {
+        let convert = |member: &RaftServer| StoredServer {
             id: member.id.to_string(),
             address: member.address.to_string(),
             suffrage: if member.voter { VOTER } else { NON_VOTER },

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::DataDir;
 use crate::wrapper::http_server::shared_status::SharedStatus;
 use crate::wrapper::polling::InputSender;
-use crate::wrapper::state_machine::Input;
+use crate::wrapper::server::Input;
 use crate::wrapper::sys::threads;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use super::http::{self, Endpoint, Method};
 use super::responses::{self, JobCounters, SerfNode};
 use crate::common::protocol::state::{Leader, SerfMember};
 use crate::wrapper::agent::MemberReport;
-use crate::wrapper::state_machine::{DkronView, JobTotals, Reply};
+use crate::wrapper::server::{DkronView, JobTotals, Reply};
 
 /// A Serf member list with more servers than this is rejected. The count includes servers that have left, which Serf
 /// keeps in the list for a day.

@@ -18,7 +18,7 @@ use ureq::unversioned::transport::{NextTimeout, TcpConnector};
 use ureq::{Agent, Error};
 
 use crate::common::names::header;
-use crate::wrapper::state_machine::Reply;
+use crate::wrapper::server::Reply;
 use crate::wrapper::sys::deadline::time_left;
 
 /// [`request`] rejects a larger response body.

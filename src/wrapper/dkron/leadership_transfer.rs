@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::raft_rpc;
 use crate::common::protocol::state::Name;
-use crate::wrapper::state_machine::Outcome;
+use crate::wrapper::model::RequestResult;
 use crate::wrapper::sys::deadline::read_before;
 
 /// A `TimeoutNow` request on the wire: hashicorp/raft's message type 3, then the MessagePack map
@@ -23,7 +23,7 @@ const TIMEOUT_NOW: &[u8] = b"\x03\x83\xa4Addr\xa1x\xa2ID\xa1x\xafProtocolVersion
 ///
 /// # Errors
 /// The message could not be delivered, or Raft rejected it.
-pub fn transfer_leadership(target: SocketAddr, timeout: Duration) -> Outcome<()> {
+pub fn transfer_leadership(target: SocketAddr, timeout: Duration) -> RequestResult<()> {
     send_timeout_now(target, Instant::now() + timeout).map_err(|error| Name::from(error.to_string()))
 }
 
@@ -53,7 +53,7 @@ mod tests {
 
     /// Transfers leadership to a mock server that sends `response`, or stays silent if that is `None`. Returns the
     /// outcome and the request that the server received.
-    fn transfer_to_mock(response: Option<&'static [u8]>, timeout: Duration) -> (Outcome<()>, Vec<u8>) {
+    fn transfer_to_mock(response: Option<&'static [u8]>, timeout: Duration) -> (RequestResult<()>, Vec<u8>) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let address = listener.local_addr().expect("its address");
         let raft = thread::spawn(move || {

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use super::api::{self, Leadership};
 use super::http::{self, ApiProxy, Endpoint, Method};
 use crate::common::protocol::state::{Leader, Name, SerfMember};
-use crate::wrapper::state_machine::{DkronView, Outcome};
+use crate::wrapper::model::RequestResult;
+use crate::wrapper::server::DkronView;
 
 /// The timeout for opening a connection within the pod.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -99,7 +100,7 @@ impl LocalDkron {
     ///
     /// # Errors
     /// The request failed. dkron may have left nevertheless.
-    pub fn leave(&self, timeout: Duration) -> Outcome<()> {
+    pub fn leave(&self, timeout: Duration) -> RequestResult<()> {
         stringify_error(api::leave(&self.preferred_endpoint(), Instant::now() + timeout))
     }
 
@@ -122,6 +123,6 @@ pub fn accepts_connections(address: SocketAddr) -> bool {
 ///
 /// # Errors
 /// The text of the error in `result`.
-pub fn stringify_error<T>(result: io::Result<T>) -> Outcome<T> {
+pub fn stringify_error<T>(result: io::Result<T>) -> RequestResult<T> {
     result.map_err(|error| Name::from(error.to_string()))
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use super::raft_rpc;
-use crate::wrapper::state_machine::LogPosition;
+use crate::wrapper::server::LogPosition;
 use crate::wrapper::sys::deadline::read_before;
 
 /// An `AppendEntries` request that Raft rejects because its term is outdated: hashicorp/raft's message type 0, then the

@@ -1,7 +1,8 @@
 //! Parses the output of `dkron raft list-peers` and `dkron raft remove-peer`.
 
 use crate::common::protocol::state::{Name, RaftServer};
-use crate::wrapper::state_machine::{Outcome, RaftConfiguration};
+use crate::wrapper::model::RequestResult;
+use crate::wrapper::server::RaftConfiguration;
 
 const TABLE_HEADER: [&str; 5] = ["Node", "ID", "Address", "State", "Voter"];
 
@@ -22,7 +23,7 @@ struct Row {
 ///
 /// # Errors
 /// The command failed, or its output contains no valid table.
-pub fn parse_list_peers(exit_code: u8, stdout: &str, stderr: &str) -> Outcome<RaftConfiguration> {
+pub fn parse_list_peers(exit_code: u8, stdout: &str, stderr: &str) -> RequestResult<RaftConfiguration> {
     if exit_code != 0 {
         return Err(failure_message(exit_code, stderr));
     }
@@ -49,7 +50,7 @@ pub fn parse_list_peers(exit_code: u8, stdout: &str, stderr: &str) -> Outcome<Ra
 /// # Errors
 /// The command failed, for a reason other than that the server was already gone. That the leader stepped down is only
 /// an error with `must_be_committed`.
-pub fn parse_remove_peer(exit_code: u8, stderr: &str, must_be_committed: bool) -> Outcome<()> {
+pub fn parse_remove_peer(exit_code: u8, stderr: &str, must_be_committed: bool) -> RequestResult<()> {
     let is_removed =
         exit_code == 0 || stderr.contains(ALREADY_REMOVED) || (!must_be_committed && stderr.contains(UNCONFIRMED));
     if is_removed { Ok(()) } else { Err(failure_message(exit_code, stderr)) }

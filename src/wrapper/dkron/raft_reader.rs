@@ -7,7 +7,8 @@
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
-use crate::wrapper::state_machine::{Outcome, RaftConfiguration};
+use crate::wrapper::model::RequestResult;
+use crate::wrapper::server::RaftConfiguration;
 
 struct RaftReading<E> {
     server: SocketAddr,
@@ -33,8 +34,8 @@ impl<E: PartialEq> RaftReader<E> {
         &self,
         server: SocketAddr,
         fetch_encoded: impl Fn() -> Option<E>,
-        run_command: impl Fn() -> Outcome<RaftConfiguration>,
-    ) -> Outcome<RaftConfiguration> {
+        run_command: impl Fn() -> RequestResult<RaftConfiguration>,
+    ) -> RequestResult<RaftConfiguration> {
         let last_reading = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(encoded) = fetch_encoded() else { return run_command() };
         if let Some(last) = last_reading().as_ref().filter(|last| last.server == server && last.encoded == encoded) {

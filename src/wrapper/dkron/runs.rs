@@ -14,7 +14,7 @@ use super::grpc;
 use super::http::{self, Endpoint, Method};
 use crate::common::dkron_proto::Execution;
 use crate::common::protocol::state::Name;
-use crate::wrapper::state_machine::{DispatchedRun, RunState};
+use crate::wrapper::server::{DispatchedRun, RunState};
 
 /// The timeout for the gRPC call. It leaves time for the fallback.
 const GRPC_TIMEOUT: Duration = Duration::from_secs(2);

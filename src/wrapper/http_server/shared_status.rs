@@ -9,9 +9,9 @@ use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{Name, SerfMember, WrapperState};
+use crate::wrapper::model::Health;
 use crate::wrapper::output::relay::Output;
 use crate::wrapper::process::run_activity::RunObserver;
-use crate::wrapper::state_machine::Health;
 
 /// How long the wrapper delays its exit after the sidecar has requested the last notices (messages for Kubernetes
 /// Events), so that the response can still be sent.

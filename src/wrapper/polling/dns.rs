@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use crate::common::protocol::state::Name;
-use crate::wrapper::state_machine::Outcome;
+use crate::wrapper::model::RequestResult;
 use crate::wrapper::sys::threads;
 
 /// The timeout of a DNS lookup. Without it, an unresponsive name server would block the caller for many seconds.
@@ -17,7 +17,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Fails if the name cannot be resolved.
-pub fn resolve(host: &Name) -> Outcome<Vec<IpAddr>> {
+pub fn resolve(host: &Name) -> RequestResult<Vec<IpAddr>> {
     if let Ok(address) = host.parse() {
         return Ok(vec![address]);
     }

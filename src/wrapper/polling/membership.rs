@@ -11,7 +11,7 @@ use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::state::Name;
 use crate::wrapper::agent::MemberReport;
 use crate::wrapper::dkron::{api, http};
-use crate::wrapper::state_machine::Outcome;
+use crate::wrapper::model::RequestResult;
 
 /// The timeout for querying one server. If the server has no wrapper, its dkron has to send the whole Serf member list,
 /// with every agent, in that time.
@@ -43,7 +43,7 @@ impl MembershipChecker {
     ///
     /// # Errors
     /// No server could be resolved or queried.
-    pub fn check(&self, node: &str, announced: Option<&Announcement>) -> Outcome<MemberReport> {
+    pub fn check(&self, node: &str, announced: Option<&Announcement>) -> RequestResult<MemberReport> {
         // The announced address may belong to another pod by now.
         let from_leader = announced.and_then(|leader| {
             self.query_server(leader.ip, node).ok().filter(|report| report.cluster.as_ref() == Some(&leader.cluster))

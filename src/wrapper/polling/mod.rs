@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use super::dkron::local::LocalDkron;
 use super::http_server::shared_status::SharedStatus;
-use super::state_machine::{AddressPoll, Input, PeerName, PollIntervals};
+use super::server::{AddressPoll, Input, PeerName, PollIntervals};
 use super::sys::threads;
 use crate::common::names::path;
 use crate::common::protocol::state::Name;

@@ -10,7 +10,7 @@ use crate::common::clock;
 use crate::common::protocol::state::{Name, PROTOCOL_VERSION, WrapperState};
 use crate::wrapper::dkron::api;
 use crate::wrapper::dkron::http::{self, ApiProxy, Endpoint};
-use crate::wrapper::state_machine::{AddressPoll, Input, PeerName, Reply};
+use crate::wrapper::server::{AddressPoll, Input, PeerName, Reply};
 
 /// The timeout for all requests to one address. An unreachable address fails sooner: its two connection attempts take
 /// less than a second together.

@@ -6,7 +6,7 @@ use super::{Ports, dns, peer};
 use crate::common::names::path;
 use crate::common::protocol::state::{MemberStatus, Name};
 use crate::wrapper::dkron::http::ApiProxy;
-use crate::wrapper::state_machine::{AddressPoll, Input, PeerName, Reply};
+use crate::wrapper::server::{AddressPoll, Input, PeerName, Reply};
 
 /// An address that is reserved for documentation, and that the default route therefore covers.
 const UNUSED_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);

@@ -8,7 +8,8 @@ use test_support::mock_server::{Behaviour, respond};
 use super::*;
 use crate::common::protocol::state::PROTOCOL_VERSION;
 use crate::wrapper::dkron::mocks::{Handler, follower, free_port, ip, start_mock};
-use crate::wrapper::state_machine::{AddressPoll, Outcome, Reply};
+use crate::wrapper::model::RequestResult;
+use crate::wrapper::server::{AddressPoll, Reply};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -33,7 +34,7 @@ fn wrapper(line: &str) -> Behaviour {
 }
 
 /// Polls `a-0`, whose name resolves to 127.0.0.`dns_host`, and whose pod IP is 127.0.0.`pod_host`.
-fn poll_peer(dns_host: u8, pod_host: Option<u8>, ports: Ports) -> Outcome<Vec<AddressPoll>> {
+fn poll_peer(dns_host: u8, pod_host: Option<u8>, ports: Ports) -> RequestResult<Vec<AddressPoll>> {
     match peer::poll(&peer("a-0", &ip(dns_host).to_string()), pod_host.map(ip), ports, "/v1/state?by=n/a-0", None) {
         Input::PeerPolled { results: observations, .. } => observations,
         other => panic!("{other:?}"),
@@ -41,7 +42,7 @@ fn poll_peer(dns_host: u8, pod_host: Option<u8>, ports: Ports) -> Outcome<Vec<Ad
 }
 
 /// Returns each polled address, whether it came from DNS, and whether a wrapper responded there.
-fn summarize(result: &Outcome<Vec<AddressPoll>>) -> Vec<(IpAddr, bool, bool)> {
+fn summarize(result: &RequestResult<Vec<AddressPoll>>) -> Vec<(IpAddr, bool, bool)> {
     let observations = result.as_deref().expect("an address");
     observations
         .iter()

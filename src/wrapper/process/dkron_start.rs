@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::common::dkron_args::{Environment, flag};
-use crate::wrapper::command::{
-    AgentJoin, ChildCommand, DkronCommand, EffectiveConfig, ServerStart, SettingSources, TagSetting, rpc_addr_tag,
-};
-use crate::wrapper::config::{self, MergedFileError, RECONCILE_INTERVAL, Setting, UserFile};
 use crate::wrapper::log::info;
 use crate::wrapper::output::log_line::{RECORDED_LEVEL_FLAG, hidden_levels};
+use crate::wrapper::settings::command::{
+    AgentJoin, ChildCommand, DkronCommand, EffectiveConfig, ServerStart, SettingSources, TagSetting, rpc_addr_tag,
+};
+use crate::wrapper::settings::config_file::{self, MergedFileError, RECONCILE_INTERVAL, Setting, UserFile};
 
 const HOSTNAME_FILE: &str = "/proc/sys/kernel/hostname";
 
@@ -114,7 +114,7 @@ impl DkronStart {
             _ => None,
         };
         let settings: Vec<_> = setting.into_iter().chain(tag).collect();
-        config::write_merged_file(directory, &self.config_file, &settings)
+        config_file::write_merged_file(directory, &self.config_file, &settings)
     }
 
     /// Calls `read` with the three sources of dkron's settings: command line, environment and configuration file.

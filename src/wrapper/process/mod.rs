@@ -7,6 +7,7 @@
 //! | `child`, `signals` | start and reap the child; receive signals |
 //! | `exit_watch` | waits for the exit of any other process |
 //! | `kill` | kills processes with their descendants |
+//! | `shim` | runs in place of dkron when a script starts it |
 //! | `takeover` | reads what a script has prepared for a dkron that bypasses the shim |
 //! | `dkron_cli` | runs dkron subcommands such as `raft list-peers` |
 //! | `proc_fs` | reads the process table |
@@ -25,6 +26,7 @@ pub mod jobs;
 pub mod kill;
 pub mod proc_fs;
 pub mod run_activity;
+pub mod shim;
 pub mod signals;
 pub mod table;
 pub mod takeover;

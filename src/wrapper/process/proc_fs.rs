@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, geteuid, getpid};
 
-use super::table::{Details, Dkron, Process, ProcessId, ProcessTable};
+use super::table::{Details, DkronPid, Process, ProcessId, ProcessTable};
 use crate::common::dkron_args::Environment;
 
 /// Passes the address of the wrapper's socket, as JSON, through the start script to the shim.
@@ -140,7 +140,7 @@ pub struct RunningDkron {
 }
 
 impl RunningDkron {
-    pub fn read(dkron: Dkron) -> Option<Self> {
+    pub fn read(dkron: DkronPid) -> Option<Self> {
         let pid = dkron.id().pid;
         Some(Self {
             pid,

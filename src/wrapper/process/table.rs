@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Pid, Signal};
 use crate::common::dkron_args::{AGENT_SUBCOMMAND, DKRON_BINARY};
-use crate::wrapper::state_machine::Restartable;
+use crate::wrapper::model::Restartable;
 
 /// dkron only loads external plugins whose file names start with one of these.
 const PLUGIN_PREFIXES: [&str; 2] = ["dkron-executor-", "dkron-processor-"];
@@ -40,9 +40,9 @@ pub struct ProcessId {
 
 /// A process that is known to be dkron. Only a [`ProcessTable`] can create one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Dkron(ProcessId);
+pub struct DkronPid(ProcessId);
 
-impl Dkron {
+impl DkronPid {
     pub fn id(self) -> ProcessId {
         self.0
     }
@@ -202,39 +202,39 @@ impl ProcessTable {
     }
 
     /// Lists each running `dkron agent`, even a detached one, that is neither the shim nor a job.
-    pub fn dkrons(&self) -> impl Iterator<Item = Dkron> {
+    pub fn dkrons(&self) -> impl Iterator<Item = DkronPid> {
         // The shim has dkron's command line, but only one thread. A Go program has several from its first milliseconds.
         let candidates = self.all().filter(|process| process.threads > 1 && !process.details.has_plugin_variable);
-        candidates.filter(|process| self.is_dkron_agent(process)).map(|process| Dkron(process.id))
+        candidates.filter(|process| self.is_dkron_agent(process)).map(|process| DkronPid(process.id))
     }
 
     /// The first of them to have started.
-    pub fn find_dkron(&self) -> Option<Dkron> {
-        self.dkrons().min_by_key(|Dkron(id)| (id.started_after_boot, id.pid.as_raw_pid()))
+    pub fn find_dkron(&self) -> Option<DkronPid> {
+        self.dkrons().min_by_key(|DkronPid(id)| (id.started_after_boot, id.pid.as_raw_pid()))
     }
 
     /// Finds the dkron that the wrapper or the shim has executed as the process `pid`. An image's `dkron` can be a
     /// script, which counts as dkron until it has started the real one.
-    pub fn find_executed(&self, pid: Pid) -> Option<Dkron> {
+    pub fn find_executed(&self, pid: Pid) -> Option<DkronPid> {
         let process = self.get(pid)?;
         let is_script = !process.details.argv.is_empty() && !self.is_dkron_agent(process);
-        let is_below = |Dkron(id): &Dkron| is_script && self.lineage(id.pid).any(|it| it.id.pid == pid);
-        self.dkrons().find(is_below).or(Some(Dkron(process.id)))
+        let is_below = |DkronPid(id): &DkronPid| is_script && self.lineage(id.pid).any(|it| it.id.pid == pid);
+        self.dkrons().find(is_below).or(Some(DkronPid(process.id)))
     }
 
     /// Finds a dkron from an earlier reading, unless it has exited.
-    pub fn find_again(&self, Dkron(id): Dkron) -> Option<Dkron> {
+    pub fn find_again(&self, DkronPid(id): DkronPid) -> Option<DkronPid> {
         self.get(id.pid).filter(|process| process.id == id).and_then(|_| self.find_executed(id.pid))
     }
 
     /// Whether this is one of the plugins of that dkron, or will be one in a moment. Any other child is an application.
-    pub fn is_plugin_of(&self, Dkron(id): Dkron, process: &Process) -> bool {
+    pub fn is_plugin_of(&self, DkronPid(id): DkronPid, process: &Process) -> bool {
         let is_fork = || self.get(id.pid).is_some_and(|dkron| dkron.details.argv == process.details.argv);
         process.parent == id.pid && (self.is_plugin(process) || is_fork())
     }
 
     /// The grandchildren of dkron. That includes the jobs of a plugin that is not recognized as one.
-    pub fn jobs(&self, Dkron(id): Dkron) -> impl Iterator<Item = &Process> {
+    pub fn jobs(&self, DkronPid(id): DkronPid) -> impl Iterator<Item = &Process> {
         self.children(id.pid).flat_map(|plugin| self.children(plugin.id.pid))
     }
 
@@ -258,7 +258,7 @@ impl ProcessTable {
 
     /// Whether the command would end with dkron, or start it again, without disturbing an application. `setup` is the
     /// time from the command's start to that of its first dkron.
-    pub fn restartable(&self, command: Pid, Dkron(id): Dkron, setup: &Range<Duration>) -> Restartable {
+    pub fn restartable(&self, command: Pid, DkronPid(id): DkronPid, setup: &Range<Duration>) -> Restartable {
         let lineage: Vec<_> = self.lineage(id.pid).collect();
         let Some((_, ancestors)) = lineage.split_first() else { return Restartable::No };
         // A filter of dkron's log, as in `dkron agent | tee log`, ends when dkron does.

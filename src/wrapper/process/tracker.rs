@@ -8,11 +8,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::table::{Dkron, Process, ProcessId, ProcessTable};
+use super::table::{DkronPid, Process, ProcessId, ProcessTable};
 use super::{Pid, Signal};
 use crate::common::moment::Moment;
 use crate::wrapper::exit::Exit;
-use crate::wrapper::state_machine::{ProcessChange, Restartable};
+use crate::wrapper::model::{ProcessChange, Restartable};
 
 /// The command gets its signal this long before the grace period ends, even if jobs are running. It is a third of the grace
 /// period if that is less. A server has stopped waiting by then, so a command that forwards the signal hurries nothing.
@@ -57,11 +57,11 @@ pub struct Reading<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    SignalDkron(Dkron, Signal),
+    SignalDkron(DkronPid, Signal),
     /// Pass on a signal that the container has received.
     SignalCommand(Pid, Signal),
     /// Kill dkron together with its plugins and jobs. The leader takes those runs for ended, and may start the next.
-    KillDkron(Dkron),
+    KillDkron(DkronPid),
     /// Kill a plugin that has lost its dkron, together with its jobs.
     KillPlugin(ProcessId),
     /// Kill what the end of plain dkron's container would have killed. If any of it survives, exit the container.
@@ -91,10 +91,10 @@ pub enum DkronState {
     Expected,
     /// The command has executed the shim, which waits until dkron may start.
     Held,
-    Running(Dkron),
+    Running(DkronPid),
     /// `is_awaited` says that the command was doing nothing but wait for dkron when that got its signal.
     Signalled {
-        dkron: Dkron,
+        dkron: DkronPid,
         is_awaited: bool,
     },
     Gone {
@@ -123,7 +123,7 @@ pub struct Tracker {
     /// Whether the command has executed the shim, through which any replacement will then come too.
     uses_shim: bool,
     /// The dkrons that have run beside the one that is followed.
-    others: Vec<Dkron>,
+    others: Vec<DkronPid>,
 }
 
 impl Tracker {
@@ -155,7 +155,7 @@ impl Tracker {
         self.dkron
     }
 
-    pub fn dkron(&self) -> Option<Dkron> {
+    pub fn dkron(&self) -> Option<DkronPid> {
         match self.dkron {
             DkronState::Running(dkron) | DkronState::Signalled { dkron, .. } => Some(dkron),
             _ => None,
@@ -174,7 +174,7 @@ impl Tracker {
     }
 
     /// The dkron that has been followed so far, and never its replacement.
-    pub fn find_dkron(&self, table: &ProcessTable) -> Option<Dkron> {
+    pub fn find_dkron(&self, table: &ProcessTable) -> Option<DkronPid> {
         if self.dkron == DkronState::Expected { table.find_dkron() } else { table.find_again(self.dkron()?) }
     }
 
@@ -238,7 +238,7 @@ impl Tracker {
         effects
     }
 
-    fn find_replacement(&self, table: &ProcessTable) -> Option<Dkron> {
+    fn find_replacement(&self, table: &ProcessTable) -> Option<DkronPid> {
         table.dkrons().find(|dkron| !self.uses_shim && !self.others.contains(dkron))
     }
 
@@ -246,7 +246,7 @@ impl Tracker {
     pub fn awaited(&self, reading: Reading<'_>) -> Awaited {
         let Reading { table, now, .. } = reading;
         let pending_stop = reading.stop.filter(|_| self.command == CommandState::Running);
-        let mut exits = Vec::from_iter(self.dkron().map(Dkron::id));
+        let mut exits = Vec::from_iter(self.dkron().map(DkronPid::id));
         let mut deadlines = Vec::from_iter(pending_stop.map(StopRequest::deadline));
         let (mut last_connection, mut new_dkron) = (false, false);
         match self.dkron {
@@ -257,7 +257,7 @@ impl Tracker {
                 last_connection = job.is_none() && reading.connected_runs > Some(0);
             }
             DkronState::Gone { since, .. } => {
-                exits.extend(table.find_dkron().map(Dkron::id));
+                exits.extend(table.find_dkron().map(DkronPid::id));
                 deadlines.extend([since + PIPELINE_TIMEOUT, since + SCRIPT_TIMEOUT]);
                 new_dkron = !self.uses_shim;
             }
@@ -273,7 +273,7 @@ impl Tracker {
             (Some(found), DkronState::Running(dkron) | DkronState::Signalled { dkron, .. }) => *dkron = found,
             (None, DkronState::Running(_) | DkronState::Signalled { .. }) => {
                 self.dkron = DkronState::Gone { since: reading.now, was_awaited: self.is_awaited() };
-                let is_older = |it: &Dkron| it.id().started_after_boot + EXIT_NOTICE_TIME < reading.since_boot;
+                let is_older = |it: &DkronPid| it.id().started_after_boot + EXIT_NOTICE_TIME < reading.since_boot;
                 self.others.extend(reading.table.dkrons().filter(is_older));
                 return Some(Effect::Report(ProcessChange::Gone));
             }
@@ -322,7 +322,7 @@ impl Tracker {
     fn pass_on_stop(&mut self, reading: Reading<'_>) -> Option<Effect> {
         let Reading { table, now, .. } = reading;
         let stop = reading.stop.filter(|_| self.command == CommandState::Running)?;
-        if self.dkron().map(Dkron::id) == Some(table.signal_receiver(self.process.pid)?.id) {
+        if self.dkron().map(DkronPid::id) == Some(table.signal_receiver(self.process.pid)?.id) {
             self.command = CommandState::Signalled;
             return None;
         }

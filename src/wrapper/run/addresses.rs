@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use crate::common::protocol::state::RaftServer;
-use crate::wrapper::command::EffectiveConfig;
 use crate::wrapper::disk::DataDir;
 use crate::wrapper::dkron::gossip::Gossip;
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::polling::Poller;
-use crate::wrapper::state_machine::{Reason, StateMachine};
+use crate::wrapper::server::{Reason, StateMachine};
+use crate::wrapper::settings::command::EffectiveConfig;
 
 /// Returns what there is to report. After [`Reason::AddressTaken`], dkron must not start.
 pub fn replace(data_dir: &DataDir, machine: &StateMachine, poller: &Poller) -> Option<Reason> {

@@ -11,17 +11,18 @@ use crate::common::dkron_args::Environment;
 use crate::common::protocol::desired::DesiredState;
 use crate::common::protocol::desired_file::{self, DesiredFile};
 use crate::common::protocol::state::Name;
-use crate::wrapper::command::{ConfiguredRole, WrapperSettings, parse_cluster_domain, peer_names};
 use crate::wrapper::crash::CrashWatch;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::listener::Listener;
 use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::log::{self, info, warn};
+use crate::wrapper::model::Health;
 use crate::wrapper::process::dkron_start::DkronStart;
 use crate::wrapper::process::find;
 use crate::wrapper::process::run_activity::RunObserver;
-use crate::wrapper::state_machine::{Health, PeerName};
+use crate::wrapper::server::PeerName;
+use crate::wrapper::settings::command::{ConfiguredRole, WrapperSettings, parse_cluster_domain, peer_names};
 
 /// The kubelet writes the cluster's DNS search domains to this file.
 const RESOLV_CONF: &str = "/etc/resolv.conf";

@@ -15,16 +15,16 @@ use crate::common::protocol::diagnosis::DkronSettings;
 use crate::common::protocol::notices::Notices;
 use crate::common::protocol::state::{DiskState, Name};
 use crate::wrapper::agent;
-use crate::wrapper::command::{
-    AgentJoin, EffectiveConfig, Host, WrapperSettings, fully_qualify, parse_join_hosts, service_addresses,
-};
 use crate::wrapper::disk::DataDir;
 use crate::wrapper::dkron::gossip::message::Key;
 use crate::wrapper::dkron::http::ApiProxy;
 use crate::wrapper::log::warn;
 use crate::wrapper::output::log_line::hidden_levels;
 use crate::wrapper::polling::{Ports, dns, survey};
-use crate::wrapper::state_machine::{DkronVersion, LocalServer, Marker, PeerName, Storage};
+use crate::wrapper::server::{DkronVersion, LocalServer, Marker, PeerName, Storage};
+use crate::wrapper::settings::command::{
+    AgentJoin, EffectiveConfig, Host, WrapperSettings, fully_qualify, parse_join_hosts, service_addresses,
+};
 use crate::wrapper::sys::random;
 
 /// Kubernetes' default termination grace period, which the wrapper assumes if the webhook has not passed the pod's own

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crate::wrapper::agent;
 use crate::wrapper::polling::InputSender;
+use crate::wrapper::process::shim::WaitingShim;
 use crate::wrapper::process::signals::CaughtSignal;
-use crate::wrapper::shim::WaitingShim;
-use crate::wrapper::state_machine::Input;
+use crate::wrapper::server::Input;
 
 #[derive(Debug)]
 pub enum Event {

@@ -4,19 +4,19 @@ use std::ffi::OsString;
 
 use rustix::process::Pid;
 
-use super::command::Command;
 use super::container::Container;
+use super::supervisor::Command;
 use crate::common::dkron_args::{Environment, FlagValue, flag};
-use crate::wrapper::command::{AgentJoin, OverrideMethod, find_uncontrolled_setting};
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::log::info;
 use crate::wrapper::output::relay::{output_id, pipe_id};
 use crate::wrapper::process::dkron_start::{Changes, DkronStart};
 use crate::wrapper::process::proc_fs::{LAUNCH_ENV_VAR, RunningDkron};
+use crate::wrapper::process::shim::{Address, DkronLaunch, Instruction, PIPES_ENV_VAR};
 use crate::wrapper::process::takeover::Takeover;
 use crate::wrapper::process::{child, find};
-use crate::wrapper::shim::{Address, Instruction, PIPES_ENV_VAR, Report};
+use crate::wrapper::settings::command::{AgentJoin, OverrideMethod, find_uncontrolled_setting};
 use crate::wrapper::unmanaged::UnmanagedServer;
 
 /// What a script needs to reach the shim, and the shim to reach the wrapper.
@@ -41,17 +41,17 @@ enum Route {
 pub struct Launcher<'a> {
     container: &'a Container,
     /// How dkron is executed.
-    pub dkron: Report,
+    pub dkron: DkronLaunch,
     route: Route,
 }
 
 impl<'a> Launcher<'a> {
     pub fn direct(container: &'a Container) -> Self {
-        let dkron = Report::new(Some(container.program.clone()), container.start.effective_config());
+        let dkron = DkronLaunch::new(Some(container.program.clone()), container.start.effective_config());
         Self { container, dkron, route: Route::Direct }
     }
 
-    pub fn through_shim(container: &'a Container, setup: ShimSetup, dkron: Report) -> Self {
+    pub fn through_shim(container: &'a Container, setup: ShimSetup, dkron: DkronLaunch) -> Self {
         Self { container, dkron, route: Route::Shim(setup) }
     }
 
@@ -68,7 +68,7 @@ impl<'a> Launcher<'a> {
         if config.is_server == Some(false) && container.start.command().override_method() != OverrideMethod::Arguments {
             config.node_name = None;
         }
-        let dkron = Report { executable, config, unwritable: None, log: output_id(pid, 2) };
+        let dkron = DkronLaunch { executable, config, unwritable: None, log: output_id(pid, 2) };
         let is_relayed = [1, 2].into_iter().all(|fd| output_id(pid, fd).is_some_and(|id| pipes.contains(&id)));
         let takeover = if is_relayed && command.has_become_dkron() { Takeover::read(pid) } else { None };
         let route = Route::Bypass { start, first_dkron: pid, runs_as_wrapper_user, takeover };

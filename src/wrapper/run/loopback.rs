@@ -7,7 +7,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 
-use crate::wrapper::command::EffectiveConfig;
+use crate::wrapper::settings::command::EffectiveConfig;
 use crate::wrapper::sys::threads;
 
 /// Does nothing unless the user has asked for all addresses. Call it once dkron listens, so that it cannot take dkron's port.

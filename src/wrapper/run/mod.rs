@@ -5,7 +5,7 @@
 //! | `container` | the wrapper's settings, the user's command and the HTTP server |
 //! | `observe` | runs a start script until it executes dkron |
 //! | `launcher` | starts and restarts dkron, directly or through the script |
-//! | `command` | owns the container's command and its dkron, and sends all signals |
+//! | `supervisor` | owns the container's command and its dkron, and sends all signals |
 //! | `mode` | decides whether dkron is managed as a server, as an agent or not at all |
 //! | `context` | derives the configuration of the state machines from dkron's settings |
 //! | `events` | the queue on which a main loop waits |
@@ -19,7 +19,6 @@
 
 mod addresses;
 mod agent_requests;
-mod command;
 mod container;
 mod context;
 mod events;
@@ -31,6 +30,7 @@ mod observe;
 mod proxy_check;
 mod requests;
 mod server;
+mod supervisor;
 
 use std::ffi::OsString;
 use std::ops::ControlFlow::{Break, Continue};
@@ -40,11 +40,11 @@ use super::exit::Exit;
 use super::fatal_error::FatalError;
 use super::process::{child, signals};
 
-use command::Command;
 use container::Container;
 use context::RunContext;
 use events::{Event, EventQueue};
 use mode::Mode;
+use supervisor::Command;
 
 /// Runs and supervises the command `args`. With `find_dkron`, `args` holds only the arguments for dkron.
 pub fn run(find_dkron: bool, args: Vec<OsString>) -> Exit {

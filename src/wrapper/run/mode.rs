@@ -2,14 +2,14 @@
 
 use std::net::IpAddr;
 
-use super::command::Command;
 use super::context::RunContext;
 use super::launcher::Launcher;
 use super::requests::read_dkron_version;
+use super::supervisor::Command;
 use crate::common::dkron_args::{Joins, OwnNames, describe_join_target, summarize_query};
-use crate::wrapper::command::{ConfiguredRole, parse_join_hosts};
 use crate::wrapper::polling::survey;
-use crate::wrapper::state_machine::DkronVersion;
+use crate::wrapper::server::DkronVersion;
+use crate::wrapper::settings::command::{ConfiguredRole, parse_join_hosts};
 use crate::wrapper::unmanaged::UnmanagedServer;
 
 #[derive(Debug, PartialEq, Eq)]

@@ -10,24 +10,25 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::agent_requests::AgentRequests;
-use super::command::Command;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
 use super::mode::Mode;
+use super::supervisor::Command;
 use crate::common::clock;
 use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
-use crate::wrapper::command::AgentJoin;
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
+use crate::wrapper::join_probe;
 use crate::wrapper::log::{info, warn};
+use crate::wrapper::model::{Fault, Health, ProcessChange};
 use crate::wrapper::process::dkron_start::Changes;
 use crate::wrapper::process::signals::{self, CaughtSignal};
-use crate::wrapper::state_machine::{Fault, Health, ProcessChange};
+use crate::wrapper::settings::command::AgentJoin;
+use crate::wrapper::settings::config_file;
 use crate::wrapper::unmanaged::UnmanagedServer;
-use crate::wrapper::{config, join_probe};
 
 /// How often the wrapper checks whether an unmanaged server listens on its HTTP port.
 const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -171,7 +172,7 @@ impl NonServerSupervisor<'_> {
             Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
                 // An agent that has not joined yet still has the copy.
                 if signal == Signal::HUP {
-                    config::link_to_original(&self.context.settings.run_dir);
+                    config_file::link_to_original(&self.context.settings.run_dir);
                 }
                 self.command.forward(signal);
                 Ok(())
@@ -210,7 +211,7 @@ impl NonServerSupervisor<'_> {
                     Action::Introduce(server) => self.requests.introduce(server),
                     Action::EndJoinWait => join_probe::end_wait(&self.context.settings.run_dir),
                     Action::ReportJoined => {
-                        config::link_to_original(&self.context.settings.run_dir);
+                        config_file::link_to_original(&self.context.settings.run_dir);
                         join_probe::end_wait(&self.context.settings.run_dir);
                     }
                     Action::DelayExit => self.requests.delay_exit(),

@@ -6,23 +6,25 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::command::Command;
 use super::container::{Container, WAITING_FOR_DKRON};
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::{Launcher, ShimSetup, spawn_with_shim};
+use super::supervisor::Command;
 use crate::common::clock;
 use crate::common::dkron_args::DKRON_BINARY;
 use crate::common::protocol::state::{DiskState, WrapperState};
+use crate::wrapper::disk;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::log::{info, warn};
+use crate::wrapper::model::Health;
 use crate::wrapper::process::find;
 use crate::wrapper::process::proc_fs::RunningDkron;
+use crate::wrapper::process::shim;
 use crate::wrapper::process::signals::{self, CaughtSignal};
-use crate::wrapper::state_machine::{Health, StateMachine};
-use crate::wrapper::{disk, shim};
+use crate::wrapper::server::StateMachine;
 
 /// How often the wrapper looks for dkron. A dkron that bypasses the shim needs much longer than this to join a cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);

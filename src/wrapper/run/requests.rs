@@ -13,15 +13,16 @@ use std::time::{Duration, Instant, SystemTime};
 use crate::common::clock;
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
-use crate::wrapper::command::parse_generation;
 use crate::wrapper::dkron::grpc::{self, Encoded};
 use crate::wrapper::dkron::local::{LocalDkron, stringify_error};
 use crate::wrapper::dkron::raft_reader::RaftReader;
 use crate::wrapper::dkron::runs::RunLister;
 use crate::wrapper::dkron::{api, leadership_transfer, log_position, raft_output};
+use crate::wrapper::model::RequestResult;
 use crate::wrapper::polling::InputSender;
 use crate::wrapper::process::dkron_cli::{self, CliOutput};
-use crate::wrapper::state_machine::{DkronVersion, Input, JOB_LIST_TIMEOUT, Outcome, PROBE_TIMEOUT};
+use crate::wrapper::server::{DkronVersion, Input, JOB_LIST_TIMEOUT, PROBE_TIMEOUT};
+use crate::wrapper::settings::command::parse_generation;
 use crate::wrapper::sys::threads;
 
 /// The timeout for `/v1/leave`. It is longer than the 11 s after which dkron itself gives up on leaving.
@@ -160,7 +161,7 @@ pub fn read_dkron_version(executable: Option<&Path>) -> Option<DkronVersion> {
     Some(parse_generation(&(output.stdout + &output.stderr)))
 }
 
-fn run_dkron(executable: Option<&Path>, args: &[&str]) -> Outcome<CliOutput> {
+fn run_dkron(executable: Option<&Path>, args: &[&str]) -> RequestResult<CliOutput> {
     let executable = executable.ok_or("the dkron executable was not found")?;
     dkron_cli::run(executable, args, &BTreeMap::new()).map_err(|error| error.to_string().into())
 }

@@ -9,12 +9,12 @@ use std::time::Duration;
 use rustix::process::Signal;
 use time::OffsetDateTime;
 
-use super::command::Command;
 use super::context::RunContext;
 use super::events::{Event, EventQueue};
 use super::launcher::Launcher;
 use super::proxy_check::{ProxyCheck, ProxyState};
 use super::requests::Requests;
+use super::supervisor::Command;
 use super::{addresses, loopback};
 use crate::common::clock;
 use crate::common::diagnostics::VOLUME_UNUSABLE;
@@ -23,8 +23,6 @@ use crate::common::protocol::desired_file::DesiredFile;
 use crate::common::protocol::diagnosis::Crash;
 use crate::common::protocol::notices::{AsEvent, NoticeKind, Notices};
 use crate::common::protocol::state::{DiskState, Name};
-use crate::wrapper::command::ServerStart;
-use crate::wrapper::config;
 use crate::wrapper::crash::ExitDetails;
 use crate::wrapper::disk::{self, DataDir};
 use crate::wrapper::dkron::gossip::{Exchange, Gossip};
@@ -33,12 +31,15 @@ use crate::wrapper::exit::Exit;
 use crate::wrapper::fatal_error::FatalError;
 use crate::wrapper::http_server::shared_status::{Counters, SharedStatus, Snapshot};
 use crate::wrapper::log::{info, warn};
+use crate::wrapper::model::ProcessChange;
 use crate::wrapper::polling::Poller;
 use crate::wrapper::process::dkron_start::Changes;
 use crate::wrapper::process::signals::{self, CaughtSignal};
-use crate::wrapper::state_machine::{
-    Action, DiskPreparation, EVENT_RESERVE, Input, Launch, ProcessChange, Reason, RestartCause, StateMachine,
+use crate::wrapper::server::{
+    Action, DiskPreparation, EVENT_RESERVE, Input, Launch, Reason, RestartCause, StateMachine,
 };
+use crate::wrapper::settings::command::ServerStart;
+use crate::wrapper::settings::config_file;
 use crate::wrapper::sys::threads;
 
 /// Supervises a dkron server until it has exited and will not be restarted.
@@ -255,7 +256,7 @@ impl<'a> Supervisor<'a> {
             Action::Kill => self.command.stop_dkron(Signal::KILL),
             Action::CheckRestart => return self.step(Input::RestartChecked(self.command.restartable())),
             Action::LinkConfig => {
-                config::link_to_original(&self.context.settings.run_dir);
+                config_file::link_to_original(&self.context.settings.run_dir);
                 loopback::forward(&self.context.dkron, self.pod_ip);
             }
             Action::ListRaft(server) => self.requests.list_peers(self.dkron_executable(), server),

@@ -15,7 +15,7 @@ use dkron_ha::common::names::label::SERVER_OF;
 use dkron_ha::common::names::object::SERVER_ACCOUNT;
 use dkron_ha::common::names::path::{NOTICES, STATE};
 use dkron_ha::common::protocol::notices::Notices;
-use dkron_ha::wrapper::state_machine::Reason;
+use dkron_ha::wrapper::server::Reason;
 use serde_json::json;
 use tempfile::TempDir;
 use test_support::mock_server::{MockServer, Request, respond};

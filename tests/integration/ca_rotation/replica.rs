@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use dkron_ha::pki::ca::step::{ObservedState, SecretState, Step};
-use dkron_ha::pki::ca::{Moment, Rotation, TrustStatus, WebhookConfigState};
+use dkron_ha::pki::ca::{ClockReading, Rotation, TrustStatus, WebhookConfigState};
 use dkron_ha::pki::{CertResolver, Jitter, ServingCert};
 use dkron_ha::webhook::server::tls;
 use fastrand::Rng;
@@ -27,9 +27,9 @@ pub fn wall_clock(now: Duration, skew_seconds: i64) -> SystemTime {
 }
 
 /// Returns the wall clock and the monotonic clock at the simulated time `now`. Skew affects only the wall clock.
-pub fn read_clocks(now: Duration, skew_seconds: i64) -> Moment {
+pub fn read_clocks(now: Duration, skew_seconds: i64) -> ClockReading {
     static MONOTONIC_START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    Moment { wall: wall_clock(now, skew_seconds), monotonic: *MONOTONIC_START + now }
+    ClockReading { wall: wall_clock(now, skew_seconds), monotonic: *MONOTONIC_START + now }
 }
 
 /// The next stage of a reconcile. Other replicas can act between two stages.

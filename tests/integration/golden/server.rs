@@ -1,6 +1,6 @@
 //! Runs the real HTTPS webhook server, with the real injection engine, inside the test process.
 
-use dkron_ha::cli::demo::client::WebhookClient;
+use dkron_ha::cli::commands::demo::client::WebhookClient;
 use dkron_ha::cli::offline::SharedClusters;
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::injection::Engine;

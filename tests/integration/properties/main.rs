@@ -13,7 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::config::settings::Settings;
 use dkron_ha::injection::{Engine, NoClusters};
-use dkron_ha::webhook::admission::{Outcome, ReviewError, Reviewer};
+use dkron_ha::webhook::admission::{AdmissionResult, ReviewError, Reviewer};
 use generate::{Generator, Workload};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ fn object_count() -> u64 {
 }
 
 struct Admission {
-    outcome: Outcome,
+    outcome: AdmissionResult,
     /// The `response` field of the returned `AdmissionReview`.
     response: Value,
     /// The decoded JSON Patch, or an empty list if the response has none.
@@ -125,9 +125,10 @@ fn patches_apply_are_idempotent_and_change_only_allowed_paths() {
         *outcomes.entry(format!("{} {name}", workload.kind())).or_default() += 1;
         // The pods of a StatefulSet are injected even if the StatefulSet itself needs no change.
         accepted += u64::from(
-            outcome == Outcome::Patched || (outcome == Outcome::Unchanged && workload.kind() == "StatefulSet"),
+            outcome == AdmissionResult::Patched
+                || (outcome == AdmissionResult::Unchanged && workload.kind() == "StatefulSet"),
         );
-        if outcome != Outcome::Patched {
+        if outcome != AdmissionResult::Patched {
             let is_exemption = patch.as_array().expect("a list").len() == 1 && patch.to_string().contains("skipped");
             assert!(patch == json!([]) || is_exemption, "seed {seed}: {patch}");
             continue;
@@ -140,7 +141,7 @@ fn patches_apply_are_idempotent_and_change_only_allowed_paths() {
         preserved::assert_unrelated_fields_preserved(&workload.object, &after, seed);
 
         let second = admit(&engine, &workload, &after);
-        assert_eq!(second.outcome, Outcome::Unchanged, "seed {seed}: injection is not idempotent");
+        assert_eq!(second.outcome, AdmissionResult::Unchanged, "seed {seed}: injection is not idempotent");
         assert_eq!(second.patch, json!([]), "seed {seed}: injection is not idempotent");
 
         assert_reinvocation_converges(&engine, &workload, after, seed);
@@ -159,7 +160,7 @@ fn patches_apply_are_idempotent_and_change_only_allowed_paths() {
 fn assert_reinvocation_converges(engine: &Engine, workload: &Workload, injected: Value, seed: u64) {
     let mutated = Generator::new(!seed).simulate_other_webhook(injected);
     let reinvoked = admit(engine, workload, &mutated);
-    assert_ne!(reinvoked.outcome, Outcome::Rejected, "seed {seed}: rejected after another webhook's changes");
+    assert_ne!(reinvoked.outcome, AdmissionResult::Rejected, "seed {seed}: rejected after another webhook's changes");
     for operation in reinvoked.patch.as_array().expect("a list") {
         let path = operation["path"].as_str().expect("a path");
         let injects_again = path.contains("Probe") || path.ends_with("/command") || path.contains("labels");

@@ -11,7 +11,7 @@ use axum::routing::get;
 use dkron_ha::common::clock;
 use dkron_ha::common::protocol::notices::Notices;
 use dkron_ha::sidecar::Timing;
-use dkron_ha::wrapper::state_machine::{Reason, RestartCause};
+use dkron_ha::wrapper::server::{Reason, RestartCause};
 use serde_json::Value;
 use tempfile::TempDir;
 use test_support::wait::asynchronous::wait_until;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use dkron_ha::common::protocol::run_log::{LineKind, LogLine, NO_JOB, job_key};
 use dkron_ha::dkron::types;
+use dkron_ha::job_runs::overview::response::{BlockCause, JobsStatus, SchedulerState};
 use dkron_ha::job_runs::report::{Heartbeat, Outcome, Report, Stored};
-use dkron_ha::job_runs::status::{BlockCause, JobsStatus, SchedulerState};
 use dkron_ha::sidecar::Timing;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};

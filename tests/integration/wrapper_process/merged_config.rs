@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::ops::Range;
 
 use dkron_ha::common::k8s::manifest;
-use dkron_ha::wrapper::config::{Format, MergeOutcome, RECONCILE_INTERVAL, Value, add_setting};
+use dkron_ha::wrapper::settings::config_file::{Format, MergeOutcome, RECONCILE_INTERVAL, Value, add_setting};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

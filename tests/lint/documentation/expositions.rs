@@ -8,13 +8,13 @@ use dkron_ha::controller::observed::ObservedState;
 use dkron_ha::controller::outage;
 use dkron_ha::dkron::types::Job;
 use dkron_ha::job_runs::Jobs;
-use dkron_ha::job_runs::status::{AuditStatus, JobsStatus};
+use dkron_ha::job_runs::overview::response::{AuditStatus, JobsStatus};
 use dkron_ha::pki::ca::ReconcileMetrics as _;
 use dkron_ha::sidecar;
-use dkron_ha::webhook::admission::{Outcome, ReviewLabels};
+use dkron_ha::webhook::admission::{AdmissionResult, ReviewLabels};
 use dkron_ha::webhook::server;
 use dkron_ha::wrapper::http_server::shared_status::{Counters, Snapshot};
-use dkron_ha::wrapper::state_machine::Health;
+use dkron_ha::wrapper::model::Health;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
@@ -29,7 +29,7 @@ pub fn webhook() -> String {
     dkron_ha::controller::Metrics::register(&mut registry).update_clusters("billing", &[], &clusters);
     let metrics = server::Metrics::new(registry);
     metrics.record_review(
-        &ReviewLabels { kind: "Pod", operation: "CREATE", outcome: Outcome::Patched, code: None },
+        &ReviewLabels { kind: "Pod", operation: "CREATE", outcome: AdmissionResult::Patched, code: None },
         Duration::ZERO,
     );
     metrics.record_http_error(hyper::StatusCode::NOT_FOUND);

@@ -1,7 +1,7 @@
 //! The responses of dkron's HTTP API and of `dkron raft list-peers`.
 
 use dkron_ha::common::protocol::state::{Leader, MemberStatus, RaftServer, SerfMember};
-use dkron_ha::wrapper::state_machine::{DkronView, RaftConfiguration};
+use dkron_ha::wrapper::server::{DkronView, RaftConfiguration};
 
 use crate::names::{Slot, ip_addr, ordinal_of, set_of, slot_of};
 use crate::world::World;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use dkron_ha::wrapper::state_machine::Marker;
+use dkron_ha::wrapper::server::Marker;
 
 use crate::names::{Ip, MAX_REPLICAS, Mask, bit, slots_in};
 

@@ -1,4 +1,4 @@
-//! Runs the steps of the [auditor](crate::job_runs::auditor) while the scheduler is running, announces their findings,
+//! Runs the steps of the [auditor](crate::job_runs::audit_loop) while the scheduler is running, announces their findings,
 //! and writes the scheduler's heartbeat.
 
 use std::convert::Infallible;
@@ -18,10 +18,10 @@ use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::text::list_names;
 use crate::job_runs::Jobs;
 use crate::job_runs::audit::dispatch_limit;
-use crate::job_runs::auditor::{AuditError, Auditor, Observed};
-use crate::job_runs::repair::Request;
+use crate::job_runs::audit_loop::{AuditError, Auditor, Observed};
+use crate::job_runs::overview::response::AuditStatus;
 use crate::job_runs::report::{DISPATCH_DELAY, Heartbeat, Progress, SchedulerStart};
-use crate::job_runs::status::AuditStatus;
+use crate::job_runs::requests::Request;
 use crate::sidecar::leader::context::{Context, MONITORING};
 use crate::sidecar::leader::paused_jobs;
 

@@ -24,7 +24,7 @@ use crate::common::names::{injected, object, path};
 use crate::common::protocol::run_log::RunLogQuery;
 use crate::dkron::direct::DkronSession;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
-use crate::job_runs::auditor::{AuditError, Environment, LogAnswer, Versioned};
+use crate::job_runs::audit_loop::{AuditError, Environment, LogAnswer, Versioned};
 use crate::job_runs::catch_up::RunAnswer;
 use crate::job_runs::report::{Heartbeat, Stored};
 use crate::sidecar::leader::context::Context;

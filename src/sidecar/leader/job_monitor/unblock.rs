@@ -17,7 +17,7 @@ use crate::dkron::{DkronError, grpc, if_found};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Unfinished;
 use crate::job_runs::budget::Budget;
-use crate::job_runs::status::{BlockedJob, UnblockRequest};
+use crate::job_runs::overview::response::{BlockedJob, UnblockRequest};
 use crate::job_runs::unblock::proof::{self, EndEvidence, FollowUp, RunState, Terminations};
 use crate::job_runs::unblock::scan;
 use crate::job_runs::unblock::watch::{Input, Policy, Step, WatchedRun};

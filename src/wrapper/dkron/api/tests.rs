@@ -11,7 +11,7 @@ use crate::common::protocol::state::{Leader, MemberStatus};
 use crate::wrapper::dkron::local::{LocalDkron, stringify_error};
 use crate::wrapper::dkron::mocks::{Handler, follower, free_port, ip, member_json, server_tags, start_mock};
 use crate::wrapper::dkron::runs::RunLister;
-use crate::wrapper::state_machine::Outcome;
+use crate::wrapper::model::RequestResult;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -110,7 +110,7 @@ fn finds_the_local_dkron_on_loopback_or_the_pod_ip() {
         line => follower(line),
     });
     assert!(dkron.fetch_view(TIMEOUT, &mut drop).is_some(), "dkron was restarted on another address");
-    let failed: Outcome<()> = dkron.leave(TIMEOUT);
+    let failed: RequestResult<()> = dkron.leave(TIMEOUT);
     assert_eq!(failed, Err("dkron returned HTTP 500".into()));
     assert_eq!(list_runs("a-0", 9), Err("dkron returned HTTP 500".into()));
 }

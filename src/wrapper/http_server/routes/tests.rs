@@ -7,7 +7,8 @@ use crate::common::protocol::state::{
     DiskState, Leader, MemberStatus, PROTOCOL_VERSION, Phase, RaftServer, SerfMember, WrapperState,
 };
 use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
-use crate::wrapper::state_machine::{Health, Reason, RestartCause};
+use crate::wrapper::model::Health;
+use crate::wrapper::server::{Reason, RestartCause};
 
 /// Returns the snapshot of a ready follower.
 pub fn snapshot() -> Snapshot {

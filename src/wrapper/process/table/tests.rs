@@ -42,8 +42,8 @@ pub fn table(text: &str) -> ProcessTable {
     ProcessTable::new(pid(1), text.split_terminator(',').map(parse), std::convert::identity)
 }
 
-pub fn dkron(number: i32) -> Dkron {
-    Dkron(id(number))
+pub fn dkron(number: i32) -> DkronPid {
+    DkronPid(id(number))
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn finds_neither_a_replacement_nor_a_reused_pid_again() {
     let table = table("2 1 sh, 4 2 dkron agent");
     assert_eq!(table.find_again(dkron(4)), Some(dkron(4)));
     assert_eq!(table.find_again(dkron(3)), None);
-    assert_eq!(table.find_again(Dkron(ProcessId { pid: pid(4), ..id(3) })), None);
+    assert_eq!(table.find_again(DkronPid(ProcessId { pid: pid(4), ..id(3) })), None);
 }
 
 #[test]

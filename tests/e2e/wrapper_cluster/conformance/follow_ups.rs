@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Instant, SystemTime};
 
 use dkron_ha::wrapper::dkron::runs::RunLister;
-use dkron_ha::wrapper::state_machine::{DispatchedRun, RunState};
+use dkron_ha::wrapper::server::{DispatchedRun, RunState};
 use libtest_mimic::Failed;
 use serde_json::{Value, json};
 use test_support::pod_client::jobs::in_two_seconds;

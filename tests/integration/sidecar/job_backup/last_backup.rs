@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dkron_ha::job_runs::status::{BackupStatus, SchedulerState};
+use dkron_ha::job_runs::overview::response::{BackupStatus, SchedulerState};
 use dkron_ha::sidecar::Timing;
 use serde_json::json;
 use tokio::io::AsyncReadExt as _;

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dkron_ha::job_runs::status::JobsStatus;
+use dkron_ha::job_runs::overview::response::JobsStatus;
 use serde_json::{Value, json};
 
 use super::fixture::Fixture;

@@ -1,9 +1,9 @@
 //! The leader's sidecar carries out the requests of `dkron-ha jobs run`.
 
 use dkron_ha::dkron::types;
-use dkron_ha::job_runs::repair::{Action, Answer, Request, Selection};
+use dkron_ha::job_runs::overview::response::{AuditStatus, JobsStatus};
 use dkron_ha::job_runs::report::{Cause, JobStamp, Miss, Outcome, Report, Stored, Trigger};
-use dkron_ha::job_runs::status::{AuditStatus, JobsStatus};
+use dkron_ha::job_runs::requests::{Action, Answer, Request, Selection};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use dkron_ha::common::diagnostics;
-use dkron_ha::webhook::admission::{Outcome, ReviewError, ReviewLabels, ReviewResponse, Reviewer};
+use dkron_ha::webhook::admission::{AdmissionResult, ReviewError, ReviewLabels, ReviewResponse, Reviewer};
 
 use super::WAIT_TIMEOUT;
 
@@ -53,7 +53,7 @@ impl Reviewer for MockReviewer {
             b"malformed" => return Err(ReviewError::Malformed("not an AdmissionReview".into())),
             b"internal" => return Err(ReviewError::Internal("DKHA-201 internal error".into())),
             b"panic" => panic!("{PANIC_MESSAGE}"),
-            b"reject" => pod_labels(Outcome::Rejected, Some(diagnostics::UNKNOWN_ANNOTATION)),
+            b"reject" => pod_labels(AdmissionResult::Rejected, Some(diagnostics::UNKNOWN_ANNOTATION)),
             b"wait" => {
                 self.has_blocked.store(true, Ordering::SeqCst);
                 let guard = self.is_released.lock().unwrap();
@@ -61,9 +61,9 @@ impl Reviewer for MockReviewer {
                     self.released.wait_timeout_while(guard, WAIT_TIMEOUT, |is_released| !*is_released).unwrap();
                 assert!(!wait_result.timed_out(), "the test never released the blocked review");
                 drop(guard);
-                pod_labels(Outcome::Patched, None)
+                pod_labels(AdmissionResult::Patched, None)
             }
-            _ => pod_labels(Outcome::Unchanged, None),
+            _ => pod_labels(AdmissionResult::Unchanged, None),
         };
         let body = format!("{{\"length\":{}}}", body.len()).into_bytes();
         Ok(ReviewResponse { body, labels: metric_labels })

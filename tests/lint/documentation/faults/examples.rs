@@ -6,7 +6,7 @@ use dkron_ha::common::diagnostics::{self as codes, Code};
 use dkron_ha::common::job_error::JobError;
 use dkron_ha::common::protocol::diagnosis::{Crash, Diagnosis, Volume, VolumeFault};
 use dkron_ha::health::{Agent, Cluster, JobsReport, PodSummary, Replicas, Server, SharedService};
-use dkron_ha::wrapper::state_machine::Fault;
+use dkron_ha::wrapper::model::Fault;
 use dkron_ha::wrapper::unmanaged::UnmanagedServer;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, from_value, json};

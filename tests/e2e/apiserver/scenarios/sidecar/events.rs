@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::wrapper::state_machine::{Reason, RestartCause};
+use dkron_ha::wrapper::server::{Reason, RestartCause};
 use serde_json::Value;
 use test_support::report::{Row, Times};
 use test_support::wait::wait_until;

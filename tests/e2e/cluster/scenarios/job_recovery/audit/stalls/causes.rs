@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::job_runs::status::BlockCause;
+use dkron_ha::job_runs::overview::response::BlockCause;
 use nix::sys::signal::Signal;
 use serde_json::json;
 use test_support::report::Row;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use dkron_ha::common::names::port::SIDECAR;
-use dkron_ha::job_runs::status::{BlockCause, JobsStatus};
+use dkron_ha::job_runs::overview::response::{BlockCause, JobsStatus};
 use serde_json::{Value, json};
 use test_support::wait::{TimedOut, wait_until_with};
 use test_support::workload::jobs::{Job, Schedule, Tag};

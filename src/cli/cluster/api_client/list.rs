@@ -1,0 +1,70 @@
+//! Lists one kind of object, page by page.
+
+use std::collections::BTreeMap;
+
+use kube::Client;
+use kube::api::ListParams;
+use kube::core::Request;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::cli::cluster::api_client::{ApiResult, REQUEST_TIMEOUT, parse_items};
+use crate::common::k8s::list::read_pages;
+
+/// The number of objects per request, as in kubectl. A single request for a long list would time out.
+const PAGE_SIZE: u32 = 500;
+
+pub type ByNamespace<T> = BTreeMap<String, Vec<T>>;
+
+/// Selects the objects that match a label selector. The empty one matches all.
+pub fn labelled(selector: &str) -> ListParams {
+    ListParams::default().labels(selector)
+}
+
+/// Lists the objects at `path`, except any that cannot be parsed.
+///
+/// # Errors
+/// Fails if any page cannot be read.
+pub async fn list<T: DeserializeOwned>(client: &Client, path: &str, selection: &ListParams) -> ApiResult<Vec<T>> {
+    let mut objects = Vec::new();
+    for_each_item(client, path, selection, &mut |item| objects.extend(parse_items(&[item]))).await?;
+    Ok(objects)
+}
+
+/// Like [`list`], for a `path` that spans all namespaces. Keeps only the objects of the wanted ones.
+///
+/// # Errors
+/// Fails if any page cannot be read.
+pub async fn list_by_namespace<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    selection: &ListParams,
+    is_wanted: impl Fn(&str) -> bool,
+) -> ApiResult<ByNamespace<T>> {
+    let mut objects = ByNamespace::new();
+    let mut keep = |item: Value| {
+        if let Some(namespace) = item["metadata"]["namespace"].as_str().filter(|name| is_wanted(name)) {
+            objects.entry(namespace.to_owned()).or_default().extend(parse_items(&[item]));
+        }
+    };
+    for_each_item(client, path, selection, &mut keep).await?;
+    Ok(objects)
+}
+
+async fn for_each_item(
+    client: &Client,
+    path: &str,
+    selection: &ListParams,
+    visit: &mut impl FnMut(Value),
+) -> ApiResult<()> {
+    let request = |params: &_| Request::new(path).list(params);
+    let parse = |item: &RawValue| {
+        let mut item: Value = serde_json::from_str(item.get()).map_err(kube::Error::SerdeError)?;
+        // The managed fields are about half of an object's size, and nothing reads them.
+        item.pointer_mut("/metadata/managedFields").map(Value::take);
+        visit(item);
+        Ok(())
+    };
+    read_pages(client, request, selection.clone().limit(PAGE_SIZE), REQUEST_TIMEOUT, parse).await.map(drop)
+}

@@ -1,0 +1,46 @@
+//! Turns the [findings](crate::health) of a cluster into the result of a check. Does no I/O.
+
+use super::{CheckResult, Fault, Topic};
+use crate::cli::cluster::api_client::ApiError;
+use crate::health::{Finding, Severity};
+
+pub const TOPIC: Topic = Topic { unit: "cluster", statement: "the servers, agents and jobs are healthy" };
+
+pub fn check_cluster(namespace: &str, cluster: &str, findings: &[Finding]) -> CheckResult {
+    let of = |severity| findings.iter().filter(move |finding| finding.severity == severity);
+    let faults = |severity| of(severity).map(|it| Fault::new(it.code, &it.problem, &it.fix)).collect::<Vec<_>>();
+    let result = match (faults(Severity::Error), of(Severity::Unknown).next()) {
+        (errors, Some(unknown)) if errors.is_empty() => Err(ApiError { status: 0, message: unknown.problem.clone() }),
+        (errors, _) => Ok(errors),
+    };
+    let description = format!("{namespace}: the servers, agents and jobs of {cluster} are healthy");
+    let failure = format!("{namespace}: a server, an agent or a job of {cluster} has a problem");
+    CheckResult::new(description, failure, result).with_warnings(faults(Severity::Warning))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::commands::check::Grade;
+    use crate::common::diagnostics::JOB_BLOCKED;
+    use crate::common::text::Names;
+
+    #[test]
+    fn the_most_severe_finding_decides_the_outcome_and_a_warning_passes() {
+        let check = |severities: &[Severity]| {
+            let finding = |severity: &Severity| Finding {
+                code: JOB_BLOCKED,
+                severity: *severity,
+                subjects: Names::default(),
+                problem: severity.text().into(),
+                fix: String::new(),
+            };
+            check_cluster("billing", "cron", &severities.iter().map(finding).collect::<Vec<_>>())
+        };
+        assert!(check(&[]).to_string().starts_with("ok"));
+        let warning = check(&[Severity::Warning]);
+        assert!(warning.outcome == Grade::Ok && warning.to_string().starts_with("warning"), "{warning}");
+        assert_eq!(check(&[Severity::Unknown, Severity::Warning]).outcome, Grade::Unknown);
+        assert_eq!(check(&[Severity::Error, Severity::Unknown]).outcome, Grade::Failed);
+    }
+}

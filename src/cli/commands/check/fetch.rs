@@ -1,0 +1,395 @@
+//! Sends the API requests of `dkron-ha check`, and passes the responses to the checks.
+//!
+//! Nothing is changed in the cluster. Every POST is a dry run or an access review, and neither is stored.
+
+use std::future::ready;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
+use hyper::Method;
+use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReviewStatus};
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::version::Info;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::DynamicObject;
+use kube::{Client, Resource as _};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Value, json};
+use tokio::join;
+
+use crate::cli::cluster::api_client::collections::{Collection, Collections};
+use crate::cli::cluster::api_client::{self, ApiError, ApiResult, PodProxy, get, labelled, list, parse_items, send};
+use crate::cli::cluster::observe_health::{self, SETTLE_TIME};
+use crate::cli::commands::check::installation::{
+    AccessReview, FIX_INSTALL_AS_ADMIN, FIX_REINSTALL, InstalledObject, Lookup, Replica,
+};
+use crate::cli::commands::check::monitoring::{self, Monitors};
+use crate::cli::commands::check::namespace::{NamespaceSnapshot, UnlistedKind};
+use crate::cli::commands::check::{CheckResult, Grade, Topic, admission, cluster, installation, production};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
+use crate::common::names::object::{INSTALLATION, JOB_BACKUP_SECRET};
+use crate::common::names::{label, path};
+use crate::controller::api_resource;
+use crate::health::{self, Cluster};
+use crate::install;
+
+/// The number of namespaces that are checked at once, and of test pods in each.
+const MAX_CONCURRENT_NAMESPACES: usize = 16;
+const MAX_CONCURRENT_PODS: usize = 64;
+
+const SECRET_TOPIC: Topic = Topic { unit: "namespace", statement: "the job backup's Secret can be created" };
+const ADMISSION_TOPIC: Topic = Topic { unit: "test pod", statement: "admitted by the webhook, quotas and policies" };
+
+#[derive(Clone, Copy)]
+struct Scope<'a> {
+    install_namespace: &'a str,
+    for_production: bool,
+}
+
+/// Runs all checks.
+///
+/// With `pre_install`, `namespace` is where dkron-ha would be installed. Otherwise it is the only dkron namespace to
+/// check, and `None` checks all opted-in namespaces.
+///
+/// # Errors
+/// Fails if even the API server's version cannot be read.
+pub async fn run_checks(
+    client: &Client,
+    pre_install: bool,
+    for_production: bool,
+    namespace: Option<&str>,
+) -> Result<Vec<CheckResult>, ApiError> {
+    let mut results = vec![installation::check_version(&get::<Info>(client, "/version").await?.git_version)];
+    if pre_install {
+        results.extend(check_before_install(client, namespace.unwrap_or(INSTALLATION)).await);
+        return Ok(results);
+    }
+    let configuration = api_client::installation::get_configuration(client).await.ok();
+    let install_namespace = api_client::installation::namespace(configuration.as_ref());
+    let scope = Scope { install_namespace, for_production };
+    let namespaces = async {
+        let Some(name) = namespace else { return check_opted_in_namespaces(client, scope).await };
+        let path = format!("/api/v1/namespaces/{name}");
+        Box::pin(check_namespace(client, &Collections::default(), name, get(client, &path), scope)).await
+    };
+    let (installation, monitoring, namespaces) = join!(
+        Box::pin(check_installation(client, scope, configuration.as_ref())),
+        check_monitoring(client, install_namespace),
+        Box::pin(namespaces)
+    );
+    results.extend(installation.into_iter().chain(monitoring).chain(namespaces));
+    Ok(results)
+}
+
+/// Returns `None` without the Prometheus Operator, or without the permission to read its objects.
+async fn check_monitoring(client: &Client, namespace: &str) -> Option<CheckResult> {
+    let list = async |path: String, selector| {
+        list(client, &format!("/apis/monitoring.coreos.com/v1/{path}"), &labelled(selector)).await.ok()
+    };
+    let own = |plural| list(format!("namespaces/{namespace}/{plural}"), "app.kubernetes.io/part-of=dkron-ha");
+    let (monitors, rules) = (own("podmonitors").await?, own("prometheusrules").await?);
+    let kinds = [
+        Monitors { kind: "PodMonitor", field: "podMonitor", objects: &monitors },
+        Monitors { kind: "PrometheusRule", field: "rule", objects: &rules },
+    ];
+    let namespace: Namespace = get(client, &format!("/api/v1/namespaces/{namespace}")).await.ok()?;
+    // Without any Prometheus, another program may read the objects.
+    let prometheuses = list("prometheuses".into(), "").await.filter(|found| !found.is_empty())?;
+    monitoring::check_selected(&kinds, &namespace.metadata, &prometheuses)
+}
+
+async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<CheckResult> {
+    let objects = required_objects(install_namespace, None);
+    let review_create = |object| {
+        let kind = api_resource(object);
+        let permission = ResourceAttributes {
+            verb: Some("create".into()),
+            group: Some(kind.group),
+            resource: Some(kind.plural),
+            namespace: Some(install_namespace.into()),
+            ..ResourceAttributes::default()
+        };
+        review_access(client, None, permission)
+    };
+    let reviews = join_all(objects.iter().map(review_create)).await;
+    let permissions = CheckResult::new(
+        "you can create all dkron-ha objects",
+        "you lack permissions to install dkron-ha",
+        installation::check_permissions(reviews, FIX_INSTALL_AS_ADMIN),
+    );
+    if permissions.outcome != Grade::Ok {
+        return vec![permissions];
+    }
+    // If the installation namespace does not exist yet, only dry-run the creation of dkron-ha's cluster-scoped objects,
+    // because a dry run in a missing namespace always fails.
+    let namespace_exists = get::<IgnoredAny>(client, &format!("/api/v1/namespaces/{install_namespace}")).await.is_ok();
+    let testable = objects.iter().filter(|object| namespace_exists || namespace_of(object).is_empty());
+    let responses =
+        join_all(testable.map(|object| dry_run_create::<IgnoredAny>(client, namespace_of(object), object))).await;
+    let faults: Result<Vec<_>, _> = responses.into_iter().map(admission::check_dry_run).collect();
+    let admission = CheckResult::new(
+        "admission policies accept the dkron-ha objects",
+        "the API server would reject some dkron-ha objects",
+        faults.map(|per_object| per_object.into_iter().flatten().collect()),
+    );
+    vec![permissions, admission]
+}
+
+/// Checks the dkron-ha installation in `namespace`: its objects, `caBundle`, RBAC permissions and webhook pods.
+async fn check_installation(
+    client: &Client,
+    Scope { install_namespace: namespace, for_production }: Scope<'_>,
+    configuration: Option<&MutatingWebhookConfiguration>,
+) -> Vec<CheckResult> {
+    let deployment = api_client::installation::get_deployment(client, namespace).await.ok();
+    let manifests = required_objects(namespace, deployment.as_ref());
+    let objects: Vec<InstalledObject> = parse_items(&manifests);
+    let now = Timestamp::now().as_second();
+    let look_up = |(manifest, expected)| look_up(client, manifest, expected);
+    // Collect the permissions that the webhook needs from its Role and `ClusterRole`, which are both named `dkron-ha`.
+    // Filtering by name alone is enough, because the other installation objects with that name have no `rules`.
+    let roles = objects.iter().filter(|object| deployment.is_some() && object.metadata.name() == INSTALLATION);
+    let user = format!("system:serviceaccount:{namespace}:{INSTALLATION}");
+    let (stored, reviews, pods) = join!(
+        join_all(manifests.iter().zip(&objects).map(look_up)),
+        join_all(roles.flat_map(installation::role_permissions).map(|it| review_access(client, Some(&user), it))),
+        join_all(deployment.iter().map(|deployment| check_webhook_pods(client, namespace, deployment, now))),
+    );
+    let mut results = vec![CheckResult::new(
+        format!("dkron-ha is fully installed in namespace {namespace}"),
+        format!("the installation in namespace {namespace} is missing or incomplete"),
+        installation::check_objects_exist(&stored),
+    )];
+    results.extend(configuration.map(|configuration| installation::check_ca_bundle(configuration, now)));
+    let Some(deployment) = deployment else { return results };
+    results.push(CheckResult::new(
+        "the webhook has the RBAC permissions that it needs",
+        "the webhook lacks RBAC permissions",
+        installation::check_permissions(reviews, FIX_REINSTALL),
+    ));
+    results.extend(pods.into_iter().flatten().chain(for_production.then(|| production::check_webhook(&deployment))));
+    results
+}
+
+async fn look_up<'a>(client: &Client, manifest: &Value, expected: &'a InstalledObject) -> Lookup<'a> {
+    let path = format!("{}/{}", collection_path(manifest, expected.metadata.namespace()), expected.metadata.name());
+    Lookup { expected, stored: get(client, &path).await }
+}
+
+async fn check_webhook_pods(client: &Client, namespace: &str, deployment: &Deployment, now: i64) -> Vec<CheckResult> {
+    let mut pods = api_client::installation::list_pods(client, namespace).await;
+    pods.retain(|pod| !pod.metadata.is_terminating());
+    let admin_port = |pod: &Pod| {
+        let port = pod.all_containers().next().and_then(|container| container.ports.as_ref()?.get(1));
+        PodProxy::new(client, pod, port.and_then(|port| port.container_port.try_into().ok()).unwrap_or_default())
+    };
+    let ask = async |pod| Replica { readiness: admin_port(&pod).get(path::READYZ).await, pod };
+    let running: Vec<_> = pods.iter().filter(|pod| pod.is_running()).cloned().collect();
+    let check = async |pod| installation::check_serving_certificate(pod, admin_port(pod).get(path::METRICS).await, now);
+    let (replicas, certificates) = join!(join_all(pods.into_iter().map(ask)), join_all(running.iter().map(check)));
+    let mut results = vec![CheckResult::new(
+        "all webhook replicas are ready",
+        "the webhook Deployment is unhealthy",
+        Ok(installation::replica_faults(deployment, &replicas)),
+    )];
+    results.extend(certificates);
+    results
+}
+
+async fn check_opted_in_namespaces(client: &Client, scope: Scope<'_>) -> Vec<CheckResult> {
+    let selection = labelled(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
+    let response = list::<Namespace>(client, "/api/v1/namespaces", &selection).await;
+    let namespaces: Vec<_> =
+        response.iter().flatten().filter(|namespace| !namespace.metadata.is_terminating()).collect();
+    let mut results = vec![match &response {
+        Ok(_) => CheckResult::passed(format!("opted-in namespaces: {}", namespaces.len())),
+        Err(error) => CheckResult::unknown("opted-in namespaces; pass -n to check your own".into(), error.clone()),
+    }];
+    if namespaces.is_empty() {
+        // No namespace is opted in, so no per-namespace check will exercise the webhook. Test it here instead, by
+        // creating a sample pod in the namespace `default` as a dry run.
+        let dry_run = dry_run_create(client, "default", &admission::sample_pod()).await;
+        results.push(CheckResult::new(
+            "the webhook responds to admission requests",
+            "the webhook is not injecting pods",
+            admission::check_webhook_responds(dry_run),
+        ));
+    }
+    let collections = Collections::prefetch(client, &namespaces.iter().map(|it| it.metadata.name()).collect()).await;
+    let check = async |object: &Namespace| {
+        Box::pin(check_namespace(client, &collections, object.metadata.name(), ready(Ok(object.clone())), scope)).await
+    };
+    results.extend(stream::iter(namespaces).map(check).buffered(MAX_CONCURRENT_NAMESPACES).concat().await);
+    results
+}
+
+async fn check_namespace(
+    client: &Client,
+    collections: &Collections,
+    name: &str,
+    namespace_object: impl Future<Output = ApiResult<Namespace>>,
+    Scope { install_namespace, for_production }: Scope<'_>,
+) -> Vec<CheckResult> {
+    let read_json = |collection| collections.read_manifests(client, collection, name);
+    // A test pod must have every field of its template, including those of a newer Kubernetes.
+    let (
+        untyped_sets,
+        workloads,
+        injected_pods,
+        service_accounts,
+        role_bindings,
+        services,
+        network_policies,
+        budgets,
+        namespace_object,
+    ) = join!(
+        read_json(Collection::STATEFUL_SETS),
+        join_all(Collection::OTHER_WORKLOADS.map(read_json)),
+        collections.read(client, Collection::INJECTED_PODS, name),
+        collections.read(client, Collection::SERVICE_ACCOUNTS, name),
+        collections.read(client, Collection::ROLE_BINDINGS, name),
+        collections.read(client, Collection::SERVICES, name),
+        collections.read(client, Collection::NETWORK_POLICIES, name),
+        collections.read(client, Collection::BUDGETS, name),
+        namespace_object,
+    );
+    let (mut other_workloads, mut unlisted_kinds) = (Vec::new(), Vec::new());
+    for (collection, listed) in Collection::OTHER_WORKLOADS.into_iter().zip(workloads) {
+        match listed {
+            Ok(workloads) => other_workloads.extend(workloads),
+            Err(error) => unlisted_kinds.push(UnlistedKind { kind: collection.kind, error }),
+        }
+    }
+    let mut snapshot = NamespaceSnapshot {
+        name,
+        install_namespace,
+        stateful_sets: untyped_sets.as_deref().map(parse_items).map_err(ApiError::clone),
+        other_workloads,
+        unlisted_kinds,
+        injected_pods,
+        service_accounts,
+        role_bindings,
+        services,
+        network_policies,
+        namespace_object,
+    };
+    let is_opted_in = snapshot.may_be_opted_in();
+    mark_injected(&mut snapshot.stateful_sets, &snapshot.injected_pods, is_opted_in);
+    let mut results = snapshot.run_checks();
+    let sets = untyped_sets.unwrap_or_default();
+    let (clusters, pods, secret) = join!(
+        Box::pin(check_clusters(client, &snapshot, budgets.as_deref().unwrap_or_default())),
+        check_admission(client, &snapshot, &sets),
+        join_all(snapshot.needs_backup_secret().then(|| explain_missing_secret(client, name))),
+    );
+    results.extend(clusters.into_iter().chain(pods).chain(secret.into_iter().flatten()));
+    results.extend(for_production.then(|| production::check_namespace(&snapshot, &budgets)));
+    results
+}
+
+fn mark_injected(sets: &mut ApiResult<Vec<StatefulSet>>, pods: &ApiResult<Vec<Pod>>, is_opted_in: bool) {
+    let sets = sets.as_deref_mut().unwrap_or_default();
+    observe_health::mark_injected(sets, pods.as_deref().unwrap_or_default(), is_opted_in);
+}
+
+async fn check_clusters(
+    client: &Client,
+    snapshot: &NamespaceSnapshot<'_>,
+    budgets: &[PodDisruptionBudget],
+) -> Vec<CheckResult> {
+    let name = snapshot.name;
+    let mut clusters = observe_clusters(client, budgets, name, &snapshot.stateful_sets, &snapshot.injected_pods).await;
+    if clusters.iter().any(Cluster::may_be_changing) {
+        tokio::time::sleep(SETTLE_TIME).await;
+        let fresh = Collections::default();
+        let mut sets = fresh.read(client, Collection::STATEFUL_SETS, name).await;
+        let pods = fresh.read(client, Collection::INJECTED_PODS, name).await;
+        mark_injected(&mut sets, &pods, snapshot.may_be_opted_in());
+        clusters = observe_clusters(client, budgets, name, &sets, &pods).await;
+    }
+    let mut results = Vec::new();
+    for observed in clusters {
+        let result = cluster::check_cluster(name, &observed.name, &health::findings(&observed));
+        results.push(result.in_namespace(name, cluster::TOPIC));
+    }
+    results
+}
+
+async fn check_admission(client: &Client, snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<CheckResult> {
+    let name = snapshot.name;
+    let check = async |admission::TestPod { title, manifest, exists }| {
+        let result = CheckResult::new(
+            format!("{name}: {title} passes the webhook, quotas and policies"),
+            format!("{name}: {title} would be rejected or left uninjected"),
+            admission::check_pod_dry_run(dry_run_create(client, name, &manifest).await, exists),
+        );
+        result.in_namespace(name, ADMISSION_TOPIC)
+    };
+    stream::iter(admission::test_pods(snapshot, sets)).map(check).buffered(MAX_CONCURRENT_PODS).collect().await
+}
+
+/// Returns a result only if the job backup's Secret is missing, and the API server would refuse to create it.
+async fn explain_missing_secret(client: &Client, namespace: &str) -> Option<CheckResult> {
+    let secret = install::jobs_secret(namespace);
+    let fault = admission::secret_fault(dry_run_create::<IgnoredAny>(client, namespace, &secret).await)?;
+    // A full quota also refuses the dry run of a Secret that exists.
+    let path = format!("{}/{JOB_BACKUP_SECRET}", collection_path(&secret, namespace));
+    get::<IgnoredAny>(client, &path).await.err().filter(|error| error.status == 404)?;
+    let description = format!("{namespace}: {}", SECRET_TOPIC.statement);
+    let failure = format!("{namespace}: the job backup's Secret would be rejected");
+    Some(CheckResult::new(description, failure, Ok(vec![fault])).in_namespace(namespace, SECRET_TOPIC))
+}
+
+/// Observes the dkron clusters of a namespace. If its pods cannot be listed, other checks report that.
+async fn observe_clusters(
+    client: &Client,
+    budgets: &[PodDisruptionBudget],
+    namespace: &str,
+    sets: &ApiResult<Vec<StatefulSet>>,
+    pods: &ApiResult<Vec<Pod>>,
+) -> Vec<Cluster> {
+    let Ok(pods) = pods else { return Vec::new() };
+    let sets = sets.as_deref().unwrap_or_default();
+    let observe = |name| observe_health::observe(client, namespace, name, sets, pods, budgets);
+    join_all(observe_health::cluster_names(sets, pods).into_iter().map(observe)).await
+}
+
+/// Returns the objects that an installation with this webhook Deployment must have. Without a Deployment, the
+/// webhook is assumed to run with its default flags.
+fn required_objects(install_namespace: &str, deployment: Option<&Deployment>) -> Vec<Value> {
+    let options = installation::minimal_options(install_namespace, deployment);
+    install::installation_objects(&options).into_iter().map(|(_, object)| object).collect()
+}
+
+/// Asks the API server whether `user` has a permission. `None` stands for the user who runs this command.
+async fn review_access(client: &Client, user: Option<&str>, permission: ResourceAttributes) -> ApiResult<AccessReview> {
+    #[derive(Deserialize)]
+    struct Response {
+        status: SubjectAccessReviewStatus,
+    }
+
+    let collection = if user.is_none() { "selfsubjectaccessreviews" } else { "subjectaccessreviews" };
+    let review = json!({"spec": {"user": user, "resourceAttributes": permission}});
+    let response: Response =
+        send(client, Method::POST, &format!("/apis/authorization.k8s.io/v1/{collection}"), &review).await?;
+    Ok(AccessReview { permission, is_allowed: response.status.allowed })
+}
+
+async fn dry_run_create<T: DeserializeOwned>(client: &Client, namespace: &str, object: &Value) -> ApiResult<T> {
+    send(client, Method::POST, &format!("{}?dryRun=All", collection_path(object, namespace)), object).await
+}
+
+/// Returns the object's `metadata.namespace`, or `""` for a cluster-scoped object.
+fn namespace_of(object: &Value) -> &str {
+    object["metadata"]["namespace"].as_str().unwrap_or_default()
+}
+
+/// Returns the API path for objects of the same kind as `object`. An empty `namespace` means cluster scope.
+fn collection_path(object: &Value, namespace: &str) -> String {
+    DynamicObject::url_path(&api_resource(object), Some(namespace).filter(|name| !name.is_empty()))
+}

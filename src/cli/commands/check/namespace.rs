@@ -1,0 +1,311 @@
+//! Checks of a namespace that runs dkron: whether the objects that dkron pods need exist. Does no I/O.
+#![allow(clippy::missing_errors_doc, reason = "every error is the failed API request that prevented the check")]
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServiceAccount};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::rbac::v1::RoleBinding;
+use serde_json::Value;
+
+use super::wrapper_port::Network;
+use super::{CheckResult, Fault, Findings, Topic};
+use crate::cli::cluster::api_client::{ApiError, ApiResult, optional_object};
+use crate::common::config::settings::Settings;
+use crate::common::diagnostics;
+use crate::common::k8s::metadata::MetadataExt;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
+use crate::common::names::{EXCLUDED_NAMESPACES, join_service, label, object};
+use crate::controller::cluster::{Cluster, find_clusters};
+use crate::controller::injected_sets::{awaits_restart, explain_uninjected};
+use crate::controller::observed::{ObservedState, find_by_name};
+use crate::controller::services;
+use crate::injection::{Engine, Kind, NoClusters, Profile, Warning};
+
+/// The API server's responses for one namespace and the objects in it.
+#[derive(Debug)]
+pub struct NamespaceSnapshot<'a> {
+    pub name: &'a str,
+    /// The namespace that dkron-ha is installed in.
+    pub install_namespace: &'a str,
+    pub stateful_sets: ApiResult<Vec<StatefulSet>>,
+    /// The Deployments, and the other objects that create pods.
+    pub other_workloads: Vec<Value>,
+    /// The kinds that `other_workloads` lacks. They are a warning, so that they do not change the exit code for a user
+    /// whose role only covers what dkron uses.
+    pub unlisted_kinds: Vec<UnlistedKind>,
+    pub injected_pods: ApiResult<Vec<Pod>>,
+    pub service_accounts: ApiResult<Vec<ServiceAccount>>,
+    pub role_bindings: ApiResult<Vec<RoleBinding>>,
+    pub services: ApiResult<Vec<Service>>,
+    pub network_policies: ApiResult<Vec<NetworkPolicy>>,
+    pub namespace_object: ApiResult<Namespace>,
+}
+
+/// A kind of workload that could not be listed.
+#[derive(Debug)]
+pub struct UnlistedKind {
+    pub kind: &'static str,
+    pub error: ApiError,
+}
+
+impl NamespaceSnapshot<'_> {
+    /// Runs the checks of this namespace that only evaluate the stored API responses. Checks that create a pod as a dry
+    /// run are not included.
+    pub fn run_checks(&self) -> Vec<CheckResult> {
+        let result = |description: &'static str, failure_summary: &str, findings| {
+            let namespace = self.name;
+            CheckResult::new(format!("{namespace}: {description}"), format!("{namespace}: {failure_summary}"), findings)
+                .in_namespace(namespace, Topic { unit: "namespace", statement: description })
+        };
+        let mut results =
+            vec![result("namespace is opted in to injection", "namespace is not opted in", self.check_opt_in())];
+        if self.may_run_dkron() {
+            let observed = self.observed_state();
+            let with_observed = |check: fn(&Self, &ObservedState) -> Findings| check(self, observed.as_ref()?);
+            results.extend([
+                result(
+                    "ServiceAccounts and RoleBindings exist",
+                    "a ServiceAccount or RoleBinding is missing",
+                    with_observed(|it, _| it.check_service_accounts()),
+                ),
+                result(
+                    "Services exist and give the servers DNS names",
+                    "a Service is missing or misconfigured",
+                    with_observed(Self::check_services),
+                ),
+                result(
+                    "NetworkPolicies and meshes allow the wrapper's port",
+                    "the wrapper's port is blocked between the servers",
+                    with_observed(|it, observed| it.check_network(observed, Network::faults)),
+                )
+                .with_warnings(
+                    with_observed(|it, observed| it.check_network(observed, Network::agent_faults)).unwrap_or_default(),
+                ),
+                result(
+                    if self.opted_out().next().is_some() {
+                        "the dkron StatefulSets that have not opted out are injected"
+                    } else {
+                        "all dkron StatefulSets and servers are injected"
+                    },
+                    "a dkron StatefulSet or server is not injected",
+                    self.check_sets_are_injected(),
+                )
+                .with_warnings(self.opted_out().chain(describe_unlisted(self.name, &self.unlisted_kinds)).collect()),
+            ]);
+        }
+        results
+    }
+
+    /// Whether dkron may be running in the namespace. True if the namespace is opted in to injection, if its Namespace
+    /// object could not be read, or if it contains injected workloads.
+    pub fn may_run_dkron(&self) -> bool {
+        self.may_be_opted_in() || self.observed_state().is_ok_and(|observed| observed.has_injected_workloads())
+    }
+
+    pub fn may_be_opted_in(&self) -> bool {
+        self.check_opt_in().unwrap_or_default().is_empty()
+    }
+
+    pub fn needs_backup_secret(&self) -> bool {
+        self.observed_state().is_ok_and(|observed| observed.needs_backup_secret())
+    }
+
+    fn check_opt_in(&self) -> Findings {
+        let name = self.name;
+        let fault = |problem: &str, fix: &str| vec![Fault::new(diagnostics::NOT_OPTED_IN, problem, fix)];
+        let Some(namespace) = optional_object(&self.namespace_object)? else {
+            return Ok(fault("the namespace does not exist", &format!("kubectl create namespace {name}")));
+        };
+        if name == self.install_namespace || EXCLUDED_NAMESPACES.contains(&name) {
+            return Ok(fault("this namespace is always excluded from injection", "run dkron in another namespace"));
+        }
+        let opt_in_label = format!("{}={}", label::INJECTION, label::INJECTION_ENABLED);
+        let problem = match namespace.metadata.label(label::INJECTION) {
+            Some(label::INJECTION_ENABLED) => return Ok(Vec::new()),
+            Some(value) => format!("the label {} is {value:?}, not {:?}", label::INJECTION, label::INJECTION_ENABLED),
+            None => format!("the namespace lacks the label {opt_in_label}"),
+        };
+        Ok(fault(&problem, &format!("kubectl label --overwrite namespace {name} {opt_in_label}")))
+    }
+
+    /// Returns the injected StatefulSets and pods in the form that the controller uses, so that the checks can reuse
+    /// the controller's logic.
+    fn observed_state(&self) -> ApiResult<ObservedState> {
+        Ok(ObservedState {
+            sets: self.stateful_sets.as_ref()?.iter().filter(|set| set.metadata.is_injected()).cloned().collect(),
+            pods: self.injected_pods.clone()?,
+            ..ObservedState::default()
+        })
+    }
+
+    fn check_service_accounts(&self) -> Findings {
+        let (accounts, bindings) = (self.service_accounts.as_ref()?, self.role_bindings.as_ref()?);
+        let namespace = self.name;
+        let account = object::SERVER_ACCOUNT;
+        if find_by_name(accounts, account).is_none() {
+            let problem = format!("ServiceAccount {account} does not exist");
+            let fix = format!("dkron-ha manifests --for-namespace {namespace} | kubectl apply -f -");
+            return Ok(vec![Fault::new(diagnostics::MISSING_SERVICE_ACCOUNT, problem, fix)]);
+        }
+        let is_missing = |role: &&str| {
+            let bindings = bindings.iter().filter(|binding| binding.role_ref.name == *role);
+            bindings.flat_map(|binding| binding.subjects.iter().flatten()).all(|subject| subject.name != account)
+        };
+        let fault = |role| {
+            let fix = format!(
+                "kubectl -n {namespace} create rolebinding {role}:{account} --clusterrole={role} \
+                 --serviceaccount={namespace}:{account}"
+            );
+            Fault::new(
+                diagnostics::MISSING_SERVICE_ACCOUNT,
+                format!("ServiceAccount {account} lacks the role {role}"),
+                fix,
+            )
+        };
+        let backup_role = self.needs_backup_secret().then_some(object::JOB_BACKUP_SECRET);
+        Ok([object::SERVER_ACCOUNT].into_iter().chain(backup_role).filter(is_missing).map(fault).collect())
+    }
+
+    /// Checks that each dkron cluster has its three Services, and that a user's own ones can do their work.
+    fn check_services(&self, observed: &ObservedState) -> Findings {
+        let clusters = find_clusters(observed);
+        let mut faults = orphan_faults(&observed.pods, &clusters);
+        for cluster in &clusters {
+            for name in &cluster.service_names() {
+                let existing = self.services.as_ref()?;
+                match find_by_name(existing, name) {
+                    // The cluster's own findings say so.
+                    Some(_) if services::find_other_owner(name, cluster, &clusters, existing).is_some() => {}
+                    None => {
+                        let fix = "make sure that the dkron-ha controller is running, or create the Service yourself";
+                        faults.push(Fault::new(
+                            diagnostics::SERVICE_MISCONFIGURED,
+                            format!("Service {name} does not exist"),
+                            fix,
+                        ));
+                    }
+                    Some(service) => {
+                        let fix = format!("kubectl -n {} edit service {name}", self.name);
+                        let fault = |problem| {
+                            Fault::new(diagnostics::SERVICE_MISCONFIGURED, format!("Service {name}: {problem}"), &fix)
+                        };
+                        if *name == cluster.service_name {
+                            faults.extend(services::find_problems(service, cluster).into_iter().map(fault));
+                        } else if *name == join_service(&cluster.name) {
+                            faults.extend(services::find_join_problem(service, cluster).map(fault));
+                        }
+                    }
+                }
+            }
+        }
+        Ok(faults)
+    }
+
+    fn check_network<'a>(
+        &'a self,
+        observed: &'a ObservedState,
+        check: fn(&Network<'a>, &Cluster) -> Vec<Fault>,
+    ) -> Findings {
+        let labels = optional_object(&self.namespace_object)?.and_then(|namespace| namespace.metadata.labels.clone());
+        let network = Network {
+            namespace: self.name,
+            namespace_labels: labels.unwrap_or_default(),
+            policies: self.network_policies.as_ref()?,
+            services: self.services.as_ref()?,
+            pods: &observed.pods,
+        };
+        Ok(find_clusters(observed).iter().flat_map(|cluster| check(&network, cluster)).collect())
+    }
+
+    fn opted_out(&self) -> impl Iterator<Item = Fault> {
+        let has_opted_out = |set: &&StatefulSet| {
+            (set.metadata.has_opted_out() || set.template_metadata().is_some_and(MetadataExt::has_opted_out))
+                && Profile::of_servers(set).is_some()
+        };
+        self.stateful_sets.iter().flatten().filter(has_opted_out).map(|set| {
+            let name = set.metadata.name();
+            let problem = format!("StatefulSet {name} has the label {}=false", label::INJECT);
+            Fault::new(
+                diagnostics::OPTED_OUT,
+                problem,
+                format!("if that is not intended: dkron-ha opt-in -n {} {name}", self.name),
+            )
+        })
+    }
+
+    fn check_sets_are_injected(&self) -> Findings {
+        let engine = Engine::new(Settings::default(), Box::new(NoClusters));
+        let fault = |set: &StatefulSet| {
+            let reason = explain_uninjected(&engine, self.name, set)?;
+            let problem = format!("StatefulSet {}: {reason}", set.metadata.name());
+            let fix = format!("follow the message, or label the StatefulSet {}=false to opt it out", label::INJECT);
+            Some(Fault::new(diagnostics::STATEFUL_SET_NOT_INJECTED, problem, fix))
+        };
+        let pods = self.injected_pods.as_ref()?;
+        let has_plain_pods = |set: &&StatefulSet| !set.metadata.is_injected() || awaits_restart(set, pods);
+        let sets = self.stateful_sets.as_ref()?.iter().filter(has_plain_pods).filter_map(fault);
+        let misplaced_servers = |workload: &Value| {
+            let verdict = engine.decide_creation(Kind::OtherWorkload, self.name, &workload.to_string())?;
+            // These settings do not prevent injection. The wrappers report them if they do harm.
+            let settings =
+                [diagnostics::NODE_NAME_SHARED, diagnostics::PROXY_IN_THE_WAY, diagnostics::GRACE_PERIOD_KEPT];
+            let Warning { code, text } = verdict.warnings.iter().find(|warning| !settings.contains(&warning.code))?;
+            let fix = format!("use a StatefulSet, or label the pod template {}=false to opt it out", label::INJECT);
+            Some(Fault::new(*code, format!("{}: {text}", workload["metadata"]["name"].as_str()?), fix))
+        };
+        let long_running = self.other_workloads.iter().filter(|it| it["apiVersion"] == "apps/v1");
+        Ok(sets.chain(long_running.filter_map(misplaced_servers)).collect())
+    }
+}
+
+fn describe_unlisted(namespace: &str, unlisted: &[UnlistedKind]) -> Option<Fault> {
+    let error = &unlisted.first()?.error;
+    let kinds = unlisted.iter().map(|it| format!("{}s", it.kind)).collect::<Vec<_>>().join(", ");
+    let problem = format!("{kinds} could not be listed, so any dkron in them was not checked: {error}");
+    let fix = match error.status {
+        403 => format!("ask for the permission to list them in the namespace {namespace}"),
+        _ => format!("dkron-ha check -n {namespace}  # try again"),
+    };
+    Some(Fault::new(diagnostics::MISSING_PERMISSIONS, problem, fix))
+}
+
+/// Returns a fault for each cluster whose servers have lost their StatefulSet, as in a restore that stopped halfway.
+fn orphan_faults(pods: &[Pod], clusters: &[Cluster]) -> Vec<Fault> {
+    let ownerless = pods.iter().filter(|pod| pod.metadata.owner_references.is_none() && !pod.metadata.is_terminating());
+    let mut names: BTreeSet<_> = ownerless.filter_map(|pod| pod.metadata.server_of()).collect();
+    names.retain(|name| clusters.iter().all(|cluster| cluster.name != *name));
+    let fault = |name| {
+        let problem = format!("the servers of {name} have no StatefulSet, so nothing maintains their Services");
+        Fault::new(diagnostics::SERVICE_MISCONFIGURED, problem, "restore or apply the StatefulSet")
+    };
+    names.into_iter().map(fault).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::commands::check::Grade;
+
+    #[test]
+    fn names_the_kinds_that_could_not_be_listed_and_keeps_the_outcome() {
+        let error = ApiError { status: 403, message: "forbidden".into() };
+        let snapshot = NamespaceSnapshot {
+            name: "billing",
+            install_namespace: "dkron-ha",
+            stateful_sets: Ok(Vec::new()),
+            other_workloads: Vec::new(),
+            unlisted_kinds: ["CronJob", "Job"].map(|kind| UnlistedKind { kind, error: error.clone() }).into(),
+            injected_pods: Ok(Vec::new()),
+            service_accounts: Ok(Vec::new()),
+            role_bindings: Ok(Vec::new()),
+            services: Ok(Vec::new()),
+            network_policies: Ok(Vec::new()),
+            namespace_object: Err(error),
+        };
+        let result = snapshot.run_checks().into_iter().find(|result| !result.warnings.is_empty()).unwrap();
+        assert!(result.to_string().contains("DKHA-503: CronJobs, Jobs could not be listed"), "{result}");
+        assert_eq!(result.outcome, Grade::Ok);
+    }
+}

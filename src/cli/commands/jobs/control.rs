@@ -1,0 +1,212 @@
+//! `dkron-ha jobs run` and `dkron-ha jobs unblock`: the operator's decisions about one job.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use hyper::StatusCode;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use kube::Client;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::missed;
+use super::request::{POLL_INTERVAL, Posted, annotate, wait_until_checked};
+use crate::cli::cluster::api_client::{self, PodProxy};
+use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::cli::terminal::text_wrap::printable;
+use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
+use crate::common::job_error::JobError;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::names::{annotation, injected};
+use crate::common::text::count_of;
+use crate::dkron::types::{Execution, Job};
+use crate::dkron::{Dkron, if_found};
+use crate::job_runs::activity::{Activity, Overlap};
+use crate::job_runs::overview::response::{JobsStatus, SchedulerState, UnblockRequest};
+use crate::job_runs::requests::{Action, Request};
+
+/// How long to wait for a run to start. dkron tries an unreachable node for 47 s.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long to wait for the sidecar to close the executions.
+const UNBLOCK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long to wait for the sidecar to record a start in the list of missed runs.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(40);
+
+pub struct Start {
+    pub message: String,
+    pub job: Job,
+    /// `None` if the job's executions are gone.
+    pub execution: Option<Execution>,
+}
+
+/// Starts one run of a job, and returns once dkron has recorded its start. It does not wait for the end.
+pub async fn run(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<Start> {
+    let mut start = start(client, set, name, force).await?;
+    if let Err(error) = record(client, set, name, start.execution.as_ref().map(Execution::dispatched_at)).await {
+        start.message = format!("{}\nThe list of missed runs may not show this start: {error:#}", start.message);
+    }
+    Ok(start)
+}
+
+/// Has the leader's sidecar record the start, if the job has lost a run or may have.
+async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Timestamp>) -> anyhow::Result<()> {
+    let deadline = Instant::now() + RECORD_TIMEOUT;
+    if !timeout_at(deadline, missed::read(client, set, None)).await??.has_open_run_of(name) {
+        return Ok(());
+    }
+    let checked_until = timeout_at(deadline, wait_until_checked(client, set, None)).await??.checked_until;
+    let action = Action::Record { job: name.into() };
+    let mut posted =
+        Posted::new(client, set, Request { id: fastrand::u32(..), until: at.unwrap_or(checked_until), action });
+    let reply = async {
+        while posted.poll().await?.is_none() {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    };
+    let result = timeout_at(deadline, reply).await;
+    posted.withdraw().await;
+    result?
+}
+
+async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<Start> {
+    let pod = api_client::find_leader_pod(client, set).await?;
+    let leader = PodProxy::to_dkron(client, &pod);
+    let dkron = Dkron(&leader);
+    let job = read_job(client, &dkron, name).await?;
+    let state = if job.is_paused() { "paused; resume" } else { "disabled; enable" };
+    ensure!(!job.disabled, JobError::new(JOB_NOT_AVAILABLE, format!("{name} is {state} it first")));
+    let is_stopped = dkron.is_scheduler_running().await? == Some(false);
+    let status = format!("`dkron-ha status -n {}`", client.default_namespace());
+    ensure!(!is_stopped, JobError::new(JOB_NOT_AVAILABLE, format!("the scheduler is not running; see {status}")));
+    let before = dkron.executions(name).await?;
+    if job.forbids_overlap() {
+        // dkron's own records miss a retry whose dispatching server has restarted.
+        let unfinished = &require_status(client, &pod)
+            .await
+            .or_else(|error| force.then(JobsStatus::default).ok_or(error))?
+            .unfinished();
+        let dispatched = dkron.dispatched_executions().await.ok().or(force.then(Vec::new));
+        let activity = Activity { dispatched: dispatched.as_deref(), unfinished };
+        if let Some(overlap) = activity.prevents_start(name, &before, &dkron.own_tags().await?) {
+            let reason = match overlap {
+                Overlap::Dispatched(run) | Overlap::WithoutResult(run) => format!("{} is unfinished", describe(run)),
+                Overlap::SeenRunning => "a run is still active in its container".into(),
+                Overlap::Blocked => "an unfinished execution blocks it".into(),
+                Overlap::Unknown => "dkron fails to list its runs (pass --force if you know that it has none)".into(),
+            };
+            let detail = format!("{name} forbids overlapping runs, and {reason}; wait for it, or see {status}");
+            bail!(JobError::new(RUN_IN_PROGRESS, detail));
+        }
+    }
+
+    let mut request = pin!(dkron.run_job(name));
+    let deadline = Instant::now() + START_TIMEOUT;
+    loop {
+        let response = timeout(POLL_INTERVAL, &mut request).await.ok();
+        let Some(executions) = if_found(dkron.executions(name).await)? else {
+            // dkron deletes an ephemeral job after its run.
+            return Ok(Start { message: format!("started {name}, which no longer exists"), job, execution: None });
+        };
+        if let Some(started) = executions.iter().find(|execution| !before.iter().any(|old| old.is_same(execution))) {
+            let message = format!("started {name} on {}", printable(&started.node_name));
+            return Ok(Start { message, job, execution: Some(started.clone()) });
+        }
+        let advice = "check the job's executions before you try again, because the run may still start";
+        let detail = match response {
+            Some(Ok(StatusCode::NOT_FOUND)) => "no live node has the job's tags".into(),
+            Some(Err(error)) => format!("{error}; {advice}"),
+            None if Instant::now() < deadline => continue,
+            _ => format!("dkron has recorded no new execution; {advice}"),
+        };
+        bail!(JobError::new(JOB_NOT_AVAILABLE, format!("{name}: {detail}")));
+    }
+}
+
+/// Closes the unfinished executions of a job, and returns a message.
+///
+/// The CLI cannot reach dkron's gRPC port, so it annotates the leader's pod, whose sidecar then makes the call.
+pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<String> {
+    let pod = api_client::find_leader_pod(client, set).await?;
+    let leader = PodProxy::to_dkron(client, &pod);
+    let dkron = Dkron(&leader);
+    read_job(client, &dkron, name).await?;
+    let unfinished = read_unfinished(&dkron, name).await?;
+    if let Some(execution) = dkron.dispatched_executions().await?.iter().find(|execution| execution.job_name == name) {
+        let status = fetch_jobs_status(client, &pod).await.unwrap_or_default();
+        let cause = status.blocked.iter().find(|blocked| blocked.job == name).map_or_else(
+            || format!("wait for it, or see `dkron-ha status -n {}` in two minutes", client.default_namespace()),
+            |blocked| printable(&blocked.detail),
+        );
+        let detail = format!(
+            "a server is still busy with {}, so closing it would not unblock {name}; {cause}",
+            describe(execution)
+        );
+        bail!(JobError::new(RUN_IN_PROGRESS, detail));
+    }
+    if unfinished.is_empty() {
+        return Ok(format!("{name} has no unfinished execution"));
+    }
+    if !force {
+        ensure_not_running(client, &pod, name).await?;
+    }
+
+    let request = UnblockRequest { job: name.into(), executions: unfinished.iter().map(Execution::id).collect() };
+    annotate(client, pod.metadata.name(), annotation::UNBLOCK_REQUEST, Some(serde_json::to_string(&request)?)).await?;
+    let is_closed = async {
+        while read_unfinished(&dkron, name).await?.iter().any(|other| request.executions.contains(&other.id())) {
+            sleep(POLL_INTERVAL).await;
+        }
+        anyhow::Ok(())
+    };
+    let result = timeout(UNBLOCK_TIMEOUT, is_closed).await;
+    // A request that stays behind is harmless, so a failure to remove it does not fail the command.
+    let _ = annotate(client, pod.metadata.name(), annotation::UNBLOCK_REQUEST, None).await;
+    let logs = format!(
+        "kubectl logs -n {} {} -c {}",
+        client.default_namespace(),
+        pod.metadata.name(),
+        injected::SIDECAR_CONTAINER
+    );
+    result
+        .map_err(|_| JobError::new(JOB_BLOCKED, format!("the sidecar did not close the execution; run `{logs}`")))??;
+    Ok(format!("unblocked {name}: recorded {} as failed", count_of(unfinished.len(), "unfinished execution")))
+}
+
+/// Fails if the leader's sidecar sees the job running, or has not reported it as blocked.
+async fn ensure_not_running(client: &Client, pod: &Pod, name: &str) -> anyhow::Result<()> {
+    let status = require_status(client, pod).await?;
+    let problem = if status.running.iter().any(|job| job == name) {
+        "a run is still active in its container"
+    } else if status.scheduler == SchedulerState::Stopped || status.blocked.iter().all(|job| job.job != name) {
+        "it has not been reported as blocked, so its run may be healthy; try again in a minute"
+    } else {
+        return Ok(());
+    };
+    bail!(JobError::new(RUN_IN_PROGRESS, format!("{name}: {problem}; pass --force if you know that the run has ended")))
+}
+
+async fn require_status(client: &Client, pod: &Pod) -> Result<JobsStatus, JobError> {
+    let advice = "only it can tell whether the job is running; pass --force if you know that it is not";
+    fetch_jobs_status(client, pod).await.map_err(|error| JobError::new(RUNS_NOT_CHECKED, format!("{error}; {advice}")))
+}
+
+async fn read_job(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
+    let list = format!("dkron-ha jobs list -n {}", client.default_namespace());
+    let not_found = || JobError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `{list}`"));
+    // dkron allows no other characters in a name. Checking them also keeps `..` out of the URL.
+    let is_valid = !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter));
+    ensure!(is_valid, not_found());
+    if_found(dkron.job(name).await)?.ok_or_else(|| not_found().into())
+}
+
+async fn read_unfinished(dkron: &Dkron<'_, PodProxy<'_>>, job: &str) -> anyhow::Result<Vec<Execution>> {
+    Ok(dkron.executions(job).await?.into_iter().filter(|execution| execution.ended_at().is_none()).collect())
+}
+
+fn describe(execution: &Execution) -> String {
+    format!("the run that started on {} at {:.0}", printable(&execution.node_name), execution.started_at)
+}

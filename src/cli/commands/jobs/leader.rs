@@ -1,0 +1,137 @@
+//! Changes the jobs of a cluster through its leader, and reports the result.
+
+use std::fmt;
+use std::io::{self, Write as _};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::body::Body;
+use hyper::{Method, Response};
+use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
+
+use super::backup::{LeaderJobs, read_from_leader};
+use crate::cli::cluster::api_client::{self, PodProxy, labelled};
+use crate::cli::cluster::observe_health::ProxiedWrappers;
+use crate::cli::terminal::progress::with_progress;
+use crate::common::job_error::JobError;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::names::label;
+use crate::common::text::list_names;
+use crate::dkron::types::Member;
+use crate::dkron::{Dkron, DkronError, DkronTransport};
+use crate::health::{PodSummary, RunSearch};
+use crate::job_backup::apply::{Applied, Distance, Progress, Writer};
+use crate::job_backup::pause::Mark;
+use crate::job_backup::restore::{self, Enabled, Target};
+use crate::job_backup::source::JobSource;
+use crate::job_runs::earlier_runs::{self, ForbidJob, Obstacles};
+
+/// When dkron starts a run, it reads the job and saves all of it again. That undoes a save which comes in between.
+const OVERWRITE_WINDOW: Duration = Duration::from_millis(200);
+
+/// How often a command saves a job that keeps changing back.
+pub const MAX_SAVES: usize = 5;
+
+/// Lists the jobs once dkron can no longer [undo](OVERWRITE_WINDOW) a save.
+pub async fn list_settled(leader: &Leader<'_>) -> Result<JobSource, JobError> {
+    tokio::time::sleep(OVERWRITE_WINDOW).await;
+    restore::list(leader).await
+}
+
+/// Lists the leader's jobs, and runs `change` with a progress line.
+pub async fn change_jobs<T>(
+    client: &Client,
+    set: Option<&str>,
+    change: impl AsyncFnOnce(&Writer<'_, Leader<'_>>, JobSource) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let LeaderJobs { pod, jobs } = read_from_leader(client, set).await?;
+    let defers_to_sidecar = jobs.paused.values().any(|mark| mark.is_held() || *mark == Mark::AwaitingRun);
+    let (dkron, progress) = (&Leader { defers_to_sidecar, ..Leader::new(client, &pod) }, &Progress::default());
+    let writer = Writer { dkron, distance: Distance::Remote, progress };
+    with_progress(Count(progress), change(&writer, JobSource::from_listing(jobs)?)).await
+}
+
+struct Count<'a>(&'a Progress);
+
+impl fmt::Display for Count<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Made {} of {} changes", self.0.done.load(Ordering::Relaxed), self.0.total.load(Ordering::Relaxed))
+    }
+}
+
+pub fn note<'a>(jobs: impl Iterator<Item = &'a str>, text: &str) -> io::Result<()> {
+    let names = list_names(jobs);
+    if names.is_empty() { Ok(()) } else { writeln!(io::stderr(), "{names}: {text}") }
+}
+
+pub fn report_waiting(enabled: &Enabled) -> anyhow::Result<()> {
+    let Some(waiting) = earlier_runs::describe(&enabled.waiting) else { return Ok(()) };
+    Ok(writeln!(io::stderr(), "{waiting}; the leader's sidecar enables such a job once no node is running it")?)
+}
+
+pub fn report_rejected(applied: &Applied) -> anyhow::Result<()> {
+    for rejected in &applied.rejected {
+        let answer = rejected.answer.as_ref().map(|answer| format!(" ({answer})")).unwrap_or_default();
+        writeln!(io::stderr(), "{} was rejected: {}{answer}", list_names([&*rejected.job]), rejected.cause)?;
+    }
+    applied.rejection().map_or(Ok(()), |problem| Err(problem.into()))
+}
+
+/// A cluster's leader, through the API server.
+pub struct Leader<'a> {
+    client: &'a Client,
+    pub cluster: String,
+    pub is_injected: bool,
+    /// Whether its Raft state outlives the pod.
+    pub has_volume: bool,
+    proxy: PodProxy<'a>,
+    /// Whether the cluster has jobs that its sidecar's restore has left disabled.
+    defers_to_sidecar: bool,
+}
+
+impl<'a> Leader<'a> {
+    pub fn new(client: &'a Client, pod: &Pod) -> Self {
+        let cluster = api_client::cluster_of(pod).unwrap_or_default().into();
+        let has_volume = PodSummary::new(pod).is_some_and(|pod| !pod.persistent_mounts.is_empty());
+        Self {
+            client,
+            cluster,
+            is_injected: pod.metadata.is_injected(),
+            has_volume,
+            proxy: PodProxy::to_dkron(client, pod),
+            defers_to_sidecar: false,
+        }
+    }
+}
+
+impl DkronTransport for Leader<'_> {
+    async fn request(&self, method: Method, path: &str, json: Vec<u8>) -> Result<Response<Body>, DkronError> {
+        self.proxy.request(method, path, json).await
+    }
+}
+
+impl Target for Leader<'_> {
+    async fn find_earlier_runs(&self, jobs: &[ForbidJob<'_>]) -> Obstacles {
+        let (client, namespace, dkron) = (self.client, self.client.default_namespace(), Dkron(self));
+        let (path, selector) = (format!("/api/v1/namespaces/{namespace}/pods"), labelled(label::INJECTED));
+        let (pods, dispatched) =
+            tokio::join!(api_client::list::<Pod>(client, &path, &selector), dkron.dispatched_executions());
+        let pods: Vec<_> = match pods {
+            Ok(pods) => pods.iter().filter_map(PodSummary::new).collect(),
+            Err(error) => return earlier_runs::all_unknown(jobs, &error.message),
+        };
+        // Only the sidecar can reach the agents outside of this namespace, and the lost cluster may have left them a run.
+        if self.defers_to_sidecar {
+            let is_outside =
+                |member: &Member| !pods.iter().any(|pod| member.addr.is_some_and(|ip| pod.ips.contains(&ip)));
+            let members = dkron.members().await.unwrap_or_default();
+            if members.iter().any(|member| member.is_alive() && !member.is_server() && is_outside(member)) {
+                return earlier_runs::all_unknown(jobs, "this command cannot ask the agents outside of the namespace");
+            }
+        }
+        let dispatched = &dispatched.unwrap_or_default();
+        let search = RunSearch { cluster: &self.cluster, pods: &pods, other_nodes: &[], dispatched };
+        search.find(&ProxiedWrappers { client, namespace }, jobs).await
+    }
+}

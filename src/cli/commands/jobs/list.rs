@@ -1,0 +1,256 @@
+//! `dkron-ha jobs list`: prints each job with its state, those that need attention first.
+
+use std::collections::BTreeSet;
+use std::fmt::{self, Write as _};
+use std::io::{self, Write as _};
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::tz::TimeZone;
+use kube::Client;
+use serde::Serialize;
+
+use crate::cli::cluster::api_client::{PodProxy, find_leader_pod};
+use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::names::{annotation, path};
+use crate::common::protocol::zone::ZoneFile;
+use crate::common::text::excerpt;
+use crate::dkron::types::{Execution, Nodes};
+use crate::dkron::{Dkron, DkronError, parse_listed_job};
+use crate::health::PodSummary;
+use crate::job_backup::pause::Mark;
+use crate::job_runs::activity::Activity;
+use crate::job_runs::maintenance::PausedGroup;
+use crate::job_runs::overview::job_state::{JobState, next_run};
+use crate::job_runs::overview::response::JobsStatus;
+use crate::job_runs::overview::summary::NodeCounter;
+use crate::job_runs::zones::{self, Zones};
+use crate::job_runs::{Jobs, catch_up};
+
+/// The lengths at which the table cuts a name, and any other text of a job. The JSON output cuts nothing.
+const MAX_NAME_BYTES: usize = 60;
+const MAX_CELL_BYTES: usize = 30;
+
+/// The command's JSON output.
+#[derive(Debug, Serialize)]
+pub struct List {
+    jobs: Vec<ListedJob>,
+    pauses: Vec<PausedGroup>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ListedJob {
+    name: String,
+    state: JobState,
+    schedule: String,
+    parent: Option<String>,
+    next_run: Option<Timestamp>,
+    last_result: Option<LastResult>,
+    /// The number of live nodes that have the job's tags.
+    nodes: usize,
+    /// The number of runs that dkron starts each time that the job is due.
+    runs: usize,
+    /// How late the job may start. `None` without catch-up.
+    catch_up: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct LastResult {
+    success: bool,
+    at: Timestamp,
+}
+
+/// What is known about a cluster besides its jobs.
+struct Observed<'a> {
+    nodes: &'a Nodes,
+    dispatched: &'a [Execution],
+    status: &'a JobsStatus,
+    default_catch_up: Option<&'a str>,
+    zones: Zones,
+}
+
+pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
+    let pod = find_leader_pod(client, set).await?;
+    let leader = PodProxy::to_dkron(client, &pod);
+    let dkron = Dkron(&leader);
+    let mut jobs = Vec::new();
+    match dkron.for_each_job(|json| parse_listed_job(json).map(|job| jobs.push(job))).await {
+        Err(error @ DkronError::JobTooLarge) => _ = io::stderr().write_all(format!("{error}\n").as_bytes()),
+        result => result?,
+    }
+    let jobs = Jobs::new(jobs, Timestamp::now());
+    // dkron cannot list its runs for some seconds after a server has died, and the list is of use without the sidecar.
+    let observed = Observed {
+        nodes: &dkron.nodes().await?,
+        dispatched: &dkron.dispatched_executions().await.unwrap_or_default(),
+        status: &fetch_jobs_status(client, &pod).await.unwrap_or_default(),
+        default_catch_up: pod.metadata.annotation(annotation::CATCH_UP),
+        zones: Zones::BuiltIn { local: read_local_zone(client, &pod).await },
+    };
+    Ok(List::new(&jobs, &observed))
+}
+
+/// The zone of the schedules that name none. Without it, only dkron's `next` is left, which stays behind while a job is inactive.
+async fn read_local_zone(client: &Client, leader: &Pod) -> Option<TimeZone> {
+    let port = PodSummary::new(leader)?.wrapper_port?;
+    let wrapper = PodProxy::to_port(client, client.default_namespace(), leader.metadata.name(), port);
+    zones::parse_file(zones::LOCAL, wrapper.get::<ZoneFile>(path::ZONES).await.ok()?.contents().as_deref())
+}
+
+impl List {
+    fn new(jobs: &Jobs, observed: &Observed<'_>) -> Self {
+        let unfinished = &observed.status.unfinished();
+        let activity = Activity { dispatched: Some(observed.dispatched), unfinished };
+        let too_long: BTreeSet<_> = observed.status.long_runs.iter().map(|run| &*run.job).collect();
+        let never_run = observed.status.audit.iter().flat_map(|audit| audit.never_run.values().flatten());
+        let never_run: BTreeSet<_> = never_run.map(String::as_str).collect();
+        let undelivered: BTreeSet<_> =
+            observed.status.audit.iter().flat_map(|audit| &audit.undelivered).map(String::as_str).collect();
+        let mut counter = NodeCounter::new(observed.nodes);
+        let mut entries = Vec::new();
+        for job in jobs.all() {
+            let nodes = counter.count(job);
+            let own_state = JobState::of(job, jobs, nodes > 0, jobs.read_at);
+            let state = match (unfinished.blocked.contains(&*job.name), activity.is_running(&job.name)) {
+                _ if Mark::of(job).is_some_and(Mark::is_held) => JobState::Held,
+                _ if Mark::of(job) == Some(Mark::AwaitingRun) => JobState::Waiting,
+                (true, _) => JobState::Blocked,
+                _ if too_long.contains(&*job.name) => JobState::TooLong,
+                (false, true) => own_state.min(JobState::Running),
+                (false, false) if undelivered.contains(&*job.name) => own_state.min(JobState::Undelivered),
+                (false, false) if never_run.contains(&*job.name) => own_state.min(JobState::NeverRuns),
+                (false, false) => own_state,
+            };
+            let starts = if job.parent_job.is_empty() { 1 } else { jobs.starts_after_parent(job) };
+            let window = job.catch_up().or(observed.default_catch_up);
+            entries.push(ListedJob {
+                name: job.name.to_string(),
+                state,
+                schedule: job.schedule.to_string(),
+                parent: Some(job.parent_job.to_string()).filter(|parent| !parent.is_empty()),
+                next_run: next_run(job, &observed.zones, observed.status.scheduler_started_at(), jobs.read_at),
+                last_result: job.last_result().map(|at| LastResult { success: job.last_success == Some(at), at }),
+                nodes,
+                runs: nodes.min(job.max_nodes()) * starts,
+                catch_up: window.filter(|text| matches!(catch_up::parse_window(text), Ok(Some(_)))).map(str::to_owned),
+            });
+        }
+        entries.sort_by_key(|entry| entry.state);
+        Self { jobs: entries, pauses: PausedGroup::list(jobs.all()) }
+    }
+
+    pub fn format(&self) -> Result<String, fmt::Error> {
+        if self.jobs.is_empty() {
+            return Ok("The cluster has no jobs.\n".into());
+        }
+        let header =
+            ["NAME", "STATE", "SCHEDULE", "NEXT RUN", "LAST RESULT", "NODES", "RUNS", "CATCH-UP"].map(String::from);
+        let rows: Vec<_> = [header].into_iter().chain(self.jobs.iter().map(ListedJob::cells)).collect();
+        let widths: [usize; 8] =
+            std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
+        let mut text = String::new();
+        for row in rows {
+            let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+            writeln!(text, "{}", cells.join("  ").trim_end())?;
+        }
+        self.pauses.iter().try_for_each(|paused| write!(text, "\nPaused: {paused}\n"))?;
+        Ok(text)
+    }
+}
+
+impl ListedJob {
+    fn cells(&self) -> [String; 8] {
+        let schedule = self.parent.as_ref().map_or_else(|| self.schedule.clone(), |parent| format!("after {parent}"));
+        let result =
+            |LastResult { success, at }: &LastResult| format!("{} {at:.0}", if *success { "ok" } else { "failed" });
+        [
+            excerpt(&self.name, MAX_NAME_BYTES),
+            self.state.text().into(),
+            excerpt(&schedule, MAX_CELL_BYTES),
+            self.next_run.map_or_else(|| "-".into(), |time| format!("{time:.0}")),
+            self.last_result.as_ref().map_or_else(|| "-".into(), result),
+            self.nodes.to_string(),
+            self.runs.to_string(),
+            excerpt(self.catch_up.as_deref().unwrap_or("-"), MAX_CELL_BYTES),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::dkron::types::Job;
+
+    fn list(jobs: Value) -> List {
+        let node = |name| {
+            serde_json::from_value(json!({"Name": name, "Addr": null, "Status": 1, "Tags": {"pool": "web"}})).unwrap()
+        };
+        let blocked =
+            json!({"job": "stuck", "node": "a", "startedAt": "2026-06-01T09:00:00Z", "cause": "manual", "detail": ""});
+        let audit = json!({"neverRun": {"savedTooOften": ["saved"]}});
+        let observed = Observed {
+            nodes: &Nodes { local: vec![node("a"), node("b")], ..Nodes::default() },
+            dispatched: &[Execution { job_name: "busy".into(), ..Execution::default() }],
+            status: &serde_json::from_value(
+                json!({"blocked": [blocked], "longRuns": [{"job": "hung"}], "audit": audit}),
+            )
+            .unwrap(),
+            default_catch_up: Some("30m"),
+            zones: Zones::UTC,
+        };
+        let jobs: Vec<serde_json::Value> = serde_json::from_value(jobs).unwrap();
+        let jobs = jobs.iter().map(|job| Job::from_definition(&job.to_string()).unwrap()).collect();
+        List::new(&Jobs::new(jobs, "2026-06-01T12:00:00Z".parse().unwrap()), &observed)
+    }
+
+    #[test]
+    fn lists_problems_first() {
+        let list = list(json!([
+            {"name": "a-off", "schedule": "@daily", "timezone": "UTC", "disabled": true},
+            {"name": "bill", "schedule": "0 0 9 * * *", "timezone": "UTC", "last_success": "2026-06-01T09:00:01Z",
+                "tags": {"pool": "web:1"}, "dependent_jobs": ["child", "child"]},
+            {"name": "busy", "schedule": "@every 1h", "next": "2026-06-01T12:30:00Z", "metadata": {"dkron-ha.io/catch-up": "0"}},
+            {"name": "child", "parent_job": "bill", "last_error": "2026-06-01T09:00:02Z"},
+            {"name": "gpu", "schedule": "@manually", "tags": {"pool": "gpu"}},
+            {"name": "hung", "schedule": "@manually"},
+            {"name": "saved", "schedule": "@every 1m"},
+            {"name": "stuck", "schedule": "@manually"},
+        ]));
+        let expected = "\
+NAME   STATE          SCHEDULE     NEXT RUN              LAST RESULT                  NODES  RUNS  CATCH-UP
+stuck  blocked        @manually    -                     -                            2      2     30m
+hung   runs too long  @manually    -                     -                            2      2     30m
+gpu    no node        @manually    -                     -                            0      0     30m
+saved  never runs     @every 1m    -                     -                            2      2     30m
+child  failing        after bill   -                     failed 2026-06-01T09:00:02Z  2      4     30m
+busy   running        @every 1h    2026-06-01T12:30:00Z  -                            2      2     -
+bill   ok             0 0 9 * * *  2026-06-02T09:00:00Z  ok 2026-06-01T09:00:01Z      2      1     30m
+a-off  disabled       @daily       -                     -                            2      2     30m
+";
+        assert_eq!(list.format().unwrap(), expected);
+    }
+
+    #[test]
+    fn the_next_run_follows_the_schedule_and_not_dkrons_outdated_field() {
+        let next_run = |starts_at: Value| {
+            let job =
+                json!({"name": "a", "schedule": "0 0 9 * * *", "next": "2026-06-01T09:00:00Z", "starts_at": starts_at});
+            list(json!([job])).jobs[0].next_run.unwrap().to_string()
+        };
+        assert_eq!(next_run(Value::Null), "2026-06-02T09:00:00Z");
+        assert_eq!(next_run("2026-07-01T09:00:00Z".into()), "2026-07-01T09:00:00Z");
+    }
+
+    #[test]
+    fn one_huge_job_does_not_blow_up_a_table_of_ten_thousand() {
+        let huge = "\u{1b}[2J\n'".repeat(40_000);
+        let jobs = (1..10_000).map(|number| json!({"name": format!("job-{number}"), "schedule": "@hourly"}));
+        let table = list(jobs.chain([json!({"name": huge, "schedule": huge})]).collect()).format().unwrap();
+        assert_eq!(table.lines().count(), 10_001);
+        assert!(table.lines().all(|line| line.len() < 180) && !table.contains('\u{1b}'));
+    }
+}

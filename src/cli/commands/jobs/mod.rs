@@ -1,0 +1,248 @@
+//! `dkron-ha jobs`: the commands for a dkron cluster's jobs and their runs.
+
+mod apply;
+mod backup;
+mod control;
+mod dismiss;
+mod files;
+pub(super) mod leader;
+mod list;
+mod missed;
+mod pause;
+mod request;
+mod restore;
+mod run;
+mod run_missed;
+mod wait;
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::Client;
+
+use crate::cli::cluster::kubeconfig::ClusterFlags;
+use crate::cli::exit::{self, Exit};
+use crate::cli::terminal::output::OutputFormat;
+use crate::cli::terminal::progress::with_progress;
+use crate::common::config::options::parse_duration;
+use crate::common::text::excerpt;
+use crate::job_backup::store::Version;
+use crate::job_runs::maintenance::{MAX_REASON_BYTES, Pause};
+use apply::{JobFiles, Mode};
+use backup::ExportFormat;
+use pause::PauseTarget;
+use run::RunArgs;
+
+/// List, apply, export, pause or start the jobs of a dkron cluster, or deal with missed runs
+///
+/// Reaches dkron through the Kubernetes API server.
+#[derive(Debug, Args)]
+pub struct Jobs {
+    #[command(subcommand)]
+    command: JobsCommand,
+    #[command(flatten)]
+    cluster: ClusterFlags,
+}
+
+#[derive(Debug, Subcommand)]
+enum JobsCommand {
+    /// List the jobs with their state, next run and last result, those with a problem first
+    List {
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: OutputFormat,
+    },
+    /// Print all jobs without their executions, including any passwords in them
+    Export {
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+        /// Read the job backup in the Secret dkron-ha-jobs instead, which works even if no server is running
+        #[arg(long, value_name = "VERSION", num_args = 0..=1, require_equals = true, default_missing_value = "latest")]
+        copy: Option<Version>,
+        /// Output format. JSON is dkron's own, and YAML leaves out the fields that have their default
+        #[arg(short, long, value_name = "FORMAT", default_value = "json")]
+        output: ExportFormat,
+    },
+    /// Create and update jobs from JSON or YAML files
+    ///
+    /// Checks all jobs before it changes any, saves only those that differ, and is safe to repeat. A paused job stays paused.
+    Apply {
+        #[command(flatten)]
+        files: JobFiles,
+        /// Print what would change, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Show what `jobs apply` would change
+    ///
+    /// Exits with 0 if nothing differs, with 1 if something does, and with 2 after an error.
+    Diff(JobFiles),
+    /// Keep jobs from running until `jobs resume`
+    ///
+    /// The runs that are due meanwhile are listed by `jobs missed`, but fire no alert and are not caught up. It is safe to repeat, which also sets a new --for.
+    Pause {
+        #[command(flatten)]
+        target: PauseTarget,
+        /// Alert if the pause lasts longer than this. It never ends by itself
+        #[arg(long = "for", value_name = "DURATION", value_parser = parse_period, default_value = "1h")]
+        period: SignedDuration,
+        /// Shown by `status` and `jobs list`
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+        /// Return only once no run of those jobs or their children is left
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Enable the jobs that `jobs pause` has disabled, and count the runs that were due meanwhile
+    Resume(PauseTarget),
+    /// Create the jobs from a file, or decide about those that an automatic restore has held back
+    ///
+    /// No job runs until all have been created. If the restore of a file is interrupted, repeat it with --missing.
+    Restore {
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+        /// A JSON or YAML file of jobs, a directory of such files, or - for stdin; can be repeated
+        #[arg(short, long = "filename", value_name = "FILE", required_unless_present_any = ["enable", "discard"])]
+        filename: Vec<PathBuf>,
+        /// Allow a cluster that already has jobs: create the missing jobs and leave existing ones unchanged
+        #[arg(long)]
+        missing: bool,
+        /// Enable the jobs that `jobs list` shows as held. Those that were disabled in the backup stay disabled
+        #[arg(long, conflicts_with_all = ["filename", "missing", "discard"])]
+        enable: bool,
+        /// Delete the jobs that an automatic restore has held back for your decision
+        #[arg(long, conflicts_with_all = ["filename", "missing"])]
+        discard: bool,
+    },
+    /// List the runs that were due but did not start, why, and whether they were caught up
+    Missed {
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+        /// Only list the runs that were due within this time, such as 90m or 48h [default: all that are stored]
+        #[arg(long, value_name = "DURATION", value_parser = parse_period)]
+        since: Option<SignedDuration>,
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: OutputFormat,
+    },
+    /// Start one run of a job now, or of each job that has lost a run
+    ///
+    /// Respects `concurrency: forbid`, and returns once the runs have started. Child jobs run afterwards, as usual.
+    ///
+    /// --missed leaves out the jobs that have run since or were changed, and the runs that may have started. It is safe to
+    /// repeat. It exits with 1 if a start has failed. It also starts jobs that have opted out of catch-up, so read the plan of --dry-run first.
+    #[command(
+        override_usage = "dkron-ha jobs run [OPTIONS] <JOB> [SET]\n       dkron-ha jobs run [OPTIONS] --missed [JOB]..."
+    )]
+    Run(RunArgs),
+    /// Close the misses of jobs that must not run late, or whose unknown run you have checked
+    ///
+    /// Starts nothing, and is safe to repeat. Neither `jobs run --missed` nor catch-up starts a job for a dismissed miss. A later miss counts again.
+    Dismiss {
+        /// Names of the jobs
+        #[arg(value_name = "JOB", required_unless_present = "all")]
+        jobs: Vec<String>,
+        /// Dismiss every open miss, including those that wait for catch-up
+        #[arg(long, conflicts_with = "jobs")]
+        all: bool,
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        #[arg(long, value_name = "NAME")]
+        set: Option<String>,
+    },
+    /// Record a blocked job's unfinished executions as failed, so that the job runs again
+    ///
+    /// First make sure that the run has really ended. Otherwise the next run will overlap with it.
+    Unblock {
+        /// Name of the job
+        job: String,
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+        /// Do it even if the job is not reported as blocked, or its run seems to be active
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+impl Jobs {
+    pub fn run(self) -> anyhow::Result<Exit> {
+        match &self.command {
+            JobsCommand::List { set, output } => {
+                let read = async |client| with_progress("Reading the jobs", list::read(&client, set.as_deref())).await;
+                let list = self.cluster.with_client(read)?;
+                match output {
+                    OutputFormat::Text => write!(io::stdout(), "{}", list.format()?)?,
+                    OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&list)?)?,
+                }
+            }
+            JobsCommand::Export { set, copy, output } => backup::export(&self.cluster, set.as_deref(), *copy, *output)?,
+            JobsCommand::Apply { files, dry_run } => {
+                let mode = if *dry_run { Mode::DryRun } else { Mode::Apply };
+                return self.cluster.with_client(async |client| files.run(&client, mode).await);
+            }
+            JobsCommand::Diff(files) => {
+                let result = self.cluster.with_client(async |client| files.run(&client, Mode::Diff).await);
+                return Ok(result.unwrap_or_else(|error| {
+                    exit::report(Err(error));
+                    Exit::Trouble
+                }));
+            }
+            JobsCommand::Pause { target, period, reason, wait } => {
+                let (since, reason) =
+                    (Timestamp::now(), excerpt(reason.as_deref().unwrap_or_default(), MAX_REASON_BYTES));
+                let pause = Pause { until: since.checked_add(*period)?, reason, since };
+                self.cluster.with_client(async |client| target.pause(&client, &pause, *wait).await)?;
+            }
+            JobsCommand::Resume(target) => self.cluster.with_client(async |client| target.resume(&client).await)?,
+            JobsCommand::Restore { set, filename, missing, enable, discard } => {
+                let (set, files) = (set.as_deref(), files::read(filename)?);
+                self.cluster.with_client(async |client| match (enable, discard) {
+                    (true, _) => restore::enable_held(&client, set).await,
+                    (_, true) => restore::discard_held(&client, set).await,
+                    _ => restore::from_files(&client, set, &files, *missing).await,
+                })?;
+            }
+            JobsCommand::Missed { set, since, output } => {
+                let missed =
+                    self.cluster.with_client(async |client| missed::read(&client, set.as_deref(), *since).await)?;
+                match output {
+                    OutputFormat::Text => write!(io::stdout(), "{}", missed.format()?)?,
+                    OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&missed)?)?,
+                }
+            }
+            JobsCommand::Run(run) => return self.cluster.with_client(async |client| run.run(&client).await),
+            JobsCommand::Dismiss { jobs, set, .. } => {
+                self.cluster.with_client(async |client| dismiss::run(&client, set.as_deref(), jobs).await)?;
+            }
+            JobsCommand::Unblock { job, set, force } => {
+                let unblock = async |client| {
+                    with_progress("Unblocking the job", control::unblock(&client, set.as_deref(), job, *force)).await
+                };
+                writeln!(io::stdout(), "{}", self.cluster.with_client(unblock)?)?;
+            }
+        }
+        Ok(Exit::Success)
+    }
+}
+
+pub(super) fn parse_period(text: &str) -> Result<SignedDuration, &'static str> {
+    parse_duration(text).ok_or("use a duration such as 90m, 48h or 7d")
+}
+
+/// The arguments with which a command in a hint selects the same cluster.
+fn place(client: &Client, set: Option<&str>) -> String {
+    format!("{}-n {}", set.map(|set| format!("{set} ")).unwrap_or_default(), client.default_namespace())
+}
+
+/// The same for a command that takes several jobs.
+fn flag_place(client: &Client, set: Option<&str>) -> String {
+    format!("{}{}", if set.is_some() { "--set " } else { "" }, place(client, set))
+}
+
+/// `jobs dismiss` takes several jobs, so it needs a flag for the set in [`place`].
+fn dismiss_command(job: &str, place: &str) -> String {
+    format!("dkron-ha jobs dismiss {job} {}{place}", if place.starts_with("-n ") { "" } else { "--set " })
+}

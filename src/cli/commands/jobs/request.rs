@@ -1,0 +1,164 @@
+//! Puts a [request](crate::job_runs::requests) on the leader's pod, and follows the sidecar's reply.
+
+use std::io::{self, Write as _};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client};
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
+
+use crate::cli::cluster::api_client::find_leader_pod;
+use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::common::diagnostics::RUNS_NOT_CHECKED;
+use crate::common::job_error::JobError;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::job_runs::overview::response::AuditStatus;
+use crate::job_runs::requests::{Answer, JobAnswer, Reply, Request};
+
+pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The first polls for a reply follow each other faster, because most requests take less than a second.
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The time before the first count of a slow command, and between two counts.
+const COUNT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long to wait for a new leader's first check of the runs.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long the command waits without any progress. That covers an election, and a claim that stays unconfirmed.
+const STALL_TIMEOUT: Duration = Duration::from_secs(150);
+
+/// The command ends before its request [expires](crate::job_runs::requests::LIFETIME).
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started, and until `time`.
+pub async fn wait_until_checked(
+    client: &Client,
+    set: Option<&str>,
+    time: Option<Timestamp>,
+) -> anyhow::Result<AuditStatus> {
+    let deadline = Instant::now() + CHECK_TIMEOUT;
+    loop {
+        let pod = find_leader_pod(client, set).await?;
+        ensure!(pod.metadata.is_injected(), JobError::new(RUNS_NOT_CHECKED, "the leader is not injected"));
+        let status = fetch_jobs_status(client, &pod).await?;
+        if let Some(audit) = status.audit.filter(|audit| Some(audit.checked_until) >= status.running_since.max(time)) {
+            return Ok(audit);
+        }
+        let (name, namespace) = (pod.metadata.name(), client.default_namespace());
+        let problem = format!("the sidecar of {name} has not checked the runs; see `dkron-ha status -n {namespace}`");
+        ensure!(Instant::now() < deadline, JobError::new(RUNS_NOT_CHECKED, problem));
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// A request that follows the leadership from pod to pod.
+pub struct Posted<'a> {
+    client: &'a Client,
+    set: Option<&'a str>,
+    request: Request,
+    /// The pods that may have the annotation.
+    pods: Vec<String>,
+}
+
+impl<'a> Posted<'a> {
+    pub fn new(client: &'a Client, set: Option<&'a str>, request: Request) -> Self {
+        Self { client, set, request, pods: Vec::new() }
+    }
+
+    /// Keeps `answers` up to date until all are final, or a signal ends the command, and then withdraws the request.
+    pub async fn complete(mut self, answers: &mut Option<Vec<JobAnswer>>) -> anyhow::Result<()> {
+        // This must be read before a handler replaces the setting.
+        let is_under_nohup = ignores_hangup();
+        let [interrupt, terminate, hangup] =
+            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
+        let (mut interrupt, mut terminate, mut hangup) = (interrupt?, terminate?, hangup?);
+        let result = tokio::select! {
+            result = follow(&mut self, answers) => result,
+            _ = interrupt.recv() => Err(anyhow!("interrupted")),
+            _ = terminate.recv() => Err(anyhow!("terminated")),
+            _ = hangup.recv(), if !is_under_nohup => Err(anyhow!("the terminal was closed")),
+        };
+        self.withdraw().await;
+        result.map_err(|error| anyhow!("{error:#}; it is safe to repeat the command"))
+    }
+
+    /// Makes sure that the leader has the request, and returns its reply if it has one yet.
+    pub async fn poll(&mut self) -> anyhow::Result<Option<Reply>> {
+        let pod = find_leader_pod(self.client, self.set).await?;
+        let (name, key) = (pod.metadata.name(), self.request.annotation());
+        if pod.metadata.annotation(&key).is_none() {
+            self.pods.push(name.to_owned());
+            let result = annotate(self.client, name, &key, Some(serde_json::to_string(&self.request)?)).await;
+            result.with_context(|| format!("cannot patch the pod {name}"))?;
+        }
+        let replies = fetch_jobs_status(self.client, &pod).await?.audit.map(|audit| audit.replies);
+        Ok(replies.into_iter().flatten().find(|reply| reply.id == self.request.id))
+    }
+
+    /// Removes the request. One that stays behind expires, so a failure does not fail the command.
+    pub async fn withdraw(mut self) {
+        self.pods.dedup();
+        for pod in &self.pods {
+            let _ = annotate(self.client, pod, &self.request.annotation(), None).await;
+        }
+    }
+}
+
+/// Only Linux shows that. SIGHUP is the lowest bit of the mask.
+fn ignores_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & 1 == 1)
+}
+
+/// Keeps `answers` up to date until all are final. Prints a count on stderr.
+async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -> anyhow::Result<()> {
+    let began = Instant::now();
+    let (mut progressed, mut counted) = (began, began);
+    // A failure of the first poll is not due to a change of leader, but usually to a missing permission.
+    let mut result = Ok(posted.poll().await?);
+    loop {
+        match result {
+            Ok(Some(reply)) if answers.as_ref() != Some(&reply.jobs) => {
+                progressed = Instant::now();
+                *answers = Some(reply.jobs);
+            }
+            Err(error) if progressed.elapsed() > STALL_TIMEOUT => return Err(error),
+            _ if progressed.elapsed() > STALL_TIMEOUT => {
+                bail!("the leader's sidecar makes no progress, or is older than this program")
+            }
+            _ => {}
+        }
+        if let Some(jobs) = answers {
+            let count = |is_counted: fn(Answer) -> bool| jobs.iter().filter(|job| is_counted(job.answer)).count();
+            let (started, open) = (count(|answer| answer == Answer::Started), count(|answer| !answer.is_final()));
+            if open == 0 {
+                return Ok(());
+            }
+            if counted.elapsed() >= COUNT_INTERVAL {
+                counted = Instant::now();
+                let (done, verb) = if started > 0 { (started, "started") } else { (jobs.len() - open, "checked") };
+                _ = writeln!(io::stderr(), "{done} {verb}, {open} to go");
+            }
+        }
+        if began.elapsed() > TOTAL_TIMEOUT {
+            bail!("not finished after {} minutes", TOTAL_TIMEOUT.as_secs() / 60);
+        }
+        sleep((began.elapsed() / 8).clamp(FIRST_POLL_INTERVAL, POLL_INTERVAL)).await;
+        result = posted.poll().await;
+    }
+}
+
+/// Sets or removes an annotation of a pod.
+pub async fn annotate(client: &Client, pod: &str, key: &str, value: Option<String>) -> kube::Result<()> {
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {key: value}}}));
+    let pods = Api::<Pod>::default_namespaced(client.clone());
+    pods.patch_metadata(pod, &PatchParams::default(), &patch).await.map(drop)
+}

@@ -1,0 +1,225 @@
+//! Describes what the command is going to do, and finds what speaks against it.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail};
+use hyper::Method;
+use k8s_openapi::api::core::v1::{Pod, Secret, Service};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::{Api, Client};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::observe::Observed;
+use super::steps::Direction;
+use super::{POLL_INTERVAL, quiet};
+use crate::cli::cluster::api_client::{self, ApiResult, PodProxy};
+use crate::cli::commands::check::admission::{check_pod_dry_run, sample_pod};
+use crate::cli::commands::uninject::policies::INJECTED_LABELS;
+use crate::cli::commands::uninject::{check_live_agents, check_live_policies};
+use crate::cli::offline::pods_for_workload;
+use crate::common::config::settings::Settings;
+use crate::common::k8s::metadata::MetadataExt;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
+use crate::common::names::{annotation, label, object};
+use crate::common::text::list_names;
+use crate::dkron::Dkron;
+use crate::injection::{Decision, Engine, Kind, KnownCluster, NoClusters};
+use crate::job_backup::source::JobSource;
+use crate::job_backup::store::{self, Version};
+
+const SOON: SignedDuration = SignedDuration::from_mins(10);
+
+/// The API server and the webhook see a new label within this time.
+const LABEL_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<String> {
+    let (name, namespace, mut plan) = (observed.name(), client.default_namespace(), String::new());
+    let opt_in = format!("{}={}", label::INJECTION, label::INJECTION_ENABLED);
+    match observed.direction {
+        _ if observed.has_labels() => {}
+        Direction::In => writeln!(plan, "Label the namespace {namespace} with {opt_in}.")?,
+        Direction::Out if observed.has_other_injected_servers => {
+            writeln!(plan, "Label the StatefulSet {name} with {}=false.", label::INJECT)?;
+        }
+        Direction::Out => writeln!(plan, "Remove the label {opt_in} from the namespace {namespace}.")?,
+    }
+    let queue: Vec<_> = observed
+        .progress()
+        .queue()
+        .into_iter()
+        .map(|node| node.pod.clone() + if node.is_leader { " (the leader)" } else { "" })
+        .collect();
+    if !queue.is_empty() {
+        writeln!(plan, "Replace these pods, one at a time and each at a quiet moment: {}.", queue.join(", "))?;
+    }
+    if observed.direction == Direction::Out {
+        writeln!(plan, "Delete the job backup and the list of missed runs. The Service {name}-leader stops working.")?;
+    }
+    if observed.may_lose_jobs() && !queue.is_empty() {
+        writeln!(
+            plan,
+            "The only server has no volume, so its jobs are saved and restored, and their history is lost."
+        )?;
+    }
+    let is_affected = |pod: &&Pod| pod.metadata.is_injected() != (observed.direction == Direction::In);
+    let others = list_names(observed.bystanders.iter().filter(is_affected).map(|pod| pod.metadata.name()));
+    let changes_namespace = observed.direction == Direction::In || !observed.has_other_injected_servers;
+    if changes_namespace && !others.is_empty() {
+        writeln!(
+            plan,
+            "These pods are left running, but will be {} when they are next created: {others}.",
+            observed.direction.goal()
+        )?;
+    }
+    if let Some(leader) = observed.leader() {
+        let (proxy, now) = (PodProxy::to_dkron(client, leader), Timestamp::now());
+        let (jobs, running) =
+            (Dkron(&proxy).jobs().await?, Dkron(&proxy).dispatched_executions().await.unwrap_or_default());
+        let running = list_names(running.iter().map(|run| &*run.job_name));
+        let due = list_names(
+            jobs.iter().filter(|job| !quiet::due_times(job, now..now + SOON).is_empty()).map(|job| &*job.name),
+        );
+        let [running, due] = [running, due].map(|names| if names.is_empty() { "none".into() } else { names });
+        writeln!(plan, "Jobs: {}. Running: {running}. Due within {SOON:#}: {due}.", jobs.len())?;
+    }
+    Ok(plan)
+}
+
+pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Result<Vec<String>> {
+    let Observed { set, direction, .. } = observed;
+    let (name, namespace) = (observed.name(), client.default_namespace());
+    let template = set.template_metadata();
+    // Changing the template would start a rollout, so even --force cannot help with these.
+    if *direction == Direction::In && template.is_some_and(MetadataExt::has_opted_out) {
+        bail!(
+            "the pod template has the label {}=false; opt the namespace in and remove it, which starts an ordinary rollout",
+            label::INJECT
+        );
+    }
+    if *direction == Direction::Out
+        && (set.metadata.is_injected() || set.metadata.annotation(annotation::ROLLOUT_STATUS).is_some())
+    {
+        bail!(
+            "dkron-ha has changed this StatefulSet itself; run `dkron-ha uninject -n {namespace} {name}`, and repeat this once its pods are plain"
+        );
+    }
+    let mut objections = Vec::new();
+    if observed.saved.is_none() && observed.leader().is_none() {
+        objections.push("the cluster has no leader that answers, so its jobs cannot be saved".into());
+    }
+    objections.extend(find_jobs_only_in_backup(client, observed).await?);
+    let is_outdated =
+        |pod: &Pod| pod.metadata.owning_set() == Some(name) && pod.metadata.revision() != set.update_revision();
+    if observed.pods.iter().any(is_outdated) {
+        objections.push("a rollout is unfinished, so the new pods would also get another template".into());
+    }
+    if *direction == Direction::Out {
+        objections.extend(find_missing_settings(client, observed).await?);
+        objections.extend(check_live_policies(client, INJECTED_LABELS).await);
+        objections.extend(check_live_agents(client, &json!(set), Some(KnownCluster::of(set)), INJECTED_LABELS).await);
+        return Ok(objections);
+    }
+    let mut opted_in = json!(set);
+    json_patch::merge(&mut opted_in, &json!({"metadata": {"labels": {label::INJECT: null}}}));
+    let verdict = Engine::new(Settings::default(), Box::new(NoClusters)).decide_creation(
+        Kind::StatefulSet,
+        namespace,
+        &opted_in.to_string(),
+    );
+    let verdict = verdict.context("the StatefulSet cannot be read")?;
+    match verdict.decision {
+        Decision::Patch(_) => {}
+        Decision::Reject(rejection) => objections.push(rejection.to_string()),
+        _ => objections
+            .push(verdict.warnings.first().map_or("its pods would not be injected".into(), ToString::to_string)),
+    }
+    // The sample pod is about as large as the sidecar, so it also shows whether a quota has room for that.
+    let faults = check_pod_dry_run(dry_run(client, &sample_pod()).await, false)?;
+    objections.extend(faults.iter().map(|fault| format!("{}; see `dkron-ha check -n {namespace}`", fault.problem)));
+    Ok(objections)
+}
+
+/// The command deletes the backup of plain servers. If those have lost their data, it is the only copy of the jobs.
+async fn find_jobs_only_in_backup(client: &Client, observed: &Observed) -> anyhow::Result<Option<String>> {
+    let (name, namespace) = (observed.name(), client.default_namespace());
+    let leader = observed.leader().filter(|_| observed.has_only_plain_servers() && observed.saved.is_none());
+    let secret = Api::<Secret>::default_namespaced(client.clone()).get_opt(object::JOB_BACKUP_SECRET).await?;
+    let backup = secret.and_then(|secret| secret.data?.remove(&store::list_key(name, Version::Latest)));
+    let (Some(leader), Some(backup)) = (leader, backup) else { return Ok(None) };
+    let live: BTreeSet<_> =
+        Dkron(&PodProxy::to_dkron(client, leader)).jobs().await?.into_iter().map(|job| job.name).collect();
+    let saved = JobSource::from_gzip(backup.0, usize::MAX)?.jobs;
+    let missing =
+        list_names(saved.iter().filter(|job| !job.ephemeral).map(|job| &*job.name).filter(|job| !live.contains(*job)));
+    let fix = format!("`dkron-ha jobs export -n {namespace} {name} --copy latest` prints them");
+    Ok((!missing.is_empty()).then(|| format!("the backup would be deleted, but only it has the jobs {missing}; {fix}")))
+}
+
+/// What plain servers need in order to form a cluster, now and after their next restart.
+async fn find_missing_settings(client: &Client, observed: &Observed) -> anyhow::Result<Vec<String>> {
+    let (profile, replicas, service) =
+        (&observed.profile, observed.progress().replicas, observed.set.headless_service());
+    let stored = Api::<Service>::default_namespaced(client.clone()).get_opt(service).await?;
+    let is_ours = stored.is_some_and(|it| it.metadata.label(label::MANAGED_BY) == Some(object::CONTROLLER));
+    let needs_injection = |target: &String| {
+        let names_service = target.split(['.', ':']).any(|part| part == service);
+        (is_ours && names_service) || INJECTED_LABELS.iter().any(|label| target.contains(label))
+    };
+    let rules = [
+        (
+            replicas > 1 && profile.join_targets.is_empty(),
+            "the servers have no --retry-join, so they would not find each other".into(),
+        ),
+        (
+            replicas > 1 && profile.join_targets.iter().flatten().any(needs_injection),
+            format!(
+                "the servers join through labels or a Service of dkron-ha's; apply a headless Service {service} that selects your own labels"
+            ),
+        ),
+        (
+            !profile.bootstrap_expect.is_some_and(|expect| replicas / 2 < expect && expect <= replicas),
+            format!("the servers need --bootstrap-expect={replicas} to form a cluster again"),
+        ),
+        (
+            observed.has_other_injected_servers
+                && observed.nodes.iter().any(|node| !node.is_server && node.is_injected),
+            format!(
+                "the namespace stays opted in for another cluster, so label the agents' pod template {}=false first",
+                label::INJECT
+            ),
+        ),
+    ];
+    Ok(rules.into_iter().filter_map(|(is_broken, text)| is_broken.then_some(text)).collect())
+}
+
+/// Waits until a new server would be admitted, and be of the wanted kind.
+pub async fn wait_for_admission(client: &Client, observed: &Observed) -> anyhow::Result<()> {
+    let (began, wants_injection) = (Instant::now(), observed.direction == Direction::In);
+    let mut server = pods_for_workload(&json!(observed.set)).pop().context("the StatefulSet has no replica")?;
+    server["metadata"]["ownerReferences"][0]["uid"] = json!(observed.set.metadata.uid);
+    // Without its label, the sample pod only reaches the webhook through that of the namespace.
+    let mut sample = sample_pod();
+    sample["metadata"]["labels"] = json!({});
+    loop {
+        let (server, sample) = tokio::join!(dry_run(client, &server), dry_run(client, &sample));
+        // The server's name is taken, so its dry run can only show a refusal.
+        let refusal = server.err().filter(|error| error.status != 409 && !error.message.contains("exceeded quota"));
+        let follows_namespace = wants_injection || !observed.has_other_injected_servers;
+        let is_wrong_kind = follows_namespace && sample.is_ok_and(|pod| pod.metadata.is_injected() != wants_injection);
+        let problem = match refusal {
+            Some(error) => format!("a new server would be refused: {error}"),
+            None if is_wrong_kind => format!("a new pod would not be {}", observed.direction.goal()),
+            None => return Ok(()),
+        };
+        anyhow::ensure!(began.elapsed() < LABEL_TIMEOUT, problem);
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn dry_run(client: &Client, pod: &Value) -> ApiResult<Pod> {
+    let path = format!("/api/v1/namespaces/{}/pods?dryRun=All", client.default_namespace());
+    api_client::send(client, Method::POST, &path, pod).await
+}

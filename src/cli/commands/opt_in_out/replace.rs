@@ -1,0 +1,179 @@
+//! Replaces one pod at a quiet moment, and compares the jobs once its successor has joined.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write as _};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::api::{DeleteParams, Preconditions};
+use kube::{Api, Client};
+use tokio::time::sleep;
+
+use super::observe::Observed;
+use super::quiet::{self, Timetable};
+use super::steps::{Node, Step};
+use super::{POLL_INTERVAL, preflight, records};
+use crate::cli::cluster::api_client::PodProxy;
+use crate::cli::commands::jobs::leader::{Leader, note, report_rejected, report_waiting};
+use crate::cli::terminal::progress::with_progress;
+use crate::common::text::{count_of, list_names};
+use crate::dkron::types::Execution;
+use crate::dkron::{Dkron, if_found};
+use crate::job_backup::apply::{Distance, Progress, Writer};
+use crate::job_backup::restore;
+use crate::job_backup::source::JobSource;
+use crate::job_runs::schedule::every_period;
+
+/// For this long after a pod has stopped, runs can be sent to it, or the cluster can be without a scheduler.
+const DISRUPTION: SignedDuration = SignedDuration::from_secs(20);
+
+/// The same for an only server, whose successor has to start first.
+const DISRUPTION_OF_ONLY_SERVER: SignedDuration = SignedDuration::from_secs(45);
+
+/// A run that has lasted this long is not expected to end by itself soon.
+const LONG_RUN: SignedDuration = SignedDuration::from_secs(20);
+
+/// The grace period of a pod that has a run in progress. dkron exits as soon as its runs have ended.
+const GRACE_SECONDS: u32 = 300;
+
+/// A run that was due has an execution after this time.
+const START_DELAY: Duration = Duration::from_secs(2);
+
+/// Deletes the pod. Returns `false` if the cluster has changed while it was waiting for a quiet moment.
+pub async fn begin(client: &Client, observed: &Observed, name: &str, patience: SignedDuration) -> anyhow::Result<bool> {
+    let (pod, node) =
+        observed.pods.iter().zip(&observed.nodes).find(|(_, node)| node.pod == name).context("the pod is gone")?;
+    preflight::wait_for_admission(client, observed).await?;
+    let mut has_runs = false;
+    if observed.saved.is_none() {
+        let leader = PodProxy::to_dkron(client, observed.leader().context("the cluster has no leader")?);
+        if node.is_healthy {
+            let dkron = Dkron(&leader);
+            let wait = wait_until_quiet(&dkron, node, observed.progress().replicas, patience);
+            let Some(is_busy) = with_progress(format!("Waiting for a quiet moment on {name}"), wait).await? else {
+                return Ok(false);
+            };
+            has_runs = is_busy;
+            if Observed::read(client, Some(observed.name()), observed.direction).await?.next_step()
+                != Step::Replace(name.into())
+            {
+                return Ok(false);
+            }
+        }
+        records::save(client, &observed.set, &node.uid, restore::read_jobs(&leader, usize::MAX).await?.compressed)
+            .await?;
+    }
+    writeln!(io::stdout(), "replacing {name}{}", if node.is_leader { ", the leader" } else { "" })?;
+    if node.is_server && node.is_healthy && !node.is_injected {
+        // On SIGTERM, plain dkron exits before its leave is sent. dkron's answer says nothing about the result.
+        _ = Dkron(&PodProxy::to_dkron(client, pod)).leave().await;
+    }
+    let own_grace = pod.spec.as_ref().and_then(|spec| u32::try_from(spec.termination_grace_period_seconds?).ok());
+    let params = DeleteParams {
+        grace_period_seconds: own_grace.max(has_runs.then_some(GRACE_SECONDS)),
+        preconditions: Some(Preconditions { uid: Some(node.uid.clone()), resource_version: None }),
+        ..DeleteParams::default()
+    };
+    Api::<Pod>::default_namespaced(client.clone())
+        .delete(name, &params)
+        .await
+        .with_context(|| format!("cannot delete {name}"))?;
+    Ok(true)
+}
+
+/// Returns whether runs are still in progress, or `None` if the leader no longer answers. The leader's stop concerns every
+/// run, because it waits for them without a scheduler.
+async fn wait_until_quiet(
+    dkron: &Dkron<'_, PodProxy<'_>>,
+    node: &Node,
+    replicas: usize,
+    patience: SignedDuration,
+) -> anyhow::Result<Option<bool>> {
+    let (began, needed) = (Timestamp::now(), if replicas == 1 { DISRUPTION_OF_ONLY_SERVER } else { DISRUPTION });
+    let deadline = began.checked_add(patience)?;
+    let jobs = dkron.jobs().await?;
+    let timetable = Timetable::new(&jobs, began..deadline, needed);
+    let is_awaited = |run: &Execution| {
+        node.is_injected || jobs.iter().any(|job| *job.name == *run.job_name && quiet::is_scheduled(job, run))
+    };
+    loop {
+        let now = Timestamp::now();
+        if timetable.is_quiet(now) || now >= deadline {
+            let mut runs = match dkron.dispatched_executions().await {
+                Err(error) if now >= deadline => return Err(error).context("the runs in progress are unknown"),
+                Err(_) if !dkron.0.is_leader().await => return Ok(None),
+                runs => runs.ok(),
+            };
+            let concerns_node = |run: &Execution| node.is_leader || node.member.as_ref() == Some(&run.node_name);
+            if let Some(runs) = &mut runs {
+                runs.retain(concerns_node);
+                if let Some(run) =
+                    runs.iter().find(|run| now >= deadline && now.duration_since(run.started_at) > LONG_RUN)
+                {
+                    let job = list_names([&*run.job_name]);
+                    bail!(
+                        "{} is still running {job}, since {:.0}; wait for its end, or raise --quiet-timeout",
+                        node.pod,
+                        run.started_at
+                    );
+                }
+                if runs.is_empty() || (now >= deadline && runs.iter().all(is_awaited)) {
+                    return Ok(Some(!runs.is_empty()));
+                }
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Restores the jobs of an only server, or else makes sure that none is missing. Names the lost runs, and returns their number.
+pub async fn finish(client: &Client, observed: &Observed) -> anyhow::Result<usize> {
+    let (Some(saved), Some(pod)) = (&observed.saved, observed.leader()) else { return Ok(0) };
+    let (dkron, secret) = (&Leader::new(client, pod), records::secret_name(observed.name()));
+    let (before, after) = (JobSource::from_gzip(saved.jobs.clone(), usize::MAX)?, restore::list(dkron).await?);
+    let is_successor = observed.nodes.iter().any(|node| node.is_server && node.created_at >= saved.replacement.since);
+    if is_successor && observed.may_lose_jobs() {
+        let writer = Writer { dkron, distance: Distance::Remote, progress: &Progress::default() };
+        let restored = Box::pin(restore::restore_manually(&writer, &before, after, Timestamp::now())).await?;
+        report_waiting(&restored.enabled)?;
+        if let Some(created) = restored.created {
+            report_rejected(&created.applied).with_context(|| format!("the jobs stay in the Secret {secret}"))?;
+            writeln!(io::stdout(), "restored {}, without history", count_of(created.applied.count, "job"))?;
+            note(
+                created.finished.iter().map(String::as_str),
+                "not restored, because its time has passed; check whether it ran",
+            )?;
+        }
+    } else {
+        let names: BTreeSet<_> = after.jobs.iter().map(|job| &job.name).collect();
+        let missing = list_names(
+            before.jobs.iter().filter(|job| !job.ephemeral && !names.contains(&job.name)).map(|job| &*job.name),
+        );
+        ensure!(
+            missing.is_empty(),
+            "these jobs are gone: {missing}; if a client has deleted them, delete the Secret {secret}, and otherwise see `dkron-ha explain DKHA-519`"
+        );
+    }
+    let (window, waited) = (saved.replacement.since..Timestamp::now(), Instant::now());
+    let mut lost = 0;
+    for job in Dkron(dkron).jobs().await?.iter().filter(|job| every_period(&job.schedule).is_none()) {
+        if quiet::due_times(job, window.clone()).is_empty() || before.jobs.iter().all(|old| old.name != job.name) {
+            continue;
+        }
+        sleep(START_DELAY.saturating_sub(waited.elapsed())).await;
+        let Some(executions) = if_found(Dkron(dkron).executions(&job.name).await)? else { continue };
+        if let times @ [first, ..] = &quiet::lost_runs(job, &executions, window.clone())[..] {
+            writeln!(
+                io::stdout(),
+                "lost: {} of {}, from {first:.0}",
+                count_of(times.len(), "run"),
+                list_names([&*job.name])
+            )?;
+            lost += times.len();
+        }
+    }
+    records::delete(client, observed.name()).await?;
+    Ok(lost)
+}

@@ -1,0 +1,6 @@
+//! How the commands print.
+
+pub mod diff;
+pub mod output;
+pub mod progress;
+pub mod text_wrap;

@@ -1,0 +1,234 @@
+//! Tests that stopping or restarting a server does not lose the results of running jobs.
+
+use std::time::Duration;
+
+use super::harness::{
+    Harness, after_sigterm, after_sigterm_without_deletion, healthy_peer, leader, remote_run, rpc_address,
+};
+use crate::wrapper::model::RequestResult;
+use crate::wrapper::server::*;
+
+const ALL: [u32; 3] = [0, 1, 2];
+
+fn local_run() -> DispatchedRun {
+    DispatchedRun { is_local: true, ..remote_run() }
+}
+
+fn aged(run: DispatchedRun, seconds: u64) -> DispatchedRun {
+    DispatchedRun { age: Duration::from_secs(seconds), ..run }
+}
+
+/// A long run on an agent, after which dkron starts the job `mail`.
+fn first_child() -> DispatchedRun {
+    DispatchedRun { later_siblings: vec!["mail".into()], ..aged(remote_run(), 170) }
+}
+
+fn elect_server_1(harness: &mut Harness) {
+    harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &ALL))).into();
+    let dkron = harness.local_dkron.as_mut().expect("dkron is serving");
+    dkron.leader = Some(leader(1));
+    dkron.is_leader = false;
+    harness.advance(500);
+}
+
+fn former_leader(runs: RequestResult<Vec<DispatchedRun>>) -> Harness {
+    let mut harness = Harness::in_cluster(0, 0, &ALL);
+    harness.runs = runs;
+    elect_server_1(&mut harness);
+    harness
+}
+
+#[test]
+fn a_former_leader_waits_only_for_what_its_exit_would_lose() {
+    let ended = DispatchedRun { state: RunState::Ended, ..remote_run() };
+    let table = [
+        ("a young run on an agent", aged(remote_run(), 64), true),
+        ("an old run on an agent", aged(remote_run(), 65), false),
+        ("an old run on this server", aged(local_run(), 600), true),
+        ("an old run with a sibling to start", first_child(), true),
+        ("a run whose children may be about to start", ended.clone(), true),
+        ("a parent whose last child is old", aged(ended, 60), false),
+    ];
+    for (description, run, is_awaited) in table {
+        let mut harness = after_sigterm(former_leader(Ok(vec![run])), 1_000);
+        if is_awaited {
+            harness.advance(200_000);
+            assert_eq!(harness.take_actions(), [], "{description}");
+            assert_eq!(harness.reason(), &Reason::WaitingForRuns(1), "{description}");
+            harness.runs = Ok(Vec::new());
+            harness.advance(2_500);
+        }
+        assert_eq!(harness.take_actions(), [Action::Leave], "{description}");
+    }
+}
+
+#[test]
+fn the_pause_between_two_children_does_not_end_the_wait() {
+    let mut harness = after_sigterm(former_leader(Ok(vec![first_child()])), 10_000);
+    harness.runs = Ok(Vec::new());
+    harness.advance(1_000);
+    harness.runs = Ok(vec![remote_run()]);
+    harness.advance(10_000);
+    assert_eq!(harness.take_actions(), []);
+}
+
+#[test]
+fn a_server_that_never_led_leaves_at_once() {
+    let mut harness = Harness::in_cluster(0, 1, &ALL);
+    harness.runs = Err("dkron answers 500".into());
+    assert_eq!(after_sigterm(harness, 1_000).take_actions(), [Action::Leave]);
+}
+
+#[test]
+fn the_wait_is_bounded_and_a_failed_request_does_not_count_as_idle() {
+    for runs in [Ok(vec![local_run()]), Err("dkron answers 500".into())] {
+        let mut harness = after_sigterm(former_leader(runs), 269_000);
+        assert_eq!(harness.take_actions(), []);
+        harness.advance(2_000);
+        assert_eq!(harness.take_actions(), [Action::Leave]);
+        assert!(!harness.logged.iter().any(|reason| matches!(reason, Reason::RunsAbandoned(_))));
+    }
+}
+
+#[test]
+fn a_child_that_does_not_fit_into_the_grace_period_is_named() {
+    let mut harness = after_sigterm(former_leader(Ok(vec![first_child()])), 271_000);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert!(harness.logged.contains(&Reason::RunsAbandoned(vec!["mail".into()])));
+}
+
+#[test]
+fn without_a_deletion_a_leader_transfers_and_leaves_within_seconds() {
+    let mut harness = Harness::in_cluster(0, 0, &ALL);
+    harness.runs = Ok(vec![remote_run(), first_child()]);
+    let mut harness = after_sigterm_without_deletion(harness, 1_000);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+    elect_server_1(&mut harness);
+    harness.advance(4_000);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert!(harness.logged.contains(&Reason::RunsAbandoned(vec!["mail".into()])));
+}
+
+#[test]
+fn without_a_report_from_the_sidecar_the_grace_period_applies() {
+    let mut harness = former_leader(Ok(vec![remote_run()]));
+    harness.desired = None;
+    assert_eq!(after_sigterm_without_deletion(harness, 50_000).take_actions(), []);
+}
+
+#[test]
+fn one_failed_poll_does_not_end_a_long_wait() {
+    let mut harness = after_sigterm(former_leader(Ok(vec![remote_run()])), 60_000);
+    harness.send(Input::LocalPolled(None));
+    harness.advance(1_000);
+    assert_eq!(harness.take_actions(), []);
+}
+
+#[test]
+fn after_sigterm_dkron_has_the_rest_of_the_grace_period() {
+    let mut harness = after_sigterm(Harness::in_cluster(0, 1, &ALL), 1_000);
+    harness.send(Input::Left(Ok(())));
+    harness.serve(None, &ALL);
+    harness.advance(295_000);
+    assert_eq!(harness.take_actions(), [Action::Leave, Action::Terminate]);
+    assert_eq!(harness.machine.state(harness.now).members, [], "peers must not see its outdated member list");
+    harness.advance(3_000);
+    assert_eq!(harness.take_actions(), [Action::Kill]);
+    assert_eq!(harness.reason(), &Reason::Killing);
+}
+
+#[test]
+fn a_server_that_leaves_as_the_leader_waits_long_only_for_local_runs() {
+    let mut harness = Harness::in_cluster(0, 0, &ALL);
+    harness.runs = Ok(vec![local_run()]);
+    let mut harness = after_sigterm(harness, 60_000);
+    harness.send(Input::Left(Err("timed out".into())));
+    assert_eq!(harness.take_actions().last(), Some(&Action::Leave));
+    harness.runs = Ok(vec![remote_run()]);
+    harness.advance(4_000);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+}
+
+#[test]
+fn a_single_server_finishes_its_runs_before_sigterm() {
+    let mut harness = after_sigterm(Harness::in_cluster(0, 0, &[0]), 60_000);
+    harness.send(Input::Left(Err("timed out".into())));
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert_eq!(harness.reason(), &Reason::FinishingRuns);
+    harness.serve(None, &[0]);
+    harness.advance(250);
+    assert_eq!(harness.take_actions().last(), Some(&Action::Terminate));
+}
+
+/// The only server, in a StatefulSet with these replicas, a minute after SIGTERM came during a long run.
+fn last_server_with_a_long_run(replicas: u32) -> Harness {
+    let mut harness = Harness::in_cluster(0, 0, &[0]);
+    harness.set_desired(replicas, &[0]);
+    harness.runs = Ok(vec![DispatchedRun { since_dispatch: Duration::from_secs(600), ..remote_run() }, remote_run()]);
+    after_sigterm(harness, 60_000)
+}
+
+#[test]
+fn the_last_server_schedules_until_the_runs_from_before_sigterm_have_ended() {
+    let mut harness = last_server_with_a_long_run(1);
+    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.machine.phase(), Phase::Leaving, "followers of every release wait for a leader in this phase");
+    harness.runs = Ok(vec![remote_run()]);
+    harness.advance(500);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+}
+
+#[test]
+fn the_last_server_stops_scheduling_in_time_for_the_later_runs_or_if_it_is_scaled_away() {
+    let mut harness = last_server_with_a_long_run(1);
+    harness.advance(91_000);
+    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert_eq!(last_server_with_a_long_run(0).take_actions(), [Action::Leave]);
+}
+
+#[test]
+fn when_all_stop_the_followers_keep_the_quorum_for_the_leaders_runs() {
+    let mut harness = Harness::in_cluster(2, 1, &ALL);
+    harness.set_desired(0, &ALL);
+    let leaving = WrapperState { phase: Phase::Leaving, ..healthy_peer(1, 1, &ALL) };
+    harness.peers.insert(1, leaving.clone());
+    let mut harness = after_sigterm(harness, 60_000);
+    assert_eq!(harness.take_actions(), []);
+    harness.peers.insert(1, WrapperState { leads: false, leader: None, ..leaving });
+    harness.advance(250);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+}
+
+#[test]
+fn an_unhealthy_leader_is_drained_before_its_restart() {
+    let mut harness = Harness::in_cluster(0, 0, &ALL);
+    harness.runs = Ok(vec![remote_run()]);
+    harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
+    harness.advance(32_000);
+    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+    elect_server_1(&mut harness);
+    harness.advance(60_000);
+    assert_eq!(harness.take_actions(), []);
+    harness.runs = Ok(Vec::new());
+    harness.advance(290_000);
+    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    harness.advance(10_000);
+    assert_eq!(harness.take_actions(), [Action::Kill]);
+}
+
+#[test]
+fn a_stopping_server_refuses_runs_only_if_its_other_containers_stop_too() {
+    for has_other_containers in [false, true] {
+        let mut harness = former_leader(Ok(vec![remote_run()]));
+        harness.machine.view.local.has_other_containers = has_other_containers;
+        harness.take_actions();
+        harness.send(Input::Stop);
+        assert_eq!(harness.take_actions().contains(&Action::RefuseRuns(rpc_address(1).ip())), has_other_containers);
+
+        let mut only_server = Harness::in_cluster(0, 0, &[0]);
+        only_server.machine.view.local.has_other_containers = has_other_containers;
+        only_server.runs = Ok(vec![DispatchedRun { since_dispatch: Duration::MAX, ..remote_run() }]);
+        let stops_scheduling = after_sigterm(only_server, 5_000).take_actions().contains(&Action::Leave);
+        assert_eq!(stops_scheduling, has_other_containers);
+    }
+}

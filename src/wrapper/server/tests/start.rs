@@ -1,0 +1,350 @@
+//! Tests when the wrapper starts dkron, and with which options.
+
+use super::harness::{Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, servers};
+use crate::common::protocol::state::{MemberStatus, SerfMember};
+use crate::wrapper::model::ProcessChange;
+use crate::wrapper::server::*;
+
+/// The launch options for a dkron that keeps its disk, does not bootstrap, and joins the servers with these ordinals.
+fn joining(ordinals: &[u32]) -> Launch {
+    let join = ordinals.iter().map(|ordinal| ip(*ordinal).to_string().into()).collect();
+    Launch { join, bootstrap_expect: None, disk: DiskPreparation::Keep }
+}
+
+#[test]
+fn lowest_ordinal_bootstraps_alone_once_all_disks_are_confirmed_empty() {
+    let mut harness = Harness::new(0, 3, None);
+    harness.peers = [1, 2].map(|peer| (peer, empty_peer(peer))).into();
+    harness.advance(250);
+    assert_eq!(harness.take_actions(), [], "every peer must be polled twice first");
+    harness.advance(500);
+    let actions = harness.take_actions();
+    let [Action::WriteMarker(marker), Action::Start(launch)] = &actions[..] else { panic!("{actions:?}") };
+    assert_eq!(marker.members, servers(&[0]));
+    assert_eq!(marker.owner.cluster_id.as_deref(), Some("new"));
+    assert_eq!(*launch, Launch { join: Vec::new(), bootstrap_expect: Some(1), disk: DiskPreparation::Keep });
+    assert_eq!(*harness.reason(), Reason::Starting(StartMode::Bootstrap));
+}
+
+#[test]
+fn higher_ordinals_wait_for_the_bootstrap_and_join_as_soon_as_it_serves() {
+    let mut harness = Harness::new(1, 3, None);
+    harness.peers = [0, 2].map(|peer| (peer, empty_peer(peer))).into();
+    harness.advance(60_000);
+    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.reason(), &Reason::WaitingForFirstServer(name(0)));
+    let bootstrapping = WrapperState { phase: Phase::Serving, up: true, expecting: true, ..peer_with_state(0, &[0]) };
+    harness.peers.insert(0, bootstrapping);
+    harness.advance(250);
+    assert_eq!(harness.take_launch(), Some(joining(&[0])));
+}
+
+#[test]
+fn does_not_bootstrap_while_a_peer_is_unreachable_or_incompatible_or_has_raft_state() {
+    let incompatible = WrapperState { protocol: PROTOCOL_VERSION + 1, ..empty_peer(2) };
+    for peer in [None, Some(peer_with_state(2, &[0, 1, 2])), Some(incompatible)] {
+        let mut harness = Harness::new(0, 3, None);
+        harness.peers.insert(1, empty_peer(1));
+        harness.peers.extend(peer.map(|peer| (2, peer)));
+        harness.advance(600_000);
+        assert_eq!(harness.take_actions(), []);
+        let reason = harness.reason();
+        assert!(
+            matches!(reason, Reason::WaitingForServers(peers) | Reason::NoLeader(peers) if peers.len() == 1),
+            "{reason:?}"
+        );
+        assert!(reason.to_string().contains("a-2 ("), "the message must name the peer: {reason}");
+    }
+}
+
+#[test]
+fn ignores_a_server_of_another_namespace_at_a_peers_address() {
+    let mut harness = Harness::new(0, 2, None);
+    harness.peers.insert(1, WrapperState { namespace: "m".into(), ..healthy_peer(1, 1, &[1]) });
+    harness.advance(20_000);
+    assert_eq!(harness.take_actions(), []);
+}
+
+#[test]
+fn does_not_bootstrap_if_it_is_not_desired() {
+    let mut harness = Harness::new(1, 2, None);
+    harness.set_desired(1, &[1]);
+    harness.peers.insert(0, empty_peer(0));
+    harness.advance(20_000);
+    assert_eq!(harness.take_actions(), []);
+}
+
+#[test]
+fn joins_a_leader_at_once_with_raft_state_and_after_a_removal_with_an_empty_disk() {
+    let peers = || [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[0, 1, 2])));
+    let mut kept_disk = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
+    kept_disk.peers = peers().into();
+    // Simulate a replaced pod: the server under test is missing from its peers' Serf member lists.
+    kept_disk.peers.values_mut().for_each(|peer| peer.members.clear());
+    let mut lost_disk = Harness::new(0, 3, None);
+    lost_disk.peers = kept_disk.peers.clone();
+    kept_disk.advance(250);
+    assert_eq!(kept_disk.take_launch(), Some(joining(&[1, 2])));
+    lost_disk.advance(250);
+    assert_eq!(lost_disk.take_actions(), [Action::RemovePeer { leader: rpc_address(1), id: name(0) }]);
+    lost_disk.send(Input::PeerRemoved(name(0), Ok(())));
+    assert_eq!(lost_disk.take_launch(), Some(joining(&[1, 2])));
+}
+
+#[test]
+fn starts_even_if_the_leader_does_not_answer_the_removal() {
+    let mut harness = Harness::new(0, 2, None);
+    harness.peers.insert(1, WrapperState { members: Vec::new(), ..healthy_peer(1, 1, &[1]) });
+    harness.advance(2_000);
+    assert_eq!(harness.take_launch(), None);
+    harness.advance(2_000);
+    assert_eq!(harness.take_launch(), Some(joining(&[1])));
+}
+
+#[test]
+fn one_server_with_raft_state_starts_first_and_the_others_join_it() {
+    let members = &[0, 1, 2];
+    let mut first = Harness::new(0, 3, Some(marker(members)));
+    first.peers = [1, 2].map(|peer| (peer, peer_with_state(peer, members))).into();
+    first.advance(250);
+    assert_eq!(first.take_launch(), Some(joining(&[])));
+    let mut second = Harness::new(1, 3, Some(marker(members)));
+    second.peers = [0, 2].map(|peer| (peer, peer_with_state(peer, members))).into();
+    second.advance(5_000);
+    assert_eq!(second.take_launch(), None);
+    assert_eq!(second.reason(), &Reason::WaitingForFirstServer(name(0)));
+    second.peers.insert(0, WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(0, members) });
+    second.advance(250);
+    assert_eq!(second.take_launch(), Some(joining(&[0])));
+}
+
+#[test]
+fn waits_for_its_own_address_to_be_published_before_it_starts_alone() {
+    let unpublished = |listed| {
+        let mut harness = Harness::new(1, 3, Some(marker(&[0, 1, 2])));
+        harness.desired.iter_mut().flat_map(|desired| &mut desired.pods).for_each(|pod| pod.ip = listed);
+        harness.advance(8_000);
+        assert_eq!(harness.take_launch(), None);
+        harness
+    };
+    let mut published = unpublished(Some(ip(50)));
+    published.set_desired(3, &[0, 1, 2]);
+    published.peers.insert(0, WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(0, &[0, 1, 2]) });
+    published.advance(500);
+    assert_eq!(published.take_launch(), Some(joining(&[0])));
+    let mut never_published = unpublished(None);
+    never_published.advance(2_500);
+    assert_eq!(never_published.take_launch(), Some(joining(&[])));
+}
+
+#[test]
+fn a_server_that_was_removed_from_raft_starts_after_the_others() {
+    let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
+    harness.peers = [1, 2].map(|peer| (peer, peer_with_state(peer, &[1, 2]))).into();
+    harness.advance(59_000);
+    assert_eq!(harness.take_launch(), None);
+    harness.advance(2_000);
+    assert_eq!(harness.take_launch(), Some(joining(&[])));
+}
+
+#[test]
+fn waits_until_serf_releases_its_node_name() {
+    let mut harness = Harness::new(0, 2, Some(marker(&[0, 1])));
+    let old_entry = SerfMember { seen_for: Some(5_000), ..SerfMember::new(name(0), ip(50), MemberStatus::Failed) };
+    harness.peers.insert(1, WrapperState { members: vec![old_entry], ..healthy_peer(1, 1, &[0, 1]) });
+    harness.advance(1_000);
+    assert_eq!(harness.take_launch(), None);
+    assert_eq!(harness.reason(), &Reason::NameConflict(ip(50)));
+    if let Some(peer) = harness.peers.get_mut(&1) {
+        peer.members[0].seen_for = Some(35_000);
+    }
+    harness.advance(250);
+    assert_eq!(harness.take_launch(), Some(joining(&[1])));
+}
+
+#[test]
+fn refuses_to_start_with_raft_state_of_another_cluster() {
+    let mut other_namespace = marker(&[0, 1]);
+    other_namespace.owner.namespace = "m".into();
+    let mut other_id = marker(&[0, 1]);
+    other_id.owner.cluster_id = Some("earlier".into());
+    let cases = [
+        (other_namespace, ": the volume belongs to cluster m/a;"),
+        (other_id, ": a-1 is in a cluster that was bootstrapped separately;"),
+    ];
+    for (marker, expected) in cases {
+        let mut harness = Harness::new(0, 2, Some(marker));
+        harness.peers.insert(1, WrapperState { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
+        harness.advance(600_000);
+        assert_eq!(harness.take_actions(), []);
+        let reason = harness.reason().to_string();
+        assert!(reason.starts_with("DKHA-301: ") && reason.contains(expected) && !harness.is_ready(), "{reason}");
+    }
+}
+
+#[test]
+fn only_as_many_empty_servers_vote_as_the_quorum_lacks() {
+    let members = &[0, 1, 2, 3, 4];
+    let survivor = WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(0, members) };
+    let starts_dkron = |ordinal: u32| {
+        let mut harness = Harness::new(ordinal, 5, None);
+        harness.peers = (1..5).filter(|peer| *peer != ordinal).map(|peer| (peer, empty_peer(peer))).collect();
+        harness.peers.insert(0, survivor.clone());
+        harness.advance(9_000);
+        assert_eq!(harness.take_launch(), None, "the servers with Raft state first get time for an election");
+        harness.advance(2_000);
+        harness.take_launch().is_some()
+    };
+    assert_eq!([1, 2, 3, 4].map(starts_dkron), [true, true, false, false]);
+}
+
+#[test]
+fn does_not_bootstrap_after_the_peers_that_it_was_joining_are_scaled_away() {
+    let mut harness = Harness::new(0, 3, None);
+    harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[1, 2]))).into();
+    harness.advance(250);
+    harness.send(Input::PeerRemoved(name(0), Ok(())));
+    harness.advance(250);
+    assert_eq!(
+        harness.take_marker().map(|marker| (marker.members, marker.peers_with_state)),
+        Some((vec![], vec![name(1), name(2)]))
+    );
+    harness.peers.clear();
+    harness.set_desired(1, &[0]);
+    harness.serve(None, &[0]);
+    harness.advance(500);
+    harness.local_dkron = None;
+    harness.send(Input::Dkron(ProcessChange::Exited(1)));
+    harness.advance(61_000);
+    assert_eq!(harness.take_launch(), None);
+    let reason = harness.reason().to_string();
+    assert!(reason.contains("DKHA-302") && reason.contains("a-2 (scaled away)"), "{reason}");
+}
+
+#[test]
+fn without_desired_state_learns_of_new_peers_from_their_polls() {
+    let peers = || [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[1, 2])));
+    let mut alone = Harness::new(0, 1, None);
+    alone.desired = None;
+    alone.peers = peers().into();
+    alone.advance(5_000);
+    assert_eq!(
+        alone.take_launch().and_then(|launch| launch.bootstrap_expect),
+        Some(1),
+        "nothing reveals that there are other servers"
+    );
+    let mut polled = Harness::new(0, 1, None);
+    polled.desired = None;
+    polled.peers = peers().into();
+    for stranger in ["b-1", "a-x", "a"] {
+        polled.send(Input::PolledBy(stranger.into()));
+    }
+    assert_eq!(polled.machine.peers(), []);
+    polled.send(Input::PolledBy(name(1)));
+    polled.advance(250);
+    polled.send(Input::PeerRemoved(name(0), Ok(())));
+    polled.advance(250);
+    assert_eq!(polled.take_launch().map(|launch| (launch.bootstrap_expect, launch.join.len())), Some((None, 1)));
+}
+
+/// A harness for server 0, which has had no leader for 11 s after a stopped cluster of `voters` was scaled down.
+fn scaled_while_stopped(voters: &[u32], replicas: u32) -> Harness {
+    let mut harness = Harness::new(0, 3, Some(Marker { complete: true, ..marker(voters) }));
+    harness.set_desired(replicas, &[0]);
+    harness.raft = servers(voters);
+    harness.advance(500);
+    assert!(harness.take_launch().is_some());
+    harness.serve(None, &[0]);
+    harness.advance(11_000);
+    harness
+}
+
+#[test]
+fn a_minority_keeps_the_voters_and_asks_for_all_of_them() {
+    let mut harness = scaled_while_stopped(&[0, 1, 2], 1);
+    let reason = harness.reason().to_string();
+    assert!(reason.starts_with("DKHA-302") && reason.contains("scale statefulset/a --replicas=3 &&"), "{reason}");
+    harness.advance(300_000);
+    let actions = harness.take_actions();
+    assert!(!actions.contains(&Action::Terminate), "{actions:?}");
+
+    let required = |voters, replicas| scaled_while_stopped(voters, replicas).reason().required_replicas();
+    assert_eq!(required(&[0, 1, 2, 3, 4], 2), Some(5));
+    assert_eq!(required(&[0, 2], 2), Some(3), "server 1 had left");
+    assert_eq!(required(&[0, 1, 2], 2), None, "server 1 is only late");
+}
+
+#[test]
+fn dkron_3_restarts_without_a_leader_once_a_member_appears_at_a_new_address() {
+    let mut harness = Harness::new(0, 2, Some(marker(&[0, 1])));
+    harness.send(Input::DkronVersion(DkronVersion::V3));
+    harness.raft = servers(&[0, 1]);
+    harness.raft[1].address = "127.0.0.2:0".into();
+    harness.advance(11_000);
+    harness.serve(None, &[0]);
+    harness.advance(30_000);
+    assert!(!harness.take_actions().contains(&Action::Terminate), "a restart would change nothing");
+    harness.peers.insert(1, peer_with_state(1, &[0, 1]));
+    harness.advance(11_000);
+    assert_eq!(harness.reason(), &Reason::Restarting(RestartCause::OutdatedAddress));
+}
+
+#[test]
+fn dkron_3_rejoins_with_an_empty_log_after_its_ip_changed() {
+    let mut moved = marker(&[0, 1]);
+    moved.members[0].address = "10.0.0.77:6868".into();
+    let mut harness = Harness::new(0, 2, Some(moved));
+    harness.send(Input::DkronVersion(DkronVersion::V3));
+    harness.peers.insert(1, WrapperState { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
+    harness.advance(250);
+    harness.send(Input::PeerRemoved(name(0), Ok(())));
+    assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::MoveAside));
+}
+
+/// Five servers were scaled to one and back. Server 4 left first, and has started with the configuration of five.
+#[test]
+fn does_not_offer_its_vote_to_a_peer_with_obsolete_raft_state() {
+    let candidate = || WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(4, &[0, 1, 2, 3, 4]) };
+    let beside_a_candidate = || {
+        let mut harness = Harness::new(1, 5, Some(marker(&[0, 1, 2, 3])));
+        harness.peers.insert(0, healthy_peer(0, 0, &[0]));
+        harness.peers.insert(4, candidate());
+        harness.advance(30_000);
+        assert_eq!(harness.take_launch(), None);
+        assert!(harness.reason().to_string().contains("before a scale-down"), "{}", harness.reason());
+        harness
+    };
+
+    let mut added = beside_a_candidate();
+    added.peers.insert(0, healthy_peer(0, 0, &[0, 4]));
+    added.advance(2_000);
+    assert_eq!(added.take_launch(), None, "the leader lists the candidate, but has not reached it");
+    added.peers.insert(4, healthy_peer(4, 0, &[0, 4]));
+    added.advance(2_000);
+    assert_eq!(added.take_launch().map(|launch| launch.disk), Some(DiskPreparation::MoveAside));
+
+    let mut never_added = beside_a_candidate();
+    never_added.advance(32_000);
+    assert_eq!(never_added.take_launch().map(|launch| launch.disk), Some(DiskPreparation::Keep));
+
+    let mut member = Harness::new(1, 5, Some(marker(&[0, 1])));
+    member.peers.insert(0, healthy_peer(0, 0, &[0, 1]));
+    member.peers.insert(4, candidate());
+    member.advance(2_000);
+    assert_eq!(member.take_launch().map(|launch| launch.disk), Some(DiskPreparation::Keep));
+}
+
+#[test]
+fn only_one_of_two_servers_with_the_same_node_name_starts() {
+    let starts = |ordinal: u32, has_state: bool, peer: WrapperState| {
+        let mut harness = Harness::new(ordinal, 2, has_state.then(|| marker(&[ordinal])));
+        harness.peers.insert(1 - ordinal, WrapperState { node: name(ordinal), ..peer });
+        harness.advance(200_000);
+        let is_reported = harness.machine.fault() == Some(&Fault::NameTaken(name(1 - ordinal))) && !harness.is_ready();
+        assert_ne!(harness.take_launch().is_some(), is_reported);
+        !is_reported
+    };
+    assert!(starts(0, false, empty_peer(1)) && !starts(1, false, empty_peer(0)));
+    assert!(starts(1, true, empty_peer(0)) && !starts(0, false, peer_with_state(1, &[0])));
+    assert!(!starts(0, true, healthy_peer(1, 1, &[0])));
+}

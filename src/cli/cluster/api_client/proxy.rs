@@ -66,14 +66,6 @@ impl<'a> PodProxy<'a> {
         Self::new(client, pod, pod.custom_port(env::DKRON_HTTP_PORT).or_else(plain_port).unwrap_or(port::DKRON_HTTP))
     }
 
-    /// Targets dkron's HTTP API on the leader of `cluster`, or of the only cluster in the namespace.
-    ///
-    /// # Errors
-    /// Fails if the cluster cannot be found, or none of its pods has the leader label.
-    pub async fn to_leader(client: &'a Client, cluster: Option<&str>) -> anyhow::Result<Self> {
-        Ok(Self::to_dkron(client, &find_leader_pod(client, cluster).await?))
-    }
-
     /// Sends a GET request to the pod.
     ///
     /// # Errors

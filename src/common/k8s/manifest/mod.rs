@@ -1,15 +1,15 @@
 //! Parses YAML and JSON manifests the way kubectl reads them, and formats them the way kubectl prints them.
 //!
-//! Unlike in kubectl, a `List` stays a single document, keys keep their order and spelling, and a merge key (`<<`) never
-//! overrides an explicit key. This module works on strings and does no I/O.
+//! There are two differences from kubectl: a `List` stays a single document, and keys keep their original order instead
+//! of being sorted. This module works on strings and does no I/O.
+
+mod yaml;
 
 use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Map, Value};
 use serde_saphyr::budget::BudgetBreach;
-use serde_saphyr::options::DuplicateKeyPolicy;
-use serde_saphyr::{Spanned, budget, from_str_multiple_with_options, options};
 
 const NO_BREAK_SPACE: char = '\u{a0}';
 
@@ -79,7 +79,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
             Some(document) => return Err(ReadError::Unreadable(document.line)),
             None => documents,
         },
-        None => parse_yaml(text).map_err(|error| explain_syntax_error(text, error))?,
+        None => yaml::parse(text).map_err(|error| explain_syntax_error(text, error))?,
     };
     // Look for non-breaking spaces even though parsing succeeded. A manifest that is indented with them can be valid
     // YAML, but with the wrong structure.
@@ -92,29 +92,6 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
         Some(document) => Err(ReadError::NotAnObject(document.line)),
         None => Ok(documents),
     }
-}
-
-fn parse_yaml(text: &str) -> Result<Vec<Document>, serde_saphyr::Error> {
-    let options = options! {
-        // Allow duplicate keys, because kubectl silently uses the last of them.
-        duplicate_keys: DuplicateKeyPolicy::LastWins,
-        legacy_octal_numbers: true,
-        with_snippet: false,
-        // These limits fit a dump of a whole cluster, but stop a small file whose aliases expand exponentially.
-        budget: budget! {
-            max_documents: 100_000,
-            max_events: 4_000_000,
-            max_nodes: 1_000_000,
-            enforce_alias_anchor_ratio: false,
-        },
-    };
-    let values: Vec<Spanned<Value>> = from_str_multiple_with_options(text, options)?;
-    let to_document = |spanned: Spanned<Value>| Document {
-        json: spanned.value.to_string(),
-        format: Format::Yaml,
-        line: usize::try_from(spanned.referenced.line()).unwrap_or_default(),
-    };
-    Ok(values.into_iter().map(to_document).collect())
 }
 
 /// Names a limit of the parser in words. Each is exceeded by one when the parser stops.

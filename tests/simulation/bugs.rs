@@ -5,7 +5,7 @@
 
 use dkron_ha::common::protocol::state::{DiskState, MemberStatus, Name, PROTOCOL_VERSION, Phase, WrapperState};
 use dkron_ha::wrapper::model::ProcessChange;
-use dkron_ha::wrapper::server::{Action, AddressPoll, Input, LocalServer, Reply};
+use dkron_ha::wrapper::server::{Action, AddressPoll, Input, LocalServer};
 
 use crate::names::{Slot, ip_addr, ordinal_of, rpc_addr, set_of};
 use crate::world::{Event, World};
@@ -99,7 +99,7 @@ impl Interceptor {
     }
 
     fn corrupt_peer_poll(&self, world: &World, slot: Slot, pod: &Name, results: &mut Result<Vec<AddressPoll>, Name>) {
-        let wrapper_answered = results.iter().flatten().any(|result| matches!(result.wrapper, Reply::Answer(_)));
+        let wrapper_answered = results.iter().flatten().any(|result| result.wrapper.is_some());
         let fakes_missing_peers = match self.bug {
             Bug::BootstrapsOnTimeout => world.now > self.wrapper_started_at + 60_000,
             Bug::AssumesMissingPeerIsEmpty => true,
@@ -108,11 +108,11 @@ impl Interceptor {
         let initial_size = world.sets[set_of(slot)].initial_size;
         let is_initial_peer = world.names.find_ordinal(pod).is_some_and(|ordinal| ordinal < initial_size);
         if fakes_missing_peers && !wrapper_answered && is_initial_peer {
-            let wrapper = Reply::Answer(fake_empty_peer(world, slot, pod));
-            *results = Ok(vec![AddressPoll { ip: ip_addr(0), from_dns: true, wrapper, dkron: Reply::NoResponse }]);
+            let wrapper = Some(fake_empty_peer(world, slot, pod));
+            *results = Ok(vec![AddressPoll { ip: ip_addr(0), wrapper, dkron: None }]);
         }
         for result in results.iter_mut().flatten() {
-            let Reply::Answer(state) = &mut result.wrapper else { continue };
+            let Some(state) = &mut result.wrapper else { continue };
             match self.bug {
                 Bug::IgnoresAllDisks => hide_raft_state(state),
                 Bug::AssumesOtherProtocolIsEmpty if state.protocol != PROTOCOL_VERSION => {

@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use dkron_ha::common::protocol::state::{Name, PROTOCOL_VERSION, Phase};
-use dkron_ha::wrapper::server::{AddressPoll, Input, Reply};
+use dkron_ha::wrapper::server::{AddressPoll, Input};
 
 use crate::coverage::Counter;
 use crate::driver::{Wrapper, node_clock};
@@ -54,22 +54,19 @@ impl World {
     /// Polls a peer at its known address. If the peer does not answer there, also tries the address from DNS.
     fn poll_peer(&mut self, slot: Slot, ordinal: usize, pod: Name, known_ip: Option<IpAddr>) {
         let known_ip = known_ip.and_then(pod_ip);
-        let mut results: Vec<AddressPoll> = known_ip.into_iter().map(|ip| self.poll_address(slot, ip, false)).collect();
+        let mut timeout_count = 0;
+        let mut results: Vec<AddressPoll> =
+            known_ip.into_iter().map(|ip| self.poll_address(slot, ip, &mut timeout_count)).collect();
         let reached_peer = |result: &AddressPoll| match &result.wrapper {
-            Reply::Answer(state) => state.pod == pod,
-            _ => matches!(result.dkron, Reply::Answer(_)),
+            Some(state) => state.pod == pod,
+            None => result.dkron.is_some(),
         };
         let mut dns_delay = 0;
         if !results.iter().any(reached_peer) {
             dns_delay = self.params.dns_delay;
             let dns_ip = self.resolve_peer(set_of(slot), ordinal).filter(|ip| Some(*ip) != known_ip);
-            results.extend(dns_ip.map(|ip| self.poll_address(slot, ip, true)));
+            results.extend(dns_ip.map(|ip| self.poll_address(slot, ip, &mut timeout_count)));
         }
-        let timed_out = |result: &&AddressPoll| {
-            let wrapper_answered = matches!(result.wrapper, Reply::Answer(_));
-            !wrapper_answered && (result.dkron == Reply::NoResponse || result.wrapper == Reply::NoResponse)
-        };
-        let timeout_count = results.iter().filter(timed_out).count() as u64;
         let latency = self.random.between(2, 25) + timeout_count * POLL_TIMEOUT + dns_delay;
         let results = if results.is_empty() { Err(self.names.error.clone()) } else { Ok(results) };
         let started_at = node_clock(slot, self.now).at;
@@ -82,18 +79,20 @@ impl World {
     }
 
     /// Polls the wrapper at `ip` on behalf of the pod `from`. Also queries the dkron at `ip` if no wrapper answers
-    /// there, or if the one that answers has an incompatible protocol version.
-    fn poll_address(&mut self, from: Slot, ip: Ip, from_dns: bool) -> AddressPoll {
-        let result = |wrapper, dkron| AddressPoll { ip: ip_addr(ip), from_dns, wrapper, dkron };
+    /// there, or if the one that answers has an incompatible protocol version. Adds one to `timeout_count` if
+    /// the poll gets no response.
+    fn poll_address(&mut self, from: Slot, ip: Ip, timeout_count: &mut u64) -> AddressPoll {
+        let result = |wrapper, dkron| AddressPoll { ip: ip_addr(ip), wrapper, dkron };
         let Some(target) = self.reachable_slot_at(from, ip) else {
-            return result(Reply::NoResponse, Reply::NoResponse);
+            *timeout_count += 1;
+            return result(None, None);
         };
         let is_same_set = set_of(target) == set_of(from);
         if !is_same_set {
             self.coverage.count(Counter::PolledOtherSet);
         }
-        let wrapper_reply = match &self.wrappers[target] {
-            _ if self.network.is_wrapper_port_blocked(from, target) => Reply::NoResponse,
+        match &self.wrappers[target] {
+            _ if self.network.is_wrapper_port_blocked(from, target) => *timeout_count += 1,
             Some(wrapper) => {
                 let mut state = wrapper.machine.state(node_clock(target, self.now));
                 // `PodKind::OtherProtocol` pods run the current wrapper code, so their incompatible protocol version
@@ -108,11 +107,11 @@ impl World {
                     self.send_input(target, 1, Input::PolledBy(self.names.nodes[ordinal_of(from)].clone()));
                 }
                 let dkron_view = self.query_dkron(target).filter(|_| is_incompatible);
-                return result(Reply::Answer(state), dkron_view.map_or(Reply::NoResponse, Reply::Answer));
+                return result(Some(state), dkron_view);
             }
-            None => Reply::Refused,
-        };
-        result(wrapper_reply, self.query_dkron(target).map_or(Reply::Refused, Reply::Answer))
+            None => {}
+        }
+        result(None, self.query_dkron(target))
     }
 
     /// Polls the local dkron, and passes the result to the state machine without delay.

@@ -10,7 +10,7 @@ use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
 use dkron_ha::wrapper::model::{Health, ProcessChange, Restartable};
 use dkron_ha::wrapper::server::{
     Action, AddressPoll, DiskPreparation, DispatchedRun, DkronVersion, DkronView, Input, JobTotals, Launch,
-    LocalServer, LogPosition, PeerName, PollIntervals, RaftConfiguration, Reason, Reply, RunState, Storage,
+    LocalServer, LogPosition, PeerName, PollIntervals, RaftConfiguration, Reason, RunState, Storage,
 };
 use released::common::moment as old_time;
 use released::wrapper::state_machine as old;
@@ -31,23 +31,19 @@ fn to_old_time(now: Now) -> old_time::Now {
     old_time::Now { at: old_time::Moment(now.at.0), subsec_millis: now.subsec_millis }
 }
 
-fn to_old_reply<A, B>(reply: Reply<A>, convert: impl FnOnce(A) -> B) -> old::Reply<B> {
-    match reply {
-        Reply::Answer(answer) => old::Reply::Answer(convert(answer)),
-        Reply::Unreadable => old::Reply::Unreadable,
-        Reply::Refused => old::Reply::Refused,
-        Reply::NoResponse => old::Reply::NoResponse,
-    }
+/// The previous release treats all kinds of failure alike.
+fn to_old_reply<A, B>(reply: Option<A>, convert: impl FnOnce(A) -> B) -> old::Reply<B> {
+    reply.map(convert).map_or(old::Reply::NoResponse, old::Reply::Answer)
 }
 
 fn to_old_view(DkronView { leader, is_leader, members, unhealthy }: DkronView) -> old::DkronView {
     old::DkronView { leader: via_json(&leader), is_leader, members: via_json(&members), unhealthy }
 }
 
-fn to_old_poll(AddressPoll { ip, from_dns, wrapper, dkron }: AddressPoll) -> old::AddressPoll {
+fn to_old_poll(AddressPoll { ip, wrapper, dkron }: AddressPoll) -> old::AddressPoll {
     old::AddressPoll {
         ip,
-        from_dns,
+        from_dns: false,
         wrapper: to_old_reply(wrapper, |state| via_json(&state)),
         dkron: to_old_reply(dkron, to_old_view),
     }

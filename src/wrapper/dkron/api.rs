@@ -7,7 +7,7 @@ use super::http::{self, Endpoint, Method};
 use super::responses::{self, JobCounters, SerfNode};
 use crate::common::protocol::state::{Leader, SerfMember};
 use crate::wrapper::agent::MemberReport;
-use crate::wrapper::server::{DkronView, JobTotals, Reply};
+use crate::wrapper::server::{DkronView, JobTotals};
 
 /// A Serf member list with more servers than this is rejected. The count includes servers that have left, which Serf
 /// keeps in the list for a day.
@@ -21,20 +21,13 @@ pub struct Leadership {
 }
 
 /// Fetches a server's view of the cluster. `on_member` is called for every Serf member, including agents.
-pub fn fetch_view(
-    endpoint: impl Into<Endpoint>,
-    deadline: Instant,
-    on_member: &mut dyn FnMut(SerfMember),
-) -> Reply<DkronView> {
-    http::classify(fetch_next_view(&endpoint.into(), None, deadline, on_member))
-}
-
-/// Like [`fetch_view`], for a server that is polled repeatedly. While the server names the `known` leader, that needs no
-/// confirmation and the server's own role cannot have changed, which saves two requests.
+///
+/// While the server names the `known` leader of its previous poll, that needs no confirmation and the server's own role
+/// cannot have changed, which saves two requests.
 ///
 /// # Errors
 /// A socket error, or `InvalidData` if a response is not valid.
-pub fn fetch_next_view(
+pub fn fetch_view(
     endpoint: &Endpoint,
     known: Option<Leadership>,
     deadline: Instant,

@@ -18,7 +18,6 @@ use ureq::unversioned::transport::{NextTimeout, TcpConnector};
 use ureq::{Agent, Error};
 
 use crate::common::names::header;
-use crate::wrapper::server::Reply;
 use crate::wrapper::sys::deadline::time_left;
 
 /// [`request`] rejects a larger response body.
@@ -125,19 +124,6 @@ pub fn stream_array<T: DeserializeOwned>(
     let mut json = serde_json::Deserializer::from_reader(BufReader::new(response.body));
     let result = json.deserialize_seq(ArrayVisitor { on_element, element: PhantomData }).and_then(|()| json.end());
     result.map_err(|error| if error.is_io() { error.into() } else { invalid_data(error) })
-}
-
-/// Classifies the result of a request for the state machine, which treats a closed port, an invalid response and a
-/// missing response differently.
-pub fn classify<T>(result: io::Result<T>) -> Reply<T> {
-    match result {
-        Ok(response) => Reply::Answer(response),
-        Err(error) => match error.kind() {
-            ErrorKind::ConnectionRefused => Reply::Refused,
-            ErrorKind::InvalidData => Reply::Unreadable,
-            _ => Reply::NoResponse,
-        },
-    }
 }
 
 fn send(endpoint: &Endpoint, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {

@@ -59,7 +59,7 @@ impl LocalDkron {
             // Each poll opens one connection. Keeping it for the next poll would hide a dkron that accepts no new ones.
             let endpoint = self.endpoint(index);
             let known = last_leadership().take();
-            if let Ok(view) = api::fetch_next_view(&endpoint, known, deadline, on_member) {
+            if let Ok(view) = api::fetch_view(&endpoint, known, deadline, on_member) {
                 self.preferred.store(index, Ordering::Relaxed);
                 let is_leader = view.is_leader;
                 let agrees =

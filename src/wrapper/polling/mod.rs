@@ -139,7 +139,7 @@ impl Poller {
         let (sender, polls) = mpsc::channel();
         for ip in ips {
             let (sender, ports) = (sender.clone(), self.ports);
-            let poll = move || drop(sender.send(peer::poll_address(ip, false, ports, path::STATE, None)));
+            let poll = move || drop(sender.send(peer::poll_address(ip, ports, path::STATE, None)));
             // If the thread cannot be spawned, this address is skipped.
             drop(threads::run_task(Box::new(poll)));
         }

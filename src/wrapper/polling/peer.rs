@@ -1,7 +1,6 @@
 //! Polls one other server. The peer's wrapper is queried first, and its dkron only if the wrapper does not return a
 //! state with the current protocol version.
 
-use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
@@ -10,7 +9,7 @@ use crate::common::clock;
 use crate::common::protocol::state::{Name, PROTOCOL_VERSION, WrapperState};
 use crate::wrapper::dkron::api;
 use crate::wrapper::dkron::http::{self, ApiProxy, Endpoint};
-use crate::wrapper::server::{AddressPoll, Input, PeerName, Reply};
+use crate::wrapper::server::{AddressPoll, Input, PeerName};
 
 /// The timeout for all requests to one address. An unreachable address fails sooner: its two connection attempts take
 /// less than a second together.
@@ -34,13 +33,13 @@ pub fn poll(
     let started = clock::now().at;
     let mut observations = Vec::new();
     if let Some(ip) = pod_ip {
-        observations.push(poll_address(ip, false, ports, state_path, proxy));
+        observations.push(poll_address(ip, ports, state_path, proxy));
     }
     if !observations.iter().any(|observation| is_expected_peer(observation, &pod)) {
         match dns::resolve(&peer.host) {
             Ok(addresses) => {
                 for ip in addresses.into_iter().filter(|ip| Some(*ip) != pod_ip).take(MAX_ADDRESSES) {
-                    observations.push(poll_address(ip, true, ports, state_path, proxy));
+                    observations.push(poll_address(ip, ports, state_path, proxy));
                 }
             }
             Err(error) if observations.is_empty() => {
@@ -55,33 +54,26 @@ pub fn poll(
 /// Whether the response came from the wrapper of `pod`, or from a dkron without a responding wrapper.
 fn is_expected_peer(observation: &AddressPoll, pod: &Name) -> bool {
     match &observation.wrapper {
-        Reply::Answer(state) => state.pod == *pod,
-        _ => matches!(observation.dkron, Reply::Answer(_)),
+        Some(state) => state.pod == *pod,
+        None => observation.dkron.is_some(),
     }
 }
 
-pub fn poll_address(
-    ip: IpAddr,
-    from_dns: bool,
-    ports: Ports,
-    state_path: &str,
-    proxy: Option<&ApiProxy>,
-) -> AddressPoll {
+pub fn poll_address(ip: IpAddr, ports: Ports, state_path: &str, proxy: Option<&ApiProxy>) -> AddressPoll {
     let deadline = Instant::now() + ADDRESS_TIMEOUT;
-    let wrapper = http::classify(fetch_state(SocketAddr::new(ip, ports.wrapper), state_path, deadline));
-    let dkron = match wrapper {
-        Reply::Answer(ref state) if state.protocol == PROTOCOL_VERSION => Reply::NoResponse,
-        _ => {
-            let proxied = proxy.map(|proxy| Endpoint::ApiProxy(ApiProxy { peer: Some(ip), ..proxy.clone() }));
-            api::fetch_view(proxied.unwrap_or_else(|| SocketAddr::new(ip, ports.dkron).into()), deadline, &mut drop)
-        }
+    let wrapper = fetch_state(SocketAddr::new(ip, ports.wrapper), state_path, deadline);
+    let dkron = if wrapper.as_ref().is_some_and(|state| state.protocol == PROTOCOL_VERSION) {
+        None
+    } else {
+        let proxied = proxy.map(|proxy| Endpoint::ApiProxy(ApiProxy { peer: Some(ip), ..proxy.clone() }));
+        let endpoint = proxied.unwrap_or_else(|| SocketAddr::new(ip, ports.dkron).into());
+        api::fetch_view(&endpoint, None, deadline, &mut drop).ok()
     };
-    AddressPoll { ip, from_dns, wrapper, dkron }
+    AddressPoll { ip, wrapper, dkron }
 }
 
 /// Fetches a wrapper's state, without checking its protocol version or which pod it describes.
-fn fetch_state(wrapper: SocketAddr, state_path: &str, deadline: Instant) -> io::Result<WrapperState> {
-    let response = http::request(wrapper, http::Method::Get, state_path, deadline)?;
-    let state = if response.status == 200 { serde_json::from_slice(&response.body).ok() } else { None };
-    state.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the response is not a wrapper's state"))
+fn fetch_state(wrapper: SocketAddr, state_path: &str, deadline: Instant) -> Option<WrapperState> {
+    let response = http::request(wrapper, http::Method::Get, state_path, deadline).ok()?;
+    if response.status == 200 { serde_json::from_slice(&response.body).ok() } else { None }
 }

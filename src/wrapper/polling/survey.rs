@@ -6,7 +6,7 @@ use super::{Ports, dns, peer};
 use crate::common::names::path;
 use crate::common::protocol::state::{MemberStatus, Name};
 use crate::wrapper::dkron::http::ApiProxy;
-use crate::wrapper::server::{AddressPoll, Input, PeerName, Reply};
+use crate::wrapper::server::{AddressPoll, Input, PeerName};
 
 /// An address that is reserved for documentation, and that the default route therefore covers.
 const UNUSED_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
@@ -30,9 +30,9 @@ pub fn ask(
 ) -> Option<Answer> {
     let Input::PeerPolled { results, .. } = peer::poll(server, pod_ip, ports, path::STATE, proxy) else { return None };
     results.ok()?.into_iter().find_map(|AddressPoll { wrapper, dkron, .. }| match (wrapper, dkron) {
-        (Reply::Answer(state), _) => is_own_cluster(&state.namespace, &state.cluster)
+        (Some(state), _) => is_own_cluster(&state.namespace, &state.cluster)
             .then_some(Answer { is_formed: state.formed, gossip_ip: state.ip }),
-        (_, Reply::Answer(dkron)) => {
+        (_, Some(dkron)) => {
             let alive = dkron.members.iter().find(|member| member.status == MemberStatus::Alive);
             Some(Answer { is_formed: false, gossip_ip: alive.map(|member| member.ip) })
         }

@@ -9,7 +9,7 @@ use super::*;
 use crate::common::protocol::state::PROTOCOL_VERSION;
 use crate::wrapper::dkron::mocks::{Handler, follower, free_port, ip, start_mock};
 use crate::wrapper::model::RequestResult;
-use crate::wrapper::server::{AddressPoll, Reply};
+use crate::wrapper::server::AddressPoll;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -41,12 +41,12 @@ fn poll_peer(dns_host: u8, pod_host: Option<u8>, ports: Ports) -> RequestResult<
     }
 }
 
-/// Returns each polled address, whether it came from DNS, and whether a wrapper responded there.
-fn summarize(result: &RequestResult<Vec<AddressPoll>>) -> Vec<(IpAddr, bool, bool)> {
+/// Returns each polled address, and whether a wrapper responded there.
+fn summarize(result: &RequestResult<Vec<AddressPoll>>) -> Vec<(IpAddr, bool)> {
     let observations = result.as_deref().expect("an address");
     observations
         .iter()
-        .map(|observation| (observation.ip, observation.from_dns, matches!(observation.wrapper, Reply::Answer(_))))
+        .map(|observation| (observation.ip, observation.wrapper.is_some()))
         .collect()
 }
 
@@ -57,8 +57,8 @@ fn skips_dkron_if_the_wrapper_has_the_same_protocol() {
         let _wrapper = start_mock(1, ports.wrapper, handler);
         let dkron = start_mock(1, ports.dkron, follower);
         let observation = poll_peer(1, None, ports).expect("an address").remove(0);
-        let Reply::Answer(state) = observation.wrapper else { panic!("{observation:?}") };
-        assert_eq!(matches!(observation.dkron, Reply::Answer(_)), !dkron.requests().is_empty());
+        let Some(state) = observation.wrapper else { panic!("{observation:?}") };
+        assert_eq!(observation.dkron.is_some(), !dkron.requests().is_empty());
         (state.protocol, !dkron.requests().is_empty())
     };
     let current_protocol = |line: &str| {
@@ -75,14 +75,14 @@ fn queries_dkron_if_the_wrapper_returns_no_state() {
     let wrapper_result = |handler: Option<Handler>| {
         let _wrapper = handler.map(|handler| start_mock(1, ports.wrapper, handler));
         let observation = poll_peer(1, None, ports).expect("an address").remove(0);
-        assert!(matches!(observation.dkron, Reply::Answer(_)), "{observation:?}");
+        assert!(observation.dkron.is_some(), "{observation:?}");
         observation.wrapper
     };
-    assert_eq!(wrapper_result(None), Reply::Refused);
-    assert_eq!(wrapper_result(Some(|_| Behaviour::Close)), Reply::NoResponse);
-    assert_eq!(wrapper_result(Some(|_| respond(404, ""))), Reply::Unreadable);
-    assert_eq!(wrapper_result(Some(|_| respond(200, "{}"))), Reply::Unreadable);
-    assert_eq!(wrapper_result(Some(|_| respond(503, FUTURE_STATE))), Reply::Unreadable);
+    assert_eq!(wrapper_result(None), None);
+    assert_eq!(wrapper_result(Some(|_| Behaviour::Close)), None);
+    assert_eq!(wrapper_result(Some(|_| respond(404, ""))), None);
+    assert_eq!(wrapper_result(Some(|_| respond(200, "{}"))), None);
+    assert_eq!(wrapper_result(Some(|_| respond(503, FUTURE_STATE))), None);
 }
 
 #[test]
@@ -90,15 +90,15 @@ fn falls_back_to_dns_if_the_peer_is_not_at_its_pod_ip() {
     let ports = ports();
     let _wrapper = start_mock(7, ports.wrapper, wrapper);
     let _other_pod = start_mock(8, ports.wrapper, |line| wrapper_with_state(line, &FUTURE_STATE.replace("a-0", "b-0")));
-    assert_eq!(summarize(&poll_peer(9, Some(7), ports)), [(ip(7), false, true)]);
+    assert_eq!(summarize(&poll_peer(9, Some(7), ports)), [(ip(7), true)]);
     assert_eq!(
         summarize(&poll_peer(7, Some(9), ports)),
-        [(ip(9), false, false), (ip(7), true, true)],
+        [(ip(9), false), (ip(7), true)],
         "nothing listens at the pod IP"
     );
     assert_eq!(
         summarize(&poll_peer(7, Some(8), ports)),
-        [(ip(8), false, true), (ip(7), true, true)],
+        [(ip(8), true), (ip(7), true)],
         "another pod has the pod IP"
     );
     let unresolvable = peer("a-0", &format!("{}.", "a".repeat(70)));

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 
 use super::StateMachine;
 use super::cluster_view::{ClusterView, Peer};
-use super::input::{AddressPoll, Reply};
+use super::input::AddressPoll;
 use crate::common::protocol::state::{Name, RaftServer};
 
 impl StateMachine {
@@ -66,7 +66,7 @@ impl StateMachine {
         if member.dialable_ip() != Some(poll.ip) {
             return false;
         }
-        let Reply::Answer(state) = &poll.wrapper else { return matches!(poll.dkron, Reply::Answer(_)) };
+        let Some(state) = &poll.wrapper else { return poll.dkron.is_some() };
         let view = &self.view;
         // A copy in another Kubernetes cluster can have the same names.
         let is_other_set =

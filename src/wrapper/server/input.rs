@@ -105,25 +105,11 @@ pub struct Marker {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddressPoll {
     pub ip: IpAddr,
-    /// The address came from a DNS lookup of the peer's host name, and not from Kubernetes.
-    pub from_dns: bool,
-    /// The wrapper's reply to `/v1/state`.
-    pub wrapper: Reply<WrapperState>,
+    /// The wrapper's reply to `/v1/state`. `None` if there was no valid one.
+    pub wrapper: Option<WrapperState>,
     /// The reply of the peer's dkron API, which is queried only if no wrapper answered with this wrapper's protocol
     /// version.
-    pub dkron: Reply<DkronView>,
-}
-
-/// The result of an HTTP request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reply<T> {
-    Answer(T),
-    /// A response arrived, but could not be parsed.
-    Unreadable,
-    /// The connection was refused: the host is up, but nothing listens on the port.
-    Refused,
-    /// No response arrived, or no request was sent.
-    NoResponse,
+    pub dkron: Option<DkronView>,
 }
 
 /// What the HTTP API of a dkron server reports.

@@ -67,7 +67,7 @@ use std::time::Duration;
 pub use action::{Action, DiskPreparation, Launch};
 pub use input::{
     AddressPoll, DispatchedRun, DkronVersion, DkronView, Input, JobTotals, LocalServer, LogPosition, Marker, PeerName,
-    RaftConfiguration, Reply, RunState, Storage,
+    RaftConfiguration, RunState, Storage,
 };
 pub use reason::{Reason, RestartCause, StartMode, StateFault};
 pub use times::{EVENT_RESERVE, JOB_LIST_TIMEOUT, PROBE_TIMEOUT};
@@ -192,9 +192,7 @@ impl StateMachine {
         match input {
             Input::Tick | Input::TransferRequested(_, Ok(())) => {}
             Input::Stop => self.begin_shutdown(),
-            Input::PeerPolled { pod, started_at: started, results: polls } => {
-                self.view.record_peer_poll(&pod, started, polls);
-            }
+            Input::PeerPolled { pod, started_at, results } => self.view.record_peer_poll(&pod, started_at, results),
             Input::PolledBy(pod) => self.view.record_polled_by(&pod),
             Input::LocalPolled(dkron) => self.on_local_poll(dkron),
             Input::Desired(desired, written_at) => self.view.record_desired(desired, written_at),

@@ -15,8 +15,12 @@ use crate::wrapper::model::RequestResult;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn view_of(handler: Handler) -> Reply<DkronView> {
-    fetch_view(start_mock(1, 0, handler).address, Instant::now() + TIMEOUT, &mut drop)
+fn view_at(address: SocketAddr) -> Result<DkronView, ErrorKind> {
+    fetch_view(&address.into(), None, Instant::now() + TIMEOUT, &mut drop).map_err(|error| error.kind())
+}
+
+fn view_of(handler: Handler) -> Result<DkronView, ErrorKind> {
+    view_at(start_mock(1, 0, handler).address)
 }
 
 #[test]
@@ -26,7 +30,7 @@ fn fetches_the_leader_and_the_servers() {
         SerfMember::new("a-0".into(), ip(2), MemberStatus::Failed),
         SerfMember::new("a-1".into(), ip(3), MemberStatus::Alive),
     ];
-    assert_eq!(view_of(follower), Reply::Answer(DkronView { leader: Some(leader), members, ..DkronView::default() }));
+    assert_eq!(view_of(follower), Ok(DkronView { leader: Some(leader), members, ..DkronView::default() }));
 }
 
 #[test]
@@ -36,7 +40,7 @@ fn status_500_means_no_leader() {
         "GET /v1/members" => respond(200, "[]"),
         _ => follower(line),
     };
-    assert_eq!(view_of(leaderless), Reply::Answer(DkronView::default()));
+    assert_eq!(view_of(leaderless), Ok(DkronView::default()));
 }
 
 #[test]
@@ -46,24 +50,20 @@ fn ignores_a_leader_that_a_starting_dkron_names_only_once() {
         "GET /v1/leader" if ALREADY_REQUESTED.swap(true, Ordering::Relaxed) => respond(500, "null"),
         _ => follower(line),
     };
-    assert!(matches!(view_of(starting), Reply::Answer(DkronView { leader: None, .. })));
+    assert!(matches!(view_of(starting), Ok(DkronView { leader: None, .. })));
 }
 
 #[test]
 fn an_incomplete_or_invalid_response_gives_no_view() {
     let no_members = |line: &str| if line.contains("members") { Behaviour::Close } else { follower(line) };
-    assert_eq!(
-        view_of(no_members),
-        Reply::NoResponse,
-        "an empty member list would wrongly mean that all names are free"
-    );
+    assert!(view_of(no_members).is_err(), "an empty member list would wrongly mean that all names are free");
     let truncated = |line: &str| if line.contains("members") { respond(200, "[") } else { follower(line) };
-    assert_eq!(view_of(truncated), Reply::Unreadable);
+    assert_eq!(view_of(truncated), Err(ErrorKind::InvalidData));
     let not_dkron = |_: &str| respond(200, "<html></html>");
-    assert_eq!(view_of(not_dkron), Reply::Unreadable);
+    assert_eq!(view_of(not_dkron), Err(ErrorKind::InvalidData));
     let unauthorized = |_: &str| respond(401, "null");
-    assert_eq!(view_of(unauthorized), Reply::Unreadable);
-    assert_eq!(fetch_view(SocketAddr::from((ip(1), free_port())), Instant::now() + TIMEOUT, &mut drop), Reply::Refused);
+    assert_eq!(view_of(unauthorized), Err(ErrorKind::InvalidData));
+    assert_eq!(view_at((ip(1), free_port()).into()), Err(ErrorKind::ConnectionRefused));
 }
 
 #[test]
@@ -74,15 +74,12 @@ fn accepts_thousands_of_agents_but_rejects_too_many_servers() {
             [member_json("a-0", "10.0.0.2", &server_tags("10.0.0.2"), 1), vec![agent; 20_000].join(",")].join(",");
         if line.contains("members") { respond(200, format!("[{members}]")) } else { follower(line) }
     };
-    match view_of(many_agents) {
-        Reply::Answer(view) => assert_eq!(view.members.len(), 1),
-        other => panic!("{other:?}"),
-    }
+    assert_eq!(view_of(many_agents).map(|view| view.members.len()), Ok(1));
     let servers = |line: &str| {
         let members = vec![member_json("a-0", "10.0.0.2", &server_tags("10.0.0.2"), 1); MAX_SERVERS + 1].join(",");
         if line.contains("members") { respond(200, format!("[{members}]")) } else { follower(line) }
     };
-    assert_eq!(view_of(servers), Reply::Unreadable);
+    assert_eq!(view_of(servers), Err(ErrorKind::InvalidData));
 }
 
 #[test]

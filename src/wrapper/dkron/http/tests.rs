@@ -43,18 +43,18 @@ fn sends_the_method_path_and_headers() {
 }
 
 #[test]
-fn classifies_refused_missing_and_invalid_responses() {
+fn distinguishes_refused_missing_and_invalid_responses() {
     let closed =
         TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr()).expect("a port");
     let status_of =
-        |address| classify(request(address, Method::Get, "/", generous_deadline()).map(|response| response.status));
-    assert_eq!(status_of(closed), Reply::Refused);
-    assert_eq!(status_of(serve_once(|stream, _| drop(stream))), Reply::NoResponse);
-    assert_eq!(status_of(serve_once(|mut stream, _| drop(stream.write_all(b"220 mail\r\n")))), Reply::Unreadable);
+        |address| request(address, Method::Get, "/", generous_deadline()).map(|it| it.status).map_err(|it| it.kind());
+    assert_eq!(status_of(closed), Err(ErrorKind::ConnectionRefused));
+    assert_eq!(status_of(serve_once(|stream, _| drop(stream))), Err(ErrorKind::UnexpectedEof));
     assert_eq!(
-        status_of(serve_once(|mut stream, _| drop(stream.write_all(b"HTTP/1.0 404 X\r\n\r\n")))),
-        Reply::Answer(404)
+        status_of(serve_once(|mut stream, _| drop(stream.write_all(b"220 mail\r\n")))),
+        Err(ErrorKind::InvalidData)
     );
+    assert_eq!(status_of(serve_once(|mut stream, _| drop(stream.write_all(b"HTTP/1.0 404 X\r\n\r\n")))), Ok(404));
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn gives_up_on_a_hanging_or_endless_response() {
     let started = Instant::now();
     let error =
         request(hanging_server, Method::Get, "/", started + Duration::from_millis(200)).expect_err("no response");
-    assert_eq!(classify::<()>(Err(error)), Reply::NoResponse);
+    assert_eq!(error.kind(), ErrorKind::TimedOut);
     assert!(started.elapsed() >= Duration::from_millis(190), "{:?}", started.elapsed());
     assert!(started.elapsed() < Duration::from_secs(600), "the request waited for the server to hang up");
 
@@ -87,7 +87,7 @@ fn gives_up_on_a_hanging_or_endless_response() {
             sum += element;
             Ok(())
         });
-    assert_eq!(classify(error), Reply::NoResponse);
+    assert_ne!(error.expect_err("no end").kind(), ErrorKind::InvalidData);
     assert!(sum > 0);
     let stopped = stream_array::<u64>(serve_once(endless_array), "/", generous_deadline(), &mut |_| {
         Err(io::Error::other("too many"))

@@ -9,7 +9,7 @@ use crate::common::protocol::state::{
     DiskState, Leader, Name, PROTOCOL_VERSION, Phase, RaftServer, SerfMember, WrapperState,
 };
 use crate::wrapper::model::RequestResult;
-use crate::wrapper::server::input::{AddressPoll, DkronView, PeerName, Reply};
+use crate::wrapper::server::input::{AddressPoll, DkronView, PeerName};
 
 /// Another server of the StatefulSet.
 #[derive(Debug)]
@@ -220,8 +220,8 @@ impl ClusterView {
     /// Kubernetes reports that the pod has this IP.
     fn verify_response(&self, pod: &Name, poll: AddressPoll) -> Option<PeerResponse> {
         let ip = poll.ip;
-        let mut direct_dkron = if let Reply::Answer(dkron) = poll.dkron { Some(dkron) } else { None };
-        let Reply::Answer(mut state) = poll.wrapper else {
+        let mut direct_dkron = poll.dkron;
+        let Some(mut state) = poll.wrapper else {
             let is_verified = direct_dkron.is_some() && self.pod_ip(pod) == Some(ip);
             let own_ip = direct_dkron.as_ref().and_then(|dkron| dkron.own_ip(pod));
             let ip = gossip_ip(ip, own_ip);

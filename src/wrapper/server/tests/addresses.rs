@@ -134,14 +134,14 @@ fn without_a_readable_log_the_marker_file_has_the_addresses() {
 fn an_address_is_taken_only_if_another_server_answers_there() {
     let machine = Harness::in_cluster(0, 0, &ALL).machine;
     let is_taken = |wrapper, dkron| {
-        machine.is_address_taken(&server(2), &AddressPoll { ip: ip(2), from_dns: false, wrapper, dkron })
+        machine.is_address_taken(&server(2), &AddressPoll { ip: ip(2), wrapper, dkron })
     };
-    let with_wrapper = |state| is_taken(Reply::Answer(state), Reply::NoResponse);
+    let with_wrapper = |state| is_taken(Some(state), None);
     assert!(with_wrapper(empty_peer(0)) && with_wrapper(empty_peer(1)));
     assert!(with_wrapper(WrapperState { namespace: "staging".into(), ..empty_peer(2) }));
     assert!(with_wrapper(WrapperState { cluster: "blue".into(), ..empty_peer(2) }));
     assert!(with_wrapper(WrapperState { set_uid: Some("elsewhere".into()), ..empty_peer(2) }));
-    assert!(is_taken(Reply::Refused, Reply::Answer(DkronView::default())));
+    assert!(is_taken(None, Some(DkronView::default())));
     assert!(!with_wrapper(empty_peer(2)));
-    assert!(!is_taken(Reply::Refused, Reply::Unreadable) && !is_taken(Reply::NoResponse, Reply::NoResponse));
+    assert!(!is_taken(None, None));
 }

@@ -303,9 +303,8 @@ impl Harness {
                 let state = cluster_view::ordinal(&peer.pod).and_then(|ordinal| self.peers.get(&ordinal)).cloned();
                 let poll = |state| AddressPoll {
                     ip: pod_ip.unwrap_or(ip(99)),
-                    from_dns: true,
-                    wrapper: Reply::Answer(state),
-                    dkron: Reply::NoResponse,
+                    wrapper: Some(state),
+                    dkron: None,
                 };
                 let polls = state.map(|state| vec![poll(state)]).ok_or("no address".into());
                 self.send(Input::PeerPolled { pod: peer.pod, started_at: self.now.at, results: polls });

@@ -1,6 +1,6 @@
 //! The calls that the wrapper makes to the HTTP API of a dkron server.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::time::Instant;
 
 use super::http::{self, Endpoint, Method};
@@ -50,7 +50,7 @@ pub fn fetch_view(
         }
         on_member(member);
         if servers.len() > MAX_SERVERS {
-            return Err(io::Error::new(ErrorKind::InvalidData, "dkron lists too many servers"));
+            return Err(http::invalid_data("dkron lists too many servers"));
         }
         Ok(())
     })?;

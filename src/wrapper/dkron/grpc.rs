@@ -3,12 +3,11 @@
 //! This is just enough HTTP/2, without TLS, for one call on a connection. A full client would need an async runtime.
 //! Dkron Pro requires TLS, so every caller has a way to do without the call.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
-use super::raft_rpc;
-use crate::wrapper::sys::deadline::read_before;
+use crate::wrapper::sys::deadline::{DeadlineReader, send};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -53,19 +52,18 @@ pub const AGENT_RUN: GrpcMethod =
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encoded {
     /// Tells which of the two service names the server has.
-    stream: u32,
+    pub(super) stream: u32,
     pub message: Vec<u8>,
 }
 
 /// A call in progress. Dropping it closes the connection.
 pub struct Call {
-    connection: TcpStream,
+    connection: DeadlineReader<TcpStream>,
     open_streams: usize,
 }
 
 struct Frame {
     kind: u8,
-    flags: u8,
     stream: u32,
     payload: Vec<u8>,
 }
@@ -84,7 +82,7 @@ impl Call {
     /// # Errors
     /// A socket error.
     pub fn start(server: SocketAddr, method: GrpcMethod, request: &[u8], deadline: Instant) -> io::Result<Self> {
-        Ok(Self { connection: raft_rpc::send(server, &encode_request(method, request), deadline)?, open_streams: 2 })
+        Ok(Self { connection: send(server, &encode_request(method, request), deadline)?, open_streams: 2 })
     }
 
     /// Waits for the first message of the response.
@@ -94,7 +92,7 @@ impl Call {
     pub fn first_message(&mut self, deadline: Instant) -> io::Result<Encoded> {
         let mut received = Vec::new();
         while self.open_streams > 0 && received.len() < MAX_MESSAGE_SIZE as usize {
-            let Frame { kind, stream, payload, .. } = self.read_frame(deadline)?;
+            let Frame { kind, stream, payload } = self.read_frame(deadline)?;
             if kind == DATA {
                 received.extend(payload);
             }
@@ -117,9 +115,18 @@ impl Call {
     }
 
     fn read_frame(&mut self, deadline: Instant) -> io::Result<Frame> {
-        let frame = read_frame(&mut self.connection, deadline)?;
-        self.open_streams -= usize::from(frame.kind == HEADERS && frame.flags & END_STREAM != 0);
-        Ok(frame)
+        self.connection.deadline = deadline;
+        let mut header = [0; FRAME_HEADER_SIZE];
+        fill(&mut self.connection, &mut header)?;
+        let [high, middle, low, kind, flags, stream @ ..] = header;
+        let length = u32::from_be_bytes([0, high, middle, low]) as usize;
+        if length > MAX_FRAME_SIZE {
+            return Err(ErrorKind::InvalidData.into());
+        }
+        let mut payload = vec![0; length];
+        fill(&mut self.connection, &mut payload)?;
+        self.open_streams -= usize::from(kind == HEADERS && flags & END_STREAM != 0);
+        Ok(Frame { kind, stream: u32::from_be_bytes(stream), payload })
     }
 }
 
@@ -160,27 +167,11 @@ fn append_frame(bytes: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: 
     bytes.extend(payload);
 }
 
-fn read_frame(connection: &mut TcpStream, deadline: Instant) -> io::Result<Frame> {
-    let mut header = [0; FRAME_HEADER_SIZE];
-    fill(connection, &mut header, deadline)?;
-    let [high, middle, low, kind, flags, stream @ ..] = header;
-    let length = u32::from_be_bytes([0, high, middle, low]) as usize;
-    if length > MAX_FRAME_SIZE {
-        return Err(ErrorKind::InvalidData.into());
-    }
-    let mut payload = vec![0; length];
-    fill(connection, &mut payload, deadline)?;
-    Ok(Frame { kind, flags, stream: u32::from_be_bytes(stream), payload })
-}
-
-fn fill(connection: &mut TcpStream, mut buffer: &mut [u8], deadline: Instant) -> io::Result<()> {
-    while !buffer.is_empty() {
-        match read_before(connection, buffer, deadline)? {
-            0 => return Err(ErrorKind::UnexpectedEof.into()),
-            length => buffer = &mut buffer[length..],
-        }
-    }
-    Ok(())
+/// Like `read_exact`, without its obscure text for a connection that was closed.
+fn fill(connection: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
+    connection
+        .read_exact(buffer)
+        .map_err(|it| if it.kind() == ErrorKind::UnexpectedEof { it.kind().into() } else { it })
 }
 
 /// Returns the first gRPC message in `received`, once all of it has arrived.
@@ -191,12 +182,11 @@ fn whole_message(received: &[u8]) -> Option<&[u8]> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
-    use std::net::{Ipv4Addr, TcpListener};
-    use std::thread;
+    use std::io::Write;
     use std::time::Duration;
 
     use super::*;
+    use crate::wrapper::dkron::mocks::exchange;
 
     const MESSAGE: &[u8] = b"\0\0\0\0\x02\x10\x07";
 
@@ -208,17 +198,9 @@ mod tests {
 
     /// Fetches from a server that sends `response` and then closes the connection.
     fn fetch_from(response: &[u8]) -> Result<Encoded, ErrorKind> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-        thread::scope(|scope| {
-            scope.spawn(|| {
-                let (mut stream, _) = listener.accept().expect("a connection");
-                stream.read_exact(&mut encode_request(RAFT_GET_CONFIGURATION, &[])).expect("the request");
-                stream.write_all(response).expect("the response");
-            });
-            let deadline = Instant::now() + Duration::from_secs(20);
-            fetch(listener.local_addr().expect("its address"), RAFT_GET_CONFIGURATION, deadline)
-                .map_err(|error| error.kind())
-        })
+        let respond = |mut stream: TcpStream| stream.write_all(response).expect("the response");
+        let call = |server| fetch(server, RAFT_GET_CONFIGURATION, Instant::now() + Duration::from_secs(20));
+        exchange(&encode_request(RAFT_GET_CONFIGURATION, &[]), respond, call).map_err(|error| error.kind())
     }
 
     #[test]

@@ -3,7 +3,6 @@
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write as _};
-use std::marker::PhantomData;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -18,7 +17,7 @@ use ureq::unversioned::transport::{NextTimeout, TcpConnector};
 use ureq::{Agent, Error};
 
 use crate::common::names::header;
-use crate::wrapper::sys::deadline::time_left;
+use crate::wrapper::sys::deadline::{DeadlineReader, time_left};
 
 /// [`request`] rejects a larger response body.
 const MAX_BODY_SIZE: u64 = 256 * 1024;
@@ -122,15 +121,23 @@ pub fn stream_array<T: DeserializeOwned>(
         return Err(invalid_data(format!("dkron returned HTTP {}", response.status)));
     }
     let mut json = serde_json::Deserializer::from_reader(BufReader::new(response.body));
-    let result = json.deserialize_seq(ArrayVisitor { on_element, element: PhantomData }).and_then(|()| json.end());
+    let result = json.deserialize_seq(ArrayVisitor { on_element }).and_then(|()| json.end());
     result.map_err(|error| if error.is_io() { error.into() } else { invalid_data(error) })
 }
 
 fn send(endpoint: &Endpoint, method: Method, path: &str, deadline: Instant) -> io::Result<StreamingResponse> {
-    match endpoint {
-        Endpoint::Tcp { address, agent } => send_over_tcp(agent, *address, method, path, deadline),
-        Endpoint::ApiProxy(proxy) => send_to_proxy(proxy, method, path, deadline),
-    }
+    let (address, agent) = match endpoint {
+        Endpoint::Tcp { address, agent } => (address, agent),
+        Endpoint::ApiProxy(proxy) => return send_to_proxy(proxy, method, path, deadline),
+    };
+    let uri = format!("http://{address}{path}");
+    let timeout = Some(time_left(deadline)?);
+    let result = match method {
+        Method::Get => agent.get(uri).config().timeout_global(timeout).build().call(),
+        Method::Post => agent.post(uri).config().timeout_global(timeout).build().send_empty(),
+    };
+    let response = result.map_err(to_io_error)?;
+    Ok(Response { status: response.status().as_u16(), body: Box::new(response.into_body().into_reader()) })
 }
 
 /// Sends a request to the sidecar's API proxy. Uses HTTP/1.0, so that the response body is not chunked and ends when
@@ -143,7 +150,7 @@ fn send_to_proxy(proxy: &ApiProxy, method: Method, path: &str, deadline: Instant
     let login = login.map(|login| format!("{}: {login}\r\n", header::LOGIN)).unwrap_or_default();
     let peer = proxy.peer.map(|ip| format!("{}: {ip}\r\n", header::PEER)).unwrap_or_default();
     stream.write_all(format!("{method} {path} HTTP/1.0\r\n{login}{peer}\r\n").as_bytes())?;
-    let mut reader = BufReader::new(DeadlineReader { stream, deadline });
+    let mut reader = BufReader::new(DeadlineReader { stream, set_timeout: UnixStream::set_read_timeout, deadline });
     let status = read_head(&mut reader)?;
     Ok(Response { status, body: Box::new(reader) })
 }
@@ -163,43 +170,6 @@ fn read_head(reader: &mut impl BufRead) -> io::Result<u16> {
     }
 }
 
-/// A Unix stream whose reads fail with `TimedOut` at the deadline.
-struct DeadlineReader {
-    stream: UnixStream,
-    deadline: Instant,
-}
-
-impl Read for DeadlineReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            self.stream.set_read_timeout(Some(time_left(self.deadline)?))?;
-            match self.stream.read(buffer) {
-                // The kernel reports a read timeout as `WouldBlock`. Retry in that case, so that `time_left` returns
-                // `TimedOut` if the deadline has passed.
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                result => return result,
-            }
-        }
-    }
-}
-
-fn send_over_tcp(
-    agent: &Agent,
-    address: SocketAddr,
-    method: Method,
-    path: &str,
-    deadline: Instant,
-) -> io::Result<StreamingResponse> {
-    let uri = format!("http://{address}{path}");
-    let timeout = Some(time_left(deadline)?);
-    let result = match method {
-        Method::Get => agent.get(uri).config().timeout_global(timeout).build().call(),
-        Method::Post => agent.post(uri).config().timeout_global(timeout).build().send_empty(),
-    };
-    let response = result.map_err(to_io_error)?;
-    Ok(Response { status: response.status().as_u16(), body: Box::new(response.into_body().into_reader()) })
-}
-
 /// A resolver that only parses the IP address in the URI. It replaces the HTTP client's default resolver, which needs
 /// to spawn a thread and so fails if no thread is available.
 #[derive(Debug)]
@@ -217,7 +187,6 @@ impl Resolver for IpLiteralResolver {
 /// A serde visitor that passes the elements of a JSON array to a callback instead of collecting them.
 struct ArrayVisitor<'a, T> {
     on_element: &'a mut dyn FnMut(T) -> io::Result<()>,
-    element: PhantomData<T>,
 }
 
 impl<'de, T: Deserialize<'de>> Visitor<'de> for ArrayVisitor<'_, T> {
@@ -243,7 +212,7 @@ fn to_io_error(error: Error) -> io::Error {
     }
 }
 
-fn invalid_data(message: impl fmt::Display) -> io::Error {
+pub(super) fn invalid_data(message: impl fmt::Display) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, message.to_string())
 }
 

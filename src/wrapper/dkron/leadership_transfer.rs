@@ -3,14 +3,12 @@
 //! The wrapper sends the Raft message `TimeoutNow` to the transfer target, as a leader would. The target then starts an
 //! election immediately.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read as _};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::raft_rpc;
-use crate::common::protocol::state::Name;
-use crate::wrapper::model::RequestResult;
-use crate::wrapper::sys::deadline::read_before;
+use super::log_position::NO_ERROR;
+use crate::wrapper::sys::deadline::send;
 
 /// A `TimeoutNow` request on the wire: hashicorp/raft's message type 3, then the MessagePack map
 /// `{"Addr": "x", "ID": "x", "ProtocolVersion": 3}`. The sender's address and ID are placeholders, because the receiver
@@ -23,16 +21,11 @@ const TIMEOUT_NOW: &[u8] = b"\x03\x83\xa4Addr\xa1x\xa2ID\xa1x\xafProtocolVersion
 ///
 /// # Errors
 /// The message could not be delivered, or Raft rejected it.
-pub fn transfer_leadership(target: SocketAddr, timeout: Duration) -> RequestResult<()> {
-    send_timeout_now(target, Instant::now() + timeout).map_err(|error| Name::from(error.to_string()))
-}
-
-fn send_timeout_now(target: SocketAddr, deadline: Instant) -> io::Result<()> {
-    let mut stream = raft_rpc::send(target, TIMEOUT_NOW, deadline)?;
+pub fn transfer_leadership(target: SocketAddr, timeout: Duration) -> io::Result<()> {
     let mut response = [0; 256];
-    let length = read_before(&mut stream, &mut response, deadline)?;
+    let length = send(target, TIMEOUT_NOW, Instant::now() + timeout)?.read(&mut response)?;
     match response[..length].split_first() {
-        Some((&raft_rpc::NO_ERROR, _)) => Ok(()),
+        Some((&NO_ERROR, _)) => Ok(()),
         Some((_, rest)) => {
             // Raft's error message is only logged, so keep its printable bytes instead of decoding it as MessagePack.
             let printable = rest.iter().copied().filter(|byte| (b' '..=b'~').contains(byte));
@@ -45,48 +38,37 @@ fn send_timeout_now(target: SocketAddr, deadline: Instant) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
-    use std::net::{Ipv4Addr, TcpListener};
-    use std::thread;
+    use std::io::Write;
+    use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
     use super::*;
+    use crate::wrapper::dkron::mocks::exchange;
 
-    /// Transfers leadership to a mock server that sends `response`, or stays silent if that is `None`. Returns the
-    /// outcome and the request that the server received.
-    fn transfer_to_mock(response: Option<&'static [u8]>, timeout: Duration) -> (RequestResult<()>, Vec<u8>) {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-        let address = listener.local_addr().expect("its address");
-        let raft = thread::spawn(move || {
-            let (mut stream, _) = listener.accept().expect("a connection");
-            let mut request = vec![0; TIMEOUT_NOW.len()];
-            stream.read_exact(&mut request).expect("the message");
-            match response {
-                Some(response) => stream.write_all(response).expect("the response"),
-                None => drop(stream.read(&mut [0; 1])),
-            }
-            request
-        });
-        let outcome = transfer_leadership(address, timeout);
-        (outcome, raft.join().expect("the server"))
+    /// Transfers leadership to a mock server that sends `response`, or stays silent if that is `None`.
+    fn transfer_to_mock(response: Option<&[u8]>, timeout: Duration) -> Result<(), String> {
+        let respond = |mut stream: TcpStream| match response {
+            Some(response) => stream.write_all(response).expect("the response"),
+            None => drop(stream.read(&mut [0; 1])),
+        };
+        exchange(TIMEOUT_NOW, respond, |target| transfer_leadership(target, timeout)).map_err(|error| error.to_string())
     }
 
     #[test]
     fn sends_timeout_now_and_accepts_an_empty_error() {
         let recorded_response = b"\xa0\x83\xa4Addr\xc0\xa2ID\xc0\xafProtocolVersion\x00";
-        let (outcome, request) = transfer_to_mock(Some(recorded_response), Duration::from_secs(20));
-        assert_eq!(outcome, Ok(()));
-        assert_eq!(request.len(), 31);
-        assert_eq!((request[0], request[1], request[30]), (3, 0x83, 3));
+        assert_eq!(transfer_to_mock(Some(recorded_response), Duration::from_secs(20)), Ok(()));
+        assert_eq!(TIMEOUT_NOW.len(), 31);
+        assert_eq!((TIMEOUT_NOW[0], TIMEOUT_NOW[1], TIMEOUT_NOW[30]), (3, 0x83, 3));
     }
 
     #[test]
     fn reports_why_a_transfer_request_failed() {
-        let error_for = |response| transfer_to_mock(Some(response), Duration::from_secs(20)).0.expect_err("an error");
+        let error_for = |response| transfer_to_mock(Some(response), Duration::from_secs(20)).expect_err("an error");
         assert!(error_for(b"\xb0raft is shut down\x83").contains("raft is shut down"));
         assert_eq!(&*error_for(b""), "Raft closed the connection");
-        assert!(transfer_to_mock(None, Duration::from_millis(100)).0.expect_err("no response").contains("timed out"));
+        assert!(transfer_to_mock(None, Duration::from_millis(100)).expect_err("no response").contains("timed out"));
         let closed = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
         let outcome = transfer_leadership(closed.expect("a port"), Duration::from_secs(20));
-        assert!(outcome.expect_err("the port is closed").contains("refused"));
+        assert!(outcome.expect_err("the port is closed").to_string().contains("refused"));
     }
 }

@@ -3,19 +3,22 @@
 //! The wrapper sends the server an `AppendEntries` request with an outdated term. Raft rejects that request without
 //! changing any state, and its response contains both numbers.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read as _};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use super::raft_rpc;
 use crate::wrapper::server::LogPosition;
-use crate::wrapper::sys::deadline::read_before;
+use crate::wrapper::sys::deadline::send;
 
 /// An `AppendEntries` request that Raft rejects because its term is outdated: hashicorp/raft's message type 0, then the
 /// MessagePack map `{"ProtocolVersion": 3, "Term": 0}`.
 const OUTDATED_APPEND_ENTRIES: &[u8] = b"\x00\x82\xafProtocolVersion\x03\xa4Term\x00";
+
+/// The first byte of a successful response of Raft. A response is a MessagePack string with an error message, which is
+/// empty here, followed by a map.
+pub(super) const NO_ERROR: u8 = 0xa0;
 
 /// The most bytes that are read of Raft's `AppendEntries` response, which consists of about 100 bytes plus the server's
 /// node name.
@@ -33,12 +36,11 @@ struct AppendEntriesResponse {
 /// # Errors
 /// A socket error, or `InvalidData` if the response is not Raft's, as on the TLS port of Dkron Pro.
 pub fn read(server: SocketAddr, timeout: Duration) -> io::Result<LogPosition> {
-    let deadline = Instant::now() + timeout;
-    let mut stream = raft_rpc::send(server, OUTDATED_APPEND_ENTRIES, deadline)?;
+    let mut stream = send(server, OUTDATED_APPEND_ENTRIES, Instant::now() + timeout)?;
     let mut buffer = [0; MAX_RESPONSE_SIZE];
     let mut length = 0;
     while length < buffer.len() {
-        match read_before(&mut stream, &mut buffer[length..], deadline)? {
+        match stream.read(&mut buffer[length..])? {
             0 => break,
             received => length += received,
         }
@@ -51,7 +53,7 @@ pub fn read(server: SocketAddr, timeout: Duration) -> io::Result<LogPosition> {
 
 /// Returns `None` if the response is incomplete or invalid, or reports an error.
 fn parse(bytes: &[u8]) -> Option<AppendEntriesResponse> {
-    let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes.strip_prefix(&[raft_rpc::NO_ERROR])?);
+    let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes.strip_prefix(&[NO_ERROR])?);
     // Limit the nesting depth, because deep nesting could overflow the small stack of this thread. A valid response is
     // a flat map.
     deserializer.set_max_depth(4);
@@ -60,29 +62,25 @@ fn parse(bytes: &[u8]) -> Option<AppendEntriesResponse> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
-    use std::net::{Ipv4Addr, TcpListener};
+    use std::io::Write;
+    use std::net::TcpStream;
     use std::thread;
 
     use super::*;
+    use crate::wrapper::dkron::mocks::exchange;
 
     const RESPONSE: &[u8] = b"\xa0\x87\xa4Addr\xad10.0.0.1:6868\xa2ID\xa7dkron-0\xa7LastLog\xcd\x01\x2c\
         \xaeNoRetryBackoff\xc2\xafProtocolVersion\x03\xa7Success\xc2\xa4Term\x07";
 
     /// Reads from a server that sends these parts and then closes the connection.
     fn read_from(parts: &[&[u8]]) -> io::Result<LogPosition> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-        thread::scope(|scope| {
-            scope.spawn(|| {
-                let (mut stream, _) = listener.accept().expect("a connection");
-                stream.read_exact(&mut [0; OUTDATED_APPEND_ENTRIES.len()]).expect("the request");
-                for part in parts {
-                    stream.write_all(part).expect("the response");
-                    thread::sleep(Duration::from_millis(20));
-                }
-            });
-            read(listener.local_addr().expect("its address"), Duration::from_secs(20))
-        })
+        let respond = |mut stream: TcpStream| {
+            for part in parts {
+                stream.write_all(part).expect("the response");
+                thread::sleep(Duration::from_millis(20));
+            }
+        };
+        exchange(OUTDATED_APPEND_ENTRIES, respond, |server| read(server, Duration::from_secs(20)))
     }
 
     #[test]

@@ -1,6 +1,8 @@
-//! Test support: mock HTTP servers on loopback addresses, and sample dkron responses.
+//! Test support: mock servers on loopback addresses, and sample dkron responses.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::io::Read as _;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::thread;
 
 use test_support::mock_server::{Behaviour, MockServer, Request, respond};
 use test_support::ports;
@@ -11,6 +13,21 @@ pub type Handler = fn(&str) -> Behaviour;
 /// Starts a server at 127.0.0.`host`.
 pub fn start_mock(host: u8, port: u16, handler: Handler) -> MockServer {
     MockServer::start((ip(host), port), move |request: &Request| handler(request.line())).expect("a free port")
+}
+
+/// Runs `client` against a server that expects exactly `request`, calls `respond`, and then closes the connection.
+pub fn exchange<T>(request: &[u8], respond: impl FnOnce(TcpStream) + Send, client: impl FnOnce(SocketAddr) -> T) -> T {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let (mut stream, _) = listener.accept().expect("a connection");
+            let mut received = vec![0; request.len()];
+            stream.read_exact(&mut received).expect("the request");
+            assert_eq!(received, request);
+            respond(stream);
+        });
+        client(listener.local_addr().expect("its address"))
+    })
 }
 
 /// Returns a port that is unused on all of 127.0.0.0/8.

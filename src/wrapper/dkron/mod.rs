@@ -6,7 +6,6 @@
 //! | `responses` | parses the responses of dkron's HTTP API | none |
 //! | `api` | the calls to dkron's HTTP API | sockets |
 //! | `local` | the client for the dkron in this pod | sockets |
-//! | `raft_rpc` | sends a request to a Raft port | sockets |
 //! | `leadership_transfer` | asks a follower to become the leader | sockets |
 //! | `log_position` | reads a server's Raft term and log length | sockets |
 //! | `grpc` | a minimal client for dkron's gRPC API | sockets |
@@ -29,7 +28,6 @@ pub mod log_position;
 pub(super) mod mocks;
 pub mod raft_output;
 pub mod raft_reader;
-mod raft_rpc;
 mod responses;
 pub mod runs;
 pub mod storage_error;

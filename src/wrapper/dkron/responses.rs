@@ -3,10 +3,11 @@
 //! Parsing is strict for two reasons. dkron sometimes names a leader when there is none, and a response that does not
 //! come from dkron must never be mistaken for "there is no leader".
 
-use std::io::{self, ErrorKind};
+use std::io;
 
 use serde::Deserialize;
 
+use super::http::invalid_data;
 use crate::common::protocol::state::{Leader, MemberStatus, Name, SerfMember};
 
 const UNEXPECTED_STATUS: &str = "the HTTP status is not one that dkron returns";
@@ -100,10 +101,6 @@ pub fn parse_member(raw: RawMember) -> io::Result<Option<SerfNode>> {
         None if is_server => Err(invalid_data(UNEXPECTED_BODY)),
         None => Ok(None),
     }
-}
-
-fn invalid_data(message: &'static str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, message)
 }
 
 #[cfg(test)]

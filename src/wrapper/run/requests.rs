@@ -69,7 +69,8 @@ impl Requests {
     /// Asks the follower at `target` to become the leader.
     pub fn transfer_leadership(&self, target: SocketAddr) {
         self.spawn(move || {
-            Input::TransferRequested(target, leadership_transfer::transfer_leadership(target, TRANSFER_REQUEST_TIMEOUT))
+            let outcome = leadership_transfer::transfer_leadership(target, TRANSFER_REQUEST_TIMEOUT);
+            Input::TransferRequested(target, stringify_error(outcome))
         });
     }
 

@@ -1,5 +1,6 @@
 //! Tests of the dkron API calls against mock servers.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};

@@ -6,13 +6,12 @@
 
 pub mod message;
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use self::message::{Key, MAX_MESSAGE_SIZE, Member, MemberList, MemberLiveness};
-use super::raft_rpc;
-use crate::wrapper::sys::deadline::read_before;
+use crate::wrapper::sys::deadline::send;
 
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -91,14 +90,11 @@ impl Gossip {
     fn exchange(&self, node: SocketAddr, list: &[u8]) -> io::Result<MemberList> {
         let deadline = Instant::now() + EXCHANGE_TIMEOUT;
         let request = self.key.as_ref().map_or_else(|| Ok(list.to_vec()), |key| key.encrypt(list))?;
-        let mut stream = raft_rpc::send(node, &request, deadline)?;
         let mut response = Vec::new();
-        let mut chunk = [0; 4096];
-        while let length @ 1.. = read_before(&mut stream, &mut chunk, deadline)? {
-            response.extend(&chunk[..length]);
-            if response.len() > MAX_MESSAGE_SIZE {
-                return Err(message::invalid());
-            }
+        if send(node, &request, deadline)?.take(MAX_MESSAGE_SIZE as u64 + 1).read_to_end(&mut response)?
+            > MAX_MESSAGE_SIZE
+        {
+            return Err(message::invalid());
         }
         message::decode(match &self.key {
             Some(key) => key.decrypt(&response)?,

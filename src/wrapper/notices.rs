@@ -15,52 +15,49 @@ const SERVER_WAIT_EVENT_DELAY: Duration = Duration::from_secs(30);
 /// name of a dead process by itself after 35 to 60 s.
 const NAME_WAIT_EVENT_DELAY: Duration = Duration::from_secs(90);
 
-/// Returns the kind of Event to publish for `reason`, or `None` if the log line is enough.
-pub fn event_kind(reason: &Reason) -> Option<NoticeKind> {
-    let normal = |reason| Some(NoticeKind { reason, is_warning: false, min_duration: Duration::ZERO });
-    let warning = |reason| Some(NoticeKind { reason, is_warning: true, min_duration: Duration::ZERO });
-    let delayed_warning = |reason, delay| Some(NoticeKind { reason, is_warning: true, min_duration: delay });
-    match reason {
-        Reason::WaitingForServers(_) | Reason::WaitingForMembers(_) | Reason::WaitingForFirstServer(_) => {
-            delayed_warning("WaitingForServers", SERVER_WAIT_EVENT_DELAY)
-        }
-        Reason::NameConflict(_) => delayed_warning("WaitingForName", NAME_WAIT_EVENT_DELAY),
-        Reason::ForeignRaftState(_) => warning("DiskOfAnotherCluster"),
-        Reason::NoLeader(_) | Reason::ScaledBelowQuorum(_) => warning("NoLeader"),
-        Reason::StillNotFollowing(_) => warning("NotFollowingLeader"),
-        Reason::Starting(StartMode::Bootstrap) => normal("FoundingCluster"),
-        Reason::Starting(StartMode::Vote) => warning("EmptyDiskVotes"),
-        Reason::AddressesReplaced => normal("AddressesReplaced"),
-        Reason::Crashed { .. } | Reason::CrashedUnderCommand => warning("DkronDied"),
-        Reason::Fault(Fault::AllCutOff) => warning("AllServersCutOff"),
-        Reason::Fault(Fault::NameTaken(_)) => warning("NodeNameShared"),
-        Reason::Fault(Fault::ProxyBlocks { .. }) => warning("ProxyBlocksCalls"),
-        Reason::Fault(_) => warning("RestartNeeded"),
-        Reason::CrashLooping(_) | Reason::StartFailed(_) | Reason::FilesUnwritable(_) | Reason::AddressTaken { .. } => {
-            warning("DkronGivenUp")
-        }
-        Reason::Restarting(RestartCause::EmptyRaft) => warning("StallCured"),
-        Reason::Restarting(cause) if cause.is_cut_off() => warning("ZombieRestarted"),
-        Reason::Restarting(RestartCause::Unhealthy) => warning("UnhealthyRestarted"),
-        Reason::StateCorrupt(_) => warning("RaftStateCorrupt"),
-        Reason::SnapshotMerged => warning("SnapshotMerged"),
-        Reason::StateReset(_) => normal("RaftStateReset"),
-        Reason::VolumeUnusable(_) => warning("VolumeUnusable"),
-        Reason::RemovingSurplus(_) => normal("SurplusRemoved"),
-        Reason::WaitingForQuorum { .. } => warning("StopHeld"),
-        Reason::StopForced => warning("StopForced"),
-        Reason::TransferFailed => warning("LeadershipTransferFailed"),
-        Reason::RunsAbandoned(_) => warning("RunsAbandoned"),
-        Reason::LogReplayTimedOut => warning("LogReplayTimedOut"),
-        Reason::Hung => warning("DkronHung"),
-        Reason::Killing => warning("DkronKilled"),
-        _ => None,
-    }
-}
-
 impl AsEvent for Reason {
+    /// Returns the kind of Event to publish, or `None` if the log line is enough.
     fn as_event(&self) -> Option<NoticeKind> {
-        event_kind(self)
+        let normal = |reason| Some(NoticeKind { reason, is_warning: false, min_duration: Duration::ZERO });
+        let warning = |reason| Some(NoticeKind { reason, is_warning: true, min_duration: Duration::ZERO });
+        let delayed_warning = |reason, delay| Some(NoticeKind { reason, is_warning: true, min_duration: delay });
+        match self {
+            Reason::WaitingForServers(_) | Reason::WaitingForMembers(_) | Reason::WaitingForFirstServer(_) => {
+                delayed_warning("WaitingForServers", SERVER_WAIT_EVENT_DELAY)
+            }
+            Reason::NameConflict(_) => delayed_warning("WaitingForName", NAME_WAIT_EVENT_DELAY),
+            Reason::ForeignRaftState(_) => warning("DiskOfAnotherCluster"),
+            Reason::NoLeader(_) | Reason::ScaledBelowQuorum(_) => warning("NoLeader"),
+            Reason::StillNotFollowing(_) => warning("NotFollowingLeader"),
+            Reason::Starting(StartMode::Bootstrap) => normal("FoundingCluster"),
+            Reason::Starting(StartMode::Vote) => warning("EmptyDiskVotes"),
+            Reason::AddressesReplaced => normal("AddressesReplaced"),
+            Reason::Crashed { .. } | Reason::CrashedUnderCommand => warning("DkronDied"),
+            Reason::Fault(Fault::AllCutOff) => warning("AllServersCutOff"),
+            Reason::Fault(Fault::NameTaken(_)) => warning("NodeNameShared"),
+            Reason::Fault(Fault::ProxyBlocks { .. }) => warning("ProxyBlocksCalls"),
+            Reason::Fault(_) => warning("RestartNeeded"),
+            Reason::CrashLooping(_)
+            | Reason::StartFailed(_)
+            | Reason::FilesUnwritable(_)
+            | Reason::AddressTaken { .. } => warning("DkronGivenUp"),
+            Reason::Restarting(RestartCause::EmptyRaft) => warning("StallCured"),
+            Reason::Restarting(cause) if cause.is_cut_off() => warning("ZombieRestarted"),
+            Reason::Restarting(RestartCause::Unhealthy) => warning("UnhealthyRestarted"),
+            Reason::StateCorrupt(_) => warning("RaftStateCorrupt"),
+            Reason::SnapshotMerged => warning("SnapshotMerged"),
+            Reason::StateReset(_) => normal("RaftStateReset"),
+            Reason::VolumeUnusable(_) => warning("VolumeUnusable"),
+            Reason::RemovingSurplus(_) => normal("SurplusRemoved"),
+            Reason::WaitingForQuorum { .. } => warning("StopHeld"),
+            Reason::StopForced => warning("StopForced"),
+            Reason::TransferFailed => warning("LeadershipTransferFailed"),
+            Reason::RunsAbandoned(_) => warning("RunsAbandoned"),
+            Reason::LogReplayTimedOut => warning("LogReplayTimedOut"),
+            Reason::Hung => warning("DkronHung"),
+            Reason::Killing => warning("DkronKilled"),
+            _ => None,
+        }
     }
 }
 
@@ -139,7 +136,7 @@ mod tests {
             Reason::RemovingSurplus("dkron-4".into()),
             Reason::Starting(StartMode::Bootstrap),
         ];
-        for NoticeKind { reason, .. } in reasons.iter().filter_map(event_kind) {
+        for NoticeKind { reason, .. } in reasons.iter().filter_map(Reason::as_event) {
             assert!(reason.len() <= 128 && reason.chars().all(char::is_alphanumeric), "{reason}");
             assert!(reason.starts_with(char::is_uppercase), "{reason}");
         }

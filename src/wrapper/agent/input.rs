@@ -41,8 +41,7 @@ pub struct MemberReport {
     pub has_leader: bool,
     /// The server's Serf entry for the requested member, or `None` if the server has never heard of that member.
     pub member: Option<SerfMember>,
-    /// The address of the server's Serf port. Wrappers of earlier releases do not report it.
-    #[serde(default)]
+    /// The address of the server's Serf port. `None` for a server without a wrapper.
     pub gossip: Option<SocketAddr>,
 }
 

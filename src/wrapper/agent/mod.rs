@@ -103,8 +103,9 @@ pub enum Action {
     Exit(u8),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
+    #[default]
     NotStarted,
     /// dkron starts once no live member has its node name. Serf would make it give up for good otherwise.
     AwaitingName,
@@ -125,9 +126,10 @@ enum Stage {
 }
 
 /// Whether the agent is a member of a cluster, according to the latest check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Standing {
     /// Neither the servers nor dkron have said.
+    #[default]
     Unknown,
     /// A server that knows a leader lists the agent as alive.
     Seen,
@@ -145,7 +147,7 @@ enum Standing {
 ///
 /// Call [`step`](Self::step) for each input, and carry out the returned actions in order. If no other input arrives,
 /// send [`Input::Tick`] by the time that `next_tick` returns.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Agent {
     local: LocalAgent,
     servers: Servers,
@@ -189,28 +191,7 @@ pub struct Agent {
 impl Agent {
     /// Creates the state machine. It starts dkron on the first tick.
     pub fn new(local: LocalAgent) -> Self {
-        Self {
-            servers: Servers::new(&local),
-            local,
-            plugins: Vec::new(),
-            exited_plugins: Vec::new(),
-            can_restart: None,
-            fault: None,
-            stage: Stage::NotStarted,
-            started_at: Moment::default(),
-            handles_signals_at: None,
-            start_attempts: 0,
-            standing: Standing::Unknown,
-            standing_since: Moment::default(),
-            missing: ConditionTimer::default(),
-            needs_introduction: ConditionTimer::default(),
-            server: None,
-            needs_address: false,
-            has_been_member: false,
-            has_reported_join: false,
-            logged: Vec::new(),
-            actions: Vec::new(),
-        }
+        Self { servers: Servers::new(&local), local, ..Self::default() }
     }
 
     /// Processes one input, and returns the actions to carry out.

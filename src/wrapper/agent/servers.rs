@@ -7,7 +7,7 @@ use super::discovery::DiscoveryQuery;
 use super::{LocalAgent, MemberReport};
 use crate::common::protocol::announcement::{Announcement, ClusterRef};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Servers {
     queries: Vec<DiscoveryQuery>,
     /// The cluster whose responses count. With `None`, the wrapper asks the hosts that dkron joins, and any counts.
@@ -30,8 +30,7 @@ impl Servers {
             cluster: local.cluster.clone(),
             are_selected: local.servers_confirmed,
             are_ours: local.servers_confirmed,
-            member_of: None,
-            announced: None,
+            ..Self::default()
         }
     }
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
-use super::marker::{self, MarkerError};
+use super::marker;
 use super::raft_configuration::{self, Edit, Stored};
 use crate::common::protocol::diagnosis::{Volume, VolumeFault};
 use crate::common::protocol::state::{DiskState, RaftServer};
@@ -40,7 +40,7 @@ pub struct Contents {
     pub disk: DiskState,
     pub marker: Option<Marker>,
     /// Why the marker file (`dkron-ha.json`) was ignored although it exists.
-    pub marker_error: Option<MarkerError>,
+    pub marker_error: Option<io::Error>,
 }
 
 #[derive(Clone, Debug)]

@@ -4,9 +4,10 @@
 //! the disk has no Raft state yet, the file instead records which other servers had Raft state when this server began
 //! to join them.
 
+use std::fmt::Display;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::common::atomic_file::{self, WriteMode};
 use crate::wrapper::server::Marker;
@@ -19,32 +20,23 @@ pub const FILE: &str = "dkron-ha.json";
 /// the wrapper writes.
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
-/// The marker file (`dkron-ha.json`) exists, but is unreadable or invalid. If the data directory also contains Raft
-/// state, the disk then counts as `DiskState::Unknown`.
-#[derive(Debug, thiserror::Error)]
-#[error("{}: {reason}", path.display())]
-pub struct MarkerError {
-    path: PathBuf,
-    reason: String,
-}
-
 /// Reads the marker file (`dkron-ha.json`) in `data_dir`. Returns `None` if it does not exist.
 ///
 /// # Errors
-/// The file exists, but is unreadable, too large or invalid.
-pub fn read(data_dir: &Path) -> Result<Option<Marker>, MarkerError> {
+/// The file exists, but is unreadable, too large or invalid. If the data directory also contains Raft state, the disk
+/// then counts as `DiskState::Unknown`.
+pub fn read(data_dir: &Path) -> io::Result<Option<Marker>> {
     let path = data_dir.join(FILE);
-    let marker_error = |reason: String| MarkerError { path: path.clone(), reason };
-    match fs::metadata(&path) {
+    let failure = |reason: &dyn Display| io::Error::other(format!("{}: {reason}", path.display()));
+    let metadata = match fs::metadata(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(marker_error(error.to_string())),
-        Ok(metadata) if metadata.len() > MAX_FILE_SIZE => {
-            return Err(marker_error("too large for a marker file".to_owned()));
-        }
-        Ok(_) => {}
+        metadata => metadata.map_err(|error| failure(&error))?,
+    };
+    if metadata.len() > MAX_FILE_SIZE {
+        return Err(failure(&"too large for a marker file"));
     }
-    let json = fs::read(&path).map_err(|error| marker_error(error.to_string()))?;
-    serde_json::from_slice(&json).map(Some).map_err(|_| marker_error("not a valid marker file".to_owned()))
+    let json = fs::read(&path).map_err(|error| failure(&error))?;
+    serde_json::from_slice(&json).map(Some).map_err(|_| failure(&"not a valid marker file"))
 }
 
 /// Replaces the marker file (`dkron-ha.json`) atomically. After a node crash, either the old or the new file is there

@@ -3,8 +3,8 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::api::{self, Leadership};
@@ -12,6 +12,7 @@ use super::http::{self, ApiProxy, Endpoint, Method};
 use crate::common::protocol::state::{Leader, Name, SerfMember};
 use crate::wrapper::model::RequestResult;
 use crate::wrapper::server::DkronView;
+use crate::wrapper::sys::threads::lock;
 
 /// The timeout for opening a connection within the pod.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -54,17 +55,17 @@ impl LocalDkron {
         let deadline = Instant::now() + timeout;
         let preferred = self.preferred.load(Ordering::Relaxed);
         let endpoints = if self.api_proxy.is_some() { 1 } else { self.direct_addresses.len() };
-        let last_leadership = || self.leadership.lock().unwrap_or_else(PoisonError::into_inner);
         for index in (preferred..endpoints).chain(0..preferred) {
             // Each poll opens one connection. Keeping it for the next poll would hide a dkron that accepts no new ones.
             let endpoint = self.endpoint(index);
-            let known = last_leadership().take();
+            let known = lock(&self.leadership).take();
             if let Ok(view) = api::fetch_view(&endpoint, known, deadline, on_member) {
                 self.preferred.store(index, Ordering::Relaxed);
                 let is_leader = view.is_leader;
                 let agrees =
                     |leader: &Leader| self.node.as_ref().is_some_and(|node| (leader.name == *node) == is_leader);
-                *last_leadership() = view.leader.clone().filter(agrees).map(|leader| Leadership { leader, is_leader });
+                *lock(&self.leadership) =
+                    view.leader.clone().filter(agrees).map(|leader| Leadership { leader, is_leader });
                 return Some(DkronView { unhealthy: api::is_unhealthy(&endpoint, deadline), ..view });
             }
         }

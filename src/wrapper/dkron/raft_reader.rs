@@ -5,27 +5,24 @@
 //! the server would still give the same answer. If that call fails, the command runs.
 
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use super::grpc::Encoded;
 use crate::wrapper::model::RequestResult;
 use crate::wrapper::server::RaftConfiguration;
+use crate::wrapper::sys::threads::lock;
 
-struct RaftReading<E> {
+struct RaftReading {
     server: SocketAddr,
-    encoded: E,
+    encoded: Encoded,
     configuration: RaftConfiguration,
 }
 
-/// Remembers the last result of the command, with the encoded form `E` of the same configuration.
-pub struct RaftReader<E>(Mutex<Option<RaftReading<E>>>);
+/// Remembers the last result of the command, with the encoded form of the same configuration.
+#[derive(Default)]
+pub struct RaftReader(Mutex<Option<RaftReading>>);
 
-impl<E> Default for RaftReader<E> {
-    fn default() -> Self {
-        Self(Mutex::new(None))
-    }
-}
-
-impl<E: PartialEq> RaftReader<E> {
+impl RaftReader {
     /// Returns the current Raft configuration of `server`.
     ///
     /// # Errors
@@ -33,18 +30,17 @@ impl<E: PartialEq> RaftReader<E> {
     pub fn read(
         &self,
         server: SocketAddr,
-        fetch_encoded: impl Fn() -> Option<E>,
+        fetch_encoded: impl Fn() -> Option<Encoded>,
         run_command: impl Fn() -> RequestResult<RaftConfiguration>,
     ) -> RequestResult<RaftConfiguration> {
-        let last_reading = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(encoded) = fetch_encoded() else { return run_command() };
-        if let Some(last) = last_reading().as_ref().filter(|last| last.server == server && last.encoded == encoded) {
+        if let Some(last) = lock(&self.0).as_ref().filter(|last| last.server == server && last.encoded == encoded) {
             return Ok(last.configuration.clone());
         }
         let configuration = run_command()?;
         match fetch_encoded() {
             Some(latest) if latest == encoded => {
-                *last_reading() = Some(RaftReading { server, encoded, configuration: configuration.clone() });
+                *lock(&self.0) = Some(RaftReading { server, encoded, configuration: configuration.clone() });
             }
             // The configuration changed while the command ran, so its output may be outdated already.
             Some(_) => return run_command(),
@@ -62,8 +58,8 @@ mod tests {
 
     /// Reads from the server at `port`, whose gRPC calls return `encoded` in turn. The command would print `leader`.
     /// Returns the leader that the reader reports.
-    fn read(reader: &RaftReader<u8>, port: u16, encoded: [Option<u8>; 2], leader: &str) -> String {
-        let encoded = RefCell::new(encoded.into_iter());
+    fn read(reader: &RaftReader, port: u16, encoded: [Option<u8>; 2], leader: &str) -> String {
+        let encoded = RefCell::new(encoded.into_iter().map(|byte| Some(Encoded { stream: 1, message: vec![byte?] })));
         let command = || Ok(RaftConfiguration { servers: Vec::new(), leader: Some(leader.into()) });
         let result = reader.read(([10, 0, 0, 1], port).into(), || encoded.borrow_mut().next().flatten(), command);
         result.expect("a configuration").leader.expect("a leader").to_string()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -15,6 +15,7 @@ use super::http::{self, Endpoint, Method};
 use crate::common::dkron_proto::Execution;
 use crate::common::protocol::state::Name;
 use crate::wrapper::server::{DispatchedRun, RunState};
+use crate::wrapper::sys::threads::lock;
 
 /// The timeout for the gRPC call. It leaves time for the fallback.
 const GRPC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -80,7 +81,7 @@ impl RunLister {
         let Some(executions) = self.rpc_address.and_then(fetch_active_executions) else {
             return self.list_busy(api, led_until, deadline);
         };
-        let mut follow_ups = self.follow_ups.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut follow_ups = lock(&self.follow_ups);
         follow_ups.retain(|job, _| executions.iter().any(|execution| execution.job_name == *job));
         for Execution { job_name, .. } in &executions {
             if !follow_ups.contains_key(job_name) {

@@ -1,8 +1,7 @@
 //! The status that the main loop and the pollers publish, and that the HTTP server reads.
 
-use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, OnceLock};
 use std::time::Duration;
 
 use crate::common::protocol::announcement::Announcement;
@@ -12,6 +11,7 @@ use crate::common::protocol::state::{Name, SerfMember, WrapperState};
 use crate::wrapper::model::Health;
 use crate::wrapper::output::relay::Output;
 use crate::wrapper::process::run_activity::RunObserver;
+use crate::wrapper::sys::threads::lock;
 
 /// How long the wrapper delays its exit after the sidecar has requested the last notices (messages for Kubernetes
 /// Events), so that the response can still be sent.
@@ -47,7 +47,6 @@ pub struct Counters {
 }
 
 /// Everything that the HTTP server shares with the rest of the wrapper.
-#[derive(Debug)]
 pub struct SharedStatus {
     snapshot: Mutex<Arc<Snapshot>>,
     outbox: Mutex<NoticeOutbox>,
@@ -66,13 +65,7 @@ pub struct SharedStatus {
 }
 
 /// Passes an announcement to the main loop.
-struct AnnouncementSink(Box<dyn Fn(Announcement) + Send + Sync>);
-
-impl fmt::Debug for AnnouncementSink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AnnouncementSink")
-    }
-}
+type AnnouncementSink = Box<dyn Fn(Announcement) + Send + Sync>;
 
 /// The notices (messages that the sidecar publishes as Kubernetes Events), and whether the sidecar has fetched them.
 #[derive(Debug, Default)]
@@ -100,30 +93,25 @@ impl SharedStatus {
         }
     }
 
-    #[must_use]
-    pub fn with_run_observer(self, runs: RunObserver) -> Self {
-        Self { runs, ..self }
-    }
-
     pub fn set_snapshot(&self, snapshot: Snapshot) {
         let snapshot = Arc::new(snapshot);
-        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = snapshot;
+        *lock(&self.snapshot) = snapshot;
     }
 
     pub fn snapshot(&self) -> Arc<Snapshot> {
-        Arc::clone(&self.snapshot.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&lock(&self.snapshot))
     }
 
     pub fn update_diagnosis(&self, update: impl FnOnce(&mut Diagnosis)) {
-        update(&mut self.diagnosis.lock().unwrap_or_else(PoisonError::into_inner));
+        update(&mut lock(&self.diagnosis));
     }
 
     pub fn diagnosis(&self) -> Diagnosis {
-        self.diagnosis.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.diagnosis).clone()
     }
 
     pub fn set_notices(&self, notices: &Notices) {
-        let mut outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outbox = lock(&self.outbox);
         outbox.notices = Some(Arc::new(notices.clone()));
         outbox.has_unread = true;
     }
@@ -131,7 +119,7 @@ impl SharedStatus {
     /// Returns the messages that the sidecar should publish as Kubernetes Events, and marks them as read. Returns
     /// `None` on an agent, which has no sidecar.
     pub fn read_notices(&self) -> Option<Arc<Notices>> {
-        let mut outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outbox = lock(&self.outbox);
         outbox.has_reader = true;
         outbox.has_unread = false;
         self.notices_read.notify_all();
@@ -143,7 +131,7 @@ impl SharedStatus {
     ///
     /// With `expects_reader`, it also waits if nobody has asked for the notices yet.
     pub fn wait_until_notices_are_read(&self, expects_reader: bool, timeout: Duration) {
-        let outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
+        let outbox = lock(&self.outbox);
         if (outbox.has_reader || expects_reader) && outbox.has_unread {
             drop(self.notices_read.wait_timeout_while(outbox, timeout, |outbox| outbox.has_unread));
             std::thread::sleep(RESPONSE_FLUSH_DELAY);
@@ -152,12 +140,12 @@ impl SharedStatus {
 
     /// Caches the Serf members of the local dkron. Pass `None` if the list is incomplete.
     pub fn set_members(&self, members: Option<Vec<SerfMember>>) {
-        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
+        *lock(&self.members) = members;
     }
 
     /// Finds a Serf member. Returns `None` if no member list is cached, and `Some(None)` if the list lacks `name`.
     pub fn find_member(&self, name: &str) -> Option<Option<SerfMember>> {
-        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let members = lock(&self.members);
         let members = members.as_ref()?;
         Some(members.iter().find(|member| *member.name == *name).cloned())
     }
@@ -172,23 +160,23 @@ impl SharedStatus {
     }
 
     /// Passes all future announcements to `deliver`. Only the first call has an effect.
-    pub fn accept_announcements(&self, deliver: Box<dyn Fn(Announcement) + Send + Sync>) {
-        self.announcements.get_or_init(|| AnnouncementSink(deliver));
+    pub fn accept_announcements(&self, deliver: AnnouncementSink) {
+        self.announcements.get_or_init(|| deliver);
     }
 
     /// Returns false if this wrapper accepts no announcements.
     pub fn deliver(&self, announcement: Announcement) -> bool {
-        self.announcements.get().map(|AnnouncementSink(deliver)| deliver(announcement)).is_some()
+        self.announcements.get().map(|deliver| deliver(announcement)).is_some()
     }
 
     /// Records that the wrapper in `pod` has requested `/v1/state`. Every peer polls once a second, so it is enough to
     /// keep the latest caller.
     pub fn record_caller(&self, pod: &str) {
-        *self.last_caller.lock().unwrap_or_else(PoisonError::into_inner) = Some(pod.into());
+        *lock(&self.last_caller) = Some(pod.into());
     }
 
     /// Returns and clears the pod that [`Self::record_caller`] recorded last.
     pub fn take_caller(&self) -> Option<Name> {
-        self.last_caller.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.last_caller).take()
     }
 }

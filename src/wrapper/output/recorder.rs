@@ -1,11 +1,12 @@
 //! Keeps the latest of dkron's log lines about job runs, for `/v1/run-log`.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::log_line::RunLine;
 use crate::common::protocol::run_log::{LineKind, LogLine, NO_JOB, PAGE_SIZE, RunLog, RunLogQuery};
+use crate::wrapper::sys::threads::lock;
 
 /// Enough for a server that sends 10,000 runs to itself at once. The lines take 720 KB.
 const MAX_LINES: usize = 30_000;
@@ -55,7 +56,7 @@ impl Default for RunRecorder {
 
 impl RunRecorder {
     pub fn record(&self, RunLine { kind, job }: RunLine) {
-        let mut record = self.lock();
+        let mut record = lock(&self.0);
         let at = record.now();
         if record.lines.len() == MAX_LINES {
             record.since = record.lines.pop_front().map_or(at, |oldest| oldest.at);
@@ -71,7 +72,7 @@ impl RunRecorder {
 
     /// Takes note that dkron does not write straight to the wrapper. A filter in between can drop lines or hold them back.
     pub fn mark_log_as_indirect(&self) {
-        self.lock().is_log_indirect = true;
+        lock(&self.0).is_log_indirect = true;
     }
 
     pub fn record_exit(&self) {
@@ -79,19 +80,19 @@ impl RunRecorder {
     }
 
     pub fn begin_backlog(&self) -> Backlog<'_> {
-        let mut record = self.lock();
+        let mut record = lock(&self.0);
         let since = record.now();
         record.backlogs.push(since);
         Backlog { recorder: self, since }
     }
 
     pub fn has_backlog(&self) -> bool {
-        !self.lock().backlogs.is_empty()
+        !lock(&self.0).backlogs.is_empty()
     }
 
     /// Returns one page, without the names of the namespace and the node.
     pub fn read(&self, RunLogQuery { after, max_age }: RunLogQuery) -> RunLog {
-        let mut record = self.lock();
+        let mut record = lock(&self.0);
         let now = record.now();
         // A position in the future comes from another container's clock.
         let after = if after < now { after } else { 0 };
@@ -109,14 +110,10 @@ impl RunRecorder {
             ..RunLog::default()
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, Record> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Backlog<'_> {
     fn drop(&mut self) {
-        self.recorder.lock().backlogs.retain(|since| *since != self.since);
+        lock(&self.recorder.0).backlogs.retain(|since| *since != self.since);
     }
 }

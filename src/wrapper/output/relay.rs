@@ -5,7 +5,7 @@
 use std::io::{self, ErrorKind, PipeReader, Read as _, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use time::OffsetDateTime;
@@ -16,7 +16,7 @@ use super::origin::{Origin, StreamName};
 use super::recorder::RunRecorder;
 use crate::wrapper::dkron::storage_error::StorageErrorFinder;
 use crate::wrapper::process::child::Streams;
-use crate::wrapper::sys::threads;
+use crate::wrapper::sys::threads::{self, lock};
 
 /// Only this much of a line is examined.
 const MAX_LINE_BYTES: usize = 16 << 10;
@@ -89,7 +89,7 @@ impl OutputRelay {
 
     /// Returns the errors since the last call.
     pub fn take_errors(&self) -> Errors {
-        std::mem::take(&mut self.errors.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut lock(&self.errors))
     }
 }
 
@@ -180,7 +180,7 @@ impl<'a> Stream<'a> {
             self.output.runs.record(line);
         }
         self.finder.read_line(&text);
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = lock(self.errors);
         errors.storage_error = self.finder.error.take().or(errors.storage_error);
         errors.error_line = find_error(&text).or(errors.error_line.take());
         // dkron's lines without the field `node`, such as those about signals, appear at any level.

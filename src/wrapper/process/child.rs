@@ -7,7 +7,6 @@ use std::io::{self, PipeWriter};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::PoisonError;
 
 use nix::errno::Errno;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
@@ -16,6 +15,7 @@ use rustix::process::{Pid, WaitOptions, getpid, set_child_subreaper, test_kill_p
 use super::dkron_cli::RUNNING_PIDS;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::settings::command::ChildCommand;
+use crate::wrapper::sys::threads::lock;
 
 /// The output streams to give to the child.
 pub struct Streams {
@@ -100,7 +100,7 @@ pub fn may_signal(pid: Pid) -> bool {
 /// meets one. The caller must call it again once `dkron_cli` has reaped the subcommand.
 pub fn reap(child: Option<Pid>, orphans_reaped: &mut u64) -> Option<Exit> {
     let mut child_exit = None;
-    let subcommands = RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner);
+    let subcommands = lock(&RUNNING_PIDS);
     // `WNOWAIT` reports an exited process without reaping it.
     let peek_exited = || waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT);
     loop {

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use rustix::process::Pid;
 
 use crate::common::dkron_args::{NO_PROXY_VARIABLES, PROXY_VARIABLES};
 use crate::wrapper::exit::Exit;
+use crate::wrapper::sys::threads::lock;
 
 /// A subcommand is killed after this time, which is slightly longer than the 10 s after which dkron itself gives up on
 /// a connection.
@@ -57,7 +58,7 @@ pub fn run(program: &Path, args: &[&str], proxy_variables: &BTreeMap<String, Str
 
     // Hold the lock on `RUNNING_PIDS` while spawning the subcommand, so that the main loop cannot reap the process
     // before its PID is in that list.
-    let mut running_pids = RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut running_pids = lock(&RUNNING_PIDS);
     let mut child = command.spawn()?;
     let pid = Pid::from_child(&child);
     running_pids.push(pid);
@@ -73,7 +74,7 @@ pub fn run(program: &Path, args: &[&str], proxy_variables: &BTreeMap<String, Str
             result => break result,
         }
     };
-    RUNNING_PIDS.lock().unwrap_or_else(PoisonError::into_inner).retain(|running| *running != pid);
+    lock(&RUNNING_PIDS).retain(|running| *running != pid);
 
     let status = status?.unwrap_or_default();
     let exit = match status.signal() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::proc_fs;
@@ -14,6 +14,7 @@ use crate::common::clock;
 use crate::common::protocol::run_log::RunLog;
 use crate::common::protocol::runs::{JobProcess, PluginSocket, RunActivity};
 use crate::common::protocol::state::Name;
+use crate::wrapper::sys::threads::lock;
 
 const UNIX_SOCKET_TABLE: &str = "/proc/net/unix";
 
@@ -61,7 +62,7 @@ impl RunObserver {
     pub fn record_dkron_start(&self) {
         let now = unix_millis(SystemTime::now());
         self.first_start.get_or_init(|| now);
-        *self.latest_start.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        *lock(&self.latest_start) = Some(now);
     }
 
     /// Adds the names by which a reader can tell whose log it has received.
@@ -74,7 +75,7 @@ impl RunObserver {
     /// # Errors
     /// Fails if `/proc` cannot be read. An empty list would wrongly say that nothing is running.
     pub fn observe(&self, job: &str) -> io::Result<RunActivity> {
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = lock(&self.latest);
         let recent = latest.take().filter(|reading| reading.finished.elapsed() < MAX_READING_AGE);
         let Reading { booted_at, trees, table, sockets, activity, .. } =
             latest.insert(recent.map_or_else(|| self.read(), Ok)?);
@@ -101,7 +102,7 @@ impl RunObserver {
             pod: self.pod.clone(),
             node: self.node.get().cloned(),
             since: self.first_start.get().copied(),
-            latest_start: *self.latest_start.lock().unwrap_or_else(PoisonError::into_inner),
+            latest_start: *lock(&self.latest_start),
             now: unix_millis(now),
             processes: Vec::new(),
             sockets: Vec::new(),

@@ -30,7 +30,6 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// The response of the readiness probe until dkron has been executed.
 pub const WAITING_FOR_DKRON: &str = "waiting for the command to execute `dkron agent`";
 
-#[derive(Debug)]
 pub struct Container {
     /// The settings that the webhook passed as environment variables.
     pub settings: WrapperSettings,
@@ -68,10 +67,10 @@ impl Container {
         let domain =
             settings.cluster_domain.clone().or_else(|| parse_cluster_domain(&fs::read_to_string(RESOLV_CONF).ok()?));
         let health = Health { live: Ok("alive".into()), ready: Err(WAITING_FOR_DKRON.into()) };
-        let runs =
+        let mut status = SharedStatus::new(Snapshot { health, state: None, counters: Counters::default() });
+        status.runs =
             RunObserver::new(name_or_empty(settings.namespace.as_ref()), name_or_empty(settings.pod_name.as_ref()));
-        let status = SharedStatus::new(Snapshot { health, state: None, counters: Counters::default() });
-        let status = Arc::new(status.with_run_observer(runs));
+        let status = Arc::new(status);
         let start = DkronStart::read_here(argv);
         let crashes = CrashWatch::new(&settings.run_dir, Arc::clone(&status.output), settings.is_injected());
         Ok(Self { settings, program, start, domain, status, crashes, has_http_server: Cell::new(false) })

@@ -31,7 +31,6 @@ use crate::wrapper::sys::random;
 /// value.
 const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-#[derive(Debug)]
 pub struct RunContext<'a> {
     pub container: &'a Container,
     pub settings: &'a WrapperSettings,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::common::dkron_args::{NO_PROXY_VARIABLES, PROXY_VARIABLES};
 use crate::wrapper::http_server::shared_status::SharedStatus;
 use crate::wrapper::model::Fault;
 use crate::wrapper::process::dkron_cli;
-use crate::wrapper::sys::threads;
+use crate::wrapper::sys::threads::{self, lock};
 
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -51,7 +51,7 @@ impl ProxyCheck {
     }
 
     pub fn state(&self) -> ProxyState {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 }
 
@@ -85,8 +85,7 @@ impl Caller {
                 continue;
             }
             let fault = Fault::ProxyBlocks { proxy: self.proxy, exemption: self.exemption, address };
-            *result.lock().unwrap_or_else(PoisonError::into_inner) =
-                if is_blocked { ProxyState::Blocks(fault) } else { ProxyState::Harmless };
+            *lock(result) = if is_blocked { ProxyState::Blocks(fault) } else { ProxyState::Harmless };
             if has_succeeded {
                 return;
             }

@@ -13,11 +13,10 @@ use std::time::{Duration, Instant, SystemTime};
 use crate::common::clock;
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
-use crate::wrapper::dkron::grpc::{self, Encoded};
 use crate::wrapper::dkron::local::{LocalDkron, stringify_error};
 use crate::wrapper::dkron::raft_reader::RaftReader;
 use crate::wrapper::dkron::runs::RunLister;
-use crate::wrapper::dkron::{api, leadership_transfer, log_position, raft_output};
+use crate::wrapper::dkron::{api, grpc, leadership_transfer, log_position, raft_output};
 use crate::wrapper::model::RequestResult;
 use crate::wrapper::polling::InputSender;
 use crate::wrapper::process::dkron_cli::{self, CliOutput};
@@ -46,7 +45,7 @@ const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(400);
 const RAFT_CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub struct Requests {
-    raft_reader: Arc<RaftReader<Encoded>>,
+    raft_reader: Arc<RaftReader>,
     dkron: Arc<LocalDkron>,
     runs: Arc<RunLister>,
     send_input: InputSender,

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,9 +48,7 @@ pub fn run<'a>(
     command: Command,
     events: EventQueue,
 ) -> Result<Exit, FatalError> {
-    let data_dir = context.data_dir();
-    let state_machine = StateMachine::new(context.server_config(data_dir.as_ref()));
-    let mut supervisor = Supervisor::new(context, launcher, command, data_dir, state_machine, events);
+    let mut supervisor = Supervisor::new(context, launcher, command, events);
     if let Some(files) = supervisor.launcher.dkron.unwritable.take() {
         supervisor.refuse_start(&Reason::FilesUnwritable(files.into()));
     }
@@ -115,16 +112,10 @@ struct Supervisor<'a> {
 
 impl<'a> Supervisor<'a> {
     /// Creates the supervisor, and starts the HTTP server.
-    fn new(
-        context: &'a RunContext<'a>,
-        launcher: Launcher<'a>,
-        command: Command,
-        data_dir: Option<DataDir>,
-        state_machine: StateMachine,
-        events: EventQueue,
-    ) -> Self {
-        let now = clock::now();
-        let state = state_machine.state(now);
+    fn new(context: &'a RunContext<'a>, launcher: Launcher<'a>, command: Command, events: EventQueue) -> Self {
+        let data_dir = context.data_dir();
+        let state_machine = StateMachine::new(context.server_config(data_dir.as_ref()));
+        let state = state_machine.state(clock::now());
         let needs_version_check = state.disk == DiskState::Empty;
         let node = Name::clone(&state.node);
         let counters = Counters::default();
@@ -259,11 +250,11 @@ impl<'a> Supervisor<'a> {
                 config_file::link_to_original(&self.context.settings.run_dir);
                 loopback::forward(&self.context.dkron, self.pod_ip);
             }
-            Action::ListRaft(server) => self.requests.list_peers(self.dkron_executable(), server),
+            Action::ListRaft(server) => self.requests.list_peers(self.context.dkron_executable.clone(), server),
             Action::RemovePeer { leader, id } => {
                 // Before a start, a successful removal allows the Raft state to be discarded, so it must be certain.
                 let must_be_committed = self.command.dkron().is_none();
-                self.requests.remove_peer(self.dkron_executable(), leader, id, must_be_committed);
+                self.requests.remove_peer(self.context.dkron_executable.clone(), leader, id, must_be_committed);
             }
             Action::ReadLogPositions(servers) => self.requests.read_log_positions(servers),
             Action::TransferLeadership(target) => self.requests.transfer_leadership(target),
@@ -366,7 +357,7 @@ impl<'a> Supervisor<'a> {
         self.counters.dkron_starts += 1;
         self.poller.poll_local_now();
         if std::mem::take(&mut self.needs_version_check) {
-            self.requests.detect_version(self.dkron_executable());
+            self.requests.detect_version(self.context.dkron_executable.clone());
         }
         if has_peers_json { self.step(Input::PeersJsonFound) } else { Ok(()) }
     }
@@ -389,10 +380,6 @@ impl<'a> Supervisor<'a> {
             Ok(()) => info(format_args!("{purpose} {peer}")),
             Err(error) => warn(format_args!("{purpose} {peer} failed: {error}")),
         })));
-    }
-
-    fn dkron_executable(&self) -> Option<PathBuf> {
-        self.context.dkron_executable.clone()
     }
 
     fn handle_signal(&mut self, caught: CaughtSignal) -> Result<(), FatalError> {

@@ -54,7 +54,7 @@ pub struct LocalServer {
 }
 
 /// The pod name and host name of a server.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PeerName {
     pub pod: Name,
     /// A fully qualified DNS name, or an IP address.

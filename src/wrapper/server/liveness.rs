@@ -6,8 +6,7 @@ use super::action::Action;
 use super::reason::{Reason, RestartCause};
 use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
-use crate::wrapper::model::Restartable;
-use crate::wrapper::model::{Fault, REPLACEMENT_TIMEOUT};
+use crate::wrapper::model::{Fault, REPLACEMENT_TIMEOUT, Restartable};
 
 /// dkron counts as hung after this many of the wrapper's liveness probes in a row have timed out. That takes 30 s, as
 /// long as a default Kubernetes liveness probe takes to fail.

@@ -31,8 +31,7 @@ use super::supervise::DkronProcess;
 use super::{Stage, StateMachine, times};
 use crate::common::moment::{ConditionTimer, Moment};
 use crate::common::protocol::state::{Phase, contains_server};
-use crate::wrapper::model::RequestResult;
-use crate::wrapper::model::SIGTERM_EXIT_CODE;
+use crate::wrapper::model::{RequestResult, SIGTERM_EXIT_CODE};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum ShutdownStep {

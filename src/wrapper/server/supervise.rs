@@ -15,9 +15,7 @@ use super::transfer::Transfer;
 use super::wait::StartupWait;
 use super::{Stage, StateMachine, times};
 use crate::common::moment::{ConditionTimer, Moment};
-use crate::wrapper::model::Fault;
-use crate::wrapper::model::SIGTERM_EXIT_CODE;
-use crate::wrapper::model::{ProcessChange, Restartable};
+use crate::wrapper::model::{Fault, ProcessChange, Restartable, SIGTERM_EXIT_CODE};
 
 /// The wrapper exits when dkron has crashed this many times within [`times::CRASH_WINDOW`].
 const CRASH_LIMIT: usize = 5;

@@ -28,6 +28,11 @@ pub fn run_task(task: Work) -> io::Result<()> {
     POOL.run(task)
 }
 
+/// Locks `mutex`, even if a thread has panicked while it held the lock.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 struct Pool {
     state: Mutex<PoolState>,
     task_added: Condvar,
@@ -45,7 +50,7 @@ impl Pool {
     }
 
     fn run(&'static self, task: Work) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.idle_workers == 0 {
             drop(state);
             return spawn_detached("worker", Box::new(move || self.work(task)));
@@ -66,17 +71,13 @@ impl Pool {
 
     /// Returns `None` if enough other workers are waiting.
     fn wait_for_task(&self) -> Option<Work> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.idle_workers >= MAX_IDLE_WORKERS {
             return None;
         }
         state.idle_workers += 1;
         let state = self.task_added.wait_while(state, |state| state.tasks.is_empty());
         state.unwrap_or_else(PoisonError::into_inner).tasks.pop_front()
-    }
-
-    fn state(&self) -> MutexGuard<'_, PoolState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -112,7 +113,7 @@ mod tests {
         static POOL: Pool = Pool::new();
         let first = run_together(&POOL, MAX_IDLE_WORKERS);
         let deadline = Instant::now() + TIMEOUT;
-        while POOL.state().idle_workers < MAX_IDLE_WORKERS {
+        while lock(&POOL.state).idle_workers < MAX_IDLE_WORKERS {
             assert!(Instant::now() < deadline, "the workers did not become idle");
             thread::yield_now();
         }

@@ -15,7 +15,6 @@ use dkron_ha::common::protocol::run_log::RunLog;
 use dkron_ha::common::protocol::state::WrapperState;
 use dkron_ha::wrapper::agent::{AgentMessage, MemberReport};
 use dkron_ha::wrapper::model::Fault;
-use dkron_ha::wrapper::notices;
 use dkron_ha::wrapper::server::{Marker, Reason, RestartCause, StartMode, StateFault};
 use dkron_ha::wrapper::unmanaged::UnmanagedServer;
 use serde::Serialize;
@@ -125,7 +124,7 @@ fn the_wrapper_has_every_listed_message() {
 
 #[test]
 fn every_event_has_its_row_and_every_row_its_event() {
-    let events = server_reasons().filter_map(|reason| notices::event_kind(&reason));
+    let events = server_reasons().filter_map(|reason| reason.as_event());
     let events: BTreeSet<_> = events
         .chain(UnmanagedServer::AdmittedAsAgent.as_event())
         .map(|event| format!("`{}` {}", event.reason, if event.is_warning { "Warning" } else { "Normal" }))

@@ -12,7 +12,7 @@ use crate::wrapper::model::RequestResult;
 use crate::wrapper::server::input::{AddressPoll, DkronView, PeerName};
 
 /// Another server of the StatefulSet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Peer {
     pub name: PeerName,
     /// The result of the latest poll. `None` if there was no response that verifiably came from this peer.
@@ -43,18 +43,6 @@ struct PeerResponse {
 }
 
 impl Peer {
-    fn new(name: PeerName) -> Self {
-        Self {
-            name,
-            response: None,
-            polled_at: None,
-            poll_ended_at: Moment::default(),
-            announced_shutdown: false,
-            uninjected_raft: None,
-            our_serf_entry: None,
-        }
-    }
-
     /// Whether the peer's wrapper or dkron answered the latest poll.
     pub fn is_reachable(&self) -> bool {
         self.response.is_some()
@@ -181,7 +169,7 @@ impl ClusterView {
             let suffix = initial_peers.iter().find_map(|name| name.host.strip_prefix(&*name.pod)).unwrap_or_default();
             PeerName { pod: pod.clone(), host: format!("{pod}{suffix}").into() }
         });
-        self.peers.insert(pod.clone(), Peer::new(name));
+        self.peers.insert(pod.clone(), Peer { name, ..Peer::default() });
     }
 
     /// Adds a pod that has polled this server as a peer, if its name belongs to the same StatefulSet.

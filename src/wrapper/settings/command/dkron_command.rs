@@ -6,7 +6,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use crate::common::dkron_args::{
-    AGENT_SUBCOMMAND, Arguments, Environment, FlagValue, flag, is_dkron, is_shell, tokenize_script,
+    AGENT_SUBCOMMAND, Arguments, Environment, FlagValue, is_dkron, is_shell, tokenize_script,
 };
 use crate::common::names::MAX_ARG_BYTES;
 
@@ -118,11 +118,6 @@ impl<'a> DkronCommand<'a> {
         self.flags.values(name).map(str::to_owned).collect()
     }
 
-    /// Whether the command line has `--join` or `--retry-join`.
-    pub fn has_join_flag(&self) -> bool {
-        [flag::JOIN, flag::RETRY_JOIN].iter().any(|name| self.value(name) != FlagValue::Absent)
-    }
-
     /// Returns the command without the flags named in `remove`, and with the arguments `append` after the last flag.
     ///
     /// Returns `None` if dkron's flags are not direct arguments of the command.
@@ -172,6 +167,7 @@ fn is_script_option(arg: &OsStr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::dkron_args::flag;
 
     fn to_argv(args: &[&str]) -> Vec<OsString> {
         args.iter().map(OsString::from).collect()
@@ -254,7 +250,8 @@ mod tests {
             let argv = to_argv(args);
             let command = parse(&argv);
             assert_eq!(command.bool_value(flag::SERVER), server, "{args:?}");
-            assert_eq!(command.has_join_flag(), has_join_flag, "{args:?}");
+            let joins = [flag::JOIN, flag::RETRY_JOIN].map(|name| command.value(name));
+            assert_eq!(joins != [FlagValue::Absent; 2], has_join_flag, "{args:?}");
         }
     }
 

@@ -63,8 +63,6 @@ impl<'a> SettingSources<'a> {
     /// Whether the command line, the environment or the configuration file sets `join` or `retry-join`. Also true if
     /// the wrapper cannot parse the file, because the file may then set them.
     pub fn has_join_setting(&self) -> bool {
-        let is_in_env_or_file =
-            |name: &str| self.environment.get(&env_var_name(name)).is_some() || self.may_be_in_file(name);
-        self.command.has_join_flag() || is_in_env_or_file(flag::JOIN) || is_in_env_or_file(flag::RETRY_JOIN)
+        [flag::JOIN, flag::RETRY_JOIN].iter().any(|name| self.value(name) != FlagValue::Absent)
     }
 }

@@ -221,21 +221,10 @@ fn has_raft_state(raft_dir: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::protocol::state::DiskOwner;
 
     fn marker(members: usize) -> Marker {
-        let owner =
-            DiskOwner { namespace: "n".into(), cluster: "a".into(), set_uid: None, former: vec![], cluster_id: None };
-        Marker {
-            owner,
-            members: vec![server("a-0", true); members],
-            peers_with_state: vec!["a-1".into()],
-            ..Marker::default()
-        }
-    }
-
-    fn server(id: &str, voter: bool) -> RaftServer {
-        RaftServer { id: id.into(), address: "10.0.0.1:6868".into(), voter }
+        let marker = marker::tests::marker("one");
+        Marker { members: vec![marker.members[0].clone(); members], ..marker }
     }
 
     #[test]

@@ -51,11 +51,11 @@ pub fn write(data_dir: &Path, marker: &Marker) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::common::protocol::state::{DiskOwner, RaftServer};
 
-    fn marker(set_uid: &str) -> Marker {
+    pub fn marker(set_uid: &str) -> Marker {
         let owner = DiskOwner {
             namespace: "n".into(),
             cluster: "a".into(),

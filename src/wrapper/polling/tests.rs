@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const FUTURE_STATE: &str = r#"{"protocol":7,"version":"9","namespace":"n","cluster":"a","pod":"a-0","node":"a-0",
     "phase":"dreaming","disk":"state","formed":true,"up":true,"more":[1]}"#;
 
-fn ports() -> Ports {
+pub(super) fn ports() -> Ports {
     Ports { wrapper: free_port(), dkron: free_port() }
 }
 
@@ -44,10 +44,7 @@ fn poll_peer(dns_host: u8, pod_host: Option<u8>, ports: Ports) -> RequestResult<
 /// Returns each polled address, and whether a wrapper responded there.
 fn summarize(result: &RequestResult<Vec<AddressPoll>>) -> Vec<(IpAddr, bool)> {
     let observations = result.as_deref().expect("an address");
-    observations
-        .iter()
-        .map(|observation| (observation.ip, observation.wrapper.is_some()))
-        .collect()
+    observations.iter().map(|observation| (observation.ip, observation.wrapper.is_some())).collect()
 }
 
 #[test]
@@ -96,11 +93,7 @@ fn falls_back_to_dns_if_the_peer_is_not_at_its_pod_ip() {
         [(ip(9), false), (ip(7), true)],
         "nothing listens at the pod IP"
     );
-    assert_eq!(
-        summarize(&poll_peer(7, Some(8), ports)),
-        [(ip(8), true), (ip(7), true)],
-        "another pod has the pod IP"
-    );
+    assert_eq!(summarize(&poll_peer(7, Some(8), ports)), [(ip(8), true), (ip(7), true)], "another pod has the pod IP");
     let unresolvable = peer("a-0", &format!("{}.", "a".repeat(70)));
     let without_pod_ip = peer::poll(&unresolvable, None, ports, "/v1/state?by=n/a-0", None);
     assert!(matches!(without_pod_ip, Input::PeerPolled { results: Err(_), .. }), "{without_pod_ip:?}");

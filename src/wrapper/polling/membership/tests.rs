@@ -5,11 +5,8 @@ use test_support::mock_server::{Behaviour, respond};
 use super::*;
 use crate::common::protocol::announcement::ClusterRef;
 use crate::common::protocol::state::{MemberStatus, SerfMember};
-use crate::wrapper::dkron::mocks::{Handler, follower, free_port, ip, start_mock};
-
-fn ports() -> Ports {
-    Ports { wrapper: free_port(), dkron: free_port() }
-}
+use crate::wrapper::dkron::mocks::{Handler, follower, ip, start_mock};
+use crate::wrapper::polling::tests::ports;
 
 fn new_checker(hosts: &[u8], ports: Ports, node: &str) -> MembershipChecker {
     MembershipChecker::new(hosts.iter().map(|host| ip(*host).to_string().into()).collect(), ports, node)

@@ -1,12 +1,10 @@
 //! Tests which stored Raft addresses are trusted, and what replaces the others.
 
 use super::harness::{
-    Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, server, servers,
+    ALL, Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, server, servers,
 };
 use crate::common::protocol::state::RaftServer;
 use crate::wrapper::server::*;
-
-const ALL: [u32; 3] = [0, 1, 2];
 
 /// Server 0 starts without a leader. Server 1 is reachable, and server 2 is not.
 fn starting() -> Harness {
@@ -133,9 +131,7 @@ fn without_a_readable_log_the_marker_file_has_the_addresses() {
 #[test]
 fn an_address_is_taken_only_if_another_server_answers_there() {
     let machine = Harness::in_cluster(0, 0, &ALL).machine;
-    let is_taken = |wrapper, dkron| {
-        machine.is_address_taken(&server(2), &AddressPoll { ip: ip(2), wrapper, dkron })
-    };
+    let is_taken = |wrapper, dkron| machine.is_address_taken(&server(2), &AddressPoll { ip: ip(2), wrapper, dkron });
     let with_wrapper = |state| is_taken(Some(state), None);
     assert!(with_wrapper(empty_peer(0)) && with_wrapper(empty_peer(1)));
     assert!(with_wrapper(WrapperState { namespace: "staging".into(), ..empty_peer(2) }));

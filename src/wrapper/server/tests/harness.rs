@@ -11,6 +11,9 @@ use crate::common::protocol::state::{DiskOwner, DiskState, Leader, MemberStatus,
 use crate::wrapper::model::{RequestResult, Restartable};
 use crate::wrapper::server::*;
 
+/// The members of a cluster of three.
+pub const ALL: [u32; 3] = [0, 1, 2];
+
 const POLL_INTERVAL_MILLIS: u64 = 250;
 
 pub fn ip(ordinal: u32) -> IpAddr {
@@ -301,11 +304,7 @@ impl Harness {
             }
             for (peer, pod_ip) in self.machine.peers() {
                 let state = cluster_view::ordinal(&peer.pod).and_then(|ordinal| self.peers.get(&ordinal)).cloned();
-                let poll = |state| AddressPoll {
-                    ip: pod_ip.unwrap_or(ip(99)),
-                    wrapper: Some(state),
-                    dkron: None,
-                };
+                let poll = |state| AddressPoll { ip: pod_ip.unwrap_or(ip(99)), wrapper: Some(state), dkron: None };
                 let polls = state.map(|state| vec![poll(state)]).ok_or("no address".into());
                 self.send(Input::PeerPolled { pod: peer.pod, started_at: self.now.at, results: polls });
             }

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use super::harness::{
-    Harness, after_sigterm, after_sigterm_without_deletion, healthy_peer, leader, remote_run, rpc_address,
+    ALL, Harness, after_sigterm, after_sigterm_without_deletion, healthy_peer, leader, remote_run, rpc_address,
 };
 use crate::wrapper::model::RequestResult;
 use crate::wrapper::server::*;
-
-const ALL: [u32; 3] = [0, 1, 2];
 
 fn local_run() -> DispatchedRun {
     DispatchedRun { is_local: true, ..remote_run() }

@@ -1,11 +1,9 @@
 //! Tests what a server does when its peers have a leader that it does not follow, or seems not to.
 
-use super::harness::{Harness, after_sigterm, healthy_peer, ip, marker, name, rpc_address, servers};
+use super::harness::{ALL, Harness, after_sigterm, healthy_peer, ip, marker, name, rpc_address, servers};
 use crate::common::protocol::state::MemberStatus;
 use crate::wrapper::model::{ProcessChange, Restartable};
 use crate::wrapper::server::*;
-
-const ALL: [u32; 3] = [0, 1, 2];
 
 /// Server 0 is alive in Serf, but knows no leader. The others follow server 1.
 fn stray_follower() -> Harness {

@@ -1,9 +1,7 @@
 //! Tests that a server that has started counts as ready only once it has applied its Raft log.
 
-use super::harness::{Harness, marker};
+use super::harness::{ALL, Harness, marker};
 use crate::wrapper::server::*;
-
-const ALL: [u32; 3] = [0, 1, 2];
 
 /// A restarted server that has applied 10 of the leader's 1500 results.
 fn replaying(leader_ordinal: u32) -> Harness {

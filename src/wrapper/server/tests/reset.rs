@@ -5,8 +5,6 @@ use crate::common::protocol::state::WrapperState;
 use crate::wrapper::model::ProcessChange;
 use crate::wrapper::server::*;
 
-const ALL: [u32; 3] = [0, 1, 2];
-
 /// Server 2 of three, whose dkron has just exited with a storage error.
 fn corrupt_follower(change_cluster: impl FnOnce(&mut Harness)) -> Harness {
     let mut harness = Harness::in_cluster(2, 0, &ALL);

@@ -2,11 +2,9 @@
 
 use std::net::SocketAddr;
 
-use super::harness::{Harness, after_sigterm, healthy_peer, remote_run, rpc_address};
+use super::harness::{ALL, Harness, after_sigterm, healthy_peer, remote_run, rpc_address};
 use crate::common::protocol::state::DkronPorts;
 use crate::wrapper::server::*;
-
-const ALL: [u32; 3] = [0, 1, 2];
 
 /// A harness in which the stopping leader, server 0, has asked server 1 to take over and has stepped down.
 fn during_election(members: &[u32]) -> Harness {

@@ -78,10 +78,8 @@ mod tests {
         let argv: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
         let environment = Environment::from_vars(variables.iter().map(|(name, value)| (name.into(), value.into())));
         let command = DkronCommand::parse(&argv, &environment);
-        match rpc_addr_tag(
-            &SettingSources { command: &command, environment: &environment, config },
-            pod_ip.parse().ok(),
-        ) {
+        let sources = SettingSources { command: &command, environment: &environment, config };
+        match rpc_addr_tag(&sources, pod_ip.parse().ok()) {
             Some(TagSetting::Flag(tag)) => format!("--tag={tag}"),
             Some(TagSetting::File(tag)) => format!("tag: {tag}"),
             Some(TagSetting::EnvVar { name, value }) => format!("{name}={value}"),

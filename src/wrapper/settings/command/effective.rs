@@ -182,24 +182,13 @@ mod tests {
     fn flags_override_variables_and_variables_override_the_file() {
         let expected = |name: &str, data_dir: &str, rpc_port, http_port| EffectiveConfig {
             advertised: Advertised { host: Host::PodIp, rpc_port: Some(rpc_port) },
-            is_dev_mode: false,
-            proxy_variables: BTreeMap::new(),
             is_server: Some(true),
             node_name: Some(name.into()),
             data_dir: Some(data_dir.into()),
             rpc_port,
-            bind_ip: None,
-            binds_all_addresses: false,
-            serf_port: 8946,
-            gossip_key: None,
-            is_gossip_key_known: true,
-            region: Some("global".into()),
             api_on_loopback: http_port == 13,
             http_port: Some(http_port),
-            joins: Vec::new(),
-            login: None,
-            log_level: None,
-            dispatch_retries: DispatchRetries::default(),
+            ..resolve(&["dkron", "agent"], &[], &Values::default())
         };
         let file = config_file(&[
             ("server", "true"),

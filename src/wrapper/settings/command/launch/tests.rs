@@ -34,6 +34,10 @@ fn server(argv: &[OsString], start: &ServerStart, setup: &Setup<'_>) -> ChildCom
     })
 }
 
+fn agent(argv: &[OsString], join: Option<&AgentJoin>, setup: &Setup<'_>) -> ChildCommand {
+    with_sources(argv, setup, |it| ChildCommand::for_agent(it.command, it, join, setup.pod_ip.parse().ok(), None))
+}
+
 fn launch(join: &[&str], expect: Option<u32>) -> ServerStart {
     ServerStart { join: join.iter().map(|peer| (*peer).into()).collect(), bootstrap_expect: expect, pod_ip: None }
 }
@@ -225,32 +229,18 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
     let join = "a-join.n.svc:8946";
     let default = AgentJoin::ByDefault(join.into());
     let agent_env = |argv: &[OsString], variables: &[(&str, &str)], config: Values| {
-        let setup = Setup { variables, config, ..Setup::default() };
-        with_sources(argv, &setup, |sources| {
-            ChildCommand::for_agent(sources.command, sources, Some(&default), None, None)
-        })
-        .set_env
+        agent(argv, Some(&default), &Setup { variables, config, ..Setup::default() }).set_env
     };
     let interval_only = env_vars(&[("DKRON_RETRY_INTERVAL", "5s")]);
     let join_and_interval = env_vars(&[("DKRON_RETRY_JOIN", join), ("DKRON_RETRY_INTERVAL", "5s")]);
-    let agent = split("dkron agent");
-    assert_eq!(agent_env(&agent, &[], Values::default()), join_and_interval);
+    let plain = split("dkron agent");
+    assert_eq!(agent_env(&plain, &[], Values::default()), join_and_interval);
     assert_eq!(agent_env(&opaque(), &[("DKRON_RETRY_JOIN", "")], Values::default()), join_and_interval);
     assert_eq!(agent_env(&split("dkron agent --join=a"), &[], Values::default()), interval_only);
-    assert_eq!(agent_env(&agent, &[("DKRON_RETRY_JOIN", "a")], Values::default()), interval_only);
-    assert_eq!(agent_env(&agent, &[("DKRON_JOIN", "a")], Values::default()), interval_only);
-    assert_eq!(agent_env(&agent, &[], config_file(&[("retry-join", scalar("a"))])), interval_only);
-    assert_eq!(
-        with_sources(&agent, &Setup::default(), |sources| ChildCommand::for_agent(
-            sources.command,
-            sources,
-            None,
-            None,
-            None
-        ))
-        .set_env,
-        interval_only
-    );
+    assert_eq!(agent_env(&plain, &[("DKRON_RETRY_JOIN", "a")], Values::default()), interval_only);
+    assert_eq!(agent_env(&plain, &[("DKRON_JOIN", "a")], Values::default()), interval_only);
+    assert_eq!(agent_env(&plain, &[], config_file(&[("retry-join", scalar("a"))])), interval_only);
+    assert_eq!(agent(&plain, None, &Setup::default()).set_env, interval_only);
     assert_eq!(agent_env(&split("dkron agent --join=a --retry-interval 9s"), &[], Values::default()), []);
 }
 
@@ -258,18 +248,14 @@ fn uses_the_default_join_only_if_the_agent_has_none() {
 fn a_server_from_the_wrapper_replaces_the_join_settings_of_an_agent() {
     let join = AgentJoin::Instead("10.0.0.1:8946".parse().unwrap());
     let setup = Setup { config: config_file(&[("retry-join", scalar("provider=k8s"))]), ..Setup::default() };
-    let child = with_sources(&split("dkron agent --retry-join=provider=k8s"), &setup, |sources| {
-        ChildCommand::for_agent(sources.command, sources, Some(&join), None, None)
-    });
+    let child = agent(&split("dkron agent --retry-join=provider=k8s"), Some(&join), &setup);
     assert_eq!(child.argv, split("dkron agent --join=10.0.0.1:8946 --retry-join="));
 }
 
 #[test]
 fn a_query_stays_beside_the_address_that_the_wrapper_adds() {
-    let argv = |line: &str, setup: &Setup<'_>| {
-        let join = AgentJoin::Also("a-join:8946".into());
-        with_sources(&split(line), setup, |it| ChildCommand::for_agent(it.command, it, Some(&join), None, None).argv)
-    };
+    let join = AgentJoin::Also("a-join:8946".into());
+    let argv = |line: &str, setup: &Setup<'_>| agent(&split(line), Some(&join), setup).argv;
     let with_flag = r#"dkron agent --retry-join="q=""a=b""""#;
     let expected = split(&format!("{with_flag} --retry-join=a-join:8946"));
     assert_eq!(argv(with_flag, &Setup::default()), expected);
@@ -279,23 +265,17 @@ fn a_query_stays_beside_the_address_that_the_wrapper_adds() {
 
 #[test]
 fn sets_the_rpc_addr_tag_of_an_agent() {
-    let agent = |argv: &[OsString]| {
-        with_sources(argv, &Setup::default(), |sources| {
-            ChildCommand::for_agent(sources.command, sources, None, "10.0.0.2".parse().ok(), None)
-        })
-    };
+    let setup = Setup { pod_ip: "10.0.0.2", ..Setup::default() };
     let flags = split("dkron agent --tag=a=b -- x");
-    assert_eq!(agent(&flags).argv, split("dkron agent --tag=a=b --tag=rpc_addr=10.0.0.2:6868 -- x"));
-    let opaque_child = agent(&opaque());
+    assert_eq!(agent(&flags, None, &setup).argv, split("dkron agent --tag=a=b --tag=rpc_addr=10.0.0.2:6868 -- x"));
+    let opaque_child = agent(&opaque(), None, &setup);
     assert_eq!(opaque_child.argv, opaque());
     assert_eq!(opaque_child.set_env, env_vars(&[("DKRON_RETRY_INTERVAL", "5s")]));
 }
 
 #[test]
 fn binds_an_agent_to_an_ipv6_address() {
-    let argv = with_sources(&split("dkron agent"), &Setup::default(), |sources| {
-        ChildCommand::for_agent(sources.command, sources, None, "fd00::2".parse().ok(), None).argv
-    });
+    let argv = agent(&split("dkron agent"), None, &Setup { pod_ip: "fd00::2", ..Setup::default() }).argv;
     assert_eq!(argv, split("dkron agent --bind-addr=[fd00::2]:8946 --tag=rpc_addr=[fd00::2]:6868"));
 }
 
@@ -305,7 +285,7 @@ fn always_removes_service_links() {
     let argv = split("dkron agent");
     let children = [
         with_sources(&argv, &setup, |sources| ChildCommand::unmodified(sources.command, sources.environment)),
-        with_sources(&argv, &setup, |sources| ChildCommand::for_agent(sources.command, sources, None, None, None)),
+        agent(&argv, None, &setup),
         server(&argv, &bootstrapping(), &setup),
         server(&opaque(), &bootstrapping(), &setup),
     ];

@@ -17,9 +17,14 @@ const MAX_DEPTH: u32 = 2;
 /// How many entries of each directory are examined.
 const MAX_ENTRIES: usize = 50;
 
-/// Whether any volume contains a data directory of dkron that has been used.
+/// Whether any volume contains a data directory of dkron that has been used. Also true if the volumes cannot be listed.
 pub fn any_volume_has_raft_state() -> bool {
-    let table = fs::read_to_string(MOUNT_TABLE).unwrap_or_default();
+    lists_volume_with_raft_state(Path::new(MOUNT_TABLE))
+}
+
+fn lists_volume_with_raft_state(mount_table: &Path) -> bool {
+    let Ok(table) = fs::read(mount_table) else { return true };
+    let table = String::from_utf8_lossy(&table);
     let mount_points = table.lines().filter_map(|line| line.split(' ').nth(1)).map(Path::new);
     let is_volume = |path: &&Path| *path != "/" && !SYSTEM_DIRECTORIES.iter().any(|system| path.starts_with(system));
     mount_points.filter(is_volume).any(|path| has_raft_state(path, MAX_DEPTH))
@@ -30,4 +35,20 @@ fn has_raft_state(directory: &Path, depth: u32) -> bool {
         fs::read_dir(directory).into_iter().flatten().flatten().take(MAX_ENTRIES).map(|entry| entry.path()).collect()
     };
     directory.join(RAFT_LOG).exists() || (depth > 0 && entries().iter().any(|entry| has_raft_state(entry, depth - 1)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_mount_table_does_not_prove_an_empty_disk() {
+        let volume = tempfile::tempdir().expect("a directory");
+        let table = volume.path().join("mounts");
+        assert!(lists_volume_with_raft_state(&table));
+        fs::write(&table, [b"\xff ", volume.path().as_os_str().as_encoded_bytes()].concat()).expect("a table");
+        assert!(!lists_volume_with_raft_state(&table));
+        fs::create_dir_all(volume.path().join(RAFT_LOG)).expect("a log");
+        assert!(lists_volume_with_raft_state(&table));
+    }
 }

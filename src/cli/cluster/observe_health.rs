@@ -13,8 +13,7 @@ use kube::{Api, Client, ResourceExt};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::api_client::collections::{Collection, Collections};
-use super::api_client::{ApiError, POD_TIMEOUT, PodProxy, get};
+use super::api_client::{ApiError, POD_TIMEOUT, PodProxy, get, list_in};
 use crate::cli::offline::MAX_PODS;
 use crate::common::config::options::Options;
 use crate::common::k8s::leader_service;
@@ -68,17 +67,16 @@ pub async fn may_be_opted_in(client: &Client, namespace: &str) -> bool {
 }
 
 /// A user who may not list the budgets gets no finding about them.
-pub async fn read_budgets(
-    client: &Client,
-    collections: &Collections,
-    namespace: &str,
-    pods: &[Pod],
-) -> Vec<PodDisruptionBudget> {
+pub async fn read_budgets(client: &Client, namespace: &str, pods: &[Pod]) -> Vec<PodDisruptionBudget> {
     if !pods.iter().any(Pod::is_running) {
         return Vec::new();
     }
-    let listed = timeout(POD_TIMEOUT, collections.read(client, Collection::BUDGETS, namespace)).await;
-    listed.ok().and_then(Result::ok).unwrap_or_default()
+    if_answered(list_in(client, namespace, "")).await.unwrap_or_default()
+}
+
+/// Returns `None` if the request fails, or takes longer than [`POD_TIMEOUT`].
+pub async fn if_answered<V, E>(request: impl Future<Output = Result<V, E>>) -> Option<V> {
+    timeout(POD_TIMEOUT, request).await.ok()?.ok()
 }
 
 /// Observes the cluster `name`, given the objects of its namespace.
@@ -170,8 +168,7 @@ async fn find_shared_service(
     let name = cluster.service_name.clone();
     clusters.iter().find(|other| other.service_name == name && other.name != cluster.name)?;
     // If the Service cannot be read, the clusters' ages decide.
-    let service =
-        timeout(POD_TIMEOUT, Api::namespaced(client.clone(), namespace).get(&name)).await.ok().and_then(Result::ok);
+    let service = if_answered(Api::namespaced(client.clone(), namespace).get(&name)).await;
     let owner = find_other_owner(&name, cluster, &clusters, service.as_slice())?;
     Some(SharedService { name, owner: owner.name.clone() })
 }
@@ -192,10 +189,8 @@ pub async fn fetch_jobs_status(client: &Client, leader: &Pod) -> Result<JobsStat
 /// Leaves out the jobs whose executions cannot be read.
 async fn fetch_last_errors(client: &Client, leader: &Pod, status: &JobsStatus) -> BTreeMap<String, String> {
     let dkron = PodProxy::to_dkron(client, leader);
-    let fetch = async |job: &String| {
-        let output = timeout(POD_TIMEOUT, Dkron(&dkron).last_error(job, LAST_ERROR_BYTES)).await;
-        Some((job.clone(), output.ok()?.ok()??))
-    };
+    let fetch =
+        async |job: &String| Some((job.clone(), if_answered(Dkron(&dkron).last_error(job, LAST_ERROR_BYTES)).await??));
     let failing = status.survey.iter().flat_map(|survey| &survey.failing);
     join_all(failing.map(|failing| fetch(&failing.job))).await.into_iter().flatten().collect()
 }

@@ -14,7 +14,7 @@ use kube::Client;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cli::cluster::api_client::{ApiResult, ByNamespace, labelled, list, list_by_namespace, parse_items};
+use crate::cli::cluster::api_client::{ApiResult, ByNamespace, list, list_by_namespace, parse_items};
 use crate::common::names::label;
 
 /// Up to this many namespaces are read one by one, which is cheaper than listing everything in a large Kubernetes
@@ -31,7 +31,6 @@ pub struct Collection {
 
 impl Collection {
     pub const STATEFUL_SETS: Self = Self::of::<StatefulSet>();
-    pub const PODS: Self = Self::of::<Pod>();
     pub const INJECTED_PODS: Self = Self { selector: label::INJECTED, ..Self::of::<Pod>() };
     pub const SERVICE_ACCOUNTS: Self = Self::of::<ServiceAccount>();
     pub const ROLE_BINDINGS: Self = Self::of::<RoleBinding>();
@@ -76,8 +75,7 @@ impl Collections {
         }
         let list = async |collection: Collection| {
             let path = format!("{}/{}", collection.api(), collection.plural);
-            let selection = labelled(collection.selector);
-            let objects = list_by_namespace(client, &path, &selection, |name| namespaces.contains(name));
+            let objects = list_by_namespace(client, &path, collection.selector, |name| namespaces.contains(name));
             Some((collection, objects.await.ok()?))
         };
         Self(join_all(Collection::all().map(list)).await.into_iter().flatten().collect())
@@ -97,7 +95,7 @@ impl Collections {
             return Ok(parse_items(objects.get(namespace).map_or(&[], Vec::as_slice)));
         }
         let Collection { plural, selector, .. } = collection;
-        list(client, &format!("{}/namespaces/{namespace}/{plural}", collection.api()), &labelled(selector)).await
+        list(client, &format!("{}/namespaces/{namespace}/{plural}", collection.api()), selector).await
     }
 
     /// Like [`Self::read`], but keeps the fields of a newer Kubernetes, and adds the kind, which list items lack.

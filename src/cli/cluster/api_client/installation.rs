@@ -5,7 +5,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 
-use crate::cli::cluster::api_client::{ApiResult, get, labelled, list};
+use crate::cli::cluster::api_client::{ApiResult, get, list_in};
 use crate::common::names::object::INSTALLATION;
 
 /// # Errors
@@ -30,6 +30,5 @@ pub async fn get_deployment(client: &Client, namespace: &str) -> ApiResult<Deplo
 
 /// Returns no pods if they cannot be listed.
 pub async fn list_pods(client: &Client, namespace: &str) -> Vec<Pod> {
-    let selection = labelled(&format!("app.kubernetes.io/name={INSTALLATION}"));
-    list(client, &format!("/api/v1/namespaces/{namespace}/pods"), &selection).await.unwrap_or_default()
+    list_in(client, namespace, &format!("app.kubernetes.io/name={INSTALLATION}")).await.unwrap_or_default()
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kube::Client;
 use kube::api::ListParams;
 use kube::core::Request;
+use kube::{Client, Resource};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -17,19 +17,22 @@ const PAGE_SIZE: u32 = 500;
 
 pub type ByNamespace<T> = BTreeMap<String, Vec<T>>;
 
-/// Selects the objects that match a label selector. The empty one matches all.
-pub fn labelled(selector: &str) -> ListParams {
-    ListParams::default().labels(selector)
-}
-
-/// Lists the objects at `path`, except any that cannot be parsed.
+/// Lists the objects at `path` that match a label selector, except any that cannot be parsed. The empty one matches all.
 ///
 /// # Errors
 /// Fails if any page cannot be read.
-pub async fn list<T: DeserializeOwned>(client: &Client, path: &str, selection: &ListParams) -> ApiResult<Vec<T>> {
+pub async fn list<T: DeserializeOwned>(client: &Client, path: &str, selector: &str) -> ApiResult<Vec<T>> {
     let mut objects = Vec::new();
-    for_each_item(client, path, selection, &mut |item| objects.extend(parse_items(&[item]))).await?;
+    for_each_item(client, path, selector, &mut |item| objects.extend(parse_items(&[item]))).await?;
     Ok(objects)
+}
+
+/// Like [`list`], for the objects of one type in `namespace`.
+pub async fn list_in<K>(client: &Client, namespace: &str, selector: &str) -> ApiResult<Vec<K>>
+where
+    K: Resource<DynamicType = ()> + DeserializeOwned,
+{
+    list(client, &K::url_path(&(), Some(namespace)), selector).await
 }
 
 /// Like [`list`], for a `path` that spans all namespaces. Keeps only the objects of the wanted ones.
@@ -39,7 +42,7 @@ pub async fn list<T: DeserializeOwned>(client: &Client, path: &str, selection: &
 pub async fn list_by_namespace<T: DeserializeOwned>(
     client: &Client,
     path: &str,
-    selection: &ListParams,
+    selector: &str,
     is_wanted: impl Fn(&str) -> bool,
 ) -> ApiResult<ByNamespace<T>> {
     let mut objects = ByNamespace::new();
@@ -48,16 +51,11 @@ pub async fn list_by_namespace<T: DeserializeOwned>(
             objects.entry(namespace.to_owned()).or_default().extend(parse_items(&[item]));
         }
     };
-    for_each_item(client, path, selection, &mut keep).await?;
+    for_each_item(client, path, selector, &mut keep).await?;
     Ok(objects)
 }
 
-async fn for_each_item(
-    client: &Client,
-    path: &str,
-    selection: &ListParams,
-    visit: &mut impl FnMut(Value),
-) -> ApiResult<()> {
+async fn for_each_item(client: &Client, path: &str, selector: &str, visit: &mut impl FnMut(Value)) -> ApiResult<()> {
     let request = |params: &_| Request::new(path).list(params);
     let parse = |item: &RawValue| {
         let mut item: Value = serde_json::from_str(item.get()).map_err(kube::Error::SerdeError)?;
@@ -66,5 +64,7 @@ async fn for_each_item(
         visit(item);
         Ok(())
     };
-    read_pages(client, request, selection.clone().limit(PAGE_SIZE), REQUEST_TIMEOUT, parse).await.map(drop)
+    read_pages(client, request, ListParams::default().labels(selector).limit(PAGE_SIZE), REQUEST_TIMEOUT, parse)
+        .await
+        .map(drop)
 }

@@ -13,14 +13,16 @@ use std::time::Duration;
 use anyhow::bail;
 use hyper::header::CONTENT_TYPE;
 use hyper::{Method, Request};
-use kube::Client;
+use kube::api::DynamicObject;
+use kube::{Client, Resource as _};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::common::k8s::request::within;
+use crate::controller::api_resource;
 use crate::dkron;
 
-pub use list::{ByNamespace, labelled, list, list_by_namespace};
+pub use list::{ByNamespace, list, list_by_namespace, list_in};
 pub use proxy::{POD_TIMEOUT, PodProxy, cluster_of, find_leader_pod, list_servers};
 pub use response::{ApiError, ApiResult, optional_object, parse_items};
 
@@ -58,6 +60,16 @@ pub fn select_cluster(
 /// As for [`send`].
 pub async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> ApiResult<T> {
     send(client, Method::GET, path, &Value::Null).await
+}
+
+/// Returns what the API server would store if `object` were created in `namespace`.
+pub async fn dry_run_create<T: DeserializeOwned>(client: &Client, namespace: &str, object: &Value) -> ApiResult<T> {
+    send(client, Method::POST, &format!("{}?dryRun=All", collection_path(object, namespace)), object).await
+}
+
+/// Returns the API path for objects of the same kind as `object`. An empty `namespace` means cluster scope.
+pub fn collection_path(object: &Value, namespace: &str) -> String {
+    DynamicObject::url_path(&api_resource(object), Some(namespace).filter(|name| !name.is_empty()))
 }
 
 /// Sends one request; a null `body` means no body. A response that is not JSON, such as a pod's metrics, is read as

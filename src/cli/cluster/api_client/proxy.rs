@@ -12,7 +12,7 @@ use kube::Client;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::timeout;
 
-use crate::cli::cluster::api_client::{ApiError, ApiResult, labelled, list};
+use crate::cli::cluster::api_client::{ApiError, ApiResult, list_in};
 use crate::common::config::options::Role;
 use crate::common::diagnostics::API_ON_LOOPBACK;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -117,8 +117,7 @@ pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::
     {
         return Ok(pods.swap_remove(index));
     }
-    let unlabelled = labelled(&format!("!{}", label::SERVER_OF));
-    let others: Vec<Pod> = list(client, &format!("/api/v1/namespaces/{namespace}/pods"), &unlabelled).await?;
+    let others: Vec<Pod> = list_in(client, namespace, &format!("!{}", label::SERVER_OF)).await?;
     let is_server = |pod: &Pod| {
         pod.metadata.owning_set().is_some() && Profile::of(pod).is_some_and(|it| it.role != Some(Role::Agent))
     };
@@ -143,9 +142,9 @@ pub fn cluster_of(server: &Pod) -> Option<&str> {
 /// Lists the server pods in the client's namespace.
 ///
 /// # Errors
-/// As for [`list()`].
+/// As for [`list_in`].
 pub async fn list_servers(client: &Client) -> ApiResult<Vec<Pod>> {
-    list(client, &format!("/api/v1/namespaces/{}/pods", client.default_namespace()), &labelled(label::SERVER_OF)).await
+    list_in(client, client.default_namespace(), label::SERVER_OF).await
 }
 
 impl DkronTransport for PodProxy<'_> {

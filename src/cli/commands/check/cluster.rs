@@ -15,7 +15,9 @@ pub fn check_cluster(namespace: &str, cluster: &str, findings: &[Finding]) -> Ch
     };
     let description = format!("{namespace}: the servers, agents and jobs of {cluster} are healthy");
     let failure = format!("{namespace}: a server, an agent or a job of {cluster} has a problem");
-    CheckResult::new(description, failure, result).with_warnings(faults(Severity::Warning))
+    CheckResult::new(description, failure, result)
+        .with_warnings(faults(Severity::Warning))
+        .in_namespace(namespace, TOPIC)
 }
 
 #[cfg(test)]

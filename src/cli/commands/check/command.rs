@@ -39,11 +39,8 @@ impl Check {
     pub fn run(self) -> anyhow::Result<Exit> {
         let namespace = self.cluster.namespace.as_deref();
         let results = self.cluster.with_client(async |client| {
-            Ok(with_progress(
-                "Running checks",
-                Box::pin(fetch::run_checks(&client, self.pre, self.production, namespace)),
-            )
-            .await?)
+            Ok(with_progress("Running checks", fetch::run_checks(&client, self.pre, self.production, namespace))
+                .await?)
         })?;
         let overall = results.iter().map(|result| result.outcome).max().unwrap_or(Grade::Ok);
         match self.output {

@@ -14,15 +14,16 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::version::Info;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::DynamicObject;
-use kube::{Client, Resource as _};
+use kube::Client;
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio::join;
 
 use crate::cli::cluster::api_client::collections::{Collection, Collections};
-use crate::cli::cluster::api_client::{self, ApiError, ApiResult, PodProxy, get, labelled, list, parse_items, send};
+use crate::cli::cluster::api_client::{
+    self, ApiError, ApiResult, PodProxy, collection_path, dry_run_create, get, list, list_in, parse_items, send,
+};
 use crate::cli::cluster::observe_health::{self, SETTLE_TIME};
 use crate::cli::commands::check::installation::{
     AccessReview, FIX_INSTALL_AS_ADMIN, FIX_REINSTALL, InstalledObject, Lookup, Replica,
@@ -42,7 +43,6 @@ use crate::install;
 const MAX_CONCURRENT_NAMESPACES: usize = 16;
 const MAX_CONCURRENT_PODS: usize = 64;
 
-const SECRET_TOPIC: Topic = Topic { unit: "namespace", statement: "the job backup's Secret can be created" };
 const ADMISSION_TOPIC: Topic = Topic { unit: "test pod", statement: "admitted by the webhook, quotas and policies" };
 
 #[derive(Clone, Copy)]
@@ -89,7 +89,7 @@ pub async fn run_checks(
 /// Returns `None` without the Prometheus Operator, or without the permission to read its objects.
 async fn check_monitoring(client: &Client, namespace: &str) -> Option<CheckResult> {
     let list = async |path: String, selector| {
-        list(client, &format!("/apis/monitoring.coreos.com/v1/{path}"), &labelled(selector)).await.ok()
+        list(client, &format!("/apis/monitoring.coreos.com/v1/{path}"), selector).await.ok()
     };
     let own = |plural| list(format!("namespaces/{namespace}/{plural}"), "app.kubernetes.io/part-of=dkron-ha");
     let (monitors, rules) = (own("podmonitors").await?, own("prometheusrules").await?);
@@ -202,8 +202,8 @@ async fn check_webhook_pods(client: &Client, namespace: &str, deployment: &Deplo
 }
 
 async fn check_opted_in_namespaces(client: &Client, scope: Scope<'_>) -> Vec<CheckResult> {
-    let selection = labelled(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
-    let response = list::<Namespace>(client, "/api/v1/namespaces", &selection).await;
+    let selector = format!("{}={}", label::INJECTION, label::INJECTION_ENABLED);
+    let response = list::<Namespace>(client, "/api/v1/namespaces", &selector).await;
     let namespaces: Vec<_> =
         response.iter().flatten().filter(|namespace| !namespace.metadata.is_terminating()).collect();
     let mut results = vec![match &response {
@@ -306,18 +306,12 @@ async fn check_clusters(
     let mut clusters = observe_clusters(client, budgets, name, &snapshot.stateful_sets, &snapshot.injected_pods).await;
     if clusters.iter().any(Cluster::may_be_changing) {
         tokio::time::sleep(SETTLE_TIME).await;
-        let fresh = Collections::default();
-        let mut sets = fresh.read(client, Collection::STATEFUL_SETS, name).await;
-        let pods = fresh.read(client, Collection::INJECTED_PODS, name).await;
+        let mut sets = list_in(client, name, "").await;
+        let pods = list_in(client, name, label::INJECTED).await;
         mark_injected(&mut sets, &pods, snapshot.may_be_opted_in());
         clusters = observe_clusters(client, budgets, name, &sets, &pods).await;
     }
-    let mut results = Vec::new();
-    for observed in clusters {
-        let result = cluster::check_cluster(name, &observed.name, &health::findings(&observed));
-        results.push(result.in_namespace(name, cluster::TOPIC));
-    }
-    results
+    clusters.iter().map(|observed| cluster::check_cluster(name, &observed.name, &health::findings(observed))).collect()
 }
 
 async fn check_admission(client: &Client, snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<CheckResult> {
@@ -340,9 +334,8 @@ async fn explain_missing_secret(client: &Client, namespace: &str) -> Option<Chec
     // A full quota also refuses the dry run of a Secret that exists.
     let path = format!("{}/{JOB_BACKUP_SECRET}", collection_path(&secret, namespace));
     get::<IgnoredAny>(client, &path).await.err().filter(|error| error.status == 404)?;
-    let description = format!("{namespace}: {}", SECRET_TOPIC.statement);
-    let failure = format!("{namespace}: the job backup's Secret would be rejected");
-    Some(CheckResult::new(description, failure, Ok(vec![fault])).in_namespace(namespace, SECRET_TOPIC))
+    let failure = "the job backup's Secret would be rejected";
+    Some(CheckResult::of_namespace(namespace, "the job backup's Secret can be created", failure, Ok(vec![fault])))
 }
 
 /// Observes the dkron clusters of a namespace. If its pods cannot be listed, other checks report that.
@@ -380,16 +373,7 @@ async fn review_access(client: &Client, user: Option<&str>, permission: Resource
     Ok(AccessReview { permission, is_allowed: response.status.allowed })
 }
 
-async fn dry_run_create<T: DeserializeOwned>(client: &Client, namespace: &str, object: &Value) -> ApiResult<T> {
-    send(client, Method::POST, &format!("{}?dryRun=All", collection_path(object, namespace)), object).await
-}
-
 /// Returns the object's `metadata.namespace`, or `""` for a cluster-scoped object.
 fn namespace_of(object: &Value) -> &str {
     object["metadata"]["namespace"].as_str().unwrap_or_default()
-}
-
-/// Returns the API path for objects of the same kind as `object`. An empty `namespace` means cluster scope.
-fn collection_path(object: &Value, namespace: &str) -> String {
-    DynamicObject::url_path(&api_resource(object), Some(namespace).filter(|name| !name.is_empty()))
 }

@@ -93,8 +93,7 @@ pub fn minimal_options(namespace: &str, deployment: Option<&Deployment>) -> Inst
         guard: GuardAction::Off,
         replicas: 1,
         network_policy: None,
-        priority_class: None,
-        image_pull_secrets: Vec::new(),
+        ..InstallOptions::default()
     }
 }
 

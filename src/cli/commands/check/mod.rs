@@ -100,28 +100,20 @@ impl CheckResult {
     /// Builds a check's result from its `findings`. Consecutive equal faults, such as those of the pods of one
     /// workload, are reported once.
     pub fn new(description: impl Into<String>, failure_summary: impl Into<String>, findings: Findings) -> Self {
-        let mut result = Self {
-            description: description.into(),
-            failure_summary: failure_summary.into(),
-            outcome: Grade::Ok,
-            faults: Vec::new(),
-            warnings: Vec::new(),
-            error: String::new(),
-            scope: None,
+        let (outcome, mut faults, error) = match findings {
+            Ok(faults) if faults.is_empty() => (Grade::Ok, faults, String::new()),
+            Ok(faults) => (Grade::Failed, faults, String::new()),
+            Err(error) => (Grade::Unknown, Vec::new(), error.message),
         };
-        match findings {
-            Ok(faults) if faults.is_empty() => {}
-            Ok(faults) => {
-                result.outcome = Grade::Failed;
-                result.faults = faults;
-                result.faults.dedup();
-            }
-            Err(error) => {
-                result.outcome = Grade::Unknown;
-                result.error = error.message;
-            }
-        }
-        result
+        faults.dedup();
+        let (description, failure_summary) = (description.into(), failure_summary.into());
+        Self { description, failure_summary, outcome, faults, warnings: Vec::new(), error, scope: None }
+    }
+
+    /// The result of a check that each namespace gets once.
+    fn of_namespace(namespace: &str, statement: &'static str, failure_summary: &str, findings: Findings) -> Self {
+        Self::new(format!("{namespace}: {statement}"), format!("{namespace}: {failure_summary}"), findings)
+            .in_namespace(namespace, Topic { unit: "namespace", statement })
     }
 
     fn with_warnings(self, warnings: Vec<Fault>) -> Self {

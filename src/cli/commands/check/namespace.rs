@@ -10,7 +10,7 @@ use k8s_openapi::api::rbac::v1::RoleBinding;
 use serde_json::Value;
 
 use super::wrapper_port::Network;
-use super::{CheckResult, Fault, Findings, Topic};
+use super::{CheckResult, Fault, Findings};
 use crate::cli::cluster::api_client::{ApiError, ApiResult, optional_object};
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
@@ -54,11 +54,7 @@ impl NamespaceSnapshot<'_> {
     /// Runs the checks of this namespace that only evaluate the stored API responses. Checks that create a pod as a dry
     /// run are not included.
     pub fn run_checks(&self) -> Vec<CheckResult> {
-        let result = |description: &'static str, failure_summary: &str, findings| {
-            let namespace = self.name;
-            CheckResult::new(format!("{namespace}: {description}"), format!("{namespace}: {failure_summary}"), findings)
-                .in_namespace(namespace, Topic { unit: "namespace", statement: description })
-        };
+        let result = |statement, failure, findings| CheckResult::of_namespace(self.name, statement, failure, findings);
         let mut results =
             vec![result("namespace is opted in to injection", "namespace is not opted in", self.check_opt_in())];
         if self.may_run_dkron() {

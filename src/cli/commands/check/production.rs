@@ -6,21 +6,18 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
-use kube::core::{Selector, SelectorExt as _};
 
 use super::namespace::NamespaceSnapshot;
-use super::{CheckResult, Fault, Findings, Topic};
+use super::{CheckResult, Fault, Findings};
 use crate::cli::cluster::api_client::ApiResult;
 use crate::common::config::options::Storage;
 use crate::common::diagnostics::NOT_FOR_PRODUCTION;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::text::list_names;
+use crate::controller::{budget, cluster};
 use crate::injection::Profile;
-
-const TOPIC: Topic = Topic { unit: "namespace", statement: "the servers and agents are fit for production" };
 
 pub fn check_webhook(deployment: &Deployment) -> CheckResult {
     let is_fit = deployment.spec.as_ref().is_some_and(|spec| {
@@ -36,10 +33,9 @@ pub fn check_webhook(deployment: &Deployment) -> CheckResult {
 }
 
 pub fn check_namespace(snapshot: &NamespaceSnapshot<'_>, budgets: &ApiResult<Vec<PodDisruptionBudget>>) -> CheckResult {
-    let name = snapshot.name;
-    let failure = format!("{name}: a server or an agent is not fit for production");
-    CheckResult::new(format!("{name}: {}", TOPIC.statement), failure, find_faults(snapshot, budgets))
-        .in_namespace(name, TOPIC)
+    let statement = "the servers and agents are fit for production";
+    let failure = "a server or an agent is not fit for production";
+    CheckResult::of_namespace(snapshot.name, statement, failure, find_faults(snapshot, budgets))
 }
 
 /// A running server or agent.
@@ -63,8 +59,7 @@ fn find_faults(snapshot: &NamespaceSnapshot<'_>, budgets: &ApiResult<Vec<PodDisr
     for member in &members {
         let size = |cluster| members.iter().filter(|other| other.pod.metadata.server_of() == cluster).count();
         let is_guarded = policies.iter().any(|policy| member.is_guarded_by(policy));
-        let has_budget =
-            budgets.iter().any(|it| member.is_selected_by(it.spec.as_ref().and_then(|it| it.selector.as_ref())));
+        let has_budget = budgets.iter().any(|it| budget::selects(it, member.pod.labels()));
         let (cluster, profile) = (member.pod.metadata.server_of(), &member.profile);
         let is_agent = cluster.is_none();
         let rules = [
@@ -101,14 +96,10 @@ fn find_faults(snapshot: &NamespaceSnapshot<'_>, budgets: &ApiResult<Vec<PodDisr
 }
 
 impl Member<'_> {
-    fn is_selected_by(&self, selector: Option<&LabelSelector>) -> bool {
-        selector.and_then(|it| Selector::try_from(it.clone()).ok()).is_some_and(|it| it.matches(self.pod.labels()))
-    }
-
     fn is_guarded_by(&self, policy: &NetworkPolicy) -> bool {
         policy.spec.as_ref().is_some_and(|spec| {
             let covers_ingress = spec.policy_types.iter().flatten().any(|kind| kind == "Ingress");
-            covers_ingress && self.is_selected_by(Some(&spec.pod_selector.clone().unwrap_or_default()))
+            covers_ingress && cluster::selects(spec.pod_selector.as_ref(), self.pod.labels())
         })
     }
 

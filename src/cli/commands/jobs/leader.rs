@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 
 use super::backup::{LeaderJobs, read_from_leader};
-use crate::cli::cluster::api_client::{self, PodProxy, labelled};
+use crate::cli::cluster::api_client::{self, PodProxy, list_in};
 use crate::cli::cluster::observe_health::ProxiedWrappers;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::job_error::JobError;
@@ -114,9 +114,8 @@ impl DkronTransport for Leader<'_> {
 impl Target for Leader<'_> {
     async fn find_earlier_runs(&self, jobs: &[ForbidJob<'_>]) -> Obstacles {
         let (client, namespace, dkron) = (self.client, self.client.default_namespace(), Dkron(self));
-        let (path, selector) = (format!("/api/v1/namespaces/{namespace}/pods"), labelled(label::INJECTED));
         let (pods, dispatched) =
-            tokio::join!(api_client::list::<Pod>(client, &path, &selector), dkron.dispatched_executions());
+            tokio::join!(list_in(client, namespace, label::INJECTED), dkron.dispatched_executions());
         let pods: Vec<_> = match pods {
             Ok(pods) => pods.iter().filter_map(PodSummary::new).collect(),
             Err(error) => return earlier_runs::all_unknown(jobs, &error.message),

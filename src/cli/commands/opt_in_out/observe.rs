@@ -11,8 +11,7 @@ use tokio::time::timeout;
 
 use super::records::{self, Saved};
 use super::steps::{Direction, Node, Progress, Step};
-use crate::cli::cluster::api_client::collections::{Collection, Collections};
-use crate::cli::cluster::api_client::{self, POD_TIMEOUT, PodProxy};
+use crate::cli::cluster::api_client::{self, POD_TIMEOUT, PodProxy, list_in};
 use crate::common::config::options::{Role, Storage};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
@@ -37,12 +36,12 @@ pub struct Observed {
 
 impl Observed {
     pub async fn read(client: &Client, set: Option<&str>, direction: Direction) -> anyhow::Result<Self> {
-        let (namespace, collections) = (client.default_namespace(), Collections::default());
+        let namespace = client.default_namespace();
         let path = format!("/api/v1/namespaces/{namespace}");
         let (object, mut sets, pods) = tokio::try_join!(
             api_client::get::<Namespace>(client, &path),
-            collections.read::<StatefulSet>(client, Collection::STATEFUL_SETS, namespace),
-            collections.read::<Pod>(client, Collection::PODS, namespace),
+            list_in::<StatefulSet>(client, namespace, ""),
+            list_in::<Pod>(client, namespace, ""),
         )?;
         sets.retain(|set| Profile::of_servers(set).is_some());
         let names = sets.iter().map(|set| set.metadata.name()).collect();

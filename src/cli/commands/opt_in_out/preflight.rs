@@ -5,17 +5,16 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use hyper::Method;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Api, Client};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::observe::Observed;
 use super::steps::Direction;
 use super::{POLL_INTERVAL, quiet};
-use crate::cli::cluster::api_client::{self, ApiResult, PodProxy};
+use crate::cli::cluster::api_client::{PodProxy, dry_run_create};
 use crate::cli::commands::check::admission::{check_pod_dry_run, sample_pod};
 use crate::cli::commands::uninject::policies::INJECTED_LABELS;
 use crate::cli::commands::uninject::{check_live_agents, check_live_policies};
@@ -137,7 +136,7 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
             .push(verdict.warnings.first().map_or("its pods would not be injected".into(), ToString::to_string)),
     }
     // The sample pod is about as large as the sidecar, so it also shows whether a quota has room for that.
-    let faults = check_pod_dry_run(dry_run(client, &sample_pod()).await, false)?;
+    let faults = check_pod_dry_run(dry_run_create(client, namespace, &sample_pod()).await, false)?;
     objections.extend(faults.iter().map(|fault| format!("{}; see `dkron-ha check -n {namespace}`", fault.problem)));
     Ok(objections)
 }
@@ -203,8 +202,9 @@ pub async fn wait_for_admission(client: &Client, observed: &Observed) -> anyhow:
     // Without its label, the sample pod only reaches the webhook through that of the namespace.
     let mut sample = sample_pod();
     sample["metadata"]["labels"] = json!({});
+    let dry_run = |pod| dry_run_create::<Pod>(client, client.default_namespace(), pod);
     loop {
-        let (server, sample) = tokio::join!(dry_run(client, &server), dry_run(client, &sample));
+        let (server, sample) = tokio::join!(dry_run(&server), dry_run(&sample));
         // The server's name is taken, so its dry run can only show a refusal.
         let refusal = server.err().filter(|error| error.status != 409 && !error.message.contains("exceeded quota"));
         let follows_namespace = wants_injection || !observed.has_other_injected_servers;
@@ -217,9 +217,4 @@ pub async fn wait_for_admission(client: &Client, observed: &Observed) -> anyhow:
         anyhow::ensure!(began.elapsed() < LABEL_TIMEOUT, problem);
         sleep(POLL_INTERVAL).await;
     }
-}
-
-async fn dry_run(client: &Client, pod: &Value) -> ApiResult<Pod> {
-    let path = format!("/api/v1/namespaces/{}/pods?dryRun=All", client.default_namespace());
-    api_client::send(client, Method::POST, &path, pod).await
 }

@@ -12,13 +12,9 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Client;
-use tokio::time::timeout;
 
-use crate::cli::cluster::api_client::collections::Collections;
-use crate::cli::cluster::api_client::{
-    POD_TIMEOUT, PodProxy, labelled, list, list_by_namespace, select_cluster, strip_kind_prefix,
-};
-use crate::cli::cluster::observe_health::{self, cluster_of_server};
+use crate::cli::cluster::api_client::{PodProxy, list, list_by_namespace, list_in, select_cluster, strip_kind_prefix};
+use crate::cli::cluster::observe_health::{self, cluster_of_server, if_answered};
 use crate::cli::commands::status::restarts::{NamespaceDetails, Workloads};
 use crate::cli::commands::status::{ClusterStatus, ServerStatus, StatusReport};
 use crate::cli::offline::MAX_PODS;
@@ -26,7 +22,7 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::label;
 use crate::controller::observed::find_by_name;
-use crate::dkron::{Dkron, DkronError};
+use crate::dkron::Dkron;
 use crate::health;
 use webhook::{fetch_restarts, fetch_webhook};
 
@@ -38,12 +34,10 @@ const MAX_CONCURRENT_QUERIES: usize = 8;
 /// # Errors
 /// Fails if there is no cluster, or if the StatefulSets or pods cannot be listed.
 pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<StatusReport> {
-    let list_pods =
-        async |selector: &str| list_by_namespace(client, "/api/v1/pods", &labelled(selector), |_| true).await;
-    let opted_in = labelled(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
-    let everything = labelled("");
+    let list_pods = async |selector: &str| list_by_namespace(client, "/api/v1/pods", selector, |_| true).await;
+    let opted_in = format!("{}={}", label::INJECTION, label::INJECTION_ENABLED);
     let agents = format!("{},!{}", label::INJECTED, label::SERVER_OF);
-    let list_sets = list_by_namespace(client, "/apis/apps/v1/statefulsets", &everything, |_| true);
+    let list_sets = list_by_namespace(client, "/apis/apps/v1/statefulsets", "", |_| true);
     let objects = Box::pin(try_join3(list_sets, list_pods(label::SERVER_OF), list_pods(&agents)));
     let (objects, opted_in) = join(objects, list::<Namespace>(client, "/api/v1/namespaces", &opted_in)).await;
     let (mut sets, mut pods, agents) = objects?;
@@ -79,8 +73,8 @@ pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<StatusReport>
 pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow::Result<StatusReport> {
     let namespace = client.default_namespace();
     let (sets, pods, is_opted_in) = Box::pin(join3(
-        list(client, &format!("/apis/apps/v1/namespaces/{namespace}/statefulsets"), &labelled("")),
-        list(client, &format!("/api/v1/namespaces/{namespace}/pods"), &labelled("")),
+        list_in(client, namespace, ""),
+        list_in(client, namespace, ""),
         observe_health::may_be_opted_in(client, namespace),
     ))
     .await;
@@ -111,9 +105,7 @@ fn cluster_names(workloads: Workloads<'_>) -> BTreeSet<&str> {
 
 async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> StatusReport {
     let clusters = async {
-        let collections = &Collections::default();
-        let budgets =
-            namespaces.iter().map(|it| observe_health::read_budgets(client, collections, it.namespace, it.pods));
+        let budgets = namespaces.iter().map(|it| observe_health::read_budgets(client, it.namespace, it.pods));
         let budgets: Vec<_> = stream::iter(budgets).buffered(MAX_CONCURRENT_QUERIES).collect().await;
         let clusters = namespaces.iter().zip(&budgets).flat_map(|(&workloads, budgets)| {
             cluster_names(workloads).into_iter().map(move |name| fetch_cluster(client, workloads, budgets, name))
@@ -165,8 +157,4 @@ async fn fetch_cluster(
         None => (None, None),
     };
     ClusterStatus { set: set.cloned(), servers, members, dispatched, findings: health::findings(&observed), observed }
-}
-
-async fn if_answered<V>(request: impl Future<Output = Result<V, DkronError>>) -> Option<V> {
-    timeout(POD_TIMEOUT, request).await.ok()?.ok()
 }

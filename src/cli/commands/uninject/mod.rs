@@ -17,7 +17,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::cli::cluster::api_client::collections::{Collection, Collections};
-use crate::cli::cluster::api_client::{self, labelled, list};
+use crate::cli::cluster::api_client::{self, list_in};
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::observe_health;
 use crate::cli::exit::Exit;
@@ -96,7 +96,7 @@ impl Uninject {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", client.default_namespace());
         let mut set: Value = api_client::get(client, &path).await?;
         let namespace = client.default_namespace();
-        let pods = Collections::default().read::<Pod>(client, Collection::INJECTED_PODS, namespace).await.ok();
+        let pods = list_in::<Pod>(client, namespace, label::INJECTED).await.ok();
         // A user who may not list the pods can still opt out. The template then decides whether it is injected.
         let mut marked = [StatefulSet::deserialize(&set)?];
         marked[0].status.take_if(|_| pods.is_none());
@@ -181,8 +181,7 @@ async fn read_template_before_opt_in(
 
 /// Returns warnings about the network policies of the namespace. A user who may not list them can still opt out.
 pub(super) async fn check_live_policies(client: &Client, lost_labels: &[&str]) -> Vec<String> {
-    let path = format!("/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies", client.default_namespace());
-    match list(client, &path, &labelled("")).await {
+    match list_in(client, client.default_namespace(), "").await {
         Ok(found) => found.iter().filter_map(|policy| policies::warning(policy, lost_labels)).collect(),
         Err(error) => vec![policies::unchecked_warning(&error)],
     }

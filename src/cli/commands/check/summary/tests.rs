@@ -9,9 +9,7 @@ use crate::cli::terminal::text_wrap::COLUMNS;
 use crate::common::diagnostics::{LONG_EVERY_PERIOD, SCALED_TO_ZERO, SERVICE_MISCONFIGURED};
 
 fn result(number: usize, statement: &'static str, findings: Findings) -> CheckResult {
-    let namespace = format!("team-{number:04}");
-    CheckResult::new(format!("{namespace}: {statement}"), format!("{namespace}: it is broken"), findings)
-        .in_namespace(&namespace, Topic { unit: "namespace", statement })
+    CheckResult::of_namespace(&format!("team-{number:04}"), statement, "it is broken", findings)
 }
 
 fn passed(number: usize) -> CheckResult {
@@ -75,8 +73,7 @@ fn a_frequent_failure_is_printed_once_with_all_its_namespaces_and_hides_no_other
 fn a_namespace_whose_name_is_part_of_a_word_has_the_same_failure_as_the_others() {
     let failed_in = |namespace: &str| {
         let fault = Fault::new(SERVICE_MISCONFIGURED, format!("Service {namespace}/dkron-leader is missing"), "add it");
-        CheckResult::new(String::new(), format!("{namespace}: it is broken"), Ok(vec![fault]))
-            .in_namespace(namespace, Topic { unit: "namespace", statement: "Services exist" })
+        CheckResult::of_namespace(namespace, "Services exist", "it is broken", Ok(vec![fault]))
     };
     let results: Vec<_> = ["ice", "dkron", "e", "team"].map(failed_in).into_iter().chain((0..20).map(passed)).collect();
     let text = format_results(&results);

@@ -1,11 +1,10 @@
 //! Finds out which wrapper the installed webhook injects. Every request here may be forbidden, which is not an error.
 
 use futures_util::future::join;
-use hyper::Method;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 
-use crate::cli::cluster::api_client::{installation, labelled, list, send};
+use crate::cli::cluster::api_client::{dry_run_create, installation, list_in};
 use crate::cli::cluster::observe_health::may_be_opted_in;
 use crate::cli::commands::check::admission::sample_pod;
 use crate::cli::commands::status::restarts::{CurrentImage, NamespaceDetails, NamespaceRestarts, Workloads};
@@ -34,7 +33,7 @@ pub async fn fetch_restarts(client: &Client, webhook: Option<&Webhook>, workload
     let is_answer_reliable = webhook.is_none_or(|webhook| webhook.state == WebhookState::Ready);
     let mut dry_run = None;
     if is_answer_reliable && configured.is_none_or(|image| workloads.has_other_image_than(image)) {
-        dry_run = create_sample_pod(client, workloads.namespace).await;
+        dry_run = dry_run_create::<Pod>(client, workloads.namespace, &sample_pod()).await.ok();
     }
     let current = match &dry_run {
         Some(pod) => pod.wrapper_image().map(CurrentImage::Injected),
@@ -44,14 +43,9 @@ pub async fn fetch_restarts(client: &Client, webhook: Option<&Webhook>, workload
     if found.is_empty() {
         return found;
     }
-    let daemon_sets_path = format!("/apis/apps/v1/namespaces/{}/daemonsets", workloads.namespace);
     let (is_opted_in, daemon_sets) =
-        join(may_be_opted_in(client, workloads.namespace), list(client, &daemon_sets_path, &labelled(""))).await;
+        join(may_be_opted_in(client, workloads.namespace), list_in(client, workloads.namespace, "")).await;
     let daemon_sets = daemon_sets.unwrap_or_default();
     let details = NamespaceDetails { is_opted_out: !is_opted_in, daemon_sets: &daemon_sets };
     Workloads { details, ..workloads }.find_restarts(current, webhook)
-}
-
-async fn create_sample_pod(client: &Client, namespace: &str) -> Option<Pod> {
-    send(client, Method::POST, &format!("/api/v1/namespaces/{namespace}/pods?dryRun=All"), &sample_pod()).await.ok()
 }

@@ -15,7 +15,7 @@ use crate::cli::offline::{
 };
 use crate::common::k8s::manifest::{self, Document};
 use crate::injection::Engine;
-use crate::webhook::admission::{ReviewError, Reviewer};
+use crate::webhook::admission::Reviewer;
 
 /// Inject dkron-ha into manifest files, as the webhook would
 ///
@@ -49,9 +49,7 @@ impl Inject {
         let engine = Engine::new(settings, Box::new(clusters.clone()));
         let cluster =
             OfflineCluster { default_namespace: self.namespace, preview_pods: self.pods, dkron_clusters: clusters };
-        let mut call_webhook = |request: &str| -> Result<Vec<u8>, ReviewError> {
-            engine.review(request.as_bytes()).map(|response| response.body)
-        };
+        let mut call_webhook = |request: &str| engine.review(request.as_bytes()).map(|response| response.body);
         let applied = apply_documents(&documents, &cluster, &mut call_webhook)?;
         let records = applied.iter().flat_map(|document| &document.admissions);
         let exit = print_diagnostics(records, self.explain.then_some(&engine))?;
@@ -107,7 +105,7 @@ fn print_diagnostics<'a>(
         }
         if let Some(rejection) = &record.outcome.rejection {
             exit = Exit::Failure;
-            writeln!(out, "Error: line {}: {} was rejected: {rejection}", record.line, record.title)?;
+            writeln!(out, "Error: line {}: {} was rejected: {rejection}", record.submitted.line, record.title)?;
         }
     }
     Ok(exit)

@@ -36,15 +36,12 @@ impl AdmissionOutcome {
 
 /// The fields of an `AdmissionReview`'s response that the API server acts on.
 #[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
 struct WebhookResponse {
     uid: String,
     allowed: bool,
-    #[serde(default)]
     patch: Option<String>,
     #[serde(default)]
     warnings: Vec<String>,
-    #[serde(default)]
     status: Option<Value>,
 }
 

@@ -1,13 +1,13 @@
 //! Simulates `kubectl apply`: sends each object of a manifest, and optionally its pods, through admission.
 
+use std::error::Error;
+
 use serde_json::Value;
 
-use super::admission::{
-    AdmissionOutcome, InvalidResponse, apply_response, build_request, find_schema_error, unknown_kind_warning,
-};
+use super::admission::{AdmissionOutcome, apply_response, build_request, find_schema_error, unknown_kind_warning};
 use super::clusters::SharedClusters;
 use super::pods::pods_for_workload;
-use crate::common::k8s::manifest::{Document, Format};
+use crate::common::k8s::manifest::Document;
 
 /// The simulated Kubernetes cluster that documents are applied to.
 #[derive(Clone, Debug)]
@@ -27,8 +27,6 @@ pub struct AdmissionRecord {
     /// `Kind namespace/name`.
     pub title: String,
     pub namespace: String,
-    /// The line at which the object's document starts in its file, counting from 1.
-    pub line: usize,
     /// Whether the object is a pod that a controller would create, rather than an object from the file.
     pub is_pod_preview: bool,
     /// The object before admission.
@@ -51,21 +49,13 @@ pub struct AppliedDocument {
     pub admissions: Vec<AdmissionRecord>,
 }
 
-/// A webhook failure that aborts the run. `object` is the title of the object that was being admitted.
+/// A webhook call that has failed or got an invalid response. It aborts the run.
 #[derive(Debug, thiserror::Error)]
-pub enum ApplyError<E: std::error::Error> {
-    #[error("{object}: {cause}")]
-    CallFailed {
-        object: String,
-        #[source]
-        cause: E,
-    },
-    #[error("{object}: {cause}")]
-    InvalidResponse {
-        object: String,
-        #[source]
-        cause: InvalidResponse,
-    },
+#[error("{object}: {source}")]
+pub struct ApplyError {
+    /// The title of the object that was being admitted.
+    object: String,
+    source: Box<dyn Error + Send + Sync>,
 }
 
 /// Applies all documents. `call_webhook` takes an `AdmissionReview` request as JSON, and returns the response body.
@@ -75,11 +65,11 @@ pub enum ApplyError<E: std::error::Error> {
 ///
 /// # Errors
 /// Fails at the first admission request that gets no valid response.
-pub fn apply_documents<E: std::error::Error>(
+pub fn apply_documents<E: Error + Send + Sync + 'static>(
     documents: &[Document],
     cluster: &OfflineCluster,
     call_webhook: &mut dyn FnMut(&str) -> Result<Vec<u8>, E>,
-) -> Result<Vec<AppliedDocument>, ApplyError<E>> {
+) -> Result<Vec<AppliedDocument>, ApplyError> {
     let first_pass = OfflineCluster { preview_pods: false, ..cluster.clone() };
     for document in documents {
         apply_document(document, &first_pass, call_webhook)?;
@@ -87,13 +77,12 @@ pub fn apply_documents<E: std::error::Error>(
     documents.iter().map(|document| apply_document(document, cluster, call_webhook)).collect()
 }
 
-fn apply_document<E: std::error::Error>(
+fn apply_document<E: Error + Send + Sync + 'static>(
     document: &Document,
     cluster: &OfflineCluster,
     call_webhook: &mut dyn FnMut(&str) -> Result<Vec<u8>, E>,
-) -> Result<AppliedDocument, ApplyError<E>> {
-    let mut applier =
-        DocumentApplier { cluster, call_webhook, line: document.line, format: document.format, records: Vec::new() };
+) -> Result<AppliedDocument, ApplyError> {
+    let mut applier = DocumentApplier { cluster, call_webhook, document, records: Vec::new() };
     let mut object: Value = serde_json::from_str(&document.json).unwrap_or_default();
     let is_list = object["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
     let stored_json = match object.get_mut("items").and_then(Value::as_array_mut).filter(|_| is_list) {
@@ -119,14 +108,13 @@ fn apply_document<E: std::error::Error>(
 struct DocumentApplier<'a, E> {
     cluster: &'a OfflineCluster,
     call_webhook: &'a mut dyn FnMut(&str) -> Result<Vec<u8>, E>,
-    line: usize,
-    format: Format,
+    document: &'a Document,
     records: Vec<AdmissionRecord>,
 }
 
-impl<E: std::error::Error> DocumentApplier<'_, E> {
+impl<E: Error + Send + Sync + 'static> DocumentApplier<'_, E> {
     /// Admits an object and, if enabled, its pods. Returns the stored object, or `None` if it was rejected.
-    fn apply_object(&mut self, json: &str) -> Result<Option<String>, ApplyError<E>> {
+    fn apply_object(&mut self, json: &str) -> Result<Option<String>, ApplyError> {
         let Some(stored) = self.admit(json, false)? else { return Ok(None) };
         if self.cluster.preview_pods {
             let workload: Value = serde_json::from_str(&stored).unwrap_or_default();
@@ -140,19 +128,18 @@ impl<E: std::error::Error> DocumentApplier<'_, E> {
     /// Runs one object through admission, and adds the outcome to `self.records`. Returns the object as it would be
     /// stored, or `None` if it was rejected. For a kind that the webhook does not receive, a record is only added if
     /// the object has a schema error or a warning.
-    fn admit(&mut self, json: &str, is_preview: bool) -> Result<Option<String>, ApplyError<E>> {
+    fn admit(&mut self, json: &str, is_preview: bool) -> Result<Option<String>, ApplyError> {
         let object: Value = serde_json::from_str(json).unwrap_or_default();
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or(&self.cluster.default_namespace).to_owned();
         let title = object_title(&object, &namespace);
         // The admission request's UID need not be a real UUID. It only serves to match the response to the request.
-        let uid = format!("offline-{}-{}", self.line, self.records.len());
+        let uid = format!("offline-{}-{}", self.document.line, self.records.len());
         let admission = if let Some(error) = find_schema_error(&object).filter(|_| !is_preview) {
             AdmissionOutcome { rejection: Some(error.to_string()), ..AdmissionOutcome::unchanged(json) }
         } else if let Some(request) = build_request(json, &namespace, &uid) {
-            let response = (self.call_webhook)(&request)
-                .map_err(|cause| ApplyError::CallFailed { object: title.clone(), cause })?;
-            apply_response(json, &uid, &response)
-                .map_err(|cause| ApplyError::InvalidResponse { object: title.clone(), cause })?
+            let failed = |source| ApplyError { object: title.clone(), source };
+            let response = (self.call_webhook)(&request).map_err(|error| failed(error.into()))?;
+            apply_response(json, &uid, &response).map_err(|error| failed(error.into()))?
         } else if let Some(warning) = unknown_kind_warning(&object) {
             AdmissionOutcome { warnings: vec![warning], ..AdmissionOutcome::unchanged(json) }
         } else {
@@ -167,9 +154,8 @@ impl<E: std::error::Error> DocumentApplier<'_, E> {
         self.records.push(AdmissionRecord {
             title,
             namespace,
-            line: self.line,
             is_pod_preview: is_preview,
-            submitted: Document { json: json.to_owned(), format: self.format, line: self.line },
+            submitted: Document { json: json.to_owned(), ..*self.document },
             outcome: admission,
         });
         Ok(stored)

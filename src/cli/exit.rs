@@ -6,23 +6,19 @@ use std::process::ExitCode;
 /// The result of a command that ran to completion. clap uses exit code 2 for usage errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// Exit code 0.
-    Success,
-    /// Exit code 1: an object was rejected, a check failed, or a cluster does not have exactly one leader.
-    Failure,
-    /// Exit code 2: `jobs diff` has failed. Its exit code 1 means that something differs.
-    Trouble,
-    /// Exit code 3: no check failed, but some could not be run.
-    Inconclusive,
+    Success = 0,
+    /// An object was rejected, a check failed, or a cluster does not have exactly one leader.
+    Failure = 1,
+    /// `jobs diff` has failed. Its exit code 1 means that something differs.
+    Trouble = 2,
+    /// No check failed, but some could not be run.
+    Inconclusive = 3,
 }
 
 /// Prints the error, if there is one, and returns the process's exit code. An error is exit code 1.
 pub fn report(result: anyhow::Result<Exit>) -> ExitCode {
     match result {
-        Ok(Exit::Success) => ExitCode::SUCCESS,
-        Ok(Exit::Failure) => ExitCode::FAILURE,
-        Ok(Exit::Trouble) => ExitCode::from(2),
-        Ok(Exit::Inconclusive) => ExitCode::from(3),
+        Ok(exit) => ExitCode::from(exit as u8),
         // It is not an error if the reader closes the pipe early, as `head` does.
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {

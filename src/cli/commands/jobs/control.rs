@@ -24,7 +24,7 @@ use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
 use crate::job_runs::activity::{Activity, Overlap};
 use crate::job_runs::overview::response::{JobsStatus, SchedulerState, UnblockRequest};
-use crate::job_runs::requests::{Action, Request};
+use crate::job_runs::requests::Action;
 
 /// How long to wait for a run to start. dkron tries an unreachable node for 47 s.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -59,8 +59,7 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
     }
     let checked_until = timeout_at(deadline, wait_until_checked(client, set, None)).await??.checked_until;
     let action = Action::Record { job: name.into() };
-    let mut posted =
-        Posted::new(client, set, Request { id: fastrand::u32(..), until: at.unwrap_or(checked_until), action });
+    let mut posted = Posted::new(client, set, at.unwrap_or(checked_until), action);
     let reply = async {
         while posted.poll().await?.is_none() {
             sleep(POLL_INTERVAL).await;

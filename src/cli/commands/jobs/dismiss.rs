@@ -7,15 +7,14 @@ use kube::Client;
 use super::request::{Posted, wait_until_checked};
 use super::run_missed::{ensure_answered, format_groups};
 use crate::cli::terminal::progress::with_progress;
-use crate::job_runs::requests::{Action, Request, Selection};
+use crate::job_runs::requests::{Action, Selection};
 
 /// Dismisses the open misses of the jobs with these `names`, or of all jobs if there is no name.
 pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow::Result<()> {
     let audit = with_progress("Waiting for the check of the runs", wait_until_checked(client, set, None)).await?;
     let jobs = if names.is_empty() { Selection::All } else { Selection::Named(names.iter().cloned().collect()) };
-    let request = Request { id: fastrand::u32(..), until: audit.checked_until, action: Action::Dismiss { jobs } };
     let mut answers = None;
-    let result = Posted::new(client, set, request).complete(&mut answers).await;
+    let result = Posted::new(client, set, audit.checked_until, Action::Dismiss { jobs }).complete(&mut answers).await;
     let answers = answers.unwrap_or_default();
     write!(io::stdout(), "{}", format_groups(&answers, audit.checked_until)?)?;
     result?;

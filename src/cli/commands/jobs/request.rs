@@ -18,7 +18,7 @@ use crate::common::diagnostics::RUNS_NOT_CHECKED;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::job_runs::overview::response::AuditStatus;
-use crate::job_runs::requests::{Answer, JobAnswer, Reply, Request};
+use crate::job_runs::requests::{Action, Answer, JobAnswer, Reply, Request};
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -68,8 +68,8 @@ pub struct Posted<'a> {
 }
 
 impl<'a> Posted<'a> {
-    pub fn new(client: &'a Client, set: Option<&'a str>, request: Request) -> Self {
-        Self { client, set, request, pods: Vec::new() }
+    pub fn new(client: &'a Client, set: Option<&'a str>, until: Timestamp, action: Action) -> Self {
+        Self { client, set, request: Request { id: fastrand::u32(..), until, action }, pods: Vec::new() }
     }
 
     /// Keeps `answers` up to date until all are final, or a signal ends the command, and then withdraws the request.

@@ -15,7 +15,7 @@ use crate::cli::terminal::text_wrap::{printable, wrap};
 use crate::common::diagnostics::JOB_NOT_AVAILABLE;
 use crate::common::job_error::JobError;
 use crate::common::text::{count_of, list_names};
-use crate::job_runs::requests::{Action, Answer, Caution, JobAnswer, Request, since_flag};
+use crate::job_runs::requests::{Action, Answer, Caution, JobAnswer, since_flag};
 
 pub struct RunMissed<'a> {
     pub set: Option<&'a str>,
@@ -36,9 +36,8 @@ impl RunMissed<'_> {
             ([], false) => Action::RunMissed { since },
             (jobs, is_plan) => Action::Named { since, jobs: jobs.iter().cloned().collect(), is_plan },
         };
-        let posted = Posted::new(client, self.set, Request { id: fastrand::u32(..), until, action });
         let mut answers = None;
-        let result = posted.complete(&mut answers).await;
+        let result = Posted::new(client, self.set, until, action).complete(&mut answers).await;
 
         let place = super::place(client, self.set);
         if let Some(answers) = &answers {

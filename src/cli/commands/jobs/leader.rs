@@ -124,7 +124,10 @@ impl Target for Leader<'_> {
         if self.defers_to_sidecar {
             let is_outside =
                 |member: &Member| !pods.iter().any(|pod| member.addr.is_some_and(|ip| pod.ips.contains(&ip)));
-            let members = dkron.members().await.unwrap_or_default();
+            let members = match dkron.members().await {
+                Ok(members) => members,
+                Err(error) => return earlier_runs::all_unknown(jobs, &error.to_string()),
+            };
             if members.iter().any(|member| member.is_alive() && !member.is_server() && is_outside(member)) {
                 return earlier_runs::all_unknown(jobs, "this command cannot ask the agents outside of the namespace");
             }
@@ -132,5 +135,22 @@ impl Target for Leader<'_> {
         let dispatched = &dispatched.unwrap_or_default();
         let search = RunSearch { cluster: &self.cluster, pods: &pods, other_nodes: &[], dispatched };
         search.find(&ProxiedWrappers { client, namespace }, jobs).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_job_waits_if_the_members_cannot_be_read() {
+        // This is an empty list of pods, but no list of members.
+        let respond = async |_| Response::builder().body(Body::from(r#"{"metadata":{},"items":[]}"#));
+        let client = Client::new(tower::service_fn(respond), "billing");
+        for defers_to_sidecar in [false, true] {
+            let leader = Leader { defers_to_sidecar, ..Leader::new(&client, &Pod::default()) };
+            let obstacles = leader.find_earlier_runs(&[ForbidJob { name: "bill", is_shell: true }]).await;
+            assert_eq!(obstacles.contains_key("bill"), defers_to_sidecar);
+        }
     }
 }

@@ -40,7 +40,7 @@ pub enum AdmissionResult {
 }
 
 /// A failure that results in an HTTP error instead of an `AdmissionReview`.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReviewError {
     /// The body is not a usable `AdmissionReview`. Results in HTTP 400.
     #[error("{0}")]

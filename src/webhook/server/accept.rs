@@ -1,7 +1,6 @@
 //! Accepts TCP connections up to the connection limit. Further clients wait in the kernel's accept queue.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,11 +42,11 @@ impl Connections {
 
     /// Waits until a connection is accepted or an open one ends.
     async fn step(&mut self) {
-        let is_below_limit = self.open.len() < self.context.max_connections();
+        let is_below_limit = self.open.len() < self.context.limits.max_connections as usize;
         tokio::select! {
             Some(_) = self.open.join_next() => {}
             accepted = self.listener.accept(), if is_below_limit => match accepted {
-                Ok((stream, peer)) => self.spawn(stream, peer),
+                Ok((stream, peer)) => _ = self.open.spawn(connection::run(stream, peer, Arc::clone(&self.context))),
                 Err(error) if is_connection_error(&error) => {}
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a connection; check the open file and memory limits");
@@ -55,10 +54,6 @@ impl Connections {
                 }
             }
         }
-    }
-
-    fn spawn(&mut self, stream: TcpStream, peer: SocketAddr) {
-        self.open.spawn(connection::run(stream, peer, Arc::clone(&self.context)));
     }
 
     /// Closes the listener and returns the tasks of the open connections. Connections in the kernel's accept queue are
@@ -71,7 +66,7 @@ impl Connections {
             stream.set_nonblocking(true)?;
             Ok::<_, io::Error>((TcpStream::from_std(stream)?, peer))
         };
-        while open.len() < context.max_connections()
+        while open.len() < context.limits.max_connections as usize
             && let Ok((stream, peer)) = accept_queued()
         {
             open.spawn(connection::run(stream, peer, Arc::clone(&context)));

@@ -22,7 +22,7 @@ pub struct BodyBudget(Arc<Semaphore>);
 
 impl BodyBudget {
     pub fn new(bytes: u32) -> Self {
-        Self(Arc::new(Semaphore::new(to_usize(bytes))))
+        Self(Arc::new(Semaphore::new(bytes as usize)))
     }
 
     /// Reserves memory for `body` from the shared budget, and reads the body to the end. Requests get their
@@ -63,21 +63,17 @@ fn bytes_to_reserve(content_length: Option<u64>, limits: &Limits) -> Result<u32,
 
 async fn collect(mut body: Body, max_bytes: u32) -> Result<Vec<u8>, HttpError> {
     let expected = body.size_hint().exact().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
-    let mut bytes = Vec::with_capacity(expected.min(to_usize(max_bytes)));
+    let mut bytes = Vec::with_capacity(expected.min(max_bytes as usize));
     while let Some(frame) = body.frame().await {
         // Copy the frame's data instead of keeping the frame. A frame points into the connection's read buffer, so
         // keeping it would stop the connection from reusing that buffer.
         let Ok(data) = frame.map_err(|_| HttpError::IncompleteBody)?.into_data() else { continue };
-        if data.len() > to_usize(max_bytes) - bytes.len() {
+        if data.len() > max_bytes as usize - bytes.len() {
             return Err(HttpError::BodyTooLarge(max_bytes));
         }
         bytes.extend_from_slice(&data);
     }
     Ok(bytes)
-}
-
-fn to_usize(bytes: u32) -> usize {
-    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]

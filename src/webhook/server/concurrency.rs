@@ -25,13 +25,12 @@ pub struct ReviewLimiter {
 
 impl ReviewLimiter {
     pub fn new(reviewer: Arc<dyn Reviewer>, limits: &Limits) -> Self {
-        let to_usize = |limit: u32| usize::try_from(limit).unwrap_or(usize::MAX);
-        let new_semaphore = |limit| Arc::new(Semaphore::new(to_usize(limit).min(Semaphore::MAX_PERMITS)));
+        let new_semaphore = |limit: u32| Arc::new(Semaphore::new((limit as usize).min(Semaphore::MAX_PERMITS)));
         Self {
             reviewer,
             small_permits: new_semaphore(limits.max_small_reviews),
             large_permits: new_semaphore(limits.max_large_reviews),
-            large_threshold: to_usize(limits.large_review_bytes),
+            large_threshold: limits.large_review_bytes as usize,
         }
     }
 

@@ -48,12 +48,6 @@ pub struct ConnectionContext {
     pub phase: watch::Receiver<Phase>,
 }
 
-impl ConnectionContext {
-    pub fn max_connections(&self) -> usize {
-        usize::try_from(self.limits.max_connections).unwrap_or(usize::MAX)
-    }
-}
-
 /// Serves `stream` until either side closes it, or a timeout expires.
 pub async fn run(stream: TcpStream, peer: SocketAddr, context: Arc<ConnectionContext>) {
     let _gauge_guard = context.metrics.track_connection();

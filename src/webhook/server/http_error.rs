@@ -5,9 +5,10 @@
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
+use axum::response::IntoResponse as _;
 
 use crate::common::names::path;
-use crate::webhook::admission::ReviewError;
+use crate::webhook::admission::ReviewError::{self, Internal, Malformed};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HttpError {
@@ -25,9 +26,8 @@ pub enum HttpError {
     /// The connection closed, or the HTTP framing was invalid, before the end of the body.
     #[error("the request body is incomplete")]
     IncompleteBody,
-    /// The body is not a usable `AdmissionReview`.
-    #[error("{0}")]
-    Malformed(String),
+    #[error(transparent)]
+    Review(#[from] ReviewError),
     /// The memory that is shared by large request bodies (`BodyBudget`) had no room for this body before the request's
     /// deadline.
     #[error("too many large requests at once; try again")]
@@ -38,9 +38,6 @@ pub enum HttpError {
     /// The `Reviewer` was still processing the request at the request's deadline.
     #[error("timed out handling the admission request; try again")]
     ReviewTimeout,
-    /// The `Reviewer` failed to process the admission request because of an error in the webhook, not in the request.
-    #[error("{0}")]
-    Internal(String),
     #[error("internal error in dkron-ha; see the webhook's log for details")]
     Panicked,
 }
@@ -53,9 +50,9 @@ impl HttpError {
             Self::UnsupportedContentType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::BodyTooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
-            Self::IncompleteBody | Self::Malformed(_) => StatusCode::BAD_REQUEST,
+            Self::IncompleteBody | Self::Review(Malformed(_)) => StatusCode::BAD_REQUEST,
             Self::BodyBudgetExhausted | Self::Overloaded | Self::ReviewTimeout => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Internal(_) | Self::Panicked => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Review(Internal(_)) | Self::Panicked => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 
@@ -70,15 +67,13 @@ impl HttpError {
             | Self::BodyTimeout
             | Self::IncompleteBody
             | Self::BodyBudgetExhausted => true,
-            Self::Malformed(_) | Self::Overloaded | Self::ReviewTimeout | Self::Internal(_) | Self::Panicked => false,
+            Self::Review(_) | Self::Overloaded | Self::ReviewTimeout | Self::Panicked => false,
         }
     }
 
     pub fn to_response(&self) -> Response<Body> {
-        let mut response = Response::new(Body::from(format!("{self}\n")));
-        *response.status_mut() = self.status();
+        let mut response = (self.status(), format!("{self}\n")).into_response();
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         if *self == Self::MethodNotAllowed {
             headers.insert(header::ALLOW, HeaderValue::from_static("POST"));
         }
@@ -92,8 +87,10 @@ impl HttpError {
     pub fn log(&self) {
         let status = self.status().as_u16();
         match self {
-            Self::Malformed(_) => tracing::info!(status, "request failed: the body is not a valid AdmissionReview"),
-            Self::Internal(reason) => tracing::error!(
+            Self::Review(Malformed(_)) => {
+                tracing::info!(status, "request failed: the body is not a valid AdmissionReview");
+            }
+            Self::Review(Internal(reason)) => tracing::error!(
                 status,
                 reason,
                 "internal error while handling an admission request, so the API server will reject the object; \
@@ -107,15 +104,6 @@ impl HttpError {
                 tracing::warn!(status, reason = %self, "request failed");
             }
             _ => tracing::info!(status, reason = %self, "request failed"),
-        }
-    }
-}
-
-impl From<ReviewError> for HttpError {
-    fn from(error: ReviewError) -> Self {
-        match error {
-            ReviewError::Malformed(reason) => Self::Malformed(reason),
-            ReviewError::Internal(reason) => Self::Internal(reason),
         }
     }
 }

@@ -71,13 +71,7 @@ impl ShutdownTrigger {
     /// Requests a graceful shutdown, as the first SIGTERM or SIGINT does. This never overrides a request for an
     /// immediate shutdown.
     pub fn drain(&self) {
-        self.0.send_if_modified(|current| {
-            let is_serving = *current == Requested::Serve;
-            if is_serving {
-                *current = Requested::Drain;
-            }
-            is_serving
-        });
+        self.0.send_modify(|current| *current = Requested::Drain.max(*current));
     }
 
     /// Requests an immediate shutdown, as a second SIGTERM or SIGINT does.

@@ -2,15 +2,13 @@
 //!
 //! The CA's private key is discarded, so nothing else can ever be signed with it.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
-use super::Validity;
 use super::files::{CA_FILE, CHAIN_FILE, KEY_FILE};
 use super::issue::{CertificateAuthority, IssueError};
+use crate::common::atomic_file::{self, WriteMode};
 
 pub const DEFAULT_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// The lifetime of the development certificates: long enough for a development task, and too short for them to be
@@ -35,8 +33,6 @@ pub struct WrittenFiles {
     pub chain: PathBuf,
     /// The server's private key, with mode 0600.
     pub key: PathBuf,
-    /// The validity period of both certificates.
-    pub validity: Validity,
 }
 
 /// Writes `ca.crt`, `tls.crt` and `tls.key` into `dir`, for `hosts` or else [`DEFAULT_HOSTS`]. Creates the directory if
@@ -51,33 +47,18 @@ pub fn write(dir: &Path, hosts: &[String], now: SystemTime) -> Result<WrittenFil
     let leaf = ca.sign_leaf(hosts, now, LIFETIME)?;
 
     fs::create_dir_all(dir).map_err(|error| DevelopmentError::Write { path: dir.to_owned(), error })?;
-    Ok(WrittenFiles {
-        ca: write_atomically(dir, CA_FILE, ca.certificate_pem(), 0o644)?,
-        chain: write_atomically(dir, CHAIN_FILE, &leaf.certificate_pem, 0o644)?,
-        key: write_atomically(dir, KEY_FILE, &leaf.key_pem, 0o600)?,
-        validity: ca.validity(),
-    })
-}
-
-/// Writes a temporary file and renames it into place. A server that reads the directory then never sees a partial file,
-/// and the new file does not inherit the mode of an old one.
-fn write_atomically(dir: &Path, name: &str, content: &str, mode: u32) -> Result<PathBuf, DevelopmentError> {
-    let path = dir.join(name);
-    let temporary = dir.join(format!(".{name}.{}", std::process::id()));
-    let write = || -> io::Result<()> {
-        match fs::remove_file(&temporary) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
+    let write_file = |name: &str, content: &str, mode| {
+        let path = dir.join(name);
+        match atomic_file::write(&path, content.as_bytes(), mode) {
+            Ok(()) => Ok(path),
+            Err(error) => Err(DevelopmentError::Write { path, error }),
         }
-        let mut file: File = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
-        file.write_all(content.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)
     };
-    match write() {
-        Ok(()) => Ok(path),
-        Err(error) => Err(DevelopmentError::Write { path, error }),
-    }
+    Ok(WrittenFiles {
+        ca: write_file(CA_FILE, ca.certificate_pem(), WriteMode::Durable)?,
+        chain: write_file(CHAIN_FILE, &leaf.certificate_pem, WriteMode::Durable)?,
+        key: write_file(KEY_FILE, &leaf.key_pem, WriteMode::Private)?,
+    })
 }
 
 #[cfg(test)]

@@ -44,12 +44,8 @@ impl CaInfo {
         if !is_ca || !may_sign {
             return Err(LoadCaError::NotACa);
         }
-        let dates = certificate.validity();
         let common_name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-        Ok(Self {
-            validity: Validity { not_before: dates.not_before.timestamp(), not_after: dates.not_after.timestamp() },
-            common_name: common_name.unwrap_or_default().to_owned(),
-        })
+        Ok(Self { validity: Validity::of(&certificate), common_name: common_name.unwrap_or_default().to_owned() })
     }
 }
 

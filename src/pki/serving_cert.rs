@@ -144,11 +144,7 @@ fn validate_leaf(der: &CertificateDer<'_>) -> Result<(Validity, Vec<String>), Se
     if names.is_empty() {
         return Err(ServingCertError::NoNames);
     }
-    let validity = Validity {
-        not_before: leaf.validity().not_before.timestamp(),
-        not_after: leaf.validity().not_after.timestamp(),
-    };
-    Ok((validity, names))
+    Ok((Validity::of(&leaf), names))
 }
 
 fn to_host(name: &GeneralName<'_>) -> Option<String> {

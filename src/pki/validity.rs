@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use x509_parser::prelude::X509Certificate;
+
 /// A validity period in Unix seconds. Both ends are inclusive (RFC 5280, section 4.1.2.5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
@@ -20,12 +22,17 @@ pub enum ValidityStatus {
 }
 
 impl Validity {
+    pub(super) fn of(certificate: &X509Certificate<'_>) -> Self {
+        let dates = certificate.validity();
+        Self { not_before: dates.not_before.timestamp(), not_after: dates.not_after.timestamp() }
+    }
+
     pub fn status_at(&self, now: SystemTime) -> ValidityStatus {
         let now = unix_seconds(now);
         if now < self.not_before {
-            ValidityStatus::NotYetValid(to_duration(self.not_before.saturating_sub(now)))
+            ValidityStatus::NotYetValid(Duration::from_secs(self.not_before.abs_diff(now)))
         } else if now > self.not_after {
-            ValidityStatus::Expired(to_duration(now.saturating_sub(self.not_after)))
+            ValidityStatus::Expired(Duration::from_secs(now.abs_diff(self.not_after)))
         } else {
             ValidityStatus::Valid
         }
@@ -81,11 +88,6 @@ pub fn unix_seconds(time: SystemTime) -> i64 {
         Ok(since) => i64::try_from(since.as_secs()).unwrap_or(i64::MAX),
         Err(before) => i64::try_from(before.duration().as_secs()).map_or(i64::MIN, |seconds| -seconds),
     }
-}
-
-/// Converts seconds to a duration. A negative number gives zero.
-fn to_duration(seconds: i64) -> Duration {
-    Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
 }
 
 #[cfg(test)]

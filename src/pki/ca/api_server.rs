@@ -32,13 +32,6 @@ pub(super) enum ApiError {
     Failed(String),
 }
 
-impl ApiError {
-    /// Returns the value of the `outcome` label under which the metrics count a request that failed with this error.
-    pub(super) fn outcome_label(&self) -> &'static str {
-        if let Self::Conflict(_) = self { "conflict" } else { "failed" }
-    }
-}
-
 /// A client for the CA Secret and the webhook configuration, which both have fixed names.
 pub(super) struct ApiServer {
     webhook_configs: Api<MutatingWebhookConfiguration>,

@@ -228,5 +228,9 @@ impl Reconciler {
 
 /// Returns the value of the metric label `outcome` for a request.
 fn outcome_label<T>(result: &Result<T, ApiError>) -> &'static str {
-    result.as_ref().map_or_else(ApiError::outcome_label, |_| "done")
+    match result {
+        Ok(_) => "done",
+        Err(ApiError::Conflict(_)) => "conflict",
+        Err(_) => "failed",
+    }
 }

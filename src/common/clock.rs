@@ -1,34 +1,28 @@
 //! Reads the system clocks. The state machines never read a clock themselves: their callers read the time here, and
 //! pass it in as an input.
 
-use nix::sys::time::TimeSpec;
+use std::time::Duration;
+
 use nix::time::{ClockId, clock_gettime};
 
-use crate::common::moment::{Moment, Now};
-
-const NANOS_PER_MILLI: i64 = 1_000_000;
+use crate::common::moment::{Moment, Now, millis};
 
 /// Reads the monotonic clock and the wall clock.
 pub fn now() -> Now {
     let monotonic = read_clock(ClockId::CLOCK_MONOTONIC);
     let wall = read_clock(ClockId::CLOCK_REALTIME);
-    let monotonic_ms = monotonic.tv_sec().saturating_mul(1000).saturating_add(monotonic.tv_nsec() / NANOS_PER_MILLI);
-    // Neither clock returns negative values, so the conversions do not fail.
-    Now {
-        at: Moment(u64::try_from(monotonic_ms).unwrap_or_default()),
-        subsec_millis: u16::try_from(wall.tv_nsec() / NANOS_PER_MILLI).unwrap_or_default(),
-    }
+    Now { at: Moment(millis(monotonic)), subsec_millis: u16::try_from(wall.subsec_millis()).unwrap_or_default() }
 }
 
 /// The time since the machine booted, which is the clock of the process start times in `/proc`.
 #[cfg(target_os = "linux")]
-pub fn since_boot() -> std::time::Duration {
-    read_clock(ClockId::CLOCK_BOOTTIME).into()
+pub fn since_boot() -> Duration {
+    read_clock(ClockId::CLOCK_BOOTTIME)
 }
 
-fn read_clock(clock: ClockId) -> TimeSpec {
+fn read_clock(clock: ClockId) -> Duration {
     // Every Linux kernel has the clocks that this module reads, so the fallback to zero is never used.
-    clock_gettime(clock).unwrap_or(TimeSpec::new(0, 0))
+    clock_gettime(clock).map_or(Duration::ZERO, Duration::from)
 }
 
 #[cfg(test)]

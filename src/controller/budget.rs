@@ -1,10 +1,9 @@
 //! Builds a cluster's PodDisruptionBudget, which makes node drains evict one server at a time. Does no I/O.
 
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::core::{Selector, SelectorExt as _};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Labels};
+use super::cluster::{self, Cluster, Labels};
 use super::observed::{has_managed_label, is_managed};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::label;
@@ -40,6 +39,6 @@ pub fn desired_budget(namespace: &str, cluster: &Cluster) -> Value {
 /// Whether a PodDisruptionBudget selects pods with these labels. A missing selector selects no pod, and an empty one
 /// selects all pods.
 pub fn selects(budget: &PodDisruptionBudget, labels: &Labels) -> bool {
-    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.clone());
-    selector.and_then(|selector| Selector::try_from(selector).ok()).is_some_and(|selector| selector.matches(labels))
+    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+    selector.is_some() && cluster::selects(selector, labels)
 }

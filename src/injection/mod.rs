@@ -76,12 +76,6 @@ pub struct Engine {
     has_custom_resources: bool,
 }
 
-impl std::fmt::Debug for Engine {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Engine").field("settings", &self.settings).finish_non_exhaustive()
-    }
-}
-
 impl Engine {
     pub fn new(settings: Settings, clusters: Box<dyn ClusterLookup>) -> Self {
         let options = &settings.options;

@@ -13,8 +13,6 @@ use crate::common::names::port;
 /// A field is `None` if the manifest does not show its value.
 #[derive(Clone, Debug)]
 pub struct Profile {
-    /// The name of dkron's container.
-    pub container: String,
     pub role: Option<Role>,
     pub storage: Option<Storage>,
     pub http_port: u16,
@@ -34,7 +32,6 @@ impl Profile {
         let Workload { container, role, storage, http_port, .. } =
             Workload::analyze(&pod, Pointer::root(), &Options::builtin(), hints).continue_value()?;
         Some(Self {
-            container: container.spec.name.to_string(),
             role: role.value,
             storage: storage.value,
             http_port: http_port.value.unwrap_or(port::DKRON_HTTP),

@@ -26,8 +26,7 @@ pub fn parse(text: &str) -> Option<f64> {
     // Allow only digits and a decimal point. On its own, `str::parse` would also accept signs, exponents and words such
     // as `inf`.
     let is_plain_decimal = number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    let has_digit = number.bytes().any(|byte| byte.is_ascii_digit());
-    if !is_plain_decimal || !has_digit {
+    if !is_plain_decimal {
         return None;
     }
     Some(number.parse::<f64>().ok()? * multiplier)

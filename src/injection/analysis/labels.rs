@@ -8,11 +8,7 @@ use crate::injection::verdict::Rejection;
 
 /// Returns the value of the label `dkron-ha.io/inject`, or `None` if it is missing or invalid.
 pub fn inject_label(labels: &StringMap<'_>) -> Option<bool> {
-    match labels.get(label::INJECT) {
-        Some("true") => Some(true),
-        Some("false") => Some(false),
-        _ => None,
-    }
+    labels.get(label::INJECT)?.parse().ok()
 }
 
 /// Checks for labels that would have no effect: a boolean label with another value than `"true"` or `"false"`, or an

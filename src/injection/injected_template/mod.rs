@@ -8,6 +8,7 @@ mod replaced_account;
 use super::Request;
 use super::analysis::labels::inject_label;
 use super::analysis::workload::Workload;
+use super::clusters::server_labels;
 use super::container::sourced::Source;
 use super::edit::Edit;
 use super::json::{Pointer, Raw, to_raw};
@@ -36,10 +37,10 @@ pub fn carry_forward(edit: &mut Edit, request: &Request<'_>, workload: &Workload
     let minimum = grace.and_then(|(_, seconds)| seconds.parse().ok()).or(workload.annotations.options.grace_seconds);
     grace_period::raise(edit, workload.spec(), &workload.path.key("spec"), minimum.unwrap_or_default());
 
-    let mut labels = vec![(label::INJECTED, "true")];
+    let mut labels =
+        if role == Role::Server { server_labels(&set.name).to_vec() } else { vec![(label::INJECTED, "true")] };
     let mut annotations = Vec::from_iter(grace);
     if role == Role::Server {
-        labels.extend([label::CLUSTER, label::SERVER_OF].map(|key| (key, &*set.name)));
         let keys = [annotation::INITIAL_CLUSTER_SIZE, annotation::ORDINALS_START, annotation::DEFAULTS_VERSION];
         annotations.extend(keys.into_iter().filter_map(missing));
     } else {

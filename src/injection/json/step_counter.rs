@@ -2,23 +2,18 @@
 //!
 //! Tests compare the count with the size of the document. That detects quadratic behaviour without measuring time.
 
-#[cfg(debug_assertions)]
 thread_local! {
     static STEPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
 /// Records that `count` elements of a document were visited. Does nothing in a release build.
 pub fn add_steps(count: usize) {
-    #[cfg(debug_assertions)]
-    STEPS.set(STEPS.get() + count as u64);
-    #[cfg(not(debug_assertions))]
-    let _ = count;
+    if cfg!(debug_assertions) {
+        STEPS.set(STEPS.get() + count as u64);
+    }
 }
 
 /// Returns the number of steps that this thread has recorded, or `None` in a release build.
 pub fn step_count() -> Option<u64> {
-    #[cfg(debug_assertions)]
-    return Some(STEPS.get());
-    #[cfg(not(debug_assertions))]
-    None
+    cfg!(debug_assertions).then(|| STEPS.get())
 }

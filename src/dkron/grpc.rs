@@ -6,8 +6,6 @@ use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use axum::body::Bytes;
-use h2::client::SendRequest;
 use hyper::header::{CONTENT_TYPE, TE};
 use hyper::{HeaderMap, Request};
 use prost::Message;
@@ -53,10 +51,6 @@ async fn call(address: SocketAddr, message: &ExecutionMessage) -> CallResult {
     let (client, connection) = h2::client::handshake(TcpStream::connect(address).await?).await?;
     // The task ends when the client and its stream have been dropped.
     tokio::spawn(connection);
-    send(client, address, message).await
-}
-
-async fn send(client: SendRequest<Bytes>, address: SocketAddr, message: &ExecutionMessage) -> CallResult {
     let request = Request::post(format!("http://{address}{SET_EXECUTION}"))
         .header(CONTENT_TYPE, "application/grpc")
         .header(TE, "trailers")

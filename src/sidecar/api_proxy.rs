@@ -29,7 +29,7 @@ use super::stateful_set::Snapshot;
 use crate::common::names::header;
 use crate::dkron::DkronError;
 use crate::dkron::direct::DkronApi;
-use crate::dkron::direct::observed::{basic_authorization, is_rejection};
+use crate::dkron::direct::observed::{basic_authorization, is_rejection, sensitive_header};
 
 /// The only requests that the proxy forwards to dkron. They are the ones that the wrapper needs to send.
 const ALLOWED_REQUESTS: [(Method, &str); 6] = [
@@ -134,7 +134,5 @@ async fn send(
 
 fn login_to_authorization(encoded: &HeaderValue) -> Option<HeaderValue> {
     let login: Vec<u8> = percent_decode(encoded.as_bytes()).collect();
-    let mut header = HeaderValue::from_str(&basic_authorization(login)).ok()?;
-    header.set_sensitive(true);
-    Some(header)
+    sensitive_header(&basic_authorization(login)).ok()
 }

@@ -7,7 +7,7 @@ use std::io;
 use std::path::PathBuf;
 
 use hyper::Request;
-use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::header::AUTHORIZATION;
 use kube::client::Body;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
@@ -17,6 +17,7 @@ use tower::service_fn;
 use super::SidecarError;
 use crate::common::k8s::token::Claims;
 use crate::common::names::{env, object, path};
+use crate::dkron::direct::observed::sensitive_header;
 
 /// Builds the client configuration from the container's environment and its mounted ServiceAccount files.
 pub(super) async fn in_cluster_config(get_env: impl Fn(&str) -> Option<String>) -> Result<Config, SidecarError> {
@@ -62,7 +63,7 @@ pub(super) fn client(mut config: Config) -> kube::Result<Client> {
             )
         });
         async move {
-            let header = token.and_then(|token| bearer_header(&token));
+            let header = token.and_then(|token| sensitive_header(&format!("Bearer {}", token.trim())));
             let header = header.map_err(|error| kube::Error::Service(error.into()))?;
             request.headers_mut().insert(AUTHORIZATION, header);
             inner.send(request).await
@@ -74,10 +75,4 @@ pub(super) fn client(mut config: Config) -> kube::Result<Client> {
 /// Reads the claims of the sidecar's token. Returns `None` if it has none.
 pub(super) fn read_claims(config: &Config) -> Option<Claims> {
     Claims::parse(&std::fs::read(config.auth_info.token_file.as_ref()?).ok()?)
-}
-
-fn bearer_header(token: &str) -> io::Result<HeaderValue> {
-    let mut header = HeaderValue::from_str(&format!("Bearer {}", token.trim())).map_err(io::Error::other)?;
-    header.set_sensitive(true);
-    Ok(header)
 }

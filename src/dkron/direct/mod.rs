@@ -30,7 +30,7 @@ use rustls::{ClientConfig, RootCertStore};
 use super::client::with_timeout;
 use super::{DkronError, DkronTransport};
 use crate::common::k8s::error::root_cause;
-use observed::{ObservedApi, basic_authorization};
+use observed::{ObservedApi, basic_authorization, sensitive_header};
 use self_signed::unverified_tls_config;
 
 /// The name that dkron's certificate must be valid for, unless another one is configured.
@@ -100,10 +100,6 @@ impl DkronApi {
         Self { observed: Arc::new(observed), ..self.clone() }
     }
 
-    fn current_port(&self) -> u16 {
-        self.observed.port().unwrap_or(self.port)
-    }
-
     /// Whether dkron may require TLS or credentials. The wrapper supports neither, so it then has to call dkron through
     /// the sidecar's proxy socket.
     pub fn needs_proxy(&self) -> bool {
@@ -124,21 +120,17 @@ impl DkronApi {
         DkronSession { api: self, http: OnceLock::new(), https: OnceLock::new() }
     }
 
-    fn add_authorization(&self, request: &mut Request<Full<Bytes>>) -> io::Result<()> {
+    fn authorization(&self) -> io::Result<Option<HeaderValue>> {
         if let Some(header) = self.observed.authorization() {
-            request.headers_mut().insert(AUTHORIZATION, header);
-            return Ok(());
+            return Ok(Some(header));
         }
         let value = match (&self.credentials_file, &self.token, &self.basic_auth) {
             (Some(file), ..) => fs::read_to_string(file)?.trim().to_owned(),
             (None, Some(token), _) => format!("Bearer {}", token.trim()),
             (None, None, Some((username, password))) => basic_authorization(format!("{username}:{password}")),
-            (None, None, None) => return Ok(()),
+            (None, None, None) => return Ok(None),
         };
-        let mut header = HeaderValue::from_str(&value).map_err(io::Error::other)?;
-        header.set_sensitive(true);
-        request.headers_mut().insert(AUTHORIZATION, header);
-        Ok(())
+        sensitive_header(&value).map(Some)
     }
 }
 
@@ -150,6 +142,7 @@ pub struct DkronSession<'a> {
 }
 
 type HttpClient<C> = Client<C, Full<Bytes>>;
+type HttpRequest = Request<Full<Bytes>>;
 
 impl DkronSession<'_> {
     /// Asks dkron whether it is the leader, and returns the HTTP status, which is 200 if it is. The body is read only so
@@ -169,8 +162,8 @@ impl DkronSession<'_> {
 
     /// Sends a request to dkron on the loopback interface, or on the pod's IP address if that connection fails.
     async fn send(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, DkronError> {
-        let port = self.api.current_port();
-        let first_address = self.api.peer.map_or(loopback(port), |ip| SocketAddr::new(ip, port));
+        let port = self.api.observed.port().unwrap_or(self.api.port);
+        let first_address = SocketAddr::new(self.api.peer.unwrap_or(Ipv4Addr::LOCALHOST.into()), port);
         match (self.send_to(first_address, spec).await, self.api.pod_ip.filter(|_| self.api.peer.is_none())) {
             (Err(DkronError::Unreachable { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, port), spec).await,
             (response, _) => response,
@@ -201,14 +194,12 @@ impl DkronSession<'_> {
     }
 
     async fn send_http(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, DkronError> {
-        let mut request = spec.build("http", address)?;
-        self.api.add_authorization(&mut request).map_err(setup_failed)?;
+        let request = spec.build("http", address, self.api.authorization().map_err(setup_failed)?)?;
         send(self.http.get_or_init(|| new_client(HttpConnector::new())), address, request).await
     }
 
     async fn send_https(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, DkronError> {
-        let mut request = spec.build("https", address)?;
-        self.api.add_authorization(&mut request).map_err(setup_failed)?;
+        let request = spec.build("https", address, self.api.authorization().map_err(setup_failed)?)?;
         // The future of a TLS connection is large and rarely needed. Boxing it keeps the callers' futures small.
         Box::pin(send(self.https_client().map_err(setup_failed)?, address, request)).await
     }
@@ -258,10 +249,11 @@ impl<'a> RequestSpec<'a> {
         Self { method: Method::GET, path, json: Bytes::new() }
     }
 
-    fn build(&self, scheme: &str, address: SocketAddr) -> Result<Request<Full<Bytes>>, DkronError> {
+    fn build(&self, scheme: &str, address: SocketAddr, login: Option<HeaderValue>) -> Result<HttpRequest, DkronError> {
         let Self { method, path, json } = self;
         let builder = Request::builder().method(method).uri(format!("{scheme}://{address}{path}"));
         let builder = if json.is_empty() { builder } else { builder.header(CONTENT_TYPE, super::content_type(path)) };
+        let builder = if let Some(login) = login { builder.header(AUTHORIZATION, login) } else { builder };
         builder.body(Full::new(json.clone())).map_err(setup_failed)
     }
 }
@@ -269,7 +261,7 @@ impl<'a> RequestSpec<'a> {
 /// Detects whether dkron uses TLS by sending it a plain HTTP request, to which a Go TLS server responds with 400.
 /// Trying TLS first could hang, because a plain HTTP server would keep waiting for the end of the request line.
 async fn detect_tls(address: SocketAddr) -> Result<bool, DkronError> {
-    let request = RequestSpec::get("/health").build("http", address)?;
+    let request = RequestSpec::get("/health").build("http", address, None)?;
     let response = send(&new_client(HttpConnector::new()), address, request).await?;
     Ok(response.status() == StatusCode::BAD_REQUEST)
 }
@@ -283,10 +275,6 @@ fn tls_config_for_ca(ca_file: &Path) -> io::Result<ClientConfig> {
     Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
 }
 
-fn loopback(port: u16) -> SocketAddr {
-    SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)
-}
-
 fn setup_failed(error: impl Display) -> DkronError {
     DkronError::Failed(format!("failed to prepare the request; check the CA and credentials for dkron: {error}"))
 }
@@ -298,7 +286,7 @@ fn new_client<C: Connect + Clone>(connector: C) -> HttpClient<C> {
 async fn send<C: Connect + Clone + Send + Sync + 'static>(
     client: &HttpClient<C>,
     address: SocketAddr,
-    request: Request<Full<Bytes>>,
+    request: HttpRequest,
 ) -> Result<Response<Incoming>, DkronError> {
     client.request(request).await.map_err(|error| {
         let cause = root_cause(&error);

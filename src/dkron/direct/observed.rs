@@ -1,6 +1,7 @@
 //! What the sidecar learns about dkron's API while it runs. The webhook cannot pass on a port or a password that a script,
 //! a configuration file or `envFrom` provides, but the wrapper sees them when dkron is executed.
 
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 
@@ -49,6 +50,13 @@ impl ObservedApi {
 
 pub(crate) fn is_rejection(status: u16) -> bool {
     status == StatusCode::UNAUTHORIZED || status == StatusCode::FORBIDDEN
+}
+
+/// Returns a header value that is left out of debug output.
+pub(crate) fn sensitive_header(value: &str) -> io::Result<HeaderValue> {
+    let mut header = HeaderValue::from_str(value).map_err(io::Error::other)?;
+    header.set_sensitive(true);
+    Ok(header)
 }
 
 /// Returns the `Authorization` header for `username:password`.

@@ -56,7 +56,7 @@ pub fn extend(sources: &Sources<'_>, existing: &BTreeSet<String>, unobserved: Un
         }
         if unobserved.may_have_run(job) {
             missing.one_off.push(header.name);
-        } else if builder.add_kept(job, now)? {
+        } else if builder.add_with_time(job, Some(now))? {
             missing.added.push(header.name);
         }
         Ok(())
@@ -67,7 +67,7 @@ pub fn extend(sources: &Sources<'_>, existing: &BTreeSet<String>, unobserved: Un
     for_each_job(sources.kept, |header, job| {
         let kept_at = header.kept_at.or(sources.kept_since).unwrap_or(now);
         if now.duration_since(kept_at).unsigned_abs() < RETENTION {
-            builder.add_kept(job, kept_at)?;
+            builder.add_with_time(job, Some(kept_at))?;
         }
         Ok(())
     })?;

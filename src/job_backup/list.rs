@@ -75,14 +75,7 @@ impl JobListBuilder {
     }
 
     /// Like [`Self::add`], but also records in the job when it was added to the `kept` list.
-    ///
-    /// # Errors
-    /// The same as for [`Self::add`].
-    pub fn add_kept(&mut self, job: &RawValue, kept_at: Timestamp) -> Result<bool, JobError> {
-        self.add_with_time(job, Some(kept_at))
-    }
-
-    fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, JobError> {
+    pub(super) fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, JobError> {
         let invalid_job = || JobError::transient("dkron's job list contains an item that is not a valid job");
         let mark = pause::find_mark(job.get());
         let enabled = mark.filter(|mark| !mark.is_held()).map(|_| pause::set_mark(job.get(), None, false));

@@ -37,7 +37,6 @@ use std::time::Duration;
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::kept;
 use super::list::{self, JobList};
@@ -228,9 +227,7 @@ impl<'a> ClusterBackup<'a> {
             let record = Record { format: FORMAT, cluster: qualified_name, ..Record::default() };
             return Ok(Self { data, cluster, record });
         };
-        let json: Value = serde_json::from_slice(bytes).unwrap_or_default();
-        let record = Record::deserialize(&json).ok().filter(|record| record.format == FORMAT);
-        match record {
+        match serde_json::from_slice::<Record>(bytes).ok().filter(|record| record.format == FORMAT) {
             Some(record) if record.cluster == qualified_name => Ok(Self { data, cluster, record }),
             Some(record) => Err(JobError::new(diagnostics::BACKUP_FROM_OTHER_CLUSTER, record.cluster)),
             None => Err(JobError::new(

@@ -83,23 +83,16 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::job_runs::test_data::at;
+    use crate::job_runs::test_data::{at, running};
     use crate::job_runs::zones::Zones;
 
     fn run(start: i64, end: Option<i64>) -> Execution {
-        Execution {
-            job_name: "bill".into(),
-            node_name: "agent".into(),
-            started_at: at(start),
-            finished_at: end.map(at),
-            group: at(start).as_microsecond() * 1000,
-            ..Execution::default()
-        }
+        Execution { finished_at: end.map(at), ..running(start) }
     }
 
     /// The long runs at the second `now`, of a `forbid` job that is due every minute unless `patch` says otherwise.
     fn find_at(now: i64, patch: &Value, runs: &[Execution]) -> Vec<LongRun> {
-        let mut job = json!({"name": "bill", "schedule": "@every 1m", "concurrency": "forbid"});
+        let mut job = json!({"name": "job", "schedule": "@every 1m", "concurrency": "forbid"});
         json_patch::merge(&mut job, patch);
         let parent = Job { name: "parent".into(), last_success: Some(at(100)), ..Job::default() };
         let jobs = Jobs::new(vec![Job::from_definition(&job.to_string()).unwrap(), parent], at(now));
@@ -161,9 +154,6 @@ mod tests {
     #[test]
     fn names_the_oldest_run_of_a_job() {
         let found = find_at(9000, &json!({}), &[run(50, None), run(10, None), run(10, None)]);
-        assert_eq!(
-            found,
-            [LongRun { job: "bill".into(), node: "agent".into(), started_at: at(10), has_caused_skip: true }]
-        );
+        assert_eq!(found, [LongRun { job: "job".into(), node: "a".into(), started_at: at(10), has_caused_skip: true }]);
     }
 }

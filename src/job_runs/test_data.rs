@@ -55,6 +55,11 @@ pub fn nodes(reads: &[(i64, &str)]) -> NodeHistory {
 /// A line about the job `job`, as its second and its kind.
 pub type Logged = (i64, LineKind);
 
+pub fn log_line((second, kind): Logged) -> LogLine {
+    let is_unnamed = matches!(kind, LineKind::Exited | LineKind::OverlapUnchecked);
+    LogLine { at: at(second).as_microsecond() + 9000, kind, job: if is_unnamed { NO_JOB } else { job_key("job") } }
+}
+
 /// The logs of these nodes, which are complete until second 100,000. The node `a` receives all runs, and the leader `s`
 /// writes all other lines.
 pub fn logs(nodes: &str, lines: &[Logged]) -> Logs {
@@ -64,15 +69,7 @@ pub fn logs(nodes: &str, lines: &[Logged]) -> Logs {
     let sent = lines.iter().find(|(_, kind)| *kind == LineKind::Sent);
     for node in nodes.chars() {
         let own = lines.iter().filter(|(_, kind)| node == if *kind == LineKind::Received { 'a' } else { 's' });
-        let line = |&(second, kind): &Logged| {
-            let is_unnamed = matches!(kind, LineKind::Exited | LineKind::OverlapUnchecked);
-            LogLine {
-                at: at(second).as_microsecond() + 9000,
-                kind,
-                job: if is_unnamed { NO_JOB } else { job_key("job") },
-            }
-        };
-        let (until, lines) = (now.as_microsecond(), own.map(line).collect());
+        let (until, lines) = (now.as_microsecond(), own.copied().map(log_line).collect());
         let recognized = vec![LineKind::Received, LineKind::SchedulerStarting];
         let recognized = recognized.into_iter().chain(sent.map(|_| LineKind::Sent)).collect();
         logs.add(

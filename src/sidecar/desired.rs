@@ -152,8 +152,18 @@ mod tests {
         serde_json::from_value(pod).expect("a valid Pod")
     }
 
-    fn no_overrides() -> Value {
-        json!({})
+    fn plain_set() -> StatefulSet {
+        set(&json!({}))
+    }
+
+    fn plain_pod(name: &str) -> Pod {
+        pod(name, &json!({}))
+    }
+
+    fn owned_pod(name: &str, kind: &str, owner: &str, uid: &str, is_controller: Option<bool>) -> Pod {
+        let owner =
+            json!({"apiVersion": "apps/v1", "kind": kind, "name": owner, "uid": uid, "controller": is_controller});
+        pod(name, &json!({"metadata": {"ownerReferences": [owner]}}))
     }
 
     #[test]
@@ -202,10 +212,9 @@ mod tests {
     #[test]
     fn uses_the_api_server_defaults() {
         let unset = set(&json!({"spec": {"replicas": null, "podManagementPolicy": null}}));
-        let desired = desired_state(&unset, &[pod("dkron-0", &no_overrides())], "dkron-0").expect("a desired state");
+        let desired = desired_state(&unset, &[plain_pod("dkron-0")], "dkron-0").expect("a desired state");
         assert_eq!((desired.replicas, desired.ordered_ready, desired.grace_seconds), (1, true, None));
-        let scaled_to_zero =
-            desired_state(&set(&json!({"spec": {"replicas": 0}})), &[pod("dkron-0", &no_overrides())], "dkron-0");
+        let scaled_to_zero = desired_state(&set(&json!({"spec": {"replicas": 0}})), &[plain_pod("dkron-0")], "dkron-0");
         assert_eq!(scaled_to_zero.expect("a desired state").replicas, 0);
     }
 
@@ -213,38 +222,21 @@ mod tests {
     fn ignores_pods_that_the_set_does_not_control() {
         let foreign = [
             pod("dkron-1", &json!({"metadata": {"ownerReferences": null}})),
-            pod(
-                "dkron-2",
-                &json!({"metadata": {"ownerReferences": [{
-                    "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "uid": "set-0", "controller": true
-                }]}}),
-            ),
-            pod(
-                "dkron-3",
-                &json!({"metadata": {"ownerReferences": [{
-                    "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "uid": "set-1"
-                }]}}),
-            ),
+            owned_pod("dkron-2", "StatefulSet", "dkron", "set-0", Some(true)),
+            owned_pod("dkron-3", "StatefulSet", "dkron", "set-1", None),
         ];
-        assert_eq!(
-            desired_state(&set(&no_overrides()), &foreign, "dkron-1"),
-            None,
-            "the StatefulSet does not control dkron-1"
-        );
+        assert_eq!(desired_state(&plain_set(), &foreign, "dkron-1"), None, "the StatefulSet does not control dkron-1");
         let mut pods = foreign.to_vec();
-        pods.push(pod("dkron-0", &no_overrides()));
-        let desired = desired_state(&set(&no_overrides()), &pods, "dkron-0").expect("a desired state");
+        pods.push(plain_pod("dkron-0"));
+        let desired = desired_state(&plain_set(), &pods, "dkron-0").expect("a desired state");
         assert_eq!(desired.pods.iter().map(|pod| &*pod.name).collect::<Vec<_>>(), ["dkron-0"]);
     }
 
     #[test]
     fn omits_the_ip_of_a_terminated_pod() {
         for phase in ["Succeeded", "Failed"] {
-            let desired = desired_state(
-                &set(&no_overrides()),
-                &[pod("dkron-0", &json!({"status": {"phase": phase}}))],
-                "dkron-0",
-            );
+            let desired =
+                desired_state(&plain_set(), &[pod("dkron-0", &json!({"status": {"phase": phase}}))], "dkron-0");
             assert_eq!(desired.expect("a desired state").pods[0].ip, None, "{phase}");
         }
     }
@@ -261,10 +253,7 @@ mod tests {
 
     #[test]
     fn possible_peers_are_bare_or_belong_to_the_named_set() {
-        let owned = |kind: &str, name: &str| {
-            let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": "1", "controller": true});
-            pod("dkron-0", &json!({"metadata": {"ownerReferences": [owner]}}))
-        };
+        let owned = |kind, owner| owned_pod("dkron-0", kind, owner, "1", Some(true));
         let bare = pod("dkron-0", &json!({"metadata": {"ownerReferences": null}}));
         let neighbour = pod("shop-0", &json!({"metadata": {"ownerReferences": null}}));
         let cases = [(owned("StatefulSet", "dkron"), true), (bare, true), (owned("StatefulSet", "other"), false)];
@@ -289,13 +278,8 @@ mod tests {
     fn lists_the_other_pods_that_are_labeled_as_leader() {
         let leader = json!({"metadata": {"labels": {"dkron-ha.io/leader": "true"}}});
         let follower = json!({"metadata": {"labels": {"dkron-ha.io/leader": "false"}}});
-        let pods = [
-            pod("dkron-0", &leader),
-            pod("dkron-1", &leader),
-            pod("dkron-2", &follower),
-            pod("dkron-3", &no_overrides()),
-        ];
-        let set = set(&no_overrides());
+        let pods = [pod("dkron-0", &leader), pod("dkron-1", &leader), pod("dkron-2", &follower), plain_pod("dkron-3")];
+        let set = plain_set();
         assert_eq!(other_labeled_leaders(Some(&set), &pods, &pods[0]), ["dkron-1"]);
         assert_eq!(other_labeled_leaders(Some(&set), &pods, &pods[2]), ["dkron-0", "dkron-1"]);
         assert!(other_labeled_leaders(None, &pods, &pods[2]).is_empty(), "the StatefulSet was deleted");
@@ -304,13 +288,10 @@ mod tests {
     #[test]
     fn a_missing_set_counts_as_deleting_only_if_its_pod_is_terminating() {
         let terminating = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
-        let deleting_set = as_deleting(set(&no_overrides()), &pod("dkron-0", &terminating)).expect("a StatefulSet");
+        let deleting_set = as_deleting(plain_set(), &pod("dkron-0", &terminating)).expect("a StatefulSet");
         assert!(deleting_set.metadata.deletion_timestamp.is_some());
-        assert!(
-            as_deleting(set(&no_overrides()), &pod("dkron-0", &no_overrides())).is_none(),
-            "the pod is not terminating"
-        );
+        assert!(as_deleting(plain_set(), &plain_pod("dkron-0")).is_none(), "the pod is not terminating");
         let orphan = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "ownerReferences": null}});
-        assert!(as_deleting(set(&no_overrides()), &pod("dkron-0", &orphan)).is_none(), "the pod was orphaned");
+        assert!(as_deleting(plain_set(), &pod("dkron-0", &orphan)).is_none(), "the pod was orphaned");
     }
 }

@@ -1,8 +1,9 @@
 //! A property: knowing less never starts a job. It uses the rule's own verdict, without `wait` and `explain`.
 
 use super::*;
-use crate::common::protocol::run_log::{LineKind, LogLine, NO_JOB, RunLog, job_key};
+use crate::common::protocol::run_log::{LineKind, RunLog};
 use crate::dkron::types::Tags;
+use crate::job_runs::test_data::log_line;
 
 /// How far the run that was due at second 50 has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,13 +78,8 @@ impl Story {
     fn logs(&self, sources: &[Source]) -> Logs {
         let mut logs = Logs::default();
         logs.leader = "s".into();
-        let line = |(second, kind): Logged| LogLine {
-            at: at(second).as_microsecond() + 9000,
-            kind,
-            job: if kind == Exited { NO_JOB } else { job_key("job") },
-        };
         for node in ["a", "o", "s"].into_iter().filter(|node| sources.contains(&Source::Log(node))) {
-            let (now, lines) = (at(self.now).as_microsecond(), self.log_of(node).into_iter().map(line).collect());
+            let (now, lines) = (at(self.now).as_microsecond(), self.log_of(node).into_iter().map(log_line).collect());
             let recognized = vec![Sent, Received, LineKind::SchedulerStarting];
             logs.add(node, &RunLog { now, since: 1, until: now, recognized, lines, ..RunLog::default() }, at(self.now));
         }

@@ -10,31 +10,12 @@ use super::*;
 use crate::common::protocol::run_log::LineKind::{
     Exited, Failed, NoNode, OverlapUnchecked, Received, Redialing, Sent, Skipped, Unreachable,
 };
-use crate::job_runs::report::{Cause, Change, Doubt, Outcome, Proof};
+use crate::job_runs::report::{Cause, Change, Outcome, Proof};
 use crate::job_runs::test_data::{Logged, MIDNIGHT, at, finished, job, logs, nodes, running};
 use crate::job_runs::zones::Zones;
 
-const DOUBTS: [Doubt; 17] = [
-    Doubt::ReadFailed,
-    Doubt::PartlyStarted,
-    Doubt::LateResult,
-    Doubt::MayHaveOverlapped,
-    Doubt::LogMissing,
-    Doubt::NoCause,
-    Doubt::DisksLost,
-    Doubt::Restored,
-    Doubt::HistoryErased,
-    Doubt::HistoryNotRead,
-    Doubt::JobWasNew,
-    Doubt::JobNotSeen,
-    Doubt::NotAttempted,
-    Doubt::ResultLost,
-    Doubt::DkronDisagrees,
-    Doubt::ParentStuck,
-    Doubt::MayBeStale,
-];
-
 /// One round for the job `job`. By default it examines the seconds from 0 to 100, at second 200.
+#[derive(Default)]
 struct Case {
     job: Job,
     relatives: Vec<Job>,
@@ -58,26 +39,8 @@ struct Case {
 
 impl Case {
     fn new(job: Job, executions: impl IntoIterator<Item = Execution>) -> Self {
-        Self {
-            job,
-            relatives: Vec::new(),
-            mark: JobMark::default(),
-            change: None,
-            was_disabled: false,
-            new_result: None,
-            restored_at: None,
-            dispatch_limit: 55,
-            from: 0,
-            until: 100,
-            now: 200,
-            gaps: Vec::new(),
-            nodes: NodeHistory::default(),
-            dispatched: Vec::new(),
-            is_busy_failing: false,
-            unfinished: Unfinished::default(),
-            logs: Logs::default(),
-            history: Some(History { own: executions.into_iter().collect(), ..History::default() }),
-        }
+        let history = Some(History { own: executions.into_iter().collect(), ..History::default() });
+        Self { job, history, dispatch_limit: 55, from: 0, until: 100, now: 200, ..Self::default() }
     }
 
     /// A child whose parent has these executions, and which has the sibling `first`.
@@ -134,8 +97,10 @@ impl Case {
         let second = |time: Timestamp| time.as_second() - MIDNIGHT;
         let CheckedJob { misses, mark, .. } = self.check();
         let describe = |miss: &Miss| {
-            let doubt = DOUBTS.into_iter().find(|doubt| Outcome::from(*doubt) == *miss.outcome());
-            let reason = doubt.map_or_else(|| format!("{:?}", miss.cause), |doubt| format!("{doubt:?}"));
+            let reason = match miss.outcome() {
+                Outcome::Unknown { doubt, reason } if reason == doubt.text() => format!("{doubt:?}"),
+                _ => format!("{:?}", miss.cause),
+            };
             let bound = if miss.at_least { "+" } else { "" };
             format!("{}{bound} {}-{} {reason}", miss.runs, second(miss.first_due), second(miss.last_due))
         };

@@ -162,6 +162,11 @@ impl<T: DkronTransport> Dkron<'_, T> {
         self.executions_with_output(job, 0).await
     }
 
+    /// Like [`Self::executions`], but a job that has been deleted has none.
+    pub async fn executions_or_empty(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
+        Ok(if_found(self.executions(job).await)?.unwrap_or_default())
+    }
+
     /// Like [`Self::executions`], with the last `max_bytes` of each output.
     pub async fn executions_with_output<V: DeserializeOwned>(
         &self,

@@ -229,6 +229,11 @@ impl Job {
         self.starts_at.is_none_or(|start| start <= time) && self.expires_at.is_none_or(|end| time < end)
     }
 
+    /// Returns `time`, or the moment before the job's `starts_at` if that is later.
+    pub fn active_after(&self, time: Timestamp) -> Timestamp {
+        self.starts_at.map_or(time, |start| time.max(start - SignedDuration::from_nanos(1)))
+    }
+
     /// The number of executions that have ended, as far as the job still shows it.
     pub fn results(&self) -> u32 {
         self.success_count.saturating_add(self.error_count).max(self.has_status.into())

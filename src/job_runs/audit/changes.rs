@@ -66,7 +66,7 @@ impl JobAudit<'_> {
         let predates_gap = gaps.last().is_some_and(|gap| is_first_list(gap) && !gap.is_history_lost);
         let period_start = self.period().map(|_| now);
         let gap = gaps.last().filter(|gap| checked_until < gap.end && self.schedule.has_fixed_times());
-        let may_lack_timer_at = gap.and_then(|gap| self.schedule.next_after(self.active_after(gap.end)));
+        let may_lack_timer_at = gap.and_then(|gap| self.schedule.next_after(self.job.active_after(gap.end)));
         let known = JobMark { may_lack_timer_at, ..JobMark::default() };
         let mark = JobMark { known_since: Some(now), predates_gap, period_start, ..known };
         let Schedule::Once(time) = self.schedule else { return mark };

@@ -106,7 +106,7 @@ impl JobAudit<'_> {
     fn by_schedule<'h>(&self, history: Option<&History>) -> Vec<Due<'h>> {
         let until = self.job.expires_at.map_or(self.audit.until, |end| end.min(self.audit.until));
         let Schedule::Every(period) = self.schedule else {
-            let after = self.active_after(self.checked_until());
+            let after = self.job.active_after(self.checked_until());
             return list(after, until, |time| self.schedule.next_after(time));
         };
         // Each start begins a new period.
@@ -115,15 +115,10 @@ impl JobAudit<'_> {
         let starts: Vec<_> = [origin].into_iter().chain(later_starts).collect();
         let ends = starts.iter().skip(1).chain([&until]);
         let in_period = |(start, end): (&Timestamp, &Timestamp)| {
-            let after = self.active_after(self.checked_until().max(*start));
+            let after = self.job.active_after(self.checked_until().max(*start));
             list(after, until.min(*end), |time| next_in_phase(*start, period, time))
         };
         starts.iter().zip(ends).flat_map(in_period).collect()
-    }
-
-    /// Returns `time`, or the moment before the job's `starts_at` if that is later.
-    pub(super) fn active_after(&self, time: Timestamp) -> Timestamp {
-        self.job.starts_at.map_or(time, |start| time.max(start - SignedDuration::from_nanos(1)))
     }
 
     /// The time from which the periods of an `@every` job are counted at `time`: its last known start.

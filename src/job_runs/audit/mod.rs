@@ -281,12 +281,7 @@ impl<'a> JobAudit<'a> {
                 == (miss.trigger, miss.cause, miss.outcome(), miss.stamp, gap(&miss))
         };
         if let Some(last) = misses.last_mut().filter(is_same_series) {
-            last.runs += 1;
-            last.proof = if miss.last_due >= last.last_due { miss.proof } else { last.proof };
-            last.last_due = last.last_due.max(miss.last_due);
-            last.first_due = last.first_due.min(miss.first_due);
-            last.at_least |= miss.at_least;
-            last.node = miss.node;
+            last.add_runs(&miss);
         } else {
             misses.push(miss);
         }

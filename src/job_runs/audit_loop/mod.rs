@@ -130,6 +130,7 @@ pub struct Auditor {
     /// The leader's tags, which have dkron's version.
     dkron: Tags,
     logs: Logs,
+    budget: Budget,
     rounds: round::Rounds,
     later_runs: later_runs::LaterRuns,
     starts: starts::Starts,
@@ -163,7 +164,8 @@ impl Auditor {
         let latest_result = heartbeat.and_then(|heartbeat| heartbeat.progress.latest_result);
         Ok(Self {
             stored_mark: stored.report.is_some().then_some(report.checked_until),
-            rounds: round::Rounds::new(Budget::new(BUDGET_SHARE, env.now()), start.started_by, latest_result),
+            budget: Budget::new(BUDGET_SHARE, env.now()),
+            rounds: round::Rounds::new(start.started_by, latest_result),
             logs: Logs::inherit(std::mem::take(&mut report.lines)),
             report,
             is_changed: true,

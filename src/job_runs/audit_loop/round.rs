@@ -11,7 +11,6 @@ use crate::common::protocol::run_log::LineKind;
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::audit::{Audit, CheckedJob, JobAudit, Need, Previous};
-use crate::job_runs::budget::Budget;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::Line;
 use crate::job_runs::report::{
@@ -31,8 +30,8 @@ const MAX_DESCENDANTS: usize = 20;
 const BROKEN_STREAM_BYTES: usize = 1024;
 
 /// What the rounds of one scheduler remember.
+#[derive(Default)]
 pub(super) struct Rounds {
-    budget: Budget,
     /// When the job list of the last round was read.
     pub last_list: Timestamp,
     /// The earliest due time that has not been decided.
@@ -50,18 +49,8 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    pub fn new(budget: Budget, started_by: Timestamp, latest_result: Option<JobStamp>) -> Self {
-        Self {
-            budget,
-            last_list: started_by,
-            next_due: None,
-            latest_result,
-            disabled: Vec::new(),
-            dispatched: Vec::new(),
-            has_begun: false,
-            unchecked_jobs: Vec::new(),
-            invalid_catch_up: Vec::new(),
-        }
+    pub fn new(started_by: Timestamp, latest_result: Option<JobStamp>) -> Self {
+        Self { last_list: started_by, latest_result, ..Self::default() }
     }
 }
 
@@ -260,7 +249,7 @@ impl Auditor {
         let dispatched = self.tolerate(Dkron(env).dispatched_executions().await)?;
         for DueJob { need, job, .. } in due_jobs {
             consume_budget().await;
-            let budget = &mut self.rounds.budget;
+            let budget = &mut self.budget;
             let started = env.now();
             let can_read =
                 if need == Need::Required { budget.is_available(started) } else { budget.has_spare(started) };
@@ -421,7 +410,7 @@ async fn read_history(
     let mut history = History::default();
     // Read the parent first, so that every run of it that has made the job due is older than the job's executions.
     if !job.parent_job.is_empty() {
-        history.parent = read_executions(env, &job.parent_job).await?.unwrap_or_default();
+        history.parent = Dkron(env).executions_or_empty(&job.parent_job).await?;
     }
     let may_lack_retry = !retries_broken_streams && job.retries > 0 && job.last_error.is_some();
     let own = Dkron(env).executions_with_output(&job.name, if may_lack_retry { BROKEN_STREAM_BYTES } else { 0 }).await;
@@ -429,13 +418,8 @@ async fn read_history(
     history.own = own;
     if job.forbids_overlap() {
         for descendant in jobs.descendants(&job.name, MAX_DESCENDANTS) {
-            history.descendants.extend(read_executions(env, &descendant.name).await?.unwrap_or_default());
+            history.descendants.extend(Dkron(env).executions_or_empty(&descendant.name).await?);
         }
     }
     Ok(Some(history))
-}
-
-/// Returns `None` if the job has been deleted.
-pub(super) async fn read_executions(env: &impl Environment, job: &str) -> Result<Option<Vec<Execution>>, DkronError> {
-    if_found(Dkron(env).executions(job).await)
 }

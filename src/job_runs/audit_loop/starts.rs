@@ -10,7 +10,6 @@ use std::time::Duration;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
 
-use super::round::read_executions;
 use super::{AuditError, Auditor, Environment, Observed};
 use crate::common::text::list_names;
 use crate::dkron::types::Job;
@@ -87,7 +86,7 @@ pub(super) struct Current {
 impl Current {
     pub async fn read(env: &impl Environment, name: &str) -> Result<Self, DkronError> {
         let job = if_found(Dkron(env).job(name).await)?;
-        let own = read_executions(env, name).await?.unwrap_or_default();
+        let own = Dkron(env).executions_or_empty(name).await?;
         Ok(Self { job, history: History { own, ..History::default() } })
     }
 }
@@ -189,7 +188,7 @@ impl Auditor {
             request.answered_by = request.answered_by.or(request.answer.map(|_| now));
             request.answer
         });
-        let history = History { own: read_executions(env, job).await?.unwrap_or_default(), ..History::default() };
+        let history = History { own: Dkron(env).executions_or_empty(job).await?, ..History::default() };
         let has_execution = history.own.iter().any(|run| run.has_started() && run.dispatched_at() >= *at);
         let current = if has_execution { None } else { if_found(Dkron(env).job(job).await)? };
         let (name, logs) = (job, &self.logs);

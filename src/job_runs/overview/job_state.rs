@@ -2,7 +2,7 @@
 
 use std::iter::successors;
 
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::dkron::types::Job;
@@ -109,9 +109,7 @@ pub fn next_run(job: &Job, zones: &Zones, scheduler_start: Option<Timestamp>, no
             job.next.max(scheduler_start.and_then(|start| start.checked_add(period).ok())).filter(|next| *next >= now)
         }
         Err(_) => job.next.filter(|next| *next >= now),
-        Ok(schedule) => {
-            schedule.next_after(job.starts_at.map_or(now, |start| now.max(start - SignedDuration::from_nanos(1))))
-        }
+        Ok(schedule) => schedule.next_after(job.active_after(now)),
     };
     next.filter(|next| job.is_scheduled() && job.is_active_at(*next))
 }

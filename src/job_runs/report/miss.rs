@@ -174,11 +174,6 @@ impl Outcome {
         matches!(self, Self::Lost | Self::Expired | Self::Cancelled | Self::Unconfirmed { .. })
     }
 
-    /// Whether the run is lost, and nothing suggests that it has started.
-    pub fn is_certainly_lost(&self) -> bool {
-        self.is_lost() && !self.is_in_doubt()
-    }
-
     /// Whether the run is unknown because its owner changed the job at about that time.
     pub fn follows_an_edit(&self) -> bool {
         matches!(self, Self::Unknown { doubt, .. } if doubt.follows_an_edit())
@@ -298,7 +293,8 @@ impl Miss {
         // One start makes up for one run, even if that has fired the alert while it was waiting.
         let is_made_up = self.runs == 1 && matches!(outcome, Outcome::CaughtUp { .. });
         self.lost_at = is_alarming.then_some(now).or(self.lost_at.filter(|_| !is_made_up));
-        self.stamp = self.stamp.filter(|_| outcome.deadline().is_some() || outcome.is_certainly_lost());
+        let is_certainly_lost = outcome.is_lost() && !outcome.is_in_doubt();
+        self.stamp = self.stamp.filter(|_| outcome.deadline().is_some() || is_certainly_lost);
         self.outcome = outcome;
     }
 
@@ -316,18 +312,23 @@ impl Miss {
             && later.first_due.duration_since(self.last_due).abs() <= MERGE_DISTANCE
     }
 
-    pub(super) fn extend(&mut self, later: Self, now: Timestamp) {
-        // Each new miss moves the deadline, so a job that keeps missing runs would otherwise never count as lost.
-        let window = later.outcome.deadline().map(|deadline| deadline.duration_since(later.last_due));
-        let is_overdue = window.is_some_and(|window| now.duration_since(self.first_due) > window);
-        self.lost_at = later.lost_at.or(is_overdue.then_some(now)).or(self.lost_at);
+    /// Counts the runs of `later` in this entry, and leaves its state as it is.
+    pub fn add_runs(&mut self, later: &Self) {
         self.runs = self.runs.saturating_add(later.runs);
         self.proof = if later.last_due >= self.last_due { later.proof } else { self.proof };
         self.first_due = self.first_due.min(later.first_due);
         self.last_due = self.last_due.max(later.last_due);
         self.at_least |= later.at_least;
+        self.node.clone_from(&later.node);
+    }
+
+    pub(super) fn extend(&mut self, later: Self, now: Timestamp) {
+        // Each new miss moves the deadline, so a job that keeps missing runs would otherwise never count as lost.
+        let window = later.outcome.deadline().map(|deadline| deadline.duration_since(later.last_due));
+        let is_overdue = window.is_some_and(|window| now.duration_since(self.first_due) > window);
+        self.lost_at = later.lost_at.or(is_overdue.then_some(now)).or(self.lost_at);
+        self.add_runs(&later);
         self.outcome = later.outcome;
-        self.node = later.node;
         self.stamp = later.stamp;
         self.ran_since = false;
     }

@@ -7,14 +7,12 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::dkron::types::Job;
+use crate::job_runs::report::DISPATCH_DELAY;
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::zones::Zones;
 
 /// The share of the time that dkron may spend on the search.
 pub const BUDGET_SHARE: f64 = 0.006;
-
-/// A run that was due this long ago should have an execution.
-const DISPATCH_DELAY: SignedDuration = SignedDuration::from_secs(2);
 
 /// A run that was due this long before a read of the executions may have been dispatched after it.
 const MAX_DISPATCH_DELAY: SignedDuration = SignedDuration::from_secs(12);

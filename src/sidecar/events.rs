@@ -26,8 +26,7 @@ use crate::common::diagnostics;
 use crate::common::moment::Moment;
 use crate::common::names::{DOMAIN, annotation, injected, path};
 use crate::common::protocol::notices::{Notice, Notices};
-use crate::common::protocol::state::DiskOwner;
-use crate::common::protocol::state::SerfMember;
+use crate::common::protocol::state::{DiskOwner, SerfMember};
 
 /// The `action` field of the Events that the sidecar publishes for the wrapper's messages (`Notice`).
 const EVENT_ACTION: &str = "Watching";
@@ -144,26 +143,17 @@ async fn report_rejection(client: &Client, config: &SidecarConfig, snapshot: &Sn
         code.docs_link()
     );
     tracing::warn!("{note}");
-    let event = Event {
-        type_: EventType::Warning,
-        reason: "CredentialsRejected".into(),
-        note: Some(note),
-        action: EVENT_ACTION.into(),
-        secondary: snapshot.set.clone(),
-    };
+    let event = new_event(EventType::Warning, EVENT_ACTION, "CredentialsRejected", &note);
+    let event = Event { secondary: snapshot.set.clone(), ..event };
     publish(&new_recorder(client, config), &event, &snapshot.pod, metrics, config.timing.api_timeout).await
 }
 
 impl EventSeries {
     /// Creates the Event or increments its count. Returns `false` if the attempt should be retried.
     async fn publish(&self, notice: &Notice, snapshot: &Snapshot, metrics: &Metrics, limit: Duration) -> bool {
-        let event = Event {
-            type_: if notice.warning { EventType::Warning } else { EventType::Normal },
-            reason: notice.reason.to_string(),
-            note: Some(truncate_note(&notice.text)),
-            action: EVENT_ACTION.into(),
-            secondary: snapshot.set.clone(),
-        };
+        let type_ = if notice.warning { EventType::Warning } else { EventType::Normal };
+        let event = new_event(type_, EVENT_ACTION, &notice.reason, &notice.text);
+        let event = Event { secondary: snapshot.set.clone(), ..event };
         publish(&self.recorder, &event, &snapshot.pod, metrics, limit).await
     }
 }
@@ -213,7 +203,9 @@ async fn fetch_json<T: DeserializeOwned>(config: &SidecarConfig, path: &str) -> 
     wrapper_client::get(config, path).await.ok()?.json()
 }
 
-/// Truncates an Event's message to the characters that start within its first [`MAX_NOTE_BYTES`] bytes.
-pub(super) fn truncate_note(text: &str) -> String {
-    text.char_indices().take_while(|(offset, _)| *offset < MAX_NOTE_BYTES).map(|(_, character)| character).collect()
+/// Builds an Event, with the characters of `note` that start within its first [`MAX_NOTE_BYTES`] bytes.
+pub(super) fn new_event(type_: EventType, action: &str, reason: &str, note: &str) -> Event {
+    let kept = note.char_indices().take_while(|(offset, _)| *offset < MAX_NOTE_BYTES);
+    let note = Some(kept.map(|(_, character)| character).collect());
+    Event { type_, reason: reason.into(), note, action: action.into(), secondary: None }
 }

@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::Timestamp;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
+use prometheus_client::registry::{Metric, Registry};
 
 use crate::dkron::types::Job;
 use crate::job_runs::Jobs;
@@ -16,7 +16,12 @@ const MAX_NAME_BYTES: usize = 253;
 
 type TimeByJob = Family<[(&'static str, String); 1], Gauge>;
 
-#[derive(Default)]
+pub(super) fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
+}
+
 pub struct JobMetrics {
     last_success: TimeByJob,
     last_failure: TimeByJob,
@@ -26,21 +31,16 @@ pub struct JobMetrics {
 
 impl JobMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        let Self { last_success, last_failure, next_run, omitted } = &metrics;
-        registry.register(
-            "job_last_success_timestamp_seconds",
-            "When the job last succeeded, or 0",
-            last_success.clone(),
-        );
-        registry.register("job_last_failure_timestamp_seconds", "When the job last failed, or 0", last_failure.clone());
-        registry.register("job_next_run_timestamp_seconds", "When the job is next due, if it is", next_run.clone());
-        registry.register(
-            "jobs_without_metrics",
-            "Enabled, recurring jobs that have no series of their own",
-            omitted.clone(),
-        );
-        metrics
+        Self {
+            last_success: register(registry, "job_last_success_timestamp_seconds", "When the job last succeeded, or 0"),
+            last_failure: register(registry, "job_last_failure_timestamp_seconds", "When the job last failed, or 0"),
+            next_run: register(registry, "job_next_run_timestamp_seconds", "When the job is next due, if it is"),
+            omitted: register(
+                registry,
+                "jobs_without_metrics",
+                "Enabled, recurring jobs that have no series of their own",
+            ),
+        }
     }
 
     pub fn clear(&self) {

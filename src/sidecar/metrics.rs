@@ -5,9 +5,9 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Metric, Registry};
+use prometheus_client::registry::Registry;
 
-use super::job_metrics::JobMetrics;
+use super::job_metrics::{JobMetrics, register};
 use crate::health::Finding;
 use crate::job_runs::overview::response::{JobsStatus, SchedulerState};
 
@@ -108,12 +108,6 @@ impl Default for Metrics {
             registry,
         }
     }
-}
-
-fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
-    let metric = M::default();
-    registry.register(name, help, metric.clone());
-    metric
 }
 
 impl Metrics {

@@ -15,7 +15,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::context::Context;
-use super::pods::Pods;
 use crate::health::PodSummary;
 use crate::sidecar::wrapper_client;
 
@@ -42,10 +41,10 @@ struct NextAnnouncement {
 }
 
 /// Announces this pod whenever its dkron leads, forever.
-pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<bool>) {
+pub async fn run(context: &Context, mut is_leader: watch::Receiver<bool>) {
     while is_leader.wait_for(|leads| *leads).await.is_ok() {
         tokio::select! {
-            () = announce_repeatedly(context, pods) => {}
+            () = announce_repeatedly(context) => {}
             _ = is_leader.wait_for(|leads| !leads) => {}
         }
     }
@@ -53,12 +52,12 @@ pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<
 
 /// A new agent hears of the leader at once, because it may have no other way to join. One that cannot be reached is
 /// skipped until its next turn.
-async fn announce_repeatedly(context: &Context, pods: &Pods) {
-    let mut changes = pods.changes();
+async fn announce_repeatedly(context: &Context) {
+    let mut changes = context.pods.changes();
     let mut schedule = BTreeMap::new();
     loop {
         let own_pod = context.snapshots.borrow().as_ref().and_then(|snapshot| snapshot.announcement.clone());
-        let Some((own_pod, pods)) = own_pod.zip(pods.list(context)) else {
+        let Some((own_pod, pods)) = own_pod.zip(context.pods.list(&context.config.namespace)) else {
             sleep(context.config.timing.retry_delay).await;
             continue;
         };

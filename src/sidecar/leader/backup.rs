@@ -10,7 +10,6 @@ use tokio::sync::watch;
 use super::backup_environment::PodEnvironment;
 use super::context::Context;
 use super::orphaned_backups;
-use super::pods::Pods;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::k8s::event_limiter::REPEAT_INTERVAL;
@@ -27,7 +26,6 @@ const EVENT_ACTION: &str = "CopyingJobs";
 /// The state of the backup. It is discarded when the scheduler stops.
 pub(super) struct Backup<'a> {
     context: &'a Context,
-    pods: &'a Pods,
     /// Whether the cluster has the jobs that it is going to get from the backup.
     is_restore_over: &'a watch::Sender<bool>,
     synchronizer: &'a mut Synchronizer,
@@ -76,13 +74,12 @@ pub(super) fn report_blocked(context: &Context) {
 impl<'a> Backup<'a> {
     pub fn new(
         context: &'a Context,
-        pods: &'a Pods,
         is_restore_over: &'a watch::Sender<bool>,
         synchronizer: &'a mut Synchronizer,
     ) -> Self {
         context.show(|status| status.backup = BackupStatus::Pending);
         let losses = Vec::new();
-        Self { context, pods, is_restore_over, synchronizer, failing_since: None, losses, has_marked_as_off: false }
+        Self { context, is_restore_over, synchronizer, failing_since: None, losses, has_marked_as_off: false }
     }
 
     /// Runs and reports one round, for a cluster with `job_count` jobs. `is_last` says that dkron is about to stop.
@@ -119,7 +116,7 @@ impl<'a> Backup<'a> {
         // A crashing dkron cannot list its jobs either, and changes none.
         if is_unlisted && !is_restoring && (is_last || !is_recent) {
             self.synchronizer.resync();
-            self.environment().mark_outdated().await;
+            PodEnvironment::new(self.context).mark_outdated().await;
         }
         if is_recent {
             tracing::info!("{problem}");
@@ -128,7 +125,7 @@ impl<'a> Backup<'a> {
         self.is_restore_over.send_replace(!is_restoring && job_count > 0);
         self.set_status(BackupStatus::Failed { error: problem.clone(), restoring: is_restoring });
         self.synchronizer.resync();
-        self.warn(&problem).await;
+        warn(self.context, &problem).await;
         Round { is_restoring, ..Round::default() }
     }
 
@@ -140,7 +137,7 @@ impl<'a> Backup<'a> {
         *self.synchronizer = Synchronizer::default();
         self.is_restore_over.send_replace(true);
         if !self.has_marked_as_off && job_count > 0 {
-            self.has_marked_as_off = self.environment().mark_outdated().await;
+            self.has_marked_as_off = PodEnvironment::new(self.context).mark_outdated().await;
         }
     }
 
@@ -162,13 +159,9 @@ impl<'a> Backup<'a> {
         Round { is_idle, is_following: true, is_restoring: false, retry_after }
     }
 
-    fn environment(&self) -> PodEnvironment<'a> {
-        PodEnvironment::new(self.context, self.pods)
-    }
-
     /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
     async fn sync(&mut self, jobs: JobList, is_last: bool) -> Result<Option<SyncOutcome>, JobError> {
-        let environment = self.environment();
+        let environment = PodEnvironment::new(self.context);
         let Some(mut cluster) = environment.identify().await? else { return Ok(None) };
         // Only a restore needs to know when the scheduler of an earlier cluster ran.
         if !*self.is_restore_over.borrow()
@@ -218,7 +211,7 @@ impl<'a> Backup<'a> {
                 match doubt {
                     Some(doubt) => {
                         let detail = format!("{note}, but as disabled, because {doubt}");
-                        self.warn(&JobError::new(diagnostics::RESTORE_HELD, detail)).await;
+                        warn(self.context, &JobError::new(diagnostics::RESTORE_HELD, detail)).await;
                     }
                     None => self.announce("JobsRestored", &note).await,
                 }
@@ -240,7 +233,7 @@ impl<'a> Backup<'a> {
         let problems: Vec<_> = self.losses.iter().map(|loss| loss.problem.clone()).chain(unsaved).collect();
         self.context.show(|status| status.recent_losses.clone_from(&problems));
         for problem in &problems {
-            self.warn(problem).await;
+            warn(self.context, problem).await;
         }
     }
 
@@ -256,10 +249,6 @@ impl<'a> Backup<'a> {
     fn set_saved(&self, latest: Option<ListSummary>, current: bool) {
         let saved = |list: ListSummary| BackupStatus::Saved { at: list.created_at, jobs: list.job_count, current };
         self.set_status(latest.map_or(BackupStatus::Empty, saved));
-    }
-
-    async fn warn(&self, problem: &JobError) {
-        warn(self.context, problem).await;
     }
 }
 

@@ -8,12 +8,10 @@ use hyper::header::{ACCEPT, HeaderValue};
 use hyper::{Method, Response};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
 use kube::api::PostParams;
 use serde::de::IgnoredAny;
 
 use super::context::Context;
-use super::pods::Pods;
 use crate::common::job_error::JobError;
 use crate::common::k8s::error::root_cause;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -43,7 +41,6 @@ const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8
 /// This pod's dkron and API server.
 pub(super) struct PodEnvironment<'a> {
     context: &'a Context,
-    pods: &'a Pods,
     /// A restore sends up to four requests per job, so they share their connections.
     dkron: DkronSession<'a>,
     /// Whether dkron has stopped its scheduler in order to leave. Its job list is complete all the same.
@@ -51,8 +48,8 @@ pub(super) struct PodEnvironment<'a> {
 }
 
 impl<'a> PodEnvironment<'a> {
-    pub fn new(context: &'a Context, pods: &'a Pods) -> Self {
-        Self { context, pods, dkron: context.config.dkron.session(), is_leaving: false }
+    pub fn new(context: &'a Context) -> Self {
+        Self { context, dkron: context.config.dkron.session(), is_leaving: false }
     }
 
     /// Asks the wrapper which cluster this is. Returns `None` while it has no ID.
@@ -91,8 +88,8 @@ impl<'a> PodEnvironment<'a> {
     /// The nodes outside of `pods`, such as agents in other namespaces. They may not have joined the new cluster yet, but
     /// the report of missed runs remembers those of the old one.
     async fn other_nodes(&self, cluster: &str, pods: &[PodSummary]) -> Vec<PodSummary> {
-        let config_maps = Api::<ConfigMap>::namespaced(self.context.client.clone(), &self.context.config.namespace);
-        let stored = self.send(config_maps.get(object::MISSED_RUNS_CONFIG_MAP)).await.unwrap_or_default();
+        let stored =
+            self.send(self.context.api::<ConfigMap>().get(object::MISSED_RUNS_CONFIG_MAP)).await.unwrap_or_default();
         let report = Stored::from_keys(stored.binary_data.unwrap_or_default(), cluster).decode().unwrap_or_default();
         let stays = report.nodes.latest_since(Timestamp::now() - RECENT_NODE_AGE);
         let mut nodes: BTreeMap<_, _> =
@@ -105,10 +102,6 @@ impl<'a> PodEnvironment<'a> {
             (!is_known).then(|| PodSummary { name, ips: vec![ip], wrapper_port, ..PodSummary::default() })
         };
         nodes.into_iter().filter_map(to_pod).collect()
-    }
-
-    fn secrets(&self) -> Api<Secret> {
-        Api::namespaced(self.context.client.clone(), &self.context.config.namespace)
     }
 
     async fn send<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, JobError> {
@@ -128,7 +121,8 @@ impl DkronTransport for PodEnvironment<'_> {
 
 impl Target for PodEnvironment<'_> {
     async fn find_earlier_runs(&self, jobs: &[ForbidJob<'_>]) -> Obstacles {
-        let Some((pods, cluster)) = self.pods.list(self.context).zip(self.cluster().ok()) else {
+        let pods = self.context.pods.list(&self.context.config.namespace);
+        let Some((pods, cluster)) = pods.zip(self.cluster().ok()) else {
             return earlier_runs::all_unknown(jobs, "the sidecar cannot list the pods");
         };
         let other_nodes = &self.other_nodes(&cluster, &pods).await;
@@ -139,7 +133,7 @@ impl Target for PodEnvironment<'_> {
 
 impl Environment for PodEnvironment<'_> {
     async fn read_secret(&self) -> Result<Secret, JobError> {
-        self.send(self.secrets().get(object::JOB_BACKUP_SECRET)).await
+        self.send(self.context.api::<Secret>().get(object::JOB_BACKUP_SECRET)).await
     }
 
     async fn write_secret(&self, secret: Secret) -> Result<(), JobError> {
@@ -148,7 +142,7 @@ impl Environment for PodEnvironment<'_> {
             // `Api::replace` would keep several copies of the Secret in memory, most of them for the response.
             let body = serde_json::to_vec(&secret).map_err(kube::Error::SerdeError)?;
             drop(secret);
-            let mut request = kube::core::Request::new(self.secrets().resource_url())
+            let mut request = kube::core::Request::new(self.context.api::<Secret>().resource_url())
                 .replace(object::JOB_BACKUP_SECRET, &params, body)
                 .map_err(kube::Error::BuildRequest)?;
             request.headers_mut().insert(ACCEPT, HeaderValue::from_static(ONLY_METADATA));

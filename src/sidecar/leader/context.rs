@@ -5,13 +5,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use hyper::Method;
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{ObjectMeta, Patch, PatchParams};
-use kube::runtime::events::{Event, EventType};
-use kube::{Api, Client};
+use kube::runtime::events::EventType;
+use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 
+use super::pods::Pods;
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::k8s::request::within;
 use crate::common::names::{object, path};
@@ -41,6 +43,7 @@ pub struct Context {
     pub config: SidecarConfig,
     pub metrics: Arc<Metrics>,
     pub snapshots: watch::Receiver<Option<Snapshot>>,
+    pub(super) pods: Pods,
     /// Asks the backup for a round that is not postponed.
     pub(super) last_backup: Notify,
     /// The backup's latest round in this term, unless a restore was unfinished in it.
@@ -79,6 +82,7 @@ impl Context {
             config,
             metrics,
             snapshots,
+            pods: Pods::default(),
             last_backup: Notify::new(),
             backup_round: watch::Sender::new(None),
             status,
@@ -106,6 +110,10 @@ impl Context {
         *self.limiter() = EventLimiter::default();
     }
 
+    pub(super) fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(&self) -> Api<K> {
+        Api::namespaced(self.client.clone(), &self.config.namespace)
+    }
+
     pub(super) fn dkron(&self) -> Dkron<'_, DkronApi> {
         Dkron(&self.config.dkron)
     }
@@ -125,8 +133,8 @@ impl Context {
 
     /// Reads the metadata of the scheduler's Lease, which is empty if there is none.
     pub(super) async fn read_lease(&self) -> kube::Result<ObjectMeta> {
-        let leases = Api::<Lease>::namespaced(self.client.clone(), &self.config.namespace);
-        let lease = within(self.config.timing.api_timeout, leases.get_opt(object::SCHEDULER_LEASE)).await?;
+        let lease =
+            within(self.config.timing.api_timeout, self.api::<Lease>().get_opt(object::SCHEDULER_LEASE)).await?;
         Ok(lease.unwrap_or_default().metadata)
     }
 
@@ -134,9 +142,8 @@ impl Context {
     pub(super) async fn annotate_lease(&self, manager: &str, key: String, value: String) -> kube::Result<()> {
         let (name, annotations) = (Some(object::SCHEDULER_LEASE.into()), Some([(key, value)].into()));
         let lease = Lease { metadata: ObjectMeta { name, annotations, ..ObjectMeta::default() }, spec: None };
-        let leases = Api::<Lease>::namespaced(self.client.clone(), &self.config.namespace);
         let params = PatchParams::apply(manager).force();
-        leases.patch_metadata(object::SCHEDULER_LEASE, &params, &Patch::Apply(lease)).await.map(drop)
+        self.api::<Lease>().patch_metadata(object::SCHEDULER_LEASE, &params, &Patch::Apply(lease)).await.map(drop)
     }
 
     pub(super) async fn read_heartbeat(&self, cluster: &str) -> kube::Result<Option<Heartbeat>> {
@@ -216,8 +223,7 @@ impl Context {
     /// the attempt should be retried.
     pub(super) async fn publish_event(&self, type_: EventType, action: &str, reason: &str, note: &str) -> bool {
         let Some(snapshot) = self.snapshots.borrow().clone() else { return false };
-        let note = Some(events::truncate_note(note));
-        let event = Event { type_, reason: reason.into(), note, action: action.into(), secondary: None };
+        let event = events::new_event(type_, action, reason, note);
         let recorder = events::new_recorder(&self.client, &self.config);
         let regarding = snapshot.set.as_ref().unwrap_or(&snapshot.pod);
         events::publish(&recorder, &event, regarding, &self.metrics, self.config.timing.api_timeout).await

@@ -14,7 +14,6 @@ use tokio::time::{sleep, timeout};
 use super::backup::Backup;
 use super::context::{BackupRound, Context};
 use super::paused_jobs::{self, PausedJobs};
-use super::pods::Pods;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::names::path;
@@ -69,7 +68,7 @@ impl LatestJobs {
 pub(super) struct JobReader<'a> {
     context: &'a Context,
     latest: &'a LatestJobs,
-    paused: PausedJobs<'a>,
+    paused: PausedJobs,
     /// When the unblocking and the audit need their next list.
     monitor_at: Instant,
     survey: Option<Survey>,
@@ -78,11 +77,11 @@ pub(super) struct JobReader<'a> {
 }
 
 impl<'a> JobReader<'a> {
-    pub fn new(context: &'a Context, pods: &'a Pods, latest: &'a LatestJobs) -> Self {
+    pub fn new(context: &'a Context, latest: &'a LatestJobs) -> Self {
         Self {
             context,
             latest,
-            paused: PausedJobs::new(context, pods),
+            paused: PausedJobs::default(),
             monitor_at: Instant::now(),
             survey: None,
             zones: BTreeMap::new(),
@@ -138,7 +137,8 @@ impl<'a> JobReader<'a> {
         self.context.backup_round.send_replace(Some(finished).filter(|_| !round.is_restoring));
         let mut retry_after = round.retry_after;
         if is_monitored {
-            retry_after = retry_after.or(self.paused.follow_up().await.then(|| timing.backup_interval(count)));
+            let is_early = self.paused.follow_up(self.context).await;
+            retry_after = retry_after.or(is_early.then(|| timing.backup_interval(count)));
             self.monitor_at = Instant::now() + timing.job_list_interval(count);
         }
         let now = Instant::now();

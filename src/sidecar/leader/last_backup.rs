@@ -10,7 +10,6 @@ use tokio::time::{sleep, timeout};
 
 use super::backup_environment::PodEnvironment;
 use super::context::Context;
-use super::pods::Pods;
 use crate::common::diagnostics::BACKUP_TOO_LARGE;
 use crate::common::names::path;
 use crate::job_backup::sync::Synchronizer;
@@ -21,7 +20,7 @@ use crate::sidecar::api_proxy;
 const MAX_ROUNDS: usize = 4;
 
 /// Runs forever.
-pub async fn serve(context: &Context, pods: &Pods) {
+pub async fn serve(context: &Context) {
     let socket = context.config.desired_file.with_file_name(path::LAST_BACKUP_SOCKET_NAME);
     let listener = match api_proxy::bind(&socket) {
         Ok(listener) => listener,
@@ -32,14 +31,14 @@ pub async fn serve(context: &Context, pods: &Pods) {
     };
     loop {
         if let Ok(_connection) = listener.accept().await {
-            save(context, pods).await;
+            save(context).await;
         }
         // Jobs can reach the socket too.
         sleep(context.config.timing.retry_delay).await;
     }
 }
 
-async fn save(context: &Context, pods: &Pods) {
+async fn save(context: &Context) {
     if !context.snapshots.borrow().as_ref().is_some_and(|pod| pod.backup_enabled) {
         return;
     }
@@ -57,14 +56,14 @@ async fn save(context: &Context, pods: &Pods) {
     let has_timed_out = timeout(context.config.timing.last_backup_timeout, run_rounds).await.is_err();
     // A leader that has not finished a round yet is still starting its scheduler, or restoring the backup.
     if has_timed_out && context.backup_round.borrow().is_some() {
-        PodEnvironment::new(context, pods).mark_outdated().await;
+        PodEnvironment::new(context).mark_outdated().await;
     }
 }
 
 /// Follows the jobs of a terminating leader whose scheduler has stopped, until dkron closes its store. That can happen at
 /// any moment, so the rounds are as frequent as their cost allows.
-pub async fn follow_leaving_leader(context: &Context, pods: &Pods, synchronizer: &mut Synchronizer) {
-    let mut environment = PodEnvironment::new(context, pods);
+pub async fn follow_leaving_leader(context: &Context, synchronizer: &mut Synchronizer) {
+    let mut environment = PodEnvironment::new(context);
     environment.is_leaving = true;
     if !synchronizer.has_synced || !context.is_terminating() {
         return;

@@ -30,16 +30,12 @@ pub use context::Context;
 
 /// Runs until `is_leader` is closed, and the end of the last term has been recorded.
 pub async fn run(context: Context, is_leader: watch::Receiver<bool>) {
-    let pods = pods::Pods::default();
     let tasks = async {
-        tokio::join!(
-            announcements::run(&context, &pods, is_leader.clone()),
-            job_monitor::run(&context, &pods, is_leader.clone())
-        )
+        tokio::join!(announcements::run(&context, is_leader.clone()), job_monitor::run(&context, is_leader.clone()))
     };
     tokio::select! {
-        () = pods.watch(&context) => {}
-        () = last_backup::serve(&context, &pods) => {}
+        () = context.pods.watch(context.api()) => {}
+        () = last_backup::serve(&context) => {}
         _ = tasks => {}
     }
 }

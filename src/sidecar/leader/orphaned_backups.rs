@@ -2,7 +2,6 @@
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use kube::api::ListParams;
 
 use super::context::Context;
@@ -22,8 +21,7 @@ pub(super) async fn report(context: &Context, backups: &[OtherBackup]) -> bool {
 }
 
 async fn find(context: &Context, backups: &[OtherBackup]) -> kube::Result<Vec<OtherBackup>> {
-    let sets = Api::<StatefulSet>::namespaced(context.client.clone(), &context.config.namespace);
-    let pods = Api::<Pod>::namespaced(context.client.clone(), &context.config.namespace);
+    let (sets, pods) = (context.api::<StatefulSet>(), context.api::<Pod>());
     let mut orphaned = Vec::new();
     for backup in backups.iter().take(MAX_BACKUPS) {
         // Bare pods, and those of a StatefulSet that has just been deleted, still run the jobs.

@@ -4,7 +4,6 @@
 use super::backup;
 use super::backup_environment::PodEnvironment;
 use super::context::Context;
-use super::pods::Pods;
 use crate::common::diagnostics::{RESTORE_AWAITS_NODE, RESTORE_AWAITS_RUN, RESTORE_HELD};
 use crate::common::job_error::JobError;
 use crate::common::text::Names;
@@ -15,9 +14,8 @@ use crate::job_backup::{plan, restore};
 use crate::job_runs::Jobs;
 use crate::job_runs::earlier_runs::{self, Obstacle};
 
-pub(super) struct PausedJobs<'a> {
-    context: &'a Context,
-    pods: &'a Pods,
+#[derive(Default)]
+pub(super) struct PausedJobs {
     held: Names,
     has_marks_to_remove: bool,
     /// Whether a user has enabled a paused job through dkron. With its pause left, disabling it would pause it again.
@@ -30,18 +28,7 @@ fn is_removed_by_sidecar(mark: Mark) -> bool {
     matches!(mark, Mark::AwaitingRun | Mark::Overridden)
 }
 
-impl<'a> PausedJobs<'a> {
-    pub fn new(context: &'a Context, pods: &'a Pods) -> Self {
-        Self {
-            context,
-            pods,
-            held: Names::default(),
-            has_marks_to_remove: false,
-            has_pauses_to_remove: false,
-            early_lists: 0,
-        }
-    }
-
+impl PausedJobs {
     pub fn record(&mut self, jobs: &[Job]) {
         self.held = jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_held)).map(|job| &*job.name).collect();
         self.has_marks_to_remove = jobs.iter().filter_map(Mark::of).any(is_removed_by_sidecar);
@@ -50,25 +37,25 @@ impl<'a> PausedJobs<'a> {
     }
 
     /// Acts on the recorded jobs. Returns whether the next list should come early.
-    pub async fn follow_up(&self) -> bool {
+    pub async fn follow_up(&self, context: &Context) -> bool {
         let mut problems = Vec::new();
         if self.held.count > 0 {
             problems.push(JobError::new(RESTORE_HELD, self.held.to_string()));
         }
         if self.has_marks_to_remove || self.has_pauses_to_remove {
             let failure = |error: JobError| Some(JobError::new(RESTORE_AWAITS_RUN, error.detail));
-            problems.extend(self.enable_waiting().await.unwrap_or_else(failure));
+            problems.extend(Self::enable_waiting(context).await.unwrap_or_else(failure));
         }
-        self.context.show(|status| status.paused_by_restore.clone_from(&problems));
+        context.show(|status| status.paused_by_restore.clone_from(&problems));
         for problem in &problems {
-            backup::warn(self.context, problem).await;
+            backup::warn(context, problem).await;
         }
         self.has_marks_to_remove || self.early_lists > 0
     }
 
     /// Returns the problem of the jobs that go on waiting.
-    async fn enable_waiting(&self) -> Result<Option<JobError>, JobError> {
-        let dkron = &PodEnvironment::new(self.context, self.pods);
+    async fn enable_waiting(context: &Context) -> Result<Option<JobError>, JobError> {
+        let dkron = &PodEnvironment::new(context);
         let writer = Writer { dkron, distance: Distance::Local, progress: &Progress::default() };
         let listed = restore::list(dkron).await?;
         let resumed: Vec<_> = listed.jobs.iter().filter(|job| job.has_pause && !job.disabled).collect();

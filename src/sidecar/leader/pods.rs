@@ -12,7 +12,6 @@ use crate::common::k8s::watch::watch_forever;
 use crate::common::names::label;
 use crate::health::PodSummary;
 use crate::job_runs::unblock::proof::Terminations;
-use crate::sidecar::leader::context::Context;
 
 #[derive(Default)]
 pub struct Pods {
@@ -22,8 +21,7 @@ pub struct Pods {
 
 impl Pods {
     /// Runs forever.
-    pub async fn watch(&self, context: &Context) {
-        let pods = Api::<Pod>::namespaced(context.client.clone(), &context.config.namespace);
+    pub async fn watch(&self, pods: Api<Pod>) {
         let filter = ListParams::default().labels(&format!("{}=true", label::INJECTED));
         let record = |event: &Event<Pod>| {
             if let Event::InitApply(pod) | Event::Apply(pod) | Event::Delete(pod) = event {
@@ -40,7 +38,7 @@ impl Pods {
     }
 
     /// Returns `None` until the pods have been listed.
-    pub fn list(&self, context: &Context) -> Option<Vec<PodSummary>> {
-        self.summaries.has_synced().then(|| self.summaries.list(&context.config.namespace))
+    pub fn list(&self, namespace: &str) -> Option<Vec<PodSummary>> {
+        self.summaries.has_synced().then(|| self.summaries.list(namespace))
     }
 }

@@ -10,13 +10,12 @@ use crate::common::k8s::leader_service;
 use crate::health::{self, Cluster, Finding, JobsReport};
 use crate::sidecar::events;
 use crate::sidecar::leader::context::{Context, MONITORING};
-use crate::sidecar::leader::pods::Pods;
 
 /// Runs forever.
-pub async fn run(context: &Context, pods: &Pods) {
+pub async fn run(context: &Context) {
     loop {
         sleep(context.config.timing.findings_interval).await;
-        let Some(cluster) = observe(context, pods).await else { continue };
+        let Some(cluster) = observe(context).await else { continue };
         let knows_pods = !cluster.servers.is_empty();
         let findings = if knows_pods { health::findings(&cluster) } else { health::check_sidecar_status(&cluster) };
         context.metrics.set_findings(&findings);
@@ -54,8 +53,8 @@ fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
     }
 }
 
-async fn observe(context: &Context, pods: &Pods) -> Option<Cluster> {
-    let pods = pods.list(context).unwrap_or_default();
+async fn observe(context: &Context) -> Option<Cluster> {
+    let pods = context.pods.list(&context.config.namespace).unwrap_or_default();
     let name = match pods.iter().find(|pod| pod.name == context.config.pod) {
         Some(pod) => pod.cluster.clone()?,
         None => events::fetch_wrapper_state(&context.config).await?.cluster,

@@ -27,7 +27,6 @@ use super::backup::{self, Backup};
 use super::context::Context;
 use super::job_list::JobReader;
 use super::last_backup;
-use super::pods::Pods;
 use crate::dkron::DkronError;
 use crate::job_backup::sync::Synchronizer;
 use crate::job_runs::overview::response::SchedulerState;
@@ -47,28 +46,28 @@ const TOLERATED_LEADER_POLLS: u32 = 6;
 const MAX_SIGHTING_DELAY: Duration = Duration::from_secs(10);
 
 /// Monitors the jobs whenever this server is the leader.
-pub async fn run(context: &Context, pods: &Pods, mut is_leader: watch::Receiver<bool>) {
+pub async fn run(context: &Context, mut is_leader: watch::Receiver<bool>) {
     while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
         let (namespace, pod) = (&context.config.namespace, &context.config.pod);
         // A server's name is that of its cluster and an ordinal.
         let cluster = pod.rsplit_once('-').map_or(&**pod, |(cluster, _)| cluster);
         let span = error_span!("term", namespace, cluster, began = %format_args!("{:.0}", Timestamp::now()));
-        Box::pin(monitor(context, pods, &mut is_leader)).instrument(span).await;
+        Box::pin(monitor(context, &mut is_leader)).instrument(span).await;
     }
 }
 
-async fn monitor(context: &Context, pods: &Pods, is_leader: &mut watch::Receiver<bool>) {
+async fn monitor(context: &Context, is_leader: &mut watch::Receiver<bool>) {
     let (mut audit, mut synchronizer) = (AuditLoop::new(context), Synchronizer::default());
     // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
     let has_seen_stop = tokio::select! {
-        has_seen_stop = run_term(context, &mut audit, &mut synchronizer, pods, is_leader.clone()) => has_seen_stop,
-        () = findings::run(context, pods) => false,
+        has_seen_stop = run_term(context, &mut audit, &mut synchronizer, is_leader.clone()) => has_seen_stop,
+        () = findings::run(context) => false,
         () = wait_for_lost_leadership(context, is_leader) => false,
     };
     context.reset();
     let follow_jobs = async {
         tokio::select! {
-            () = last_backup::follow_leaving_leader(context, pods, &mut synchronizer), if has_seen_stop => {}
+            () = last_backup::follow_leaving_leader(context, &mut synchronizer), if has_seen_stop => {}
             () = wait_for_lost_leadership(context, is_leader), if has_seen_stop => {}
             else => {}
         }
@@ -101,17 +100,16 @@ async fn run_term(
     context: &Context,
     audit: &mut AuditLoop<'_>,
     synchronizer: &mut Synchronizer,
-    pods: &Pods,
     is_leader: watch::Receiver<bool>,
 ) -> bool {
     let term = Term::new(wait_for_scheduler(context).await);
-    let unblocker = Unblocker::new(context, &pods.terminations, term.start.elected_by);
-    let backup = Backup::new(context, pods, &term.is_restore_over, synchronizer);
+    let unblocker = Unblocker::new(context, term.start.elected_by);
+    let backup = Backup::new(context, &term.is_restore_over, synchronizer);
     // The loops run concurrently, because a restore can take minutes and must not delay the heartbeats.
     tokio::select! {
         () = unblocker.run(&term.jobs, &term.unfinished) => false,
         () = audit.run(&term) => false,
-        () = JobReader::new(context, pods, &term.jobs).run(backup, is_leader.clone()) => false,
+        () = JobReader::new(context, &term.jobs).run(backup, is_leader.clone()) => false,
         has_seen_stop = follow_scheduler(context, &term, is_leader) => has_seen_stop,
     }
 }

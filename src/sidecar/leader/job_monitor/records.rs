@@ -13,8 +13,7 @@ use hyper::{Method, Response};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
-use kube::api::{ObjectMeta, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{sleep, timeout};
 
@@ -71,13 +70,10 @@ impl<'a> Records<'a> {
         with_timeout(self.context.annotate_lease(&manager, Heartbeat::key(&self.cluster), json)).await
     }
 
-    fn config_maps(&self) -> Api<ConfigMap> {
-        Api::namespaced(self.context.client.clone(), &self.context.config.namespace)
-    }
-
     async fn apply(&self, manager: &str, config_map: &ConfigMap) -> Result<(), AuditError> {
         let (params, patch) = (PatchParams::apply(manager).force(), Patch::Apply(config_map));
-        with_timeout(self.config_maps().patch_metadata(object::MISSED_RUNS_CONFIG_MAP, &params, &patch)).await.map(drop)
+        let config_maps = self.context.api::<ConfigMap>();
+        with_timeout(config_maps.patch_metadata(object::MISSED_RUNS_CONFIG_MAP, &params, &patch)).await.map(drop)
     }
 }
 
@@ -89,14 +85,15 @@ impl DkronTransport for Records<'_> {
 
 impl Environment for Records<'_> {
     async fn read_report(&self) -> Result<Versioned, AuditError> {
-        let config_map = with_timeout(self.config_maps().get_opt(object::MISSED_RUNS_CONFIG_MAP)).await?;
+        let config_map = with_timeout(self.context.api::<ConfigMap>().get_opt(object::MISSED_RUNS_CONFIG_MAP)).await?;
         let ConfigMap { metadata, binary_data, .. } = config_map.unwrap_or_default();
         let data = Stored::from_keys(binary_data.unwrap_or_default(), &self.cluster);
         Ok(Versioned { version: metadata.resource_version, data })
     }
 
     async fn write_report(&self, Versioned { version, data }: Versioned) -> Result<(), AuditError> {
-        let mut config_map = ConfigMap { metadata: metadata(object::MISSED_RUNS_CONFIG_MAP), ..ConfigMap::default() };
+        let mut config_map = ConfigMap::default();
+        config_map.metadata.name = Some(object::MISSED_RUNS_CONFIG_MAP.into());
         config_map.metadata.resource_version = if version.is_some() {
             version
         } else {
@@ -163,8 +160,4 @@ async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> Resu
         kube::Error::Api(status) => AuditError::Unavailable(status.message),
         error => AuditError::Unavailable(format!("cannot reach the API server: {}", root_cause(&error))),
     })
-}
-
-fn metadata(name: &str) -> ObjectMeta {
-    ObjectMeta { name: Some(name.into()), ..ObjectMeta::default() }
 }

@@ -13,12 +13,12 @@ use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::types::{Execution, Member, Work};
-use crate::dkron::{DkronError, grpc, if_found};
+use crate::dkron::{DkronError, grpc};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Unfinished;
 use crate::job_runs::budget::Budget;
 use crate::job_runs::overview::response::{BlockedJob, UnblockRequest};
-use crate::job_runs::unblock::proof::{self, EndEvidence, FollowUp, RunState, Terminations};
+use crate::job_runs::unblock::proof::{self, EndEvidence, FollowUp, RunState};
 use crate::job_runs::unblock::scan;
 use crate::job_runs::unblock::watch::{Input, Policy, Step, WatchedRun};
 use crate::job_runs::unblock::watchlist::{self, Candidate, Watchlist};
@@ -31,7 +31,6 @@ const CLOSED_OUTPUT: &str = "dkron-ha closed this execution because its result w
 
 pub struct Unblocker<'a> {
     context: &'a Context,
-    terminations: &'a watch::Sender<Terminations>,
     budget: Budget,
     watchlist: Watchlist,
     /// The last request from `dkron-ha jobs unblock` that was carried out.
@@ -39,10 +38,9 @@ pub struct Unblocker<'a> {
 }
 
 impl<'a> Unblocker<'a> {
-    pub fn new(context: &'a Context, terminations: &'a watch::Sender<Terminations>, elected_by: Timestamp) -> Self {
+    pub fn new(context: &'a Context, elected_by: Timestamp) -> Self {
         Self {
             context,
-            terminations,
             budget: Budget::new(scan::BUDGET_SHARE, Timestamp::now()),
             watchlist: Watchlist::new(elected_by),
             handled_request: None,
@@ -121,8 +119,8 @@ impl<'a> Unblocker<'a> {
     }
 
     async fn read_unfinished(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
-        let executions = if_found(self.context.dkron().executions(job).await)?;
-        Ok(executions.into_iter().flatten().filter(|execution| execution.ended_at().is_none()).collect())
+        let executions = self.context.dkron().executions_or_empty(job).await?;
+        Ok(executions.into_iter().filter(|execution| execution.ended_at().is_none()).collect())
     }
 
     /// Checks each unfinished execution, and closes those whose run has ended.
@@ -201,7 +199,7 @@ impl<'a> Unblocker<'a> {
             activity: activity.as_ref(),
             is_listening: check.silent.get(&execution.node_name).is_some_and(|node| node.is_listening),
             namespace: &self.context.config.namespace,
-            terminations: &self.terminations.borrow(),
+            terminations: &self.context.pods.terminations.borrow(),
         };
         let state = proof::assess(execution, &evidence);
         tracing::debug!(

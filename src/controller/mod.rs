@@ -19,7 +19,7 @@
 //! | --- | --- | --- |
 //! | `run` | runs the reconciles that are due | yes |
 //! | `watches` | queues a namespace when an object in it changes | yes |
-//! | `reader` | lists objects for `read`, within a memory limit | yes |
+//! | `limited_list` | lists objects for `read`, within a memory limit | yes |
 //! | `queue` | which namespace is next, and when to retry one | no |
 //! | `failure`, `metrics` | how reconciles are reported | no |
 //! | `lease` | elects the replica that runs the controller | yes |
@@ -27,17 +27,17 @@
 //! | `observed` | the observed state of a namespace | no |
 //! | [`cluster`] | finds the dkron clusters in a namespace | no |
 //! | [`outage`] | which clusters have no running server | no |
-//! | `earlier_grants` | the roles that pods of earlier releases still need | no |
+//! | `earlier_role_bindings` | the roles that pods of earlier releases still need | no |
 //! | [`services`] | a cluster's Services, and checks of a user's own headless Service | no |
-//! | [`budget`] | a cluster's PodDisruptionBudget | no |
+//! | [`disruption_budget`] | a cluster's PodDisruptionBudget | no |
 //! | `takeover` | hands a Service or a budget over to the user who has applied it | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
 //! | [`injected_sets`] | which StatefulSets are injected, and why the others are not | no |
 
-pub mod budget;
 pub mod cluster;
 pub mod diff;
+pub mod disruption_budget;
 pub mod injected_sets;
 pub mod observed;
 pub mod outage;
@@ -47,13 +47,13 @@ pub mod services;
 pub mod token_renewal;
 
 mod act;
-mod earlier_grants;
+mod earlier_role_bindings;
 mod failure;
 mod lease;
+mod limited_list;
 mod metrics;
 mod queue;
 mod read;
-mod reader;
 mod run;
 mod takeover;
 mod watches;

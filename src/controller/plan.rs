@@ -13,7 +13,7 @@ use super::cluster::{Cluster, find_clusters, servers, services_used_by};
 use super::diff::is_up_to_date;
 use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, template_account};
 use super::rollout::Replacement;
-use super::{budget, earlier_grants, services, takeover};
+use super::{disruption_budget, earlier_role_bindings, services, takeover};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -153,7 +153,8 @@ impl Plan {
         };
         let services = observed.services.iter().filter(|service| !may_be_restored(&service.metadata));
         self.delete_managed(services.filter(|service| !is_service_used(service.metadata.name())));
-        self.delete.extend(observed.budgets.iter().filter(|budget| budget::is_deletable(budget)).map(to_json));
+        self.delete
+            .extend(observed.budgets.iter().filter(|budget| disruption_budget::is_deletable(budget)).map(to_json));
         self.delete_managed(&observed.secrets);
         // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
         self.delete_managed(observed.role_bindings.iter().filter(|binding| !is_account_used(binding.metadata.name())));
@@ -169,10 +170,10 @@ impl Plan {
             self.ensure(&observed.service_accounts, install::service_account(name, namespace));
         }
         for role in object::BOUND_ROLES {
-            let binding = install::role_binding(role, namespace, earlier_grants::kept_accounts(observed, role));
+            let binding = install::role_binding(role, namespace, earlier_role_bindings::kept_accounts(observed, role));
             self.ensure(&observed.role_bindings, binding);
         }
-        let retired = find_by_name(&observed.role_bindings, earlier_grants::RETIRED_BINDING);
+        let retired = find_by_name(&observed.role_bindings, earlier_role_bindings::RETIRED_BINDING);
         self.superseded.extend(retired.filter(|binding| is_managed(*binding)).map(to_json));
         if observed.has_servers() {
             self.ensure(&observed.secrets, install::token_secret(namespace));
@@ -240,19 +241,20 @@ impl Plan {
     /// Plans a cluster's PodDisruptionBudget. If another budget selects the same pods, the controller's budget is
     /// deleted instead, because Kubernetes refuses to evict a pod that two budgets select.
     fn ensure_budget(&mut self, observed: &ObservedState, cluster: &Cluster) -> Option<String> {
-        let managed = |name: &str| find_by_name(&observed.budgets, name).filter(|budget| budget::is_deletable(budget));
-        let (current, with_old_name) = (managed(&budget::name(&cluster.name)), managed(&cluster.name));
+        let managed =
+            |name: &str| find_by_name(&observed.budgets, name).filter(|budget| disruption_budget::is_deletable(budget));
+        let (current, with_old_name) = (managed(&disruption_budget::name(&cluster.name)), managed(&cluster.name));
         let mut others = observed.budgets.iter().filter(|budget| ![current, with_old_name].contains(&Some(*budget)));
         // A budget counts the ready pods that it selects. It would block evictions for good if the other servers are not
         // meant to be ready, or are not injected. The StatefulSet's status lags, so it alone does not remove a budget.
-        if others.any(|other| budget::selects(other, &cluster.pod_labels))
+        if others.any(|other| disruption_budget::selects(other, &cluster.pod_labels))
             || servers(observed, &cluster.name).any(Pod::is_ready_only_as_leader)
             || (cluster.has_plain_pods && (current.is_none() || cluster.is_opting_out))
         {
             self.delete.extend(current.into_iter().chain(with_old_name).map(to_json));
             return None;
         }
-        let created = self.ensure(&observed.budgets, budget::desired_budget(&observed.namespace, cluster));
+        let created = self.ensure(&observed.budgets, disruption_budget::desired_budget(&observed.namespace, cluster));
         if created.is_some() {
             self.superseded.extend(with_old_name.map(to_json));
         } else {

@@ -14,10 +14,10 @@ use kube::core::Selector;
 use kube::{Client, ResourceExt as _};
 
 use super::cluster::{find_clusters, services_used_by};
+use super::limited_list::{ReadError, Reader};
 use super::observed::{ObservedState, UninjectedSet, find_by_name, has_managed_label, template_account};
-use super::reader::{ReadError, Reader};
 use super::rollout::is_leader_last;
-use super::{budget, earlier_grants, injected_sets};
+use super::{disruption_budget, earlier_role_bindings, injected_sets};
 use crate::common::config::options::Options;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
@@ -54,7 +54,8 @@ pub async fn observe(
 async fn read_pods(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
     let mut agents = BTreeSet::new();
     let is_needed = |pod: &mut Pod| {
-        let kind = [earlier_grants::dependent_account(pod), pod.metadata.owning_set()].map(|it| it.map(str::to_owned));
+        let kind =
+            [earlier_role_bindings::dependent_account(pod), pod.metadata.owning_set()].map(|it| it.map(str::to_owned));
         !pod.has_finished() && (pod.metadata.server_of().is_some() || agents.insert(kind))
     };
     observed.pods = reader.list(&ListParams::default().labels(&format!("{}=true", label::INJECTED)), is_needed).await?;
@@ -136,10 +137,10 @@ async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedSt
             return true;
         }
         let covered_before = covered.len();
-        let selected = clusters.iter().filter(|cluster| budget::selects(other, &cluster.pod_labels));
+        let selected = clusters.iter().filter(|cluster| disruption_budget::selects(other, &cluster.pod_labels));
         covered.extend(selected.map(|cluster| &cluster.name));
         covered.len() > covered_before
-            || clusters.iter().any(|cluster| budget::name(&cluster.name) == other.metadata.name())
+            || clusters.iter().any(|cluster| disruption_budget::name(&cluster.name) == other.metadata.name())
     };
     observed.budgets = reader.list(&ListParams::default(), is_needed).await?;
     Ok(())

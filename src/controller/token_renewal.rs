@@ -21,7 +21,7 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::reader::named;
+use super::limited_list::named;
 use crate::common::k8s::cache::Cache;
 use crate::common::k8s::error::describe;
 use crate::common::k8s::request::within;

@@ -4,7 +4,7 @@
 //! | module | contents | I/O |
 //! | --- | --- | --- |
 //! | [`store`] | the Secret's format, and the rules for when to back up and when to restore | no |
-//! | [`proof`] | whether the restored jobs may be enabled without a person | no |
+//! | [`restore_proof`] | whether the restored jobs may be enabled without a person | no |
 //! | [`list`] | the format of one compressed job list | no |
 //! | [`items`] | reads a job list one job at a time | no |
 //! | [`kept`] | the list that retains jobs for a manual restore | no |
@@ -31,8 +31,8 @@ pub mod managed;
 pub mod one_off;
 pub mod pause;
 pub mod plan;
-pub mod proof;
 pub mod restore;
+pub mod restore_proof;
 pub mod source;
 pub mod store;
 pub mod sync;

@@ -28,7 +28,7 @@ pub enum Mark {
     ManualComplete,
     /// A node may still be running this `forbid` job. The leader's sidecar enables it once none is.
     AwaitingRun,
-    /// The backup had no [proof](super::proof), so only a person can enable or discard the job.
+    /// The backup had no [proof](super::restore_proof), so only a person can enable or discard the job.
     Held,
     /// Like `Held`, for a job that was disabled in the backup. It stays disabled when its mark is removed.
     HeldDisabled,

@@ -41,7 +41,7 @@ use serde::{Deserialize, Serialize};
 use super::kept;
 use super::list::{self, JobList};
 use super::one_off::{Outage, Unobserved};
-use super::proof::{self, Doubt, Installation, Proof, Surroundings};
+use super::restore_proof::{self, Doubt, Installation, Proof, Surroundings};
 use super::source::JobSource;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
@@ -274,7 +274,8 @@ impl<'a> ClusterBackup<'a> {
             let outage =
                 live.predecessor_stopped_by.zip(creation_time(&live.id)).map(|(start, end)| Outage { start, end });
             let restore = self.prepare_restore(now, outage)?;
-            let verdict = proof::judge(self.record.installation.as_ref(), summary.created_at, &live.surroundings);
+            let verdict =
+                restore_proof::judge(self.record.installation.as_ref(), summary.created_at, &live.surroundings);
             self.record.cluster_id.clone_from(&live.id);
             self.record.restoring = true;
             self.save_record()?;

@@ -5,7 +5,7 @@
 //! with failures.
 //!
 //! A leader that cannot make the backup match its jobs marks it as out of date, and a later restore then
-//! [enables no job](super::proof). That mark is on the scheduler's Lease, because the Secret may be the very thing that
+//! [enables no job](super::restore_proof). That mark is on the scheduler's Lease, because the Secret may be the very thing that
 //! is full or cannot be written.
 
 use std::collections::BTreeSet;
@@ -19,8 +19,8 @@ use super::apply::{Applied, Distance, Progress, Writer};
 use super::list::JobList;
 use super::pause::Mark;
 use super::plan::Origin;
-use super::proof::{self, Doubt, Proof, Surroundings};
 use super::restore::{self, Target};
+use super::restore_proof::{self, Doubt, Proof, Surroundings};
 use super::source::JobSource;
 use super::store::{self, BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Restore, Retained};
 use crate::common::job_error::JobError;
@@ -235,7 +235,8 @@ impl Synchronizer {
     ) -> Result<SyncOutcome, JobError> {
         let writer = Writer { dkron: env, distance: Distance::Local, progress: &Progress::default() };
         let existing = JobSource::from_listing(existing)?.jobs;
-        let created = restore::create(&writer, &source, &existing, Origin::Dkron, proof::mark_for(verdict)).await?;
+        let created =
+            restore::create(&writer, &source, &existing, Origin::Dkron, restore_proof::mark_for(verdict)).await?;
         drop((source, existing));
         // Read the Secret again. All clusters in the namespace share it, so another one may have written to it by now.
         let mut secret = env.read_secret().await?;

@@ -17,13 +17,12 @@
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
 //! | [`maintenance`] | the pause of `dkron-ha jobs pause` | no |
 //! | [`overview`] | whether each job is going to run, and what the leader's sidecar serves about that | no |
-//! | [`budget`] | how much of dkron's time the reads of executions may take | no |
+//! | [`read_budget`] | how much of dkron's time the reads of executions may take | no |
 //! | [`audit_loop`] | reads from dkron, stores the report, and starts jobs | yes |
 
 pub mod activity;
 pub mod audit;
 pub mod audit_loop;
-pub mod budget;
 pub mod catch_up;
 pub mod earlier_runs;
 pub mod history;
@@ -32,6 +31,7 @@ pub mod logs;
 pub mod long_runs;
 pub mod maintenance;
 pub mod overview;
+pub mod read_budget;
 pub mod report;
 pub mod requests;
 pub mod schedule;

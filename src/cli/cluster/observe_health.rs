@@ -24,7 +24,7 @@ use crate::common::names::{path, port};
 use crate::controller::cluster::find_clusters;
 use crate::controller::observed::{ObservedState, find_by_name};
 use crate::controller::services::find_other_owner;
-use crate::controller::{budget, injected_sets};
+use crate::controller::{disruption_budget, injected_sets};
 use crate::dkron::Dkron;
 use crate::health::{self, Cluster, JobsReport, PlainServer, PodSummary, Replicas, SharedService, Wrappers};
 use crate::job_runs::overview::response::JobsStatus;
@@ -152,7 +152,11 @@ fn find_overlapping_budgets(budgets: &[PodDisruptionBudget], name: &str, pods: &
     // Kubernetes evicts a pod that is not running without asking any budget.
     let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name) && pod.is_running());
     let selecting = |pod: &Pod| {
-        budgets.iter().filter(|it| budget::selects(it, pod.labels())).map(ResourceExt::name_any).collect::<Vec<_>>()
+        budgets
+            .iter()
+            .filter(|it| disruption_budget::selects(it, pod.labels()))
+            .map(ResourceExt::name_any)
+            .collect::<Vec<_>>()
     };
     servers.map(selecting).find(|names| names.len() > 1)
 }

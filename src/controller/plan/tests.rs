@@ -294,7 +294,7 @@ fn a_users_account_keeps_a_role_only_while_a_pod_of_an_earlier_release_uses_it()
         }
         store(&mut observed, bindings.clone());
         assert_eq!(kind_and_name(&plan(&observed).superseded[0]), "RoleBinding/dkron-ha-server-no-patch");
-        object::BOUND_ROLES.map(|role| Vec::from_iter(earlier_grants::kept_accounts(&observed, role)).join(","))
+        object::BOUND_ROLES.map(|role| Vec::from_iter(earlier_role_bindings::kept_accounts(&observed, role)).join(","))
     };
     assert_eq!(users_accounts(json!({})), ["chart", "workers", ""]);
     assert_eq!(users_accounts(json!({ "stamp.dkron-ha.io/own-rights": "true" })), ["", "", ""]);

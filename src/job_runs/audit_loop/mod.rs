@@ -12,10 +12,10 @@
 //! | `later_runs` | records that a job has run since its miss |
 //! | `starts` | claims, starts and confirms catch-ups |
 //! | `requests` | selects the jobs that `dkron-ha jobs run --missed` starts |
-//! | `news` | what still has to be announced in Events |
+//! | `events` | what still has to be announced in Events |
 
+mod events;
 mod later_runs;
-mod news;
 mod read_logs;
 mod requests;
 mod round;
@@ -27,14 +27,14 @@ use std::time::Duration;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tokio::sync::oneshot;
 
-pub use news::News;
+pub use events::News;
 
 use super::Jobs;
 use super::activity::Unfinished;
-use super::budget::Budget;
 use super::catch_up::{RunAnswer, Window};
 use super::logs::Logs;
 use super::overview::response::AuditStatus;
+use super::read_budget::Budget;
 use super::report::{ALERT_PERIOD, Heartbeat, Miss, MissState, Progress, Report, SchedulerStart, Stored, Transition};
 use super::requests::{DEFAULT_PERIOD, Reply, Request};
 use crate::common::protocol::run_log::{RunLog, RunLogQuery};

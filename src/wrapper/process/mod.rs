@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `find` | locates executables |
 //! | `dkron_start` | reads the settings of one execution of dkron, and applies the wrapper's changes |
-//! | `child`, `signals` | start and reap the child; receive signals |
+//! | `child`, `incoming_signals` | start and reap the child; receive signals |
 //! | `exit_watch` | waits for the exit of any other process |
 //! | `kill` | kills processes with their descendants |
 //! | `shim` | runs in place of dkron when a script starts it |
@@ -22,12 +22,12 @@ pub mod dkron_cli;
 pub mod dkron_start;
 pub mod exit_watch;
 pub mod find;
+pub mod incoming_signals;
 pub mod jobs;
 pub mod kill;
 pub mod proc_fs;
 pub mod run_activity;
 pub mod shim;
-pub mod signals;
 pub mod table;
 pub mod takeover;
 pub mod time_zones;

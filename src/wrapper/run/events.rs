@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::wrapper::agent;
 use crate::wrapper::polling::InputSender;
+use crate::wrapper::process::incoming_signals::CaughtSignal;
 use crate::wrapper::process::shim::WaitingShim;
-use crate::wrapper::process::signals::CaughtSignal;
 use crate::wrapper::server::Input;
 
 #[derive(Debug)]

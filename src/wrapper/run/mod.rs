@@ -38,7 +38,7 @@ use std::sync::mpsc::Sender;
 
 use super::exit::Exit;
 use super::fatal_error::FatalError;
-use super::process::{child, signals};
+use super::process::{child, incoming_signals};
 
 use container::Container;
 use context::RunContext;
@@ -76,6 +76,6 @@ fn supervise(find_dkron: bool, args: Vec<OsString>) -> Result<Exit, FatalError> 
 /// Takes on the duties of an init process: receiving signals and adopting orphans.
 fn set_up_init_process(sender: Sender<Event>) -> std::io::Result<()> {
     // Ignore a failure to queue the signal for the main loop, which only happens while the wrapper is exiting.
-    signals::listen(move |caught| drop(sender.send(Event::Signal(caught))))?;
+    incoming_signals::listen(move |caught| drop(sender.send(Event::Signal(caught))))?;
     child::adopt_orphans()
 }

@@ -25,7 +25,7 @@ use crate::wrapper::join_probe;
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::model::{Fault, Health, ProcessChange};
 use crate::wrapper::process::dkron_start::Changes;
-use crate::wrapper::process::signals::{self, CaughtSignal};
+use crate::wrapper::process::incoming_signals::{self, CaughtSignal};
 use crate::wrapper::settings::command::AgentJoin;
 use crate::wrapper::settings::config_file;
 use crate::wrapper::unmanaged::UnmanagedServer;
@@ -178,7 +178,7 @@ impl NonServerSupervisor<'_> {
                 Ok(())
             }
             Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => {
-                signals::suspend_with_group(signal);
+                incoming_signals::suspend_with_group(signal);
                 Ok(())
             }
             Some(Event::ServerInput(_) | Event::Signal(CaughtSignal::Child)) => Ok(()),

@@ -21,9 +21,9 @@ use crate::wrapper::http_server::shared_status::{Counters, Snapshot};
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::model::Health;
 use crate::wrapper::process::find;
+use crate::wrapper::process::incoming_signals::{self, CaughtSignal};
 use crate::wrapper::process::proc_fs::RunningDkron;
 use crate::wrapper::process::shim;
-use crate::wrapper::process::signals::{self, CaughtSignal};
 use crate::wrapper::server::StateMachine;
 
 /// How often the wrapper looks for dkron. A dkron that bypasses the shim needs much longer than this to join a cluster.
@@ -69,7 +69,7 @@ pub fn wait_for_dkron<'a>(
                 stop_signal = stop_signal.or(matches!(signal, Signal::TERM | Signal::INT).then_some(signal));
                 command.forward(signal);
             }
-            Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => signals::suspend_with_group(signal),
+            Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => incoming_signals::suspend_with_group(signal),
             _ => {}
         }
         if Instant::now() >= next_poll {

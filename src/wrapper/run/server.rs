@@ -33,7 +33,7 @@ use crate::wrapper::log::{info, warn};
 use crate::wrapper::model::ProcessChange;
 use crate::wrapper::polling::Poller;
 use crate::wrapper::process::dkron_start::Changes;
-use crate::wrapper::process::signals::{self, CaughtSignal};
+use crate::wrapper::process::incoming_signals::{self, CaughtSignal};
 use crate::wrapper::server::{
     Action, DiskPreparation, EVENT_RESERVE, Input, Launch, Reason, RestartCause, StateMachine,
 };
@@ -390,7 +390,7 @@ impl<'a> Supervisor<'a> {
             return self.step(Input::Stop);
         }
         let is_delivered = if caught == CaughtSignal::FromTerminal(signal) {
-            signals::suspend_with_group(signal);
+            incoming_signals::suspend_with_group(signal);
             self.command.is_running()
         } else {
             self.command.forward(signal)

@@ -17,8 +17,8 @@ use crate::wrapper::exit::Exit;
 use crate::wrapper::log::{info, warn};
 use crate::wrapper::model::{ProcessChange, Restartable};
 use crate::wrapper::process::child::{self, StartError, Streams};
+use crate::wrapper::process::incoming_signals::{self, CaughtSignal};
 use crate::wrapper::process::shim::{Instruction, WaitingShim};
-use crate::wrapper::process::signals::{self, CaughtSignal};
 use crate::wrapper::process::table::{DkronPid, ProcessId, ProcessTable};
 use crate::wrapper::process::tracker::{Awaited, DkronState, Effect, Reading, StopRequest, Tracker};
 use crate::wrapper::process::{exit_watch, jobs, kill, proc_fs};
@@ -340,7 +340,7 @@ impl Command {
             }
             Effect::SignalCommand(command, signal) => {
                 if self.stop_signal() == Some(signal) {
-                    info(format_args!("passing {} to the container's command", signals::name(signal)));
+                    info(format_args!("passing {} to the container's command", incoming_signals::name(signal)));
                 }
                 send(command, signal);
             }
@@ -375,7 +375,7 @@ impl Command {
         }
         let stopped = || {
             let signal = self.stop_signal()?;
-            info(format_args!("exiting on {} while dkron is not running", signals::name(signal)));
+            info(format_args!("exiting on {} while dkron is not running", incoming_signals::name(signal)));
             Some(Exit::Signal(signal.as_raw()))
         };
         self.final_exit = exit.or_else(stopped).or(Some(Exit::Code(code)));

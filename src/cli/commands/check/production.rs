@@ -16,7 +16,7 @@ use crate::common::diagnostics::NOT_FOR_PRODUCTION;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::text::list_names;
-use crate::controller::{budget, cluster};
+use crate::controller::{cluster, disruption_budget};
 use crate::injection::Profile;
 
 pub fn check_webhook(deployment: &Deployment) -> CheckResult {
@@ -59,7 +59,7 @@ fn find_faults(snapshot: &NamespaceSnapshot<'_>, budgets: &ApiResult<Vec<PodDisr
     for member in &members {
         let size = |cluster| members.iter().filter(|other| other.pod.metadata.server_of() == cluster).count();
         let is_guarded = policies.iter().any(|policy| member.is_guarded_by(policy));
-        let has_budget = budgets.iter().any(|it| budget::selects(it, member.pod.labels()));
+        let has_budget = budgets.iter().any(|it| disruption_budget::selects(it, member.pod.labels()));
         let (cluster, profile) = (member.pod.metadata.server_of(), &member.profile);
         let is_agent = cluster.is_none();
         let rules = [

@@ -6,7 +6,7 @@
 //! | module | contents | I/O |
 //! | --- | --- | --- |
 //! | `steps` | what to do next | no |
-//! | `quiet` | when to replace a pod, and which runs that has cost | no |
+//! | `quiet_moment` | when to replace a pod, and which runs that has cost | no |
 //! | `observe` | reads the pods, and asks dkron about them | yes |
 //! | `preflight` | what speaks against beginning | yes |
 //! | `replace` | replaces one pod, and compares the jobs afterwards | yes |
@@ -14,7 +14,7 @@
 
 mod observe;
 mod preflight;
-mod quiet;
+mod quiet_moment;
 mod records;
 mod replace;
 mod steps;

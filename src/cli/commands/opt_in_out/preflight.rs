@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::observe::Observed;
 use super::steps::Direction;
-use super::{POLL_INTERVAL, quiet};
+use super::{POLL_INTERVAL, quiet_moment};
 use crate::cli::cluster::api_client::{PodProxy, dry_run_create};
 use crate::cli::commands::check::admission::{check_pod_dry_run, sample_pod};
 use crate::cli::commands::uninject::policies::INJECTED_LABELS;
@@ -79,7 +79,7 @@ pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<St
             (Dkron(&proxy).jobs().await?, Dkron(&proxy).dispatched_executions().await.unwrap_or_default());
         let running = list_names(running.iter().map(|run| &*run.job_name));
         let due = list_names(
-            jobs.iter().filter(|job| !quiet::due_times(job, now..now + SOON).is_empty()).map(|job| &*job.name),
+            jobs.iter().filter(|job| !quiet_moment::due_times(job, now..now + SOON).is_empty()).map(|job| &*job.name),
         );
         let [running, due] = [running, due].map(|names| if names.is_empty() { "none".into() } else { names });
         writeln!(plan, "Jobs: {}. Running: {running}. Due within {SOON:#}: {due}.", jobs.len())?;

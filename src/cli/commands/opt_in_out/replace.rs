@@ -12,7 +12,7 @@ use kube::{Api, Client};
 use tokio::time::sleep;
 
 use super::observe::Observed;
-use super::quiet::{self, Timetable};
+use super::quiet_moment::{self, Timetable};
 use super::steps::{Node, Step};
 use super::{POLL_INTERVAL, preflight, records};
 use crate::cli::cluster::api_client::PodProxy;
@@ -96,7 +96,7 @@ async fn wait_until_quiet(
     let jobs = dkron.jobs().await?;
     let timetable = Timetable::new(&jobs, began..deadline, needed);
     let is_awaited = |run: &Execution| {
-        node.is_injected || jobs.iter().any(|job| *job.name == *run.job_name && quiet::is_scheduled(job, run))
+        node.is_injected || jobs.iter().any(|job| *job.name == *run.job_name && quiet_moment::is_scheduled(job, run))
     };
     loop {
         let now = Timestamp::now();
@@ -159,12 +159,13 @@ pub async fn finish(client: &Client, observed: &Observed) -> anyhow::Result<usiz
     let (window, waited) = (saved.replacement.since..Timestamp::now(), Instant::now());
     let mut lost = 0;
     for job in Dkron(dkron).jobs().await?.iter().filter(|job| every_period(&job.schedule).is_none()) {
-        if quiet::due_times(job, window.clone()).is_empty() || before.jobs.iter().all(|old| old.name != job.name) {
+        if quiet_moment::due_times(job, window.clone()).is_empty() || before.jobs.iter().all(|old| old.name != job.name)
+        {
             continue;
         }
         sleep(START_DELAY.saturating_sub(waited.elapsed())).await;
         let Some(executions) = if_found(Dkron(dkron).executions(&job.name).await)? else { continue };
-        if let times @ [first, ..] = &quiet::lost_runs(job, &executions, window.clone())[..] {
+        if let times @ [first, ..] = &quiet_moment::lost_runs(job, &executions, window.clone())[..] {
             writeln!(
                 io::stdout(),
                 "lost: {} of {}, from {first:.0}",

@@ -11,8 +11,10 @@ use std::time::Duration;
 
 use rustix::process::{Pid, geteuid, getpid};
 
+use super::dkron_cli::RUNNING_PIDS;
 use super::table::{Details, DkronPid, Process, ProcessId, ProcessTable};
 use crate::common::dkron_args::Environment;
+use crate::wrapper::sys::threads::lock;
 
 /// Passes the address of the wrapper's socket, as JSON, through the start script to the shim.
 pub const LAUNCH_ENV_VAR: &str = "DKRON_HA_LAUNCH";
@@ -32,12 +34,13 @@ pub fn path(pid: Pid, file: &str) -> PathBuf {
     format!("/proc/{}/{file}", pid.as_raw_pid()).into()
 }
 
-/// Returns `None` if `/proc` does not even list the wrapper.
+/// Leaves out the wrapper's own dkron commands. Returns `None` if `/proc` does not even list the wrapper.
 pub fn read_table() -> Option<ProcessTable> {
     fs::metadata(path(getpid(), "stat")).ok()?;
     let entries = fs::read_dir("/proc").ok()?.flatten();
     let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-    Some(ProcessTable::new(getpid(), pids.filter_map(read_process), add_details))
+    let processes = pids.filter_map(read_process).filter(|process| !lock(&RUNNING_PIDS).contains(&process.id.pid));
+    Some(ProcessTable::new(getpid(), processes, add_details))
 }
 
 /// Reads a process without its details. Returns `None` if it has exited.

@@ -300,7 +300,7 @@ impl ProcessTable {
     /// detaches itself, and `app & exec dkron` makes the application a child of dkron. Its environment may be
     /// unreadable or cleared, so a start before dkron counts too, and so does any daemon beside a script.
     fn is_from_command(&self, process: &Process, setup: &Range<Duration>) -> bool {
-        // The wrapper's own children are dkron's CLI, and an exiting one has no name.
+        // dkron's own programs are no application, and an exiting process has no name.
         let is_daemon = process.parent == self.wrapper && !process.program().is_empty() && !process.has_dkrons_name();
         let may_be_from_script = setup.contains(&process.id.started_after_boot) || (is_daemon && !setup.is_empty());
         (process.details.has_script_variable || may_be_from_script)

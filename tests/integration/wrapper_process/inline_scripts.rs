@@ -95,3 +95,15 @@ fn rewritten_script_passes_the_replaced_flags_to_dkron() {
         check_script(pod, &script, kept_args);
     }
 }
+
+/// The wrapper runs `dkron version` beside a new server. If an image's `dkron` is a script, that process is a shell.
+#[test]
+fn the_wrappers_own_dkron_command_is_no_application_of_the_script() {
+    let mut pod = TestPod::standalone(&[]);
+    let dkron = r#"[ "$1" = agent ] || { : >"${0%/*}/asked"; sleep 10; exit; }
+until [ -e "${0%/*}/asked" ]; do sleep 0.1; done; exit 2"#;
+    write_fake_dkron(&pod.path(""), dkron);
+    pod.dkron_command = vec!["/bin/sh".into(), "-c".into(), "dkron agent --server; exit $?".into()];
+    pod.set_desired_state(1, &[0]);
+    pod.wrapper_command(&[0]).spawn().wait_for_text("stderr", "dkron exited unexpectedly with code 2");
+}

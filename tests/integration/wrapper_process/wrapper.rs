@@ -148,6 +148,9 @@ impl RunningWrapper {
 
 impl Drop for RunningWrapper {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("the wrapper's stderr:\n{}", self.read("stderr"));
+        }
         if self.child.try_wait().is_ok_and(|status| status.is_some()) {
             return;
         }

@@ -25,7 +25,7 @@ struct Manifest {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ManifestMetadata {
-    labels: BTreeMap<String, Value>,
+    labels: Option<BTreeMap<String, Value>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -54,7 +54,7 @@ impl Manifest {
         let labels = keys("/f:metadata/f:labels").filter_map(|key| Some((key.strip_prefix("f:")?.into(), Value::Null)));
         let ports = keys("/f:spec/f:ports").filter_map(|key| serde_json::from_str(key.strip_prefix("k:")?).ok());
         let spec = ManifestSpec { selector: None, ports: ports.collect() };
-        Some(Self { metadata: ManifestMetadata { labels: labels.collect() }, spec })
+        Some(Self { metadata: ManifestMetadata { labels: Some(labels.collect()) }, spec })
     }
 
     fn lists(&self, port: &ServicePort) -> bool {
@@ -91,7 +91,7 @@ pub fn release<K: Resource<DynamicType = ()>>(resource: &K) -> Option<Value> {
     let metadata = resource.meta();
     let manifest = Manifest::applied_to(metadata)?;
     if metadata.label(label::MANAGED_BY) != Some(object::CONTROLLER)
-        || manifest.metadata.labels.contains_key(label::MANAGED_BY)
+        || manifest.metadata.labels.is_some_and(|labels| labels.contains_key(label::MANAGED_BY))
     {
         return None;
     }

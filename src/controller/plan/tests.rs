@@ -475,7 +475,8 @@ fn releases_a_service_that_a_user_has_applied_without_breaking_it() {
         assert_eq!([&service["metadata"]["labels"], &service["metadata"]["ownerReferences"]], [&json!({}), &json!([])]);
         Some((service["spec"]["selector"].clone(), service["spec"]["ports"].as_array()?.len()))
     };
-    let manifest = || json!({ "spec": { "selector": { "app": "x" }, "ports": [{ "port": 8080 }] } });
+    let spec = json!({ "selector": { "app": "x" }, "ports": [{ "port": 8080 }] });
+    let manifest = || json!({ "metadata": { "labels": null }, "spec": spec });
     assert_eq!(spec_after_release(manifest(), json!({ "selector": { "app": "x" } })), Some((json!({ "app": "x" }), 1)));
     let reverted = spec_after_release(manifest(), json!({}));
     assert_eq!(reverted, Some((json!({ (label::SERVER_OF): "dkron" }), 1)), "it must still select the servers");

@@ -87,21 +87,22 @@ impl<'a> PodEnvironment<'a> {
 
     /// The nodes outside of `pods`, such as agents in other namespaces. They may not have joined the new cluster yet, but
     /// the report of missed runs remembers those of the old one.
-    async fn other_nodes(&self, cluster: &str, pods: &[PodSummary]) -> Vec<PodSummary> {
-        let stored =
-            self.send(self.context.api::<ConfigMap>().get(object::MISSED_RUNS_CONFIG_MAP)).await.unwrap_or_default();
-        let report = Stored::from_keys(stored.binary_data.unwrap_or_default(), cluster).decode().unwrap_or_default();
+    async fn other_nodes(&self, cluster: &str, pods: &[PodSummary]) -> Option<Vec<PodSummary>> {
+        let stored = self.send(self.context.api::<ConfigMap>().get_opt(object::MISSED_RUNS_CONFIG_MAP)).await.ok()?;
+        let keys = stored.and_then(|stored| stored.binary_data).unwrap_or_default();
+        // The audit reports and replaces a damaged report, so waiting would not bring its nodes back.
+        let report = Stored::from_keys(keys, cluster).decode().unwrap_or_default();
         let stays = report.nodes.latest_since(Timestamp::now() - RECENT_NODE_AGE);
         let mut nodes: BTreeMap<_, _> =
             stays.into_values().map(|stay| (stay.node.clone(), stay.tags.clone())).collect();
-        nodes.extend(Dkron(self).members().await.into_iter().flatten().map(|member| (member.name, member.tags)));
+        nodes.extend(Dkron(self).members().await.ok()?.into_iter().map(|member| (member.name, member.tags)));
         let to_pod = |(name, tags): (String, Tags)| {
             let ip = tags.rpc_address().map(|address| address.ip()).filter(|_| !tags.is_server())?;
             let wrapper_port = Some(self.context.config.wrapper_port);
             let is_known = pods.iter().any(|pod| pod.ips.contains(&ip));
             (!is_known).then(|| PodSummary { name, ips: vec![ip], wrapper_port, ..PodSummary::default() })
         };
-        nodes.into_iter().filter_map(to_pod).collect()
+        Some(nodes.into_iter().filter_map(to_pod).collect())
     }
 
     async fn send<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, JobError> {
@@ -125,7 +126,9 @@ impl Target for PodEnvironment<'_> {
         let Some((pods, cluster)) = pods.zip(self.cluster().ok()) else {
             return earlier_runs::all_unknown(jobs, "the sidecar cannot list the pods");
         };
-        let other_nodes = &self.other_nodes(&cluster, &pods).await;
+        let Some(other_nodes) = &self.other_nodes(&cluster, &pods).await else {
+            return earlier_runs::all_unknown(jobs, "the sidecar cannot list the nodes");
+        };
         let dispatched = &Dkron(self).dispatched_executions().await.unwrap_or_default();
         RunSearch { cluster: &cluster, pods: &pods, other_nodes, dispatched }.find(self.context, jobs).await
     }

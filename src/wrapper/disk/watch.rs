@@ -23,7 +23,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// # Errors
 /// The thread cannot be spawned.
 pub fn start(data_dir: DataDir, status: Arc<SharedStatus>, send_input: InputSender) -> io::Result<()> {
-    let mut known = data_dir.snapshots().unwrap_or_default();
+    let mut known = data_dir.snapshots().ok();
     let mut reported_at: Option<Instant> = None;
     let watch = move || {
         loop {
@@ -39,8 +39,9 @@ pub fn start(data_dir: DataDir, status: Arc<SharedStatus>, send_input: InputSend
                 Some(_) | None => {}
             }
             if let Ok(snapshots) = data_dir.snapshots() {
-                snapshots.difference(&known).for_each(|_| send_input(Input::SnapshotSaved));
-                known = snapshots;
+                let new = known.iter().flat_map(|known| snapshots.difference(known));
+                new.for_each(|_| send_input(Input::SnapshotSaved));
+                known = Some(snapshots);
             }
         }
     };

@@ -75,9 +75,8 @@ pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<St
     }
     if let Some(leader) = observed.leader() {
         let (proxy, now) = (PodProxy::to_dkron(client, leader), Timestamp::now());
-        let (jobs, running) =
-            (Dkron(&proxy).jobs().await?, Dkron(&proxy).dispatched_executions().await.unwrap_or_default());
-        let running = list_names(running.iter().map(|run| &*run.job_name));
+        let (jobs, running) = (Dkron(&proxy).jobs().await?, Dkron(&proxy).dispatched_executions().await);
+        let running = running.map_or("unknown".into(), |runs| list_names(runs.iter().map(|run| &*run.job_name)));
         let due = list_names(
             jobs.iter().filter(|job| !quiet_moment::due_times(job, now..now + SOON).is_empty()).map(|job| &*job.name),
         );
@@ -153,7 +152,7 @@ async fn find_jobs_only_in_backup(client: &Client, observed: &Observed) -> anyho
     let saved = JobSource::from_gzip(backup.0, usize::MAX)?.jobs;
     let missing =
         list_names(saved.iter().filter(|job| !job.ephemeral).map(|job| &*job.name).filter(|job| !live.contains(*job)));
-    let fix = format!("`dkron-ha jobs export -n {namespace} {name} --copy latest` prints them");
+    let fix = format!("`dkron-ha jobs export -n {namespace} {name} --copy=latest` prints them");
     Ok((!missing.is_empty()).then(|| format!("the backup would be deleted, but only it has the jobs {missing}; {fix}")))
 }
 

@@ -8,6 +8,10 @@ use crate::fake_dkron::{FakeDkron, parse_jobs};
 
 /// Restores two `forbid` jobs beside an agent that has a run from before, with these processes.
 async fn restore_beside_a_run(processes: Option<Value>) -> Fixture {
+    restore_into(FakeDkron { processes, sockets: json!([{"createdAt": 1}]), ..FakeDkron::empty("second") }).await
+}
+
+async fn restore_into(dkron: FakeDkron) -> Fixture {
     let fixture = Fixture::start(json!({
         "metadata": {"labels": {"dkron-ha.io/injected": "true", "dkron-ha.io/server-of": "dkron"}},
         "spec": {"containers": [{"name": "dkron", "env": [{"name": "DKRON_HA_ROLE", "value": "server"}]}]},
@@ -20,9 +24,7 @@ async fn restore_beside_a_run(processes: Option<Value>) -> Fixture {
     let forbid = |executor| json!({"name": executor, "executor": executor, "concurrency": "forbid"});
     fixture.dkron().api.jobs.extend(parse_jobs(["shell", "http"].map(forbid)));
     fixture.wait_for_backup(22).await;
-    fixture
-        .replace_dkron(FakeDkron { processes, sockets: json!([{"createdAt": 1}]), ..FakeDkron::empty("second") })
-        .await;
+    fixture.replace_dkron(dkron).await;
     fixture.wait_for_event("JobsRestored", "restored 22 jobs").await;
     fixture
 }
@@ -54,5 +56,16 @@ async fn a_node_that_does_not_answer_needs_a_person_unless_it_returns() {
 
     fixture.dkron().sockets = json!([]);
     fixture.dkron().processes = Some(json!([]));
+    wait_until("the jobs to be enabled", || disabled(&fixture).is_empty()).await;
+}
+
+/// An agent in another namespace is known only as a member of Serf.
+#[tokio::test]
+async fn jobs_wait_while_the_members_cannot_be_listed() {
+    let fixture = restore_into(FakeDkron { failing_paths: vec!["/v1/members"], ..FakeDkron::empty("second") }).await;
+    fixture.wait_for_event("JobsHeld", "cannot list the nodes").await;
+    assert_eq!(disabled(&fixture), ["http", "shell"]);
+
+    fixture.dkron().failing_paths.clear();
     wait_until("the jobs to be enabled", || disabled(&fixture).is_empty()).await;
 }

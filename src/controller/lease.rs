@@ -248,7 +248,6 @@ mod tests {
             }
         });
         let leases = Api::namespaced(Client::new(api_server, "dkron-ha"), "dkron-ha");
-        let mut candidate = Candidate { identity: "a".into(), last_seen: None };
-        assert!(tokio::time::timeout(Duration::from_secs(120), acquire(&leases, &mut candidate)).await.is_ok());
+        assert!(tokio::time::timeout(Duration::from_secs(120), acquire(&leases, &mut candidate("a"))).await.is_ok());
     }
 }

@@ -56,6 +56,8 @@ mod queue;
 mod read;
 mod run;
 mod takeover;
+#[cfg(test)]
+mod test_data;
 mod watches;
 
 pub use act::api_resource;

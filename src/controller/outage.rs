@@ -99,6 +99,7 @@ mod tests {
 
     use super::*;
     use crate::common::names::{env, label};
+    use crate::controller::test_data::timestamp;
 
     fn pod(status: &Value) -> Pod {
         let container = json!({"name": "dkron", "env": [{"name": env::ROLE, "value": "server"}]});
@@ -171,11 +172,10 @@ mod tests {
 
     #[test]
     fn only_an_outage_that_lasts_has_an_event() {
-        let at = |second| Timestamp::from_second(second).unwrap();
         let mut states = Vec::new();
         let mut has_event = |second, pods| {
-            states = find_states(&ObservedState { now: at(second), ..namespace(&json!({}), pods) }, &states);
-            states[0].event(at(second)).is_some()
+            states = find_states(&ObservedState { now: timestamp(second), ..namespace(&json!({}), pods) }, &states);
+            states[0].event(timestamp(second)).is_some()
         };
         assert_eq!([0, 89, 90].map(|second| has_event(second, Vec::new())), [false, false, true]);
         assert!(!has_event(100, vec![pod_in(&json!({"running": {}}))]) && !has_event(200, Vec::new()));

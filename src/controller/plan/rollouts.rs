@@ -85,8 +85,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::common::names::label;
     use crate::controller::plan::plan;
+    use crate::controller::test_data::{NOW, from_json, leader, ready_for, server, timestamp, unready_for};
 
     /// A namespace in which the StatefulSet `dkron` is rolling out revision `b`. Its two servers have the given
     /// revisions, and `dkron-0` is the leader.
@@ -97,31 +97,13 @@ mod tests {
             "spec": { "replicas": 2, "minReadySeconds": 5, "selector": {}, "template": {} },
             "status": { "replicas": 2, "updateRevision": "b" },
         });
-        let owner = json!({
-            "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "uid": "u-1", "controller": true,
-        });
-        let pod = |ordinal: usize| -> Pod {
-            let labels = json!({
-                "controller-revision-hash": revisions[ordinal], (label::INJECTED): "true",
-                (label::LEADER): (ordinal == 0).to_string(),
-            });
-            let pod = json!({
-                "metadata": {
-                    "name": format!("dkron-{ordinal}"), "uid": format!("p-{ordinal}"),
-                    "labels": labels, "ownerReferences": [owner],
-                },
-                "status": {
-                    "conditions": [{ "type": "Ready", "status": "True", "lastTransitionTime": "1970-01-01T00:00:00Z" }],
-                },
-            });
-            serde_json::from_value(pod).expect("a valid Pod")
-        };
+        let pods = [leader(0, revisions[0]), server(1, revisions[1])].map(from_json);
         ObservedState {
             namespace: "billing".into(),
             opted_in: true,
-            sets: vec![serde_json::from_value(set).expect("a valid StatefulSet")],
-            leader_last_pods: [("u-1".to_owned(), vec![pod(0), pod(1)])].into(),
-            now: "2026-01-01T00:00:00Z".parse().expect("a valid timestamp"),
+            sets: vec![from_json(set)],
+            leader_last_pods: [("u-1".to_owned(), pods.into())].into(),
+            now: timestamp(NOW),
             ..ObservedState::default()
         }
     }
@@ -178,27 +160,21 @@ mod tests {
         assert!(plan.replacements.is_empty() && plan.events.is_empty());
     }
 
-    /// Returns the plan for a rollout of two servers in which only the follower is updated. The follower's `Ready`
-    /// condition has the status `ready` and the transition time `since`.
-    fn plan_with_follower(ready: &str, since: &str) -> Plan {
-        let mut observed = mid_rollout(None, ["a", "b"]);
-        let pods = observed.leader_last_pods.get_mut("u-1").expect("the StatefulSet's pods");
-        let condition = json!({ "type": "Ready", "status": ready, "lastTransitionTime": since });
-        let status = json!({ "conditions": [condition], "containerStatuses": [] });
-        pods[1].status = serde_json::from_value(status).expect("a valid pod status");
-        plan(&observed)
-    }
-
     #[test]
     fn settling_requeues_soon_and_only_a_pause_warns() {
-        let settling = plan_with_follower("True", "2025-12-31T23:59:58Z");
+        let plan_with_follower = |follower| {
+            let mut observed = mid_rollout(None, ["a", "b"]);
+            observed.leader_last_pods.get_mut("u-1").expect("the StatefulSet's pods")[1] = from_json(follower);
+            plan(&observed)
+        };
+        let settling = plan_with_follower(ready_for(server(1, "b"), 2));
         assert!(
             settling.requeue_soon && settling.replacements.is_empty() && settling.events.is_empty(),
             "{settling:?}"
         );
-        let waiting = plan_with_follower("False", "2025-12-31T23:59:58Z");
+        let waiting = plan_with_follower(unready_for(server(1, "b"), 2));
         assert!(!waiting.requeue_soon && waiting.replacements.is_empty() && waiting.events.is_empty(), "{waiting:?}");
-        let paused = plan_with_follower("False", "2025-12-31T23:50:00Z");
+        let paused = plan_with_follower(unready_for(server(1, "b"), 600));
         assert!(paused.replacements.is_empty() && paused.events[0].is_warning, "{paused:?}");
         assert_eq!(paused.events[0].reason, "RolloutPaused");
     }

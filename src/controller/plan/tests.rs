@@ -7,10 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::*;
-
-fn from_json<T: DeserializeOwned>(value: Value) -> T {
-    serde_json::from_value(value).expect("a valid Kubernetes object")
-}
+use crate::controller::test_data::from_json;
 
 fn empty_namespace(opted_in: bool) -> ObservedState {
     ObservedState { namespace: "billing".into(), opted_in, ..ObservedState::default() }
@@ -36,6 +33,11 @@ fn bare_server(account: &str) -> Value {
         "metadata": { "name": "solo-0", "namespace": "billing", "labels": { (label::SERVER_OF): "solo" } },
         "spec": { "containers": [], "serviceAccountName": account },
     })
+}
+
+/// The plan for an opted-in namespace that has only these pods.
+fn plan_for_pods(pods: &[Value]) -> Plan {
+    plan(&ObservedState { pods: pods.iter().cloned().map(from_json).collect(), ..empty_namespace(true) })
 }
 
 /// An object that the controller has created.
@@ -95,7 +97,7 @@ fn a_pod_that_is_restored_before_its_stateful_set_gets_no_service_or_budget() {
     let with_label = |name: &str| {
         let mut pod = bare_server(object::SERVER_ACCOUNT);
         pod["metadata"]["labels"][label::POD_NAME] = name.into();
-        applied(&plan(&ObservedState { pods: vec![from_json(pod)], ..empty_namespace(true) }))
+        applied(&plan_for_pods(&[pod]))
     };
     assert_eq!(with_label("solo-0"), [&ACCOUNT_OBJECTS[..], &[TOKEN]].concat());
     assert!(with_label("copied-from-0").contains(&"Service/solo".into()));
@@ -241,9 +243,7 @@ fn deletes_the_managed_budget_when_a_user_budget_selects_the_servers() {
 
 #[test]
 fn creates_objects_without_an_owner_for_bare_servers() {
-    let observed =
-        ObservedState { pods: vec![from_json(bare_server(object::SERVER_ACCOUNT))], ..empty_namespace(true) };
-    let plan = plan(&observed);
+    let plan = plan_for_pods(&[bare_server(object::SERVER_ACCOUNT)]);
     assert!(expect_applied(&plan, "Service", "solo")["metadata"].get("ownerReferences").is_none());
     expect_applied(&plan, "Service", "solo-leader");
     expect_applied(&plan, "PodDisruptionBudget", "solo.dkron-ha");
@@ -254,10 +254,8 @@ fn creates_objects_without_an_owner_for_bare_servers() {
 /// no owner.
 #[test]
 fn uses_min_available_in_the_budget_of_bare_servers() {
-    let budget_spec = |pods: &[Value]| {
-        let observed = ObservedState { pods: pods.iter().cloned().map(from_json).collect(), ..empty_namespace(true) };
-        expect_applied(&plan(&observed), "PodDisruptionBudget", "solo.dkron-ha")["spec"].clone()
-    };
+    let budget_spec =
+        |pods: &[Value]| expect_applied(&plan_for_pods(pods), "PodDisruptionBudget", "solo.dkron-ha")["spec"].clone();
     let server = |ordinal: u32| {
         let mut pod = bare_server(object::SERVER_ACCOUNT);
         pod["metadata"]["name"] = json!(format!("solo-{ordinal}"));
@@ -410,7 +408,7 @@ fn the_services_target_the_ports_that_the_servers_use() {
     let env = json!([{"name": "DKRON_HA_DKRON_PORT", "value": "9080"}, {"name": "DKRON_HA_RPC_PORT", "value": "6969"}]);
     pod["spec"]["containers"] = json!([{"name": "dkron", "env": env}]);
     pod["metadata"]["annotations"] = json!({"consul.hashicorp.com/auto-join-port": "7946"});
-    let plan = plan(&ObservedState { pods: vec![from_json(pod)], ..empty_namespace(true) });
+    let plan = plan_for_pods(&[pod]);
     let ports = |service| -> Vec<String> {
         let ports = expect_applied(&plan, "Service", service)["spec"]["ports"].as_array().unwrap().iter();
         ports.map(|port| format!("{}:{}", port["port"], port["targetPort"])).collect()
@@ -427,7 +425,7 @@ fn the_leader_service_follows_the_leaders_ports_and_the_headless_one_lists_all()
         pods[1]["spec"]["containers"] =
             json!([{"name": "dkron", "env": [{"name": "DKRON_HA_DKRON_PORT", "value": "8090"}]}]);
         pods[leader]["metadata"]["labels"][label::LEADER] = json!("true");
-        let plan = plan(&ObservedState { pods: pods.map(from_json).into(), ..empty_namespace(true) });
+        let plan = plan_for_pods(&pods);
         let ports = expect_applied(&plan, "Service", service)["spec"]["ports"].as_array().unwrap().iter();
         ports.map(|port| format!("{}:{}", port["name"].as_str().unwrap(), port["targetPort"])).collect()
     };

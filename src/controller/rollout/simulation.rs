@@ -8,10 +8,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fastrand::Rng;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::common::names::label;
+use crate::controller::test_data::{from_json, server, timestamp};
 
 const TICK_SECONDS: i64 = 2;
 
@@ -39,7 +41,7 @@ struct Leader {
 
 #[derive(Default)]
 struct Simulation {
-    rng_state: u64,
+    random: Rng,
     now: i64,
     replicas: u32,
     /// Whether the pod management policy is `OrderedReady` rather than `Parallel`.
@@ -63,7 +65,8 @@ struct Simulation {
 impl Simulation {
     /// A StatefulSet without any pods yet.
     fn new(seed: u64, replicas: u32) -> Self {
-        Self { rng_state: seed, now: 1_000_000, replicas, is_ordered: seed.is_multiple_of(4), ..Self::default() }
+        let random = Rng::with_seed(seed);
+        Self { random, now: 1_000_000, replicas, is_ordered: seed.is_multiple_of(4), ..Self::default() }
     }
 
     /// A healthy cluster that has just bootstrapped.
@@ -78,17 +81,7 @@ impl Simulation {
     }
 
     fn one_in(&mut self, outcomes: u64) -> bool {
-        self.random_below(outcomes) == 0
-    }
-
-    /// Returns a pseudo-random number below `limit`, from a linear congruential generator.
-    fn random_below(&mut self, limit: u64) -> u64 {
-        self.rng_state = self.rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.rng_state >> 33) % limit
-    }
-
-    fn random_seconds(&mut self, limit: u64) -> i64 {
-        i64::try_from(self.random_below(limit)).expect("a small number")
+        self.random.u64(..outcomes) == 0
     }
 
     /// Whether dkron runs in this pod and the pod is not terminating.
@@ -135,7 +128,7 @@ impl Simulation {
                     uid: self.last_uid,
                     resource_version: 0,
                     revision: self.observed_revision,
-                    up_at: self.now + 4 + self.random_seconds(20),
+                    up_at: self.now + self.random.i64(4..24),
                     other_container_down_until: 0,
                     is_ready: false,
                     readiness_changed_at: self.now,
@@ -153,8 +146,7 @@ impl Simulation {
         if up.len() < self.quorum() {
             self.leader = None;
         } else if self.leader.is_none_or(|leader| !up.contains(&leader.ordinal)) {
-            let index = usize::try_from(self.random_below(up.len() as u64)).expect("a small number");
-            self.leader = Some(Leader { ordinal: up[index], elected_at: self.now });
+            self.leader = self.random.choice(up).map(|ordinal| Leader { ordinal, elected_at: self.now });
         }
     }
 
@@ -196,7 +188,7 @@ impl Simulation {
     }
 
     fn terminate(&mut self, ordinal: u32) {
-        let gone_at = self.now + 2 + self.random_seconds(20);
+        let gone_at = self.now + self.random.i64(2..22);
         if let Some(pod) = self.pods.get_mut(&ordinal)
             && pod.gone_at.is_none()
         {
@@ -207,8 +199,8 @@ impl Simulation {
 
     /// Causes one random user action or failure.
     fn disturb(&mut self) {
-        let ordinal = u32::try_from(self.random_below(5)).expect("a small number");
-        match self.random_below(9) {
+        let ordinal = self.random.u32(..5);
+        match self.random.u8(..9) {
             // A user applies a working template.
             0 | 1 => self.revision += 1,
             // A user applies a broken template.
@@ -224,12 +216,12 @@ impl Simulation {
             5 => self.leader = self.up_ordinals().first().map(|&ordinal| Leader { ordinal, elected_at: self.now }),
             // Another container of a pod crashes.
             6 => {
-                let recovers_at = self.now + self.random_seconds(900);
+                let recovers_at = self.now + self.random.i64(0..900);
                 self.pods.entry(ordinal).and_modify(|pod| pod.other_container_down_until = recovers_at);
             }
             // dkron crashes.
             _ => {
-                let recovers_at = self.now + 2 + self.random_seconds(400);
+                let recovers_at = self.now + self.random.i64(2..402);
                 self.pods.entry(ordinal).and_modify(|pod| pod.up_at = recovers_at);
             }
         }
@@ -247,13 +239,8 @@ impl Simulation {
                 "updateRevision": self.observed_revision.to_string(),
             },
         });
-        let set: StatefulSet = serde_json::from_value(set).expect("a valid StatefulSet");
-        let pods: Vec<Pod> = self
-            .pods
-            .iter()
-            .map(|(ordinal, pod)| serde_json::from_value(pod.to_json(*ordinal)).expect("a valid Pod"))
-            .collect();
-        evaluate(&set, &pods, timestamp(self.now)).expect("a rollout state")
+        let pods: Vec<Pod> = self.pods.iter().map(|(ordinal, pod)| from_json(pod.to_json(*ordinal))).collect();
+        evaluate(&from_json(set), &pods, timestamp(self.now)).expect("a rollout state")
     }
 
     /// Asserts the invariants that must hold whenever the controller decides to delete a pod.
@@ -344,34 +331,19 @@ impl SimulatedPod {
     fn to_json(&self, ordinal: u32) -> Value {
         let ready = if self.is_ready { "True" } else { "False" };
         let changed_at = timestamp(self.readiness_changed_at).to_string();
-        let owner =
-            json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "", "uid": "u-1", "controller": true });
-        let env = json!([{ "name": "DKRON_HA_STORAGE", "value": "persistent" }]);
-        json!({
+        let changes = json!({
             "metadata": {
-                "name": format!("dkron-{ordinal}"), "uid": self.uid.to_string(),
-                "resourceVersion": self.resource_version.to_string(), "ownerReferences": [owner],
+                "uid": self.uid.to_string(), "resourceVersion": self.resource_version.to_string(),
                 "deletionTimestamp": self.gone_at.map(|gone_at| timestamp(gone_at).to_string()),
-                "labels": {
-                    "controller-revision-hash": self.revision.to_string(), (label::INJECTED): "true",
-                    (label::LEADER): self.has_leader_label.to_string(),
-                },
+                "labels": { (label::LEADER): self.has_leader_label.to_string() },
                 "annotations": { (annotation::FORMED): self.has_seen_leader.to_string() },
             },
-            "spec": { "containers": [{ "name": "dkron", "env": env }] },
-            "status": {
-                "conditions": [{ "type": "Ready", "status": ready, "lastTransitionTime": changed_at }],
-                "containerStatuses": [{
-                    "name": "dkron", "image": "", "imageID": "", "ready": false, "restartCount": 0,
-                    "state": { "running": {} },
-                }],
-            },
-        })
+            "status": { "conditions": [{ "type": "Ready", "status": ready, "lastTransitionTime": changed_at }] },
+        });
+        let mut pod = server(ordinal, &self.revision.to_string());
+        json_patch::merge(&mut pod, &changes);
+        pod
     }
-}
-
-fn timestamp(seconds: i64) -> Timestamp {
-    Timestamp::from_second(seconds).expect("a valid timestamp")
 }
 
 fn ordinal_of(replacement: &Replacement) -> u32 {

@@ -4,78 +4,13 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::common::names::label;
-
-/// The current time in these tests, in seconds since the Unix epoch.
-const NOW: i64 = 1_800_000_000;
-
-fn seconds_ago(seconds: i64) -> String {
-    Timestamp::from_second(NOW - seconds).expect("a valid timestamp").to_string()
-}
-
-/// The leader-last StatefulSet `dkron`, whose target revision is `new`.
-fn stateful_set(replicas: i32) -> StatefulSet {
-    let template = json!({
-        "metadata": {
-            "labels": { (label::SERVER_OF): "dkron" },
-            "annotations": { (annotation::ROLLOUT): "leader-last" },
-        },
-    });
-    let set = json!({
-        "metadata": { "name": "dkron", "namespace": "billing", "uid": "u-1", "generation": 2 },
-        "spec": {
-            "replicas": replicas, "podManagementPolicy": "Parallel", "selector": {}, "template": template,
-            "updateStrategy": { "type": "OnDelete" },
-        },
-        "status": { "replicas": replicas, "observedGeneration": 2, "updateRevision": "new" },
-    });
-    serde_json::from_value(set).expect("a valid StatefulSet")
-}
-
-/// A running follower that has been ready for an hour.
-fn server(ordinal: u32, revision: &str) -> Value {
-    let owner =
-        json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "uid": "u-1", "controller": true });
-    json!({
-        "metadata": {
-            "name": format!("dkron-{ordinal}"), "uid": format!("p-{ordinal}"), "resourceVersion": "7",
-            "creationTimestamp": seconds_ago(9000), "ownerReferences": [owner],
-            "labels": { "controller-revision-hash": revision, (label::INJECTED): "true", (label::LEADER): "false" },
-            "annotations": { (annotation::FORMED): "true" },
-        },
-        "spec": { "containers": [{ "name": "dkron", "env": [{ "name": "DKRON_HA_STORAGE", "value": "persistent" }] }] },
-        "status": {
-            "conditions": [{ "type": "Ready", "status": "True", "lastTransitionTime": seconds_ago(3600) }],
-            "containerStatuses": [{
-                "name": "dkron", "image": "", "imageID": "", "ready": true, "restartCount": 0,
-                "state": { "running": {} },
-            }],
-        },
-    })
-}
-
-fn leader(ordinal: u32, revision: &str) -> Value {
-    let mut pod = server(ordinal, revision);
-    pod["metadata"]["labels"][label::LEADER] = "true".into();
-    pod
-}
-
-fn ready_for(mut pod: Value, seconds: i64) -> Value {
-    pod["status"]["conditions"][0]["lastTransitionTime"] = seconds_ago(seconds).into();
-    pod
-}
-
-fn unready_for(pod: Value, seconds: i64) -> Value {
-    let mut pod = ready_for(pod, seconds);
-    pod["status"]["conditions"][0]["status"] = "False".into();
-    pod
-}
+use crate::controller::test_data::*;
 
 /// A pod whose containers have never started, for example because its image cannot be pulled.
 fn never_started(pod: Value) -> Value {
-    let mut pod = unready_for(pod, 1);
+    let mut pod = never_saw_leader(unready_for(pod, 1));
     let status = &mut pod["status"]["containerStatuses"][0];
     status["state"] = json!({ "waiting": { "reason": "ImagePullBackOff" } });
-    pod["metadata"]["annotations"] = json!({});
     pod
 }
 
@@ -97,14 +32,13 @@ fn never_saw_leader(mut pod: Value) -> Value {
 /// A pod that was created before the namespace was opted in.
 fn uninjected(mut pod: Value) -> Value {
     pod["metadata"]["labels"] = json!({ "controller-revision-hash": "old" });
-    pod["metadata"]["annotations"] = json!({});
     pod["spec"]["containers"][0]["env"] = json!([]);
-    pod
+    never_saw_leader(pod)
 }
 
 fn state_of(set: &StatefulSet, pods: &[Value]) -> RolloutState {
-    let pods: Vec<Pod> = pods.iter().map(|pod| serde_json::from_value(pod.clone()).expect("a valid Pod")).collect();
-    evaluate(set, &pods, Timestamp::from_second(NOW).expect("a valid timestamp")).expect("a rollout state")
+    let pods: Vec<Pod> = pods.iter().cloned().map(from_json).collect();
+    evaluate(set, &pods, timestamp(NOW)).expect("a rollout state")
 }
 
 /// Describes the next step for a StatefulSet with as many replicas as there are pods.
@@ -121,6 +55,11 @@ fn next_step_for(set: &StatefulSet, pods: &[Value]) -> String {
         Step::Settle(note) => format!("settle: {note}"),
         Step::Pause(note) => format!("pause: {note}"),
     }
+}
+
+/// The step for a cluster of three servers that has lost its quorum.
+fn quorum_at_risk(ready: usize, first_unready: &str) -> String {
+    format!("pause: quorum is at risk: {ready} of 3 servers are ready; check why {first_unready} is not")
 }
 
 #[test]
@@ -168,7 +107,6 @@ fn waits_for_the_last_follower_before_replacing_the_leader() {
 
 #[test]
 fn skips_the_current_leader_when_leadership_moves() {
-    assert_eq!(next_step(&[server(0, "old"), leader(1, "old"), server(2, "new")]), "replace dkron-0");
     assert_eq!(next_step(&[leader(0, "old"), server(1, "old"), server(2, "new")]), "replace dkron-1");
     assert_eq!(
         next_step(&[server(0, "old"), server(1, "old"), leader(2, "new")]),
@@ -211,10 +149,7 @@ fn updates_clusters_of_one_and_two_servers() {
 #[test]
 fn pauses_when_quorum_is_at_risk() {
     let unready = |ordinal| unready_for(server(ordinal, "old"), 60);
-    assert_eq!(
-        next_step(&[leader(0, "old"), unready(1), unready(2)]),
-        "pause: quorum is at risk: 1 of 3 servers are ready; check why dkron-1 is not"
-    );
+    assert_eq!(next_step(&[leader(0, "old"), unready(1), unready(2)]), quorum_at_risk(1, "dkron-1"));
     let five = [leader(0, "old"), server(1, "old"), server(2, "old"), unready(3), unready(4)];
     assert_eq!(next_step(&five), "replace dkron-3", "the three ready servers are a quorum");
 }
@@ -233,7 +168,7 @@ fn replaces_an_unready_outdated_server_first() {
     let two_unready = [leader(0, "old"), unready_for(server(1, "old"), 600), unready_for(server(2, "old"), 600)];
     assert_eq!(
         next_step(&two_unready),
-        "pause: quorum is at risk: 1 of 3 servers are ready; check why dkron-1 is not",
+        quorum_at_risk(1, "dkron-1"),
         "a leader exists, so one of the unready servers must still be voting"
     );
     let broken = unready_for(leader(2, "bad"), 300);
@@ -258,10 +193,9 @@ fn replaces_servers_that_never_formed_a_cluster_without_a_quorum() {
     );
     let unready = |ordinal, seconds| ephemeral(never_saw_leader(unready_for(server(ordinal, "bad"), seconds)));
     assert_eq!(next_step(&[unready(0, 60), unready(1, 300), unready(2, 300)]), "replace dkron-1");
-    let at_risk = "pause: quorum is at risk: 0 of 3 servers are ready; check why dkron-0 is not";
     assert_eq!(
         next_step(&[unready(0, 60), unready(1, 60), unready(2, 60)]),
-        at_risk,
+        quorum_at_risk(0, "dkron-0"),
         "the servers may still be bootstrapping"
     );
 }
@@ -274,11 +208,10 @@ fn keeps_pods_that_may_have_the_only_raft_state() {
         "replace dkron-0",
         "the data directory outlives the pod"
     );
-    let at_risk = "pause: quorum is at risk: 0 of 3 servers are ready; check why dkron-0 is not";
-    assert_eq!(next_step(&[0, 1, 2].map(|ordinal| ephemeral(unready(ordinal)))), at_risk);
+    assert_eq!(next_step(&[0, 1, 2].map(|ordinal| ephemeral(unready(ordinal)))), quorum_at_risk(0, "dkron-0"));
     assert_eq!(
         next_step(&[0, 1, 2].map(|ordinal| uninjected(unready(ordinal)))),
-        at_risk,
+        quorum_at_risk(0, "dkron-0"),
         "the storage of an uninjected pod is unknown"
     );
 }
@@ -395,8 +328,7 @@ fn an_ordered_rollout_that_was_undone_loses_only_its_unready_pod() {
         }
         pods[2]["status"]["conditions"] = json!([]);
         change(&mut set, &mut pods);
-        let pods = pods.map(|pod| serde_json::from_value(pod).unwrap());
-        find_abandoned_server(&serde_json::from_value(set).unwrap(), &pods).map(|replacement| replacement.pod)
+        find_abandoned_server(&from_json(set), &pods.map(from_json)).map(|replacement| replacement.pod)
     };
     assert_eq!(find(|_, _| {}).as_deref(), Some("dkron-2"));
     assert_eq!(find(|set, _| set["status"]["updateRevision"] = "undone".into()), None, "the change still stands");

@@ -112,24 +112,17 @@ impl FromIterator<CertificateDer<'static>> for Bundle {
 mod tests {
     use std::time::Duration;
 
-    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+    use rcgen::{BasicConstraints, IsCa};
 
     use super::*;
-    use crate::pki::CertificateAuthority;
-    use crate::pki::issue::LEAF_LIFETIME;
+    use crate::pki::test_data::{issue, new_ca, self_signed};
 
     const CA_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
-
-    fn issue(now: SystemTime) -> (CertificateAuthority, ServingCert) {
-        let ca = CertificateAuthority::create("test CA", now, CA_LIFETIME).unwrap();
-        let leaf = ca.sign_leaf(&["a.example".to_owned()], now, LEAF_LIFETIME).unwrap();
-        (ca, ServingCert::try_from(&leaf).unwrap())
-    }
 
     #[test]
     fn skips_entries_that_cannot_be_parsed() {
         let now = SystemTime::now();
-        let (ca, cert) = issue(now);
+        let (ca, cert) = issue(now, CA_LIFETIME);
         let garbage = concat!(
             "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
             "-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n",
@@ -145,13 +138,13 @@ mod tests {
     #[test]
     fn an_expired_ca_verifies_nothing() {
         let now = SystemTime::now();
-        let (ca, _) = issue(now - 2 * CA_LIFETIME);
+        let (ca, _) = issue(now - 2 * CA_LIFETIME, CA_LIFETIME);
         // The leaf is signed after the CA has expired. The error must blame the CA, not the leaf.
-        let cert = ServingCert::try_from(&ca.sign_leaf(&["a.example".into()], now, CA_LIFETIME).unwrap()).unwrap();
+        let cert = ca.issue_serving_cert(&["a.example".into()], now, CA_LIFETIME).unwrap();
         let bundle = Bundle::from_pem(ca.certificate_pem().as_bytes());
         assert!(matches!(bundle.verify(&cert, "a.example", now), Err(VerifyError::NoValidCa)));
         bundle.verify(&cert, "a.example", now - 3 * CA_LIFETIME / 2).unwrap_err();
-        let (other, _) = issue(now);
+        let (other, _) = issue(now, CA_LIFETIME);
         let both = Bundle::from_pem(format!("{}{}", other.certificate_pem(), ca.certificate_pem()).as_bytes());
         assert!(both.verify(&cert, "a.example", now).is_err());
     }
@@ -159,11 +152,8 @@ mod tests {
     #[test]
     fn trusts_a_serving_certificate_that_is_in_the_bundle() {
         for is_ca in [IsCa::Ca(BasicConstraints::Unconstrained), IsCa::ExplicitNoCa] {
-            let mut params = CertificateParams::new(["a.example".to_owned()]).unwrap();
-            params.is_ca = is_ca;
-            let key = KeyPair::generate().unwrap();
-            let pem = params.self_signed(&key).unwrap().pem();
-            let cert = ServingCert::from_pem(pem.as_bytes(), key.serialize_pem().as_bytes()).unwrap();
+            let (pem, key) = self_signed(|params| params.is_ca = is_ca);
+            let cert = ServingCert::from_pem(pem.as_bytes(), key.as_bytes()).unwrap();
             let bundle = Bundle::from_pem(pem.as_bytes());
             bundle.verify(&cert, "a.example", SystemTime::now()).unwrap();
             assert!(bundle.verify(&cert, "b.example", SystemTime::now()).is_err());
@@ -174,9 +164,7 @@ mod tests {
 
     #[test]
     fn round_trips_through_pem_without_duplicates() {
-        let now = SystemTime::now();
-        let (first, _) = issue(now);
-        let (other, _) = issue(now);
+        let (first, other) = (new_ca(), new_ca());
         let text = format!("{}{}{}", first.certificate_pem(), other.certificate_pem(), first.certificate_pem());
         let bundle = Bundle::from_pem(text.as_bytes());
         assert_eq!(bundle.certificates(), [first.certificate().clone(), other.certificate().clone()]);

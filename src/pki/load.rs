@@ -84,11 +84,8 @@ mod tests {
 
     use super::*;
     use crate::pki::Bundle;
-    use crate::pki::issue::{LEAF_LIFETIME, LONG_CA_LIFETIME};
-
-    fn new_ca() -> CertificateAuthority {
-        CertificateAuthority::create("test CA", SystemTime::now(), LONG_CA_LIFETIME).unwrap()
-    }
+    use crate::pki::issue::LEAF_LIFETIME;
+    use crate::pki::test_data::new_ca;
 
     fn load_error(certificate: &str, key: &str) -> LoadCaError {
         CertificateAuthority::from_pem(certificate.as_bytes(), key.as_bytes()).unwrap_err()

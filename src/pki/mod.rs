@@ -25,6 +25,8 @@ pub mod load;
 pub mod resolver;
 pub mod serving_cert;
 pub mod source;
+#[cfg(test)]
+pub(crate) mod test_data;
 pub mod validity;
 
 use std::sync::{Arc, LazyLock};

@@ -166,29 +166,19 @@ fn to_ip_address(bytes: &[u8]) -> Option<IpAddr> {
 mod tests {
     use std::time::{Duration, SystemTime};
 
-    use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
+    use rcgen::ExtendedKeyUsagePurpose;
 
     use super::*;
     use crate::pki::CertificateAuthority;
+    use crate::pki::test_data::{new_ca, self_signed};
 
     fn sign_leaf(ca: &CertificateAuthority) -> Leaf {
         let hosts = ["a.example".to_owned(), "10.0.0.1".to_owned(), "::1".to_owned()];
         ca.sign_leaf(&hosts, SystemTime::now(), Duration::from_secs(3_600)).unwrap()
     }
 
-    fn new_ca() -> CertificateAuthority {
-        CertificateAuthority::create("test CA", SystemTime::now(), Duration::from_secs(3_600)).unwrap()
-    }
-
     fn load_error(chain: &str, key: &str) -> ServingCertError {
         ServingCert::from_pem(chain.as_bytes(), key.as_bytes()).unwrap_err()
-    }
-
-    fn self_signed(change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
-        let mut params = CertificateParams::new(["a.example".to_owned()]).unwrap();
-        change(&mut params);
-        let key = KeyPair::generate().unwrap();
-        (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
     }
 
     #[test]

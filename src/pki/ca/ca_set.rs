@@ -148,10 +148,11 @@ mod tests {
     use std::time::SystemTime;
 
     use super::*;
-    use crate::pki::issue::{LEAF_LIFETIME, LONG_CA_LIFETIME};
+    use crate::pki::issue::LEAF_LIFETIME;
+    use crate::pki::test_data;
 
     fn new_ca() -> Arc<CertificateAuthority> {
-        Arc::new(CertificateAuthority::create("test CA", SystemTime::now(), LONG_CA_LIFETIME).unwrap())
+        Arc::new(test_data::new_ca())
     }
 
     fn to_data(cas: &CaSet) -> SecretData {

@@ -111,26 +111,25 @@ pub fn required_hosts(service: &str, namespace: &str, config: &WebhookConfigStat
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pki::CertificateAuthority;
-    use crate::pki::issue::{LEAF_LIFETIME, LONG_CA_LIFETIME};
+    use crate::pki::issue::LEAF_LIFETIME;
+    use crate::pki::test_data::new_ca;
 
     fn webhook(name: &str, host: &str, bundle: &str) -> Webhook {
         Webhook { name: name.into(), host: host.into(), ca_bundle: bundle.into() }
     }
 
-    fn config_with(webhooks: Vec<Webhook>) -> WebhookConfig {
-        WebhookConfig { resource_version: "1".into(), webhooks }
+    fn config_with(webhooks: Vec<Webhook>) -> WebhookConfigState {
+        WebhookConfigState::Present(WebhookConfig { resource_version: "1".into(), webhooks })
     }
 
     #[test]
     fn every_webhook_must_trust_the_certificate() {
         let now = SystemTime::now();
-        let ca = CertificateAuthority::create("test CA", now, LONG_CA_LIFETIME).unwrap();
-        let cert =
-            ServingCert::try_from(&ca.sign_leaf(&["s.n.svc".into(), "127.0.0.1".into()], now, LEAF_LIFETIME).unwrap())
-                .unwrap();
+        let ca = new_ca();
+        let cert = ca.issue_serving_cert(&["s.n.svc".into(), "127.0.0.1".into()], now, LEAF_LIFETIME).unwrap();
         let good = webhook("a", "s.n.svc", ca.certificate_pem());
         config_with(vec![good.clone(), webhook("b", "127.0.0.1", ca.certificate_pem())]).verify(&cert, now).unwrap();
+        let error = |config: WebhookConfigState| config.verify(&cert, now).unwrap_err().to_string();
         let cases = [
             (
                 vec![good.clone(), webhook("b", "s.n.svc", "")],
@@ -144,25 +143,21 @@ mod tests {
             (vec![], "the MutatingWebhookConfiguration has no webhooks"),
         ];
         for (webhooks, expected) in cases {
-            let message =
-                WebhookConfigState::Present(config_with(webhooks)).verify(&cert, now).unwrap_err().to_string();
+            let message = error(config_with(webhooks));
             assert!(message.starts_with(expected), "{message}");
         }
         assert_eq!(
-            WebhookConfigState::Absent.verify(&cert, now).unwrap_err().to_string(),
+            error(WebhookConfigState::Absent),
             "the MutatingWebhookConfiguration does not exist; apply the dkron-ha manifests"
         );
-        let message = WebhookConfigState::Unread("refused".into()).verify(&cert, now).unwrap_err().to_string();
+        let message = error(WebhookConfigState::Unread("refused".into()));
         assert_eq!(message, "the MutatingWebhookConfiguration has not been read yet: refused");
     }
 
     #[test]
     fn lists_the_service_names_before_other_webhook_hosts() {
-        let config = WebhookConfigState::Present(config_with(vec![
-            webhook("a", "s.n.svc", ""),
-            webhook("b", "127.0.0.1", ""),
-            webhook("c", "", ""),
-        ]));
+        let config =
+            config_with(vec![webhook("a", "s.n.svc", ""), webhook("b", "127.0.0.1", ""), webhook("c", "", "")]);
         assert_eq!(required_hosts("s", "n", &config), ["s.n.svc", "s.n.svc.cluster.local", "s.n", "s", "127.0.0.1"]);
     }
 }

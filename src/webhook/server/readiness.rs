@@ -72,48 +72,35 @@ pub fn check_readiness(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pki::ca::Rotation;
     use crate::pki::ca::webhook_config::{Webhook, WebhookConfig};
     use crate::pki::issue::BACKDATE;
-    use crate::pki::{CertificateAuthority, Jitter};
+    use crate::pki::test_data::issue;
 
     const LIFETIME: Duration = Duration::from_secs(100);
-
-    fn issue_certificate(now: SystemTime) -> (CertificateAuthority, ServingCert) {
-        let ca = CertificateAuthority::create("test CA", now, LIFETIME).unwrap();
-        let leaf = ca.sign_leaf(&["s.n.svc".into()], now, LIFETIME).unwrap();
-        let pair = ServingCert::try_from(&leaf).unwrap();
-        (ca, pair)
-    }
-
-    fn reason(
-        phase: Phase,
-        pair: &ServingCert,
-        webhook_config: Option<&WebhookConfigState>,
-        now: SystemTime,
-    ) -> Result<(), &'static str> {
-        check_readiness(phase, pair, webhook_config, now).map_err(|not_ready| not_ready.reason())
-    }
 
     #[test]
     fn without_kubernetes_requires_only_serving_and_a_valid_certificate() {
         let now = SystemTime::now();
-        let (_, pair) = issue_certificate(now);
-        assert_eq!(reason(Phase::Serving, &pair, None, now), Ok(()));
-        assert_eq!(reason(Phase::Draining, &pair, None, now), Err("shutting_down"));
-        assert_eq!(reason(Phase::Serving, &pair, None, now + 2 * LIFETIME), Err("certificate_expired"));
-        assert_eq!(reason(Phase::Serving, &pair, None, now - 2 * BACKDATE), Err("certificate_not_yet_valid"));
+        let (_, pair) = issue(now, LIFETIME);
+        let reason = |phase, now| check_readiness(phase, &pair, None, now).map_err(|not_ready| not_ready.reason());
+        assert_eq!(reason(Phase::Serving, now), Ok(()));
+        assert_eq!(reason(Phase::Draining, now), Err("shutting_down"));
+        assert_eq!(reason(Phase::Serving, now + 2 * LIFETIME), Err("certificate_expired"));
+        assert_eq!(reason(Phase::Serving, now - 2 * BACKDATE), Err("certificate_not_yet_valid"));
     }
 
     #[test]
     fn in_kubernetes_also_requires_the_webhook_configuration_to_trust_the_certificate() {
         let now = SystemTime::now();
-        let (ca, pair) = issue_certificate(now);
+        let (ca, pair) = issue(now, LIFETIME);
+        let reason = |phase, pair: &ServingCert, webhook_config: &WebhookConfigState| {
+            check_readiness(phase, pair, Some(webhook_config), now).map_err(|not_ready| not_ready.reason())
+        };
         let config_with_bundle = |bundle: &str| {
-            let entry = Webhook { name: "a".into(), host: "s.n.svc".into(), ca_bundle: bundle.into() };
+            let entry = Webhook { name: "a".into(), host: "a.example".into(), ca_bundle: bundle.into() };
             WebhookConfigState::Present(WebhookConfig { resource_version: "1".into(), webhooks: vec![entry] })
         };
-        let other_ca = Rotation::new("s", "n", now, Jitter::NONE).unwrap();
+        let (_, from_other_ca) = issue(now, LIFETIME);
         let cases = [
             (config_with_bundle(ca.certificate_pem()), Ok(())),
             (config_with_bundle(""), Err("untrusted")),
@@ -122,10 +109,10 @@ mod tests {
             (WebhookConfigState::Unread("refused".into()), Err("registration_unread")),
         ];
         for (webhook_config, expected) in cases {
-            assert_eq!(reason(Phase::Serving, &pair, Some(&webhook_config), now), expected);
-            assert_eq!(reason(Phase::Draining, &pair, Some(&webhook_config), now), Err("shutting_down"));
+            assert_eq!(reason(Phase::Serving, &pair, &webhook_config), expected);
+            assert_eq!(reason(Phase::Draining, &pair, &webhook_config), Err("shutting_down"));
         }
         let trusting_config = config_with_bundle(ca.certificate_pem());
-        assert_eq!(reason(Phase::Serving, other_ca.serving_cert(), Some(&trusting_config), now), Err("untrusted"));
+        assert_eq!(reason(Phase::Serving, &from_other_ca, &trusting_config), Err("untrusted"));
     }
 }

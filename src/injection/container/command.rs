@@ -273,18 +273,14 @@ fn script_commands(script: &str) -> impl Iterator<Item = Vec<Cow<'_, str>>> {
 mod tests {
     use super::*;
 
-    fn to_arguments(args: &[&str]) -> Vec<Cow<'static, str>> {
-        args.iter().map(|arg| Cow::Owned((*arg).to_string())).collect()
-    }
-
     /// Classifies the command line of a container that has a dkron image.
-    fn parse(command: Option<&[&str]>, args: &[&str]) -> Invocation {
-        let command_line = [command.unwrap_or_default(), args].concat();
-        classify(&to_arguments(&command_line), command.is_some(), true)
+    fn parse(command: &[&str], args: &[&str]) -> Invocation {
+        let command_line: Vec<_> = command.iter().chain(args).map(|arg| Cow::Owned((*arg).to_owned())).collect();
+        classify(&command_line, !command.is_empty(), true)
     }
 
-    fn agent_flags(invocation: Invocation) -> Flags {
-        match invocation {
+    fn agent_flags(command: &[&str], args: &[&str]) -> Flags {
+        match parse(command, args) {
             Invocation::Agent(flags) => flags,
             other => panic!("expected dkron agent, got {other:?}"),
         }
@@ -292,41 +288,38 @@ mod tests {
 
     #[test]
     fn finds_dkron_agent_in_commands_args_and_scripts() {
-        let forms: [(Option<&[&str]>, &[&str]); 12] = [
-            (None, &["agent", "--server"]),
-            (None, &["dkron", "agent", "--server"]),
-            (Some(&["dkron"]), &["agent", "--server"]),
-            (Some(&["./dkron", "agent", "--server"]), &[]),
-            (Some(&["/usr/local/bin/dkron"]), &["--config", "/etc/x.yml", "agent", "--server"]),
-            (Some(&["tini", "--", "/opt/local/dkron/dkron", "agent"]), &["--server"]),
-            (Some(&["/bin/sh", "-c"]), &["sleep 5; /opt/local/dkron/dkron agent --server;"]),
-            (Some(&["/bin/sh", "-c", "exec dkron agent --server --node-name \"$HOSTNAME\""]), &[]),
-            (Some(&["bash", "-ec"]), &["if true; then\n  ./dkron \\\n agent --server\nfi"]),
-            (Some(&["sh", "-c"]), &["(echo dkron; dkron agent --server) | tee log"]),
-            (Some(&["/vault/env", "dkron"]), &["agent", "--server"]),
-            (Some(&["env", "A=b", "dkron", "agent", "--server=1"]), &[]),
+        let forms: [(&[&str], &[&str]); 12] = [
+            (&[], &["agent", "--server"]),
+            (&[], &["dkron", "agent", "--server"]),
+            (&["dkron"], &["agent", "--server"]),
+            (&["./dkron", "agent", "--server"], &[]),
+            (&["/usr/local/bin/dkron"], &["--config", "/etc/x.yml", "agent", "--server"]),
+            (&["tini", "--", "/opt/local/dkron/dkron", "agent"], &["--server"]),
+            (&["/bin/sh", "-c"], &["sleep 5; /opt/local/dkron/dkron agent --server;"]),
+            (&["/bin/sh", "-c", "exec dkron agent --server --node-name \"$HOSTNAME\""], &[]),
+            (&["bash", "-ec"], &["if true; then\n  ./dkron \\\n agent --server\nfi"]),
+            (&["sh", "-c"], &["(echo dkron; dkron agent --server) | tee log"]),
+            (&["/vault/env", "dkron"], &["agent", "--server"]),
+            (&["env", "A=b", "dkron", "agent", "--server=1"], &[]),
         ];
         for (command, args) in forms {
-            assert_eq!(agent_flags(parse(command, args)).get_bool("server"), Some(true), "{command:?} {args:?}");
+            assert_eq!(agent_flags(command, args).get_bool("server"), Some(true), "{command:?} {args:?}");
         }
     }
 
     #[test]
     fn distinguishes_other_subcommands_from_other_programs() {
-        assert_eq!(parse(Some(&["dkron"]), &["raft", "list-peers"]), Invocation::OtherSubcommand);
-        assert_eq!(parse(Some(&["dkron", "--help"]), &[]), Invocation::OtherSubcommand);
-        assert_eq!(parse(None, &["version"]), Invocation::OtherSubcommand);
-        assert_eq!(parse(None, &[]), Invocation::OtherSubcommand);
-        assert_eq!(parse(Some(&["sh", "-c"]), &["dkron leave; echo agent"]), Invocation::OtherSubcommand);
-        assert_eq!(
-            parse(Some(&["sh", "-c"]), &["echo dkron agent; pgrep -f dkron agent; sleep 1"]),
-            Invocation::Unknown
-        );
-        assert_eq!(parse(Some(&["sh", "-c"]), &["# dkron agent\nsleep 1"]), Invocation::Unknown);
-        assert_eq!(parse(Some(&["/tmp/startup.sh"]), &[]), Invocation::Unknown);
-        assert_eq!(parse(Some(&["nginx"]), &["-g", "dkron agents welcome"]), Invocation::Unknown);
-        assert!(matches!(parse(None, &["--server", "--node-name=a"]), Invocation::FlagsOnly(_)));
-        assert_eq!(classify(&to_arguments(&["agent"]), false, false), Invocation::Unknown);
+        assert_eq!(parse(&["dkron"], &["raft", "list-peers"]), Invocation::OtherSubcommand);
+        assert_eq!(parse(&["dkron", "--help"], &[]), Invocation::OtherSubcommand);
+        assert_eq!(parse(&[], &["version"]), Invocation::OtherSubcommand);
+        assert_eq!(parse(&[], &[]), Invocation::OtherSubcommand);
+        assert_eq!(parse(&["sh", "-c"], &["dkron leave; echo agent"]), Invocation::OtherSubcommand);
+        assert_eq!(parse(&["sh", "-c"], &["echo dkron agent; pgrep -f dkron agent; sleep 1"]), Invocation::Unknown);
+        assert_eq!(parse(&["sh", "-c"], &["# dkron agent\nsleep 1"]), Invocation::Unknown);
+        assert_eq!(parse(&["/tmp/startup.sh"], &[]), Invocation::Unknown);
+        assert_eq!(parse(&["nginx"], &["-g", "dkron agents welcome"]), Invocation::Unknown);
+        assert!(matches!(parse(&[], &["--server", "--node-name=a"]), Invocation::FlagsOnly(_)));
+        assert_eq!(classify(&["agent".into()], false, false), Invocation::Unknown);
     }
 
     #[test]
@@ -338,34 +331,34 @@ mod tests {
             &["--config=/etc/dkron", "agent", "--server"],
         ];
         for args in forms {
-            assert_eq!(agent_flags(parse(None, args)).get_bool("server"), Some(true), "{args:?}");
-            assert_eq!(agent_flags(parse(Some(&["dkron"]), args)).get_bool("server"), Some(true), "{args:?}");
+            assert_eq!(agent_flags(&[], args).get_bool("server"), Some(true), "{args:?}");
+            assert_eq!(agent_flags(&["dkron"], args).get_bool("server"), Some(true), "{args:?}");
         }
     }
 
     #[test]
     fn marks_flags_as_incomplete_if_some_may_be_hidden() {
-        let incomplete: [(Option<&[&str]>, &[&str]); 6] = [
-            (None, &["agent", "$(ROLE_FLAG)"]),
-            (Some(&["sh", "-c"]), &[". /vault/env && exec dkron agent"]),
-            (Some(&["sh", "-c"]), &["cat >config/dkron.yml <<END\nserver: true\nEND\nexec dkron agent"]),
-            (Some(&["sh", "-c"]), &["exec dkron agent $DKRON_OPTS"]),
-            (Some(&["sh", "-c"]), &["export DKRON_SERVER=true; exec dkron agent"]),
-            (Some(&["sh", "-c"]), &["if x; then dkron agent --server; else dkron agent; fi"]),
+        let incomplete: [(&[&str], &[&str]); 6] = [
+            (&[], &["agent", "$(ROLE_FLAG)"]),
+            (&["sh", "-c"], &[". /vault/env && exec dkron agent"]),
+            (&["sh", "-c"], &["cat >config/dkron.yml <<END\nserver: true\nEND\nexec dkron agent"]),
+            (&["sh", "-c"], &["exec dkron agent $DKRON_OPTS"]),
+            (&["sh", "-c"], &["export DKRON_SERVER=true; exec dkron agent"]),
+            (&["sh", "-c"], &["if x; then dkron agent --server; else dkron agent; fi"]),
         ];
         for (command, args) in incomplete {
-            assert!(agent_flags(parse(command, args)).is_incomplete(), "{args:?}");
+            assert!(agent_flags(command, args).is_incomplete(), "{args:?}");
         }
-        let complete = parse(Some(&["sh", "-c"]), &["echo Starting dkron agent; exec dkron agent --join=$PEERS"]);
-        assert!(!agent_flags(complete).is_incomplete());
+        let complete = agent_flags(&["sh", "-c"], &["echo Starting dkron agent; exec dkron agent --join=$PEERS"]);
+        assert!(!complete.is_incomplete());
     }
 
     #[test]
     fn parses_flag_values_with_and_without_an_equals_sign() {
-        let flags = agent_flags(parse(
-            Some(&["dkron"]),
+        let flags = agent_flags(
+            &["dkron"],
             &["agent", "--server=false", "--data-dir", "/d", "--join=a", "--join", "b", "--ui", "--http-addr=:9"],
-        ));
+        );
         assert_eq!(flags.get_bool("server"), Some(false));
         assert_eq!(flags.get("data-dir"), Some("/d"));
         assert_eq!(flags.get("join"), Some("b"));
@@ -376,7 +369,7 @@ mod tests {
 
     #[test]
     fn a_flag_that_needs_a_value_consumes_the_next_argument_like_dkron() {
-        let flags = agent_flags(parse(Some(&["dkron"]), &["agent", "--data-dir", "--server"]));
+        let flags = agent_flags(&["dkron"], &["agent", "--data-dir", "--server"]);
         assert_eq!((flags.get("data-dir"), flags.get_bool("server")), (Some("--server"), None));
     }
 }

@@ -241,22 +241,22 @@ mod tests {
     use crate::common::config::settings::Settings;
     use crate::injection::NoClusters;
 
-    fn engine() -> Engine {
-        Engine::new(Settings::default(), Box::new(NoClusters))
+    /// Returns the response to the creation of this Pod.
+    fn review_pod(pod: &str) -> Vec<u8> {
+        let review = format!(
+            r#"{{"kind":"AdmissionReview","apiVersion":"{API_VERSION}",
+            "request":{{"uid":"1","operation":"CREATE","namespace":"n",
+            "kind":{{"version":"v1","kind":"Pod"}},"object":{pod}}}}}"#
+        );
+        Engine::new(Settings::default(), Box::new(NoClusters)).review(review.as_bytes()).unwrap().body
     }
 
     #[test]
     fn managed_fields_do_not_affect_the_response() {
-        let engine = engine();
         let response_with = |managed_fields: &str| {
             let metadata = format!(r#"{{"name":"a-0","managedFields":{managed_fields},"namespace":"n"}}"#);
             let spec = r#"{"containers":[{"name":"d","image":"dkron/dkron:4","args":["agent","--server"]}]}"#;
-            let review = format!(
-                r#"{{"kind":"AdmissionReview","apiVersion":"{API_VERSION}",
-                "request":{{"uid":"1","operation":"CREATE","namespace":"n",
-                "kind":{{"version":"v1","kind":"Pod"}},"object":{{"metadata":{metadata},"spec":{spec}}}}}}}"#
-            );
-            engine.review(review.as_bytes()).unwrap().body
+            review_pod(&format!(r#"{{"metadata":{metadata},"spec":{spec}}}"#))
         };
         let expected = response_with("[]");
         assert!(expected.windows(9).any(|window| window == b"JSONPatch"));
@@ -272,22 +272,14 @@ mod tests {
 
     #[test]
     fn rejects_a_field_of_the_wrong_type_and_names_its_path() {
-        let engine = engine();
-        let rejection_message = |object: Value| {
-            let request =
-                json!({"uid": "1", "operation": "CREATE", "kind": {"version": "v1", "kind": "Pod"}, "object": object});
-            let review = json!({"kind": "AdmissionReview", "apiVersion": API_VERSION, "request": request});
-            let body = engine.review(review.to_string().as_bytes()).unwrap().body;
-            let response: Value = serde_json::from_slice(&body).unwrap();
-            response["response"]["status"]["message"].as_str().unwrap_or_default().to_owned()
-        };
         for (object, expected) in [
             (json!({"spec": []}), "spec: an object is expected here"),
             (json!({"spec": {"containers": [{"command": ["a", 1]}]}}), "spec.containers[0].command[1]: a string"),
             (json!({"metadata": {"labels": {"a/b": true}}}), "metadata.labels[a/b]: a string"),
             (json!({"spec": {"template": {"spec": {"volumes": {}}}}}), "spec.template.spec.volumes: a list"),
         ] {
-            let message = rejection_message(object);
+            let response: Value = serde_json::from_slice(&review_pod(&object.to_string())).unwrap();
+            let message = response["response"]["status"]["message"].as_str().unwrap_or_default();
             assert!(message.starts_with(&format!("DKHA-012: {expected}")), "expected {expected:?} in {message:?}");
         }
     }

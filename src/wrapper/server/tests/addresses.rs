@@ -8,8 +8,7 @@ use crate::wrapper::server::*;
 
 /// Server 0 starts without a leader. Server 1 is reachable, and server 2 is not.
 fn starting() -> Harness {
-    let mut harness = Harness::new(0, 3, Some(marker(&ALL)));
-    harness.peers.insert(1, peer_with_state(1, &ALL));
+    let mut harness = Harness::restarted(0, &ALL).with_peers([peer_with_state(1, &ALL)]);
     harness.advance(1000);
     harness
 }
@@ -35,7 +34,7 @@ fn keeps_an_address_only_if_that_very_member_has_it() {
         assert_eq!(addresses(&harness, owners), [&own, "127.0.0.2:0", "127.0.0.3:0"]);
     }
     let single = &stored_at([7, 8, 9])[..1];
-    assert_eq!(Harness::new(0, 1, Some(marker(&[0]))).machine.with_trusted_addresses(single), single);
+    assert_eq!(Harness::restarted(0, &[0]).machine.with_trusted_addresses(single), single);
     assert_eq!(harness.machine.with_trusted_addresses(single), [server(0)], "a peer may get the old address");
     harness.send(Input::DkronVersion(DkronVersion::V3));
     assert_eq!(addresses(&harness, [1, 0, 2]), [&own, &peer, "127.0.0.3:0"]);
@@ -71,11 +70,10 @@ fn leaves_only_its_own_address_to_a_leader() {
 
 #[test]
 fn waits_while_serf_lists_another_server_at_this_ip() {
-    let mut harness = Harness::new(0, 3, Some(marker(&ALL)));
     let mut peer = WrapperState { leader: None, leads: false, ..healthy_peer(1, 1, &[1, 2]) };
     peer.raft = Some(servers(&ALL));
     peer.members.iter_mut().filter(|member| member.name == name(2)).for_each(|member| member.ip = ip(0));
-    harness.peers.insert(1, peer);
+    let mut harness = Harness::restarted(0, &ALL).with_peers([peer]);
     harness.advance(99_000);
     assert_eq!((harness.take_launch(), harness.reason()), (None, &Reason::AddressConflict(name(2))));
     harness.advance(2_000);
@@ -91,7 +89,7 @@ fn with_reused_address(count: u32, heir: u32) -> Vec<RaftServer> {
 #[test]
 fn without_a_leader_waits_while_a_peer_could_count_its_vote_twice() {
     let starting_beside = |count: u32, peer: WrapperState| {
-        let mut harness = Harness::new(0, count, Some(marker(&(0..count).collect::<Vec<_>>())));
+        let mut harness = Harness::restarted(0, &(0..count).collect::<Vec<_>>());
         harness.peers.insert(1, WrapperState { raft: Some(with_reused_address(count, 0)), ..peer });
         harness.advance(20_000);
         harness

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::common::protocol::desired::{DesiredPod, DesiredState};
 use crate::common::protocol::state::{DiskOwner, DiskState, Leader, MemberStatus, RaftServer, SerfMember};
-use crate::wrapper::model::{RequestResult, Restartable};
+use crate::wrapper::model::{ProcessChange, RequestResult, Restartable};
 use crate::wrapper::server::*;
 
 /// The members of a cluster of three.
@@ -100,6 +100,18 @@ pub fn remote_run() -> DispatchedRun {
         since_dispatch: age,
         later_siblings: Vec::new(),
     }
+}
+
+/// Server 0, the leader of three, whose dkron reports these runs.
+pub fn leader_with_runs(runs: RequestResult<Vec<DispatchedRun>>) -> Harness {
+    Harness { runs, ..Harness::in_cluster(0, 0, &ALL) }
+}
+
+/// A member of a cluster of three whose leader is server 1, and whose StatefulSet has just been scaled to zero.
+pub fn scaled_to_zero(ordinal: u32) -> Harness {
+    let mut harness = Harness::in_cluster(ordinal, 1, &ALL);
+    harness.set_desired(0, &ALL);
+    harness
 }
 
 /// Deletes the pod, so that the wrapper gets SIGTERM, and lets `millis` pass.
@@ -207,17 +219,27 @@ impl Harness {
         harness
     }
 
+    /// A wrapper that has just started with Raft state that lists `members`, in a StatefulSet with as many pods.
+    pub fn restarted(ordinal: u32, members: &[u32]) -> Self {
+        Self::new(ordinal, members.len() as u32, Some(marker(members)))
+    }
+
+    /// Makes these peers reachable.
+    pub fn with_peers(mut self, peers: impl IntoIterator<Item = WrapperState>) -> Self {
+        self.peers.extend(peers.into_iter().map(|peer| (cluster_view::ordinal(&peer.pod).expect("an ordinal"), peer)));
+        self
+    }
+
     /// A harness in which the server under test is a serving member of a healthy cluster of `members`.
     pub fn in_cluster(ordinal: u32, leader_ordinal: u32, members: &[u32]) -> Self {
-        Self::new(ordinal, members.len() as u32, Some(marker(members))).join(leader_ordinal, members)
+        Self::restarted(ordinal, members).join(leader_ordinal, members)
     }
 
     /// Lets the server under test start dkron, and become a member of a healthy cluster of `members`.
     pub fn join(self, leader_ordinal: u32, members: &[u32]) -> Self {
-        let (ordinal, mut harness) = (self.ordinal, self);
-        for peer in members.iter().filter(|member| **member != ordinal) {
-            harness.peers.insert(*peer, healthy_peer(*peer, leader_ordinal, members));
-        }
+        let ordinal = self.ordinal;
+        let peers = members.iter().filter(|member| **member != ordinal);
+        let mut harness = self.with_peers(peers.map(|peer| healthy_peer(*peer, leader_ordinal, members)));
         harness.raft = servers(members);
         harness.advance(500);
         harness.serve(Some(leader_ordinal), members);
@@ -279,6 +301,12 @@ impl Harness {
             }
         }
         self.actions.extend(actions);
+    }
+
+    /// Lets dkron exit with this code, so that it no longer answers polls.
+    pub fn exit_dkron(&mut self, code: u8) {
+        self.local_dkron = None;
+        self.send(Input::Dkron(ProcessChange::Exited(code)));
     }
 
     fn list_raft(&self, address: SocketAddr) -> RequestResult<RaftConfiguration> {

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::harness::{
-    ALL, Harness, after_sigterm, after_sigterm_without_deletion, healthy_peer, leader, remote_run, rpc_address,
+    ALL, Harness, after_sigterm, after_sigterm_without_deletion, healthy_peer, leader, leader_with_runs, remote_run,
+    rpc_address, scaled_to_zero,
 };
 use crate::wrapper::model::RequestResult;
 use crate::wrapper::server::*;
@@ -30,8 +31,7 @@ fn elect_server_1(harness: &mut Harness) {
 }
 
 fn former_leader(runs: RequestResult<Vec<DispatchedRun>>) -> Harness {
-    let mut harness = Harness::in_cluster(0, 0, &ALL);
-    harness.runs = runs;
+    let mut harness = leader_with_runs(runs);
     elect_server_1(&mut harness);
     harness
 }
@@ -97,9 +97,7 @@ fn a_child_that_does_not_fit_into_the_grace_period_is_named() {
 
 #[test]
 fn without_a_deletion_a_leader_transfers_and_leaves_within_seconds() {
-    let mut harness = Harness::in_cluster(0, 0, &ALL);
-    harness.runs = Ok(vec![remote_run(), first_child()]);
-    let mut harness = after_sigterm_without_deletion(harness, 1_000);
+    let mut harness = after_sigterm_without_deletion(leader_with_runs(Ok(vec![remote_run(), first_child()])), 1_000);
     assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
     elect_server_1(&mut harness);
     harness.advance(4_000);
@@ -137,9 +135,7 @@ fn after_sigterm_dkron_has_the_rest_of_the_grace_period() {
 
 #[test]
 fn a_server_that_leaves_as_the_leader_waits_long_only_for_local_runs() {
-    let mut harness = Harness::in_cluster(0, 0, &ALL);
-    harness.runs = Ok(vec![local_run()]);
-    let mut harness = after_sigterm(harness, 60_000);
+    let mut harness = after_sigterm(leader_with_runs(Ok(vec![local_run()])), 60_000);
     harness.send(Input::Left(Err("timed out".into())));
     assert_eq!(harness.take_actions().last(), Some(&Action::Leave));
     harness.runs = Ok(vec![remote_run()]);
@@ -186,11 +182,8 @@ fn the_last_server_stops_scheduling_in_time_for_the_later_runs_or_if_it_is_scale
 
 #[test]
 fn when_all_stop_the_followers_keep_the_quorum_for_the_leaders_runs() {
-    let mut harness = Harness::in_cluster(2, 1, &ALL);
-    harness.set_desired(0, &ALL);
     let leaving = WrapperState { phase: Phase::Leaving, ..healthy_peer(1, 1, &ALL) };
-    harness.peers.insert(1, leaving.clone());
-    let mut harness = after_sigterm(harness, 60_000);
+    let mut harness = after_sigterm(scaled_to_zero(2).with_peers([leaving.clone()]), 60_000);
     assert_eq!(harness.take_actions(), []);
     harness.peers.insert(1, WrapperState { leads: false, leader: None, ..leaving });
     harness.advance(250);
@@ -199,8 +192,7 @@ fn when_all_stop_the_followers_keep_the_quorum_for_the_leaders_runs() {
 
 #[test]
 fn an_unhealthy_leader_is_drained_before_its_restart() {
-    let mut harness = Harness::in_cluster(0, 0, &ALL);
-    harness.runs = Ok(vec![remote_run()]);
+    let mut harness = leader_with_runs(Ok(vec![remote_run()]));
     harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
     harness.advance(32_000);
     assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);

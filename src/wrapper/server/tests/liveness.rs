@@ -1,6 +1,6 @@
 //! Tests when the wrapper considers dkron to be hung, and what it does if the command outlives dkron.
 
-use super::harness::{Harness, after_sigterm, healthy_peer, marker};
+use super::harness::{Harness, after_sigterm, healthy_peer};
 use crate::wrapper::model::{ProcessChange, Restartable};
 use crate::wrapper::server::*;
 
@@ -52,8 +52,7 @@ fn an_absent_sidecar_is_not_a_hang() {
 
 #[test]
 fn a_slow_start_is_not_a_hang() {
-    let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
-    harness.peers.insert(1, healthy_peer(1, 1, &[1, 2]));
+    let mut harness = Harness::restarted(0, &[0, 1, 2]).with_peers([healthy_peer(1, 1, &[1, 2])]);
     harness.probes_time_out = true;
     harness.advance(500);
     assert!(harness.take_launch().is_some());

@@ -1,6 +1,6 @@
 //! Tests what a server does when its peers have a leader that it does not follow, or seems not to.
 
-use super::harness::{ALL, Harness, after_sigterm, healthy_peer, ip, marker, name, rpc_address, servers};
+use super::harness::{ALL, Harness, after_sigterm, healthy_peer, ip, name, rpc_address, servers};
 use crate::common::protocol::state::MemberStatus;
 use crate::wrapper::model::{ProcessChange, Restartable};
 use crate::wrapper::server::*;
@@ -21,8 +21,7 @@ fn next_restart(harness: &mut Harness) -> (u64, Vec<Action>) {
         seconds += 1;
         assert!(seconds < 1_000, "dkron was not restarted");
     }
-    harness.local_dkron = None;
-    harness.send(Input::Dkron(ProcessChange::Exited(0)));
+    harness.exit_dkron(0);
     harness.advance(500);
     harness.send(Input::PeerRemoved(name(0), Ok(())));
     harness.advance(500);
@@ -182,7 +181,7 @@ fn the_container_exits_if_the_command_finishes_a_restart_without_the_shim() {
 #[test]
 fn joins_a_peer_of_its_cluster_that_started_at_the_same_moment() {
     let actions_with = |change: fn(&mut WrapperState)| {
-        let mut harness = Harness::new(0, 3, Some(marker(&ALL)));
+        let mut harness = Harness::restarted(0, &ALL);
         harness.raft = servers(&ALL);
         harness.advance(1_000);
         assert_eq!(harness.take_launch().expect("dkron starts").join, []);

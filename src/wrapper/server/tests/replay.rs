@@ -1,11 +1,11 @@
 //! Tests that a server that has started counts as ready only once it has applied its Raft log.
 
-use super::harness::{ALL, Harness, marker};
+use super::harness::{ALL, Harness};
 use crate::wrapper::server::*;
 
 /// A restarted server that has applied 10 of the leader's 1500 results.
 fn replaying(leader_ordinal: u32) -> Harness {
-    let mut harness = Harness::new(0, 3, Some(marker(&ALL)));
+    let mut harness = Harness::restarted(0, &ALL);
     harness.local_jobs = Ok(JobTotals { jobs: 4, results: 10 });
     harness.leader_jobs = Ok(JobTotals { jobs: 4, results: 1500 });
     harness.join(leader_ordinal, &ALL)

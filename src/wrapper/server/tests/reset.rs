@@ -74,8 +74,7 @@ fn a_server_that_merged_a_snapshot_rejoins_empty_and_only_once() {
     assert!(!harness.is_ready());
     harness.advance(1_500);
     assert_eq!(harness.take_actions(), [Action::Terminate]);
-    harness.local_dkron = None;
-    harness.send(Input::Dkron(ProcessChange::Exited(0)));
+    harness.exit_dkron(0);
     harness.advance(500);
     harness.send(Input::PeerRemoved(name(2), Ok(())));
     assert_eq!(launch_disk(&mut harness), DiskPreparation::MoveAside);
@@ -138,7 +137,7 @@ fn a_later_snapshot_counts_as_merged_only_after_a_loss_of_contact() {
 #[test]
 fn the_snapshot_that_a_peers_json_causes_is_not_taken_for_the_leaders() {
     for has_peers_json in [false, true] {
-        let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
+        let mut harness = Harness::restarted(0, &[0, 1, 2]);
         harness.advance(11_000);
         assert!(harness.take_launch().is_some());
         if has_peers_json {

@@ -1,8 +1,7 @@
 //! Tests when the wrapper starts dkron, and with which options.
 
-use super::harness::{Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, servers};
+use super::harness::{ALL, Harness, empty_peer, healthy_peer, ip, marker, name, peer_with_state, rpc_address, servers};
 use crate::common::protocol::state::{MemberStatus, SerfMember};
-use crate::wrapper::model::ProcessChange;
 use crate::wrapper::server::*;
 
 /// The launch options for a dkron that keeps its disk, does not bootstrap, and joins the servers with these ordinals.
@@ -11,10 +10,18 @@ fn joining(ordinals: &[u32]) -> Launch {
     Launch { join, bootstrap_expect: None, disk: DiskPreparation::Keep }
 }
 
+/// The state of a peer whose dkron is serving with Raft state that lists `members`, but knows no leader.
+fn serving_peer(ordinal: u32, members: &[u32]) -> WrapperState {
+    WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(ordinal, members) }
+}
+
+fn without_serf_members(peer: WrapperState) -> WrapperState {
+    WrapperState { members: Vec::new(), ..peer }
+}
+
 #[test]
 fn lowest_ordinal_bootstraps_alone_once_all_disks_are_confirmed_empty() {
-    let mut harness = Harness::new(0, 3, None);
-    harness.peers = [1, 2].map(|peer| (peer, empty_peer(peer))).into();
+    let mut harness = Harness::new(0, 3, None).with_peers([1, 2].map(empty_peer));
     harness.advance(250);
     assert_eq!(harness.take_actions(), [], "every peer must be polled twice first");
     harness.advance(500);
@@ -28,13 +35,11 @@ fn lowest_ordinal_bootstraps_alone_once_all_disks_are_confirmed_empty() {
 
 #[test]
 fn higher_ordinals_wait_for_the_bootstrap_and_join_as_soon_as_it_serves() {
-    let mut harness = Harness::new(1, 3, None);
-    harness.peers = [0, 2].map(|peer| (peer, empty_peer(peer))).into();
+    let mut harness = Harness::new(1, 3, None).with_peers([0, 2].map(empty_peer));
     harness.advance(60_000);
     assert_eq!(harness.take_actions(), []);
     assert_eq!(harness.reason(), &Reason::WaitingForFirstServer(name(0)));
-    let bootstrapping = WrapperState { phase: Phase::Serving, up: true, expecting: true, ..peer_with_state(0, &[0]) };
-    harness.peers.insert(0, bootstrapping);
+    harness.peers.insert(0, WrapperState { expecting: true, ..serving_peer(0, &[0]) });
     harness.advance(250);
     assert_eq!(harness.take_launch(), Some(joining(&[0])));
 }
@@ -43,9 +48,7 @@ fn higher_ordinals_wait_for_the_bootstrap_and_join_as_soon_as_it_serves() {
 fn does_not_bootstrap_while_a_peer_is_unreachable_or_incompatible_or_has_raft_state() {
     let incompatible = WrapperState { protocol: PROTOCOL_VERSION + 1, ..empty_peer(2) };
     for peer in [None, Some(peer_with_state(2, &[0, 1, 2])), Some(incompatible)] {
-        let mut harness = Harness::new(0, 3, None);
-        harness.peers.insert(1, empty_peer(1));
-        harness.peers.extend(peer.map(|peer| (2, peer)));
+        let mut harness = Harness::new(0, 3, None).with_peers([empty_peer(1)]).with_peers(peer);
         harness.advance(600_000);
         assert_eq!(harness.take_actions(), []);
         let reason = harness.reason();
@@ -67,22 +70,18 @@ fn ignores_a_server_of_another_namespace_at_a_peers_address() {
 
 #[test]
 fn does_not_bootstrap_if_it_is_not_desired() {
-    let mut harness = Harness::new(1, 2, None);
+    let mut harness = Harness::new(1, 2, None).with_peers([empty_peer(0)]);
     harness.set_desired(1, &[1]);
-    harness.peers.insert(0, empty_peer(0));
     harness.advance(20_000);
     assert_eq!(harness.take_actions(), []);
 }
 
 #[test]
 fn joins_a_leader_at_once_with_raft_state_and_after_a_removal_with_an_empty_disk() {
-    let peers = || [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[0, 1, 2])));
-    let mut kept_disk = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
-    kept_disk.peers = peers().into();
     // Simulate a replaced pod: the server under test is missing from its peers' Serf member lists.
-    kept_disk.peers.values_mut().for_each(|peer| peer.members.clear());
-    let mut lost_disk = Harness::new(0, 3, None);
-    lost_disk.peers = kept_disk.peers.clone();
+    let peers = [1, 2].map(|peer| without_serf_members(healthy_peer(peer, 1, &ALL)));
+    let mut kept_disk = Harness::restarted(0, &ALL).with_peers(peers.clone());
+    let mut lost_disk = Harness::new(0, 3, None).with_peers(peers);
     kept_disk.advance(250);
     assert_eq!(kept_disk.take_launch(), Some(joining(&[1, 2])));
     lost_disk.advance(250);
@@ -93,8 +92,7 @@ fn joins_a_leader_at_once_with_raft_state_and_after_a_removal_with_an_empty_disk
 
 #[test]
 fn starts_even_if_the_leader_does_not_answer_the_removal() {
-    let mut harness = Harness::new(0, 2, None);
-    harness.peers.insert(1, WrapperState { members: Vec::new(), ..healthy_peer(1, 1, &[1]) });
+    let mut harness = Harness::new(0, 2, None).with_peers([without_serf_members(healthy_peer(1, 1, &[1]))]);
     harness.advance(2_000);
     assert_eq!(harness.take_launch(), None);
     harness.advance(2_000);
@@ -104,16 +102,14 @@ fn starts_even_if_the_leader_does_not_answer_the_removal() {
 #[test]
 fn one_server_with_raft_state_starts_first_and_the_others_join_it() {
     let members = &[0, 1, 2];
-    let mut first = Harness::new(0, 3, Some(marker(members)));
-    first.peers = [1, 2].map(|peer| (peer, peer_with_state(peer, members))).into();
+    let mut first = Harness::restarted(0, members).with_peers([1, 2].map(|peer| peer_with_state(peer, members)));
     first.advance(250);
     assert_eq!(first.take_launch(), Some(joining(&[])));
-    let mut second = Harness::new(1, 3, Some(marker(members)));
-    second.peers = [0, 2].map(|peer| (peer, peer_with_state(peer, members))).into();
+    let mut second = Harness::restarted(1, members).with_peers([0, 2].map(|peer| peer_with_state(peer, members)));
     second.advance(5_000);
     assert_eq!(second.take_launch(), None);
     assert_eq!(second.reason(), &Reason::WaitingForFirstServer(name(0)));
-    second.peers.insert(0, WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(0, members) });
+    second.peers.insert(0, serving_peer(0, members));
     second.advance(250);
     assert_eq!(second.take_launch(), Some(joining(&[0])));
 }
@@ -121,7 +117,7 @@ fn one_server_with_raft_state_starts_first_and_the_others_join_it() {
 #[test]
 fn waits_for_its_own_address_to_be_published_before_it_starts_alone() {
     let unpublished = |listed| {
-        let mut harness = Harness::new(1, 3, Some(marker(&[0, 1, 2])));
+        let mut harness = Harness::restarted(1, &[0, 1, 2]);
         harness.desired.iter_mut().flat_map(|desired| &mut desired.pods).for_each(|pod| pod.ip = listed);
         harness.advance(8_000);
         assert_eq!(harness.take_launch(), None);
@@ -129,7 +125,7 @@ fn waits_for_its_own_address_to_be_published_before_it_starts_alone() {
     };
     let mut published = unpublished(Some(ip(50)));
     published.set_desired(3, &[0, 1, 2]);
-    published.peers.insert(0, WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(0, &[0, 1, 2]) });
+    published.peers.insert(0, serving_peer(0, &[0, 1, 2]));
     published.advance(500);
     assert_eq!(published.take_launch(), Some(joining(&[0])));
     let mut never_published = unpublished(None);
@@ -139,8 +135,7 @@ fn waits_for_its_own_address_to_be_published_before_it_starts_alone() {
 
 #[test]
 fn a_server_that_was_removed_from_raft_starts_after_the_others() {
-    let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
-    harness.peers = [1, 2].map(|peer| (peer, peer_with_state(peer, &[1, 2]))).into();
+    let mut harness = Harness::restarted(0, &[0, 1, 2]).with_peers([1, 2].map(|peer| peer_with_state(peer, &[1, 2])));
     harness.advance(59_000);
     assert_eq!(harness.take_launch(), None);
     harness.advance(2_000);
@@ -149,15 +144,13 @@ fn a_server_that_was_removed_from_raft_starts_after_the_others() {
 
 #[test]
 fn waits_until_serf_releases_its_node_name() {
-    let mut harness = Harness::new(0, 2, Some(marker(&[0, 1])));
+    let mut harness = Harness::restarted(0, &[0, 1]);
     let old_entry = SerfMember { seen_for: Some(5_000), ..SerfMember::new(name(0), ip(50), MemberStatus::Failed) };
     harness.peers.insert(1, WrapperState { members: vec![old_entry], ..healthy_peer(1, 1, &[0, 1]) });
     harness.advance(1_000);
     assert_eq!(harness.take_launch(), None);
     assert_eq!(harness.reason(), &Reason::NameConflict(ip(50)));
-    if let Some(peer) = harness.peers.get_mut(&1) {
-        peer.members[0].seen_for = Some(35_000);
-    }
+    harness.peers.get_mut(&1).expect("a peer").members[0].seen_for = Some(35_000);
     harness.advance(250);
     assert_eq!(harness.take_launch(), Some(joining(&[1])));
 }
@@ -174,7 +167,7 @@ fn refuses_to_start_with_raft_state_of_another_cluster() {
     ];
     for (marker, expected) in cases {
         let mut harness = Harness::new(0, 2, Some(marker));
-        harness.peers.insert(1, WrapperState { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
+        harness.peers.insert(1, without_serf_members(healthy_peer(1, 1, &[0, 1])));
         harness.advance(600_000);
         assert_eq!(harness.take_actions(), []);
         let reason = harness.reason().to_string();
@@ -185,11 +178,9 @@ fn refuses_to_start_with_raft_state_of_another_cluster() {
 #[test]
 fn only_as_many_empty_servers_vote_as_the_quorum_lacks() {
     let members = &[0, 1, 2, 3, 4];
-    let survivor = WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(0, members) };
     let starts_dkron = |ordinal: u32| {
-        let mut harness = Harness::new(ordinal, 5, None);
-        harness.peers = (1..5).filter(|peer| *peer != ordinal).map(|peer| (peer, empty_peer(peer))).collect();
-        harness.peers.insert(0, survivor.clone());
+        let empty_peers = (1..5).filter(|peer| *peer != ordinal).map(empty_peer);
+        let mut harness = Harness::new(ordinal, 5, None).with_peers(empty_peers.chain([serving_peer(0, members)]));
         harness.advance(9_000);
         assert_eq!(harness.take_launch(), None, "the servers with Raft state first get time for an election");
         harness.advance(2_000);
@@ -200,8 +191,7 @@ fn only_as_many_empty_servers_vote_as_the_quorum_lacks() {
 
 #[test]
 fn does_not_bootstrap_after_the_peers_that_it_was_joining_are_scaled_away() {
-    let mut harness = Harness::new(0, 3, None);
-    harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[1, 2]))).into();
+    let mut harness = Harness::new(0, 3, None).with_peers([1, 2].map(|peer| healthy_peer(peer, 1, &[1, 2])));
     harness.advance(250);
     harness.send(Input::PeerRemoved(name(0), Ok(())));
     harness.advance(250);
@@ -213,8 +203,7 @@ fn does_not_bootstrap_after_the_peers_that_it_was_joining_are_scaled_away() {
     harness.set_desired(1, &[0]);
     harness.serve(None, &[0]);
     harness.advance(500);
-    harness.local_dkron = None;
-    harness.send(Input::Dkron(ProcessChange::Exited(1)));
+    harness.exit_dkron(1);
     harness.advance(61_000);
     assert_eq!(harness.take_launch(), None);
     let reason = harness.reason().to_string();
@@ -223,19 +212,17 @@ fn does_not_bootstrap_after_the_peers_that_it_was_joining_are_scaled_away() {
 
 #[test]
 fn without_desired_state_learns_of_new_peers_from_their_polls() {
-    let peers = || [1, 2].map(|peer| (peer, healthy_peer(peer, 1, &[1, 2])));
-    let mut alone = Harness::new(0, 1, None);
-    alone.desired = None;
-    alone.peers = peers().into();
+    let [mut alone, mut polled] = [(); 2].map(|()| {
+        let mut harness = Harness::new(0, 1, None).with_peers([1, 2].map(|peer| healthy_peer(peer, 1, &[1, 2])));
+        harness.desired = None;
+        harness
+    });
     alone.advance(5_000);
     assert_eq!(
         alone.take_launch().and_then(|launch| launch.bootstrap_expect),
         Some(1),
         "nothing reveals that there are other servers"
     );
-    let mut polled = Harness::new(0, 1, None);
-    polled.desired = None;
-    polled.peers = peers().into();
     for stranger in ["b-1", "a-x", "a"] {
         polled.send(Input::PolledBy(stranger.into()));
     }
@@ -276,7 +263,7 @@ fn a_minority_keeps_the_voters_and_asks_for_all_of_them() {
 
 #[test]
 fn dkron_3_restarts_without_a_leader_once_a_member_appears_at_a_new_address() {
-    let mut harness = Harness::new(0, 2, Some(marker(&[0, 1])));
+    let mut harness = Harness::restarted(0, &[0, 1]);
     harness.send(Input::DkronVersion(DkronVersion::V3));
     harness.raft = servers(&[0, 1]);
     harness.raft[1].address = "127.0.0.2:0".into();
@@ -293,9 +280,8 @@ fn dkron_3_restarts_without_a_leader_once_a_member_appears_at_a_new_address() {
 fn dkron_3_rejoins_with_an_empty_log_after_its_ip_changed() {
     let mut moved = marker(&[0, 1]);
     moved.members[0].address = "10.0.0.77:6868".into();
-    let mut harness = Harness::new(0, 2, Some(moved));
+    let mut harness = Harness::new(0, 2, Some(moved)).with_peers([without_serf_members(healthy_peer(1, 1, &[0, 1]))]);
     harness.send(Input::DkronVersion(DkronVersion::V3));
-    harness.peers.insert(1, WrapperState { members: Vec::new(), ..healthy_peer(1, 1, &[0, 1]) });
     harness.advance(250);
     harness.send(Input::PeerRemoved(name(0), Ok(())));
     assert_eq!(harness.take_launch().map(|launch| launch.disk), Some(DiskPreparation::MoveAside));
@@ -304,11 +290,10 @@ fn dkron_3_rejoins_with_an_empty_log_after_its_ip_changed() {
 /// Five servers were scaled to one and back. Server 4 left first, and has started with the configuration of five.
 #[test]
 fn does_not_offer_its_vote_to_a_peer_with_obsolete_raft_state() {
-    let candidate = || WrapperState { phase: Phase::Serving, up: true, ..peer_with_state(4, &[0, 1, 2, 3, 4]) };
+    let candidate = || serving_peer(4, &[0, 1, 2, 3, 4]);
     let beside_a_candidate = || {
-        let mut harness = Harness::new(1, 5, Some(marker(&[0, 1, 2, 3])));
-        harness.peers.insert(0, healthy_peer(0, 0, &[0]));
-        harness.peers.insert(4, candidate());
+        let mut harness =
+            Harness::new(1, 5, Some(marker(&[0, 1, 2, 3]))).with_peers([healthy_peer(0, 0, &[0]), candidate()]);
         harness.advance(30_000);
         assert_eq!(harness.take_launch(), None);
         assert!(harness.reason().to_string().contains("before a scale-down"), "{}", harness.reason());
@@ -327,9 +312,7 @@ fn does_not_offer_its_vote_to_a_peer_with_obsolete_raft_state() {
     never_added.advance(32_000);
     assert_eq!(never_added.take_launch().map(|launch| launch.disk), Some(DiskPreparation::Keep));
 
-    let mut member = Harness::new(1, 5, Some(marker(&[0, 1])));
-    member.peers.insert(0, healthy_peer(0, 0, &[0, 1]));
-    member.peers.insert(4, candidate());
+    let mut member = Harness::new(1, 5, Some(marker(&[0, 1]))).with_peers([healthy_peer(0, 0, &[0, 1]), candidate()]);
     member.advance(2_000);
     assert_eq!(member.take_launch().map(|launch| launch.disk), Some(DiskPreparation::Keep));
 }

@@ -1,13 +1,12 @@
 //! Tests the graceful shutdown of a server.
 
-use super::harness::{Harness, after_sigterm, healthy_peer, ip, marker, name, rpc_address, servers};
-use crate::wrapper::model::{ProcessChange, SIGTERM_EXIT_CODE};
+use super::harness::{Harness, after_sigterm, healthy_peer, ip, name, rpc_address, scaled_to_zero, servers};
+use crate::wrapper::model::SIGTERM_EXIT_CODE;
 use crate::wrapper::server::*;
 
 /// Lets dkron exit, and checks that the wrapper exits too.
 fn assert_exits_with_dkron(mut harness: Harness) {
-    harness.local_dkron = None;
-    harness.send(Input::Dkron(ProcessChange::Exited(0)));
+    harness.exit_dkron(0);
     assert_eq!(harness.take_actions(), [Action::Exit(0)]);
 }
 
@@ -75,20 +74,17 @@ fn a_server_without_a_leader_stays_unless_the_others_have_a_leader_without_it() 
 
 #[test]
 fn one_of_two_voters_is_removed_before_it_leaves_and_restarts_if_it_was_readded() {
+    let removal = || Action::RemovePeer { leader: rpc_address(1), id: name(0) };
     let mut harness = Harness::in_cluster(0, 1, &[0, 1]);
     harness.send(Input::Stop);
     harness.advance(1_000);
-    assert_eq!(harness.take_actions()[1..], [Action::RemovePeer { leader: rpc_address(1), id: name(0) }]);
+    assert_eq!(harness.take_actions()[1..], [removal()]);
     harness.raft = servers(&[1]);
     harness.send(Input::PeerRemoved(name(0), Ok(())));
     harness.advance(500);
     harness.raft = servers(&[0, 1]);
     harness.advance(500);
-    assert_eq!(
-        harness.take_actions(),
-        [Action::RemovePeer { leader: rpc_address(1), id: name(0) }],
-        "the leader's reconcile re-added it"
-    );
+    assert_eq!(harness.take_actions(), [removal()], "the leader's reconcile re-added it");
     harness.raft = servers(&[1]);
     harness.send(Input::PeerRemoved(name(0), Ok(())));
     assert_eq!(harness.take_actions(), [Action::Leave], "the leave follows the second removal at once");
@@ -96,16 +92,13 @@ fn one_of_two_voters_is_removed_before_it_leaves_and_restarts_if_it_was_readded(
     harness.send(Input::Left(Ok(())));
     assert_eq!(harness.take_actions(), [Action::Terminate]);
     assert_eq!(harness.reason(), &Reason::ReaddedWhileLeaving);
-    harness.local_dkron = None;
-    harness.send(Input::Dkron(ProcessChange::Exited(0)));
+    harness.exit_dkron(0);
     assert!(harness.take_launch().is_some(), "dkron must restart, because the leader needs its vote");
 }
 
 #[test]
 fn all_servers_stay_voters_when_scaled_to_zero() {
-    let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
-    harness.set_desired(0, &[0, 1, 2]);
-    let mut harness = after_sigterm(harness, 2_000);
+    let mut harness = after_sigterm(scaled_to_zero(0), 2_000);
     assert_eq!(harness.take_actions(), [], "the highest ordinal must exit first");
     harness.peers.remove(&2);
     harness.advance(250);
@@ -116,19 +109,18 @@ fn all_servers_stay_voters_when_scaled_to_zero() {
 
 #[test]
 fn the_highest_ordinal_exits_at_once_and_the_lowest_after_a_timeout() {
-    let mut highest = Harness::in_cluster(2, 1, &[0, 1, 2]);
-    highest.set_desired(0, &[0, 1, 2]);
-    assert_eq!(after_sigterm(highest, 500).take_actions(), [Action::Terminate]);
-    let mut lowest = Harness::in_cluster(0, 1, &[0, 1, 2]);
-    lowest.set_desired(0, &[0, 1, 2]);
-    assert_eq!(after_sigterm(lowest, 4_500).take_actions(), [Action::Terminate], "the peers still have a quorum");
+    assert_eq!(after_sigterm(scaled_to_zero(2), 500).take_actions(), [Action::Terminate]);
+    assert_eq!(
+        after_sigterm(scaled_to_zero(0), 4_500).take_actions(),
+        [Action::Terminate],
+        "the peers still have a quorum"
+    );
 }
 
 #[test]
 fn a_server_that_has_just_joined_saves_the_members_only_if_raft_lists_it() {
     let members_after_full_stop = |raft: &[u32]| {
-        let mut harness = Harness::new(1, 3, None);
-        harness.peers = [0, 2].map(|peer| (peer, healthy_peer(peer, 0, &[0, 2]))).into();
+        let mut harness = Harness::new(1, 3, None).with_peers([0, 2].map(|peer| healthy_peer(peer, 0, &[0, 2])));
         harness.advance(500);
         harness.send(Input::PeerRemoved(name(1), Ok(())));
         harness.advance(500);
@@ -148,14 +140,12 @@ fn a_scaled_away_server_waits_for_the_restarting_one() {
     let mut harness = Harness::in_cluster(1, 1, &[0, 1]);
     harness.peers.insert(0, WrapperState { phase: Phase::Leaving, ..healthy_peer(0, 1, &[0, 1]) });
     harness.set_desired(1, &[0, 1]);
-    let mut harness = after_sigterm(harness, 60_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(after_sigterm(harness, 60_000).take_actions(), []);
 }
 
 #[test]
 fn terminates_a_dkron_that_is_not_serving_and_kills_one_that_does_not_exit() {
-    let mut harness = Harness::new(0, 3, Some(marker(&[0, 1, 2])));
-    harness.peers.insert(1, healthy_peer(1, 1, &[1, 2]));
+    let mut harness = Harness::restarted(0, &[0, 1, 2]).with_peers([healthy_peer(1, 1, &[1, 2])]);
     harness.advance(500);
     harness.take_actions();
     let mut harness = after_sigterm(harness, 9_000);

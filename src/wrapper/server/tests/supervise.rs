@@ -14,8 +14,7 @@ fn the_marker_file_follows_the_leaders_configuration() {
     assert!(harness.is_ready());
     harness.raft = servers(&[0, 1, 2]);
     harness.advance(11_000);
-    let expected = Marker { members: servers(&[0, 1, 2]), ..marker(&[]) };
-    assert_eq!(harness.take_actions(), [Action::WriteMarker(expected)]);
+    assert_eq!(harness.take_actions(), [Action::WriteMarker(marker(&[0, 1, 2]))]);
 }
 
 #[test]
@@ -38,8 +37,7 @@ fn an_adopted_cluster_gets_the_set_uid_as_its_id_once_all_members_confirm_having
 
 #[test]
 fn stops_a_leaderless_dkron_with_an_empty_raft_configuration() {
-    let mut harness = Harness::new(0, 2, Some(marker(&[0])));
-    harness.peers.insert(1, empty_peer(1));
+    let mut harness = Harness::new(0, 2, Some(marker(&[0]))).with_peers([empty_peer(1)]);
     harness.advance(500);
     harness.serve(None, &[0]);
     harness.advance(10_000);
@@ -123,8 +121,7 @@ fn restarts_an_unhealthy_dkron_unless_the_quorum_needs_it() {
 fn restarts_a_crashed_dkron_with_backoff_and_gives_up_at_the_fifth_crash() {
     let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
     for backoff in [0, 2, 4, 6] {
-        harness.local_dkron = None;
-        harness.send(Input::Dkron(ProcessChange::Exited(1)));
+        harness.exit_dkron(1);
         assert!(harness.logged.contains(&Reason::Crashed { code: 1, backoff: Duration::from_secs(backoff) }));
         harness.advance(backoff * 1_000 + 500);
         assert!(harness.take_launch().is_some());
@@ -140,9 +137,8 @@ fn restarts_a_crashed_dkron_with_backoff_and_gives_up_at_the_fifth_crash() {
 fn a_dkron_that_exits_before_it_has_applied_its_log_is_left_to_the_kubelet() {
     for has_answered in [false, true] {
         let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
-        harness.local_dkron = None;
         harness.leader_jobs = Ok(JobTotals { jobs: 5, results: 0 });
-        harness.send(Input::Dkron(ProcessChange::Exited(137)));
+        harness.exit_dkron(137);
         harness.advance(500);
         if has_answered {
             harness.serve(Some(1), &[0, 1, 2]);
@@ -184,8 +180,7 @@ fn reports_dkha_302_after_a_minute_without_a_leader() {
 
 #[test]
 fn is_ready_without_a_leader_while_it_blocks_the_next_ordered_ready_pod() {
-    let mut harness = Harness::new(0, 3, None);
-    harness.peers.insert(1, empty_peer(1));
+    let mut harness = Harness::new(0, 3, None).with_peers([empty_peer(1)]);
     harness.set_desired(3, &[0, 1]);
     harness.advance(500);
     assert!(!harness.is_ready(), "a-2 could be the leader");
@@ -210,9 +205,8 @@ fn does_not_use_an_unverified_leader_address() {
 #[test]
 fn uses_the_local_raft_configuration_if_the_leader_is_incompatible() {
     let members = &[0, 1, 2];
-    let mut harness = Harness::new(2, 3, Some(marker(members)));
+    let mut harness = Harness::restarted(2, members).with_peers([0, 1].map(|peer| healthy_peer(peer, 1, members)));
     harness.only_compatible_ip = Some(ip(2));
-    harness.peers = [0, 1].map(|peer| (peer, healthy_peer(peer, 1, members))).into();
     harness.raft = servers(members);
     harness.advance(500);
     harness.serve(Some(1), members);

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::harness::{ALL, Harness, after_sigterm, healthy_peer, remote_run, rpc_address};
+use super::harness::{ALL, Harness, after_sigterm, healthy_peer, leader_with_runs, remote_run, rpc_address};
 use crate::common::protocol::state::DkronPorts;
 use crate::wrapper::server::*;
 
@@ -17,11 +17,8 @@ fn during_election(members: &[u32]) -> Harness {
 
 /// A cluster whose leader, server 1, is told by the servers 0 and 2 whether they have applied their logs.
 fn with_logs_applied(applied: [Option<bool>; 2]) -> Harness {
-    let mut harness = Harness::in_cluster(1, 1, &ALL);
-    for (peer, log_applied) in [0, 2].into_iter().zip(applied) {
-        harness.peers.insert(peer, WrapperState { log_applied, ..healthy_peer(peer, 1, &ALL) });
-    }
-    harness
+    let peer = |(ordinal, log_applied)| WrapperState { log_applied, ..healthy_peer(ordinal, 1, &ALL) };
+    Harness::in_cluster(1, 1, &ALL).with_peers([0, 2].into_iter().zip(applied).map(peer))
 }
 
 #[test]
@@ -50,11 +47,13 @@ fn the_leader_stays_while_all_followers_apply_their_logs_but_not_beyond_its_dead
     assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(0))]);
 }
 
+fn awaiting_retry() -> DispatchedRun {
+    DispatchedRun { state: RunState::AwaitingRetry, ..remote_run() }
+}
+
 #[test]
 fn the_transfer_waits_until_a_retry_has_started() {
-    let mut harness = Harness::in_cluster(0, 0, &ALL);
-    harness.runs = Ok(vec![DispatchedRun { state: RunState::AwaitingRetry, ..remote_run() }]);
-    let mut harness = after_sigterm(harness, 10_000);
+    let mut harness = after_sigterm(leader_with_runs(Ok(vec![awaiting_retry()])), 10_000);
     assert_eq!(harness.take_actions(), []);
     harness.runs = Ok(vec![remote_run()]);
     harness.advance(500);
@@ -64,9 +63,7 @@ fn the_transfer_waits_until_a_retry_has_started() {
 
 #[test]
 fn a_retry_that_the_transfer_cannot_wait_for_is_named() {
-    let mut harness = Harness::in_cluster(0, 0, &ALL);
-    harness.runs = Ok(vec![DispatchedRun { state: RunState::AwaitingRetry, ..remote_run() }]);
-    let mut harness = after_sigterm(harness, 21_000);
+    let mut harness = after_sigterm(leader_with_runs(Ok(vec![awaiting_retry()])), 21_000);
     assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
     assert!(harness.logged.contains(&Reason::RunsAbandoned(vec!["bill".into()])));
 }

@@ -83,8 +83,7 @@ impl Harness {
             restartable: Restartable::Yes,
             actions: Vec::new(),
         };
-        harness.send(Input::Tick);
-        assert_eq!(harness.take_actions(), [Action::Start]);
+        assert_eq!(harness.actions_on(Input::Tick), [Action::Start]);
         harness
     }
 
@@ -143,6 +142,20 @@ impl Harness {
         self.take_actions().into_iter().filter(|action| *action != Action::Introduce(SERVER)).collect()
     }
 
+    fn actions_on(&mut self, input: Input) -> Vec<Action> {
+        self.send(input);
+        self.take_actions()
+    }
+
+    fn actions_after(&mut self, seconds: u64, membership: &Membership) -> Vec<Action> {
+        self.advance(seconds, membership);
+        self.take_actions()
+    }
+
+    fn restarts_within(&mut self, seconds: u64, membership: &Membership) -> bool {
+        self.actions_after(seconds, membership).contains(&Action::Terminate)
+    }
+
     fn is_ready(&self) -> bool {
         self.agent.health().ready.is_ok()
     }
@@ -160,8 +173,7 @@ fn disconnected(obstacle: Obstacle) -> Action {
 #[test]
 fn a_healthy_agent_is_polled_slowly_and_never_restarted() {
     let mut harness = Harness::joined();
-    harness.advance(3600, &seen());
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(3600, &seen()), []);
     assert_eq!(harness.agent.poll_interval(harness.now()), SLOW_POLL_INTERVAL);
     assert!(harness.is_ready());
 }
@@ -169,10 +181,8 @@ fn a_healthy_agent_is_polled_slowly_and_never_restarted() {
 #[test]
 fn has_joined_only_once_dkron_accepts_runs() {
     let mut harness = Harness::new(local_agent());
-    harness.advance(3, &Membership { has_started: false, ..seen() });
-    assert!(!harness.take_actions().contains(&Action::ReportJoined));
-    harness.advance(1, &seen());
-    assert_eq!(harness.take_actions(), [Action::ReportJoined]);
+    assert!(!harness.actions_after(3, &Membership { has_started: false, ..seen() }).contains(&Action::ReportJoined));
+    assert_eq!(harness.actions_after(1, &seen()), [Action::ReportJoined]);
 }
 
 #[test]
@@ -192,12 +202,9 @@ fn an_agent_that_knows_no_server_is_never_ready_and_says_why() {
 fn introduces_a_busy_agent_to_its_new_servers_without_a_restart() {
     let mut harness = Harness::joined();
     harness.jobs = 2;
-    harness.send(announcement("a"));
-    assert_eq!(harness.take_actions(), [Action::PollNow]);
-    harness.send(Input::Polled(unseen()));
-    assert_eq!(harness.take_actions(), [], "the agent may have joined by itself a moment ago");
-    harness.advance(2, &unseen());
-    assert_eq!(harness.take_actions(), [Action::Introduce(SERVER)]);
+    assert_eq!(harness.actions_on(announcement("a")), [Action::PollNow]);
+    assert_eq!(harness.actions_on(Input::Polled(unseen())), [], "the agent may have joined by itself a moment ago");
+    assert_eq!(harness.actions_after(2, &unseen()), [Action::Introduce(SERVER)]);
     harness.send(Input::Introduced(SERVER, Ok(())));
     harness.advance(1, &seen());
     let seen_again = AgentMessage::SeenByServers(Some(Duration::from_secs(3)));
@@ -210,8 +217,7 @@ fn an_agent_that_joined_only_other_agents_is_introduced_to_the_leader_that_its_q
     harness.advance(10, &alone());
     harness.send(announcement("a"));
     assert!(harness.agent.announced_leader().is_some());
-    harness.advance(3, &unseen());
-    assert_eq!(harness.take_actions(), [Action::PollNow, Action::Introduce(SERVER)]);
+    assert_eq!(harness.actions_after(3, &unseen()), [Action::PollNow, Action::Introduce(SERVER)]);
 }
 
 /// dkron is still in its first join, and has logged that its query has failed.
@@ -228,8 +234,7 @@ fn a_dkron_whose_query_fails_is_restarted_at_once_with_the_address_of_a_selected
     assert_eq!(harness.take_actions(), [Action::PollNow, Action::Log(message), Action::Terminate]);
     harness.send(Input::Dkron(ProcessChange::Exited(SIGTERM_EXIT_CODE)));
     assert_eq!((harness.take_actions(), harness.agent.server_to_join()), (vec![Action::Start], Some(SERVER)));
-    harness.advance(25, &refused());
-    assert!(!harness.take_restart(), "a restart that has not helped is not repeated at once");
+    assert!(!harness.restarts_within(25, &refused()), "a restart that has not helped is not repeated at once");
 }
 
 #[test]
@@ -269,8 +274,7 @@ fn an_announcement_never_redirects_an_agent() {
         let mut harness = Harness::new(local.clone());
         harness.send(announcement("a"));
         assert_eq!(harness.agent.announced_leader(), None, "{local:?}");
-        harness.advance(50, &unseen());
-        assert!(!harness.take_actions().contains(&Action::Introduce(SERVER)), "{local:?}");
+        assert!(!harness.actions_after(50, &unseen()).contains(&Action::Introduce(SERVER)), "{local:?}");
     }
 }
 
@@ -297,8 +301,7 @@ fn restarts_a_lost_agent_if_introductions_fail() {
     // until a poll first finds the agent missing, and up to 5 s until the poll that triggers the restart.
     assert!((15..=55).contains(&(harness.second - start)), "{}", harness.second - start);
     assert_eq!(actions[0], disconnected(Obstacle::IntroductionFailed("timed out".into())));
-    harness.send(Input::Dkron(ProcessChange::Exited(0)));
-    assert_eq!(harness.take_actions(), [Action::Start]);
+    assert_eq!(harness.actions_on(Input::Dkron(ProcessChange::Exited(0))), [Action::Start]);
     harness.advance(3, &seen());
     assert!(matches!(
         harness.take_actions()[..],
@@ -313,8 +316,7 @@ fn postpones_the_restart_while_jobs_run_and_logs_that_once() {
     harness.advance(3600, &unseen());
     assert_eq!(harness.take_other_actions(), [disconnected(Obstacle::JobsRunning(2))]);
     harness.jobs = 0;
-    harness.advance(10, &unseen());
-    assert!(harness.take_restart());
+    assert!(harness.restarts_within(10, &unseen()));
 }
 
 #[test]
@@ -324,14 +326,12 @@ fn does_not_restart_if_the_servers_are_unreachable_leaderless_or_of_another_clus
     for report in [Err("no address".into()), Ok(leaderless), Ok(other_cluster)] {
         let membership = Membership { report, ..unseen() };
         let mut harness = Harness::joined();
-        harness.advance(3600, &membership);
-        let actions = harness.take_actions();
+        let actions = harness.actions_after(3600, &membership);
         assert!(matches!(actions[..], [Action::Log(AgentMessage::Disconnected(_))]), "{actions:?}");
         // Such a poll also resets the time for which the servers have not seen the agent.
         harness.advance(10, &unseen());
         harness.advance(600, &membership);
-        harness.advance(10, &unseen());
-        assert!(!harness.take_restart());
+        assert!(!harness.restarts_within(10, &unseen()));
     }
 }
 
@@ -339,19 +339,16 @@ fn does_not_restart_if_the_servers_are_unreachable_leaderless_or_of_another_clus
 fn restarts_a_lone_agent_so_that_dkron_repeats_its_discovery() {
     for local in [discovering_agent(QUERY), LocalAgent { joins: Vec::new(), ..local_agent() }] {
         let mut harness = Harness::new(local);
-        harness.advance(55, &alone());
-        assert!(!harness.take_restart());
-        harness.advance(30, &alone());
-        assert!(harness.take_restart());
+        assert!(!harness.restarts_within(55, &alone()));
+        assert!(harness.restarts_within(30, &alone()));
     }
 }
 
 #[test]
 fn leaves_the_agent_alone_until_unconfirmed_servers_have_heard_of_it() {
     let mut harness = Harness::new(LocalAgent { servers_confirmed: false, ..local_agent() });
-    harness.advance(3600, &unseen());
     assert_eq!(
-        harness.take_actions(),
+        harness.actions_after(3600, &unseen()),
         [disconnected(Obstacle::UnknownToServers)],
         "these could be the servers of another cluster"
     );
@@ -364,8 +361,7 @@ fn backs_off_when_restarts_do_not_help() {
     let mut harness = Harness::joined();
     let mut restarts = Vec::new();
     while harness.second < 1000 + 2 * 3600 {
-        harness.advance(5, &unseen());
-        if harness.take_restart() {
+        if harness.restarts_within(5, &unseen()) {
             restarts.push(harness.second);
             harness.send(Input::Dkron(ProcessChange::Exited(0)));
         }
@@ -393,14 +389,11 @@ fn jitter_is_stable_and_evenly_spread() {
 fn forwards_sigterm_once_and_only_after_delaying_the_exit() {
     let mut harness = Harness::joined();
     harness.send(Input::Stop);
-    harness.send(Input::Stop);
-    assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::Stopping), Action::DelayExit]);
-    harness.send(Input::ExitDelayed(Ok(())));
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_on(Input::Stop), [Action::Log(AgentMessage::Stopping), Action::DelayExit]);
+    assert_eq!(harness.actions_on(Input::ExitDelayed(Ok(()))), [Action::Terminate]);
     harness.advance(3600, &Membership { report: Ok(report(Some(MemberStatus::Left))), ..seen() });
     assert_eq!(harness.take_actions(), [], "dkron waits for its jobs, and the kubelet for dkron");
-    harness.send(Input::Dkron(ProcessChange::Exited(0)));
-    assert_eq!(harness.take_actions(), [Action::Exit(0)]);
+    assert_eq!(harness.actions_on(Input::Dkron(ProcessChange::Exited(0))), [Action::Exit(0)]);
 }
 
 #[test]
@@ -411,8 +404,7 @@ fn a_dkron_that_has_only_just_begun_to_accept_runs_gets_sigterm_later() {
     assert!(!harness.take_restart());
     assert_eq!(harness.agent.next_tick(harness.now()), harness.now() + SIGNAL_HANDLER_DELAY);
     harness.second += 2;
-    harness.send(Input::Tick);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_on(Input::Tick), [Action::Terminate]);
 }
 
 #[test]
@@ -423,46 +415,37 @@ fn stops_even_if_the_exit_cannot_be_delayed_and_warns_if_that_can_lose_runs() {
     for (mut harness, expected) in table {
         harness.send(Input::Stop);
         harness.take_actions();
-        harness.send(Input::ExitDelayed(Err("refused".into())));
-        assert_eq!(harness.take_actions(), expected);
+        assert_eq!(harness.actions_on(Input::ExitDelayed(Err("refused".into()))), expected);
     }
 }
 
 #[test]
 fn sigterm_cancels_a_restart() {
     let mut harness = Harness::joined();
-    harness.advance(60, &unseen());
-    assert!(harness.take_restart());
+    assert!(harness.restarts_within(60, &unseen()));
     harness.send(Input::Stop);
-    harness.send(Input::Dkron(ProcessChange::Exited(0)));
-    assert_eq!(harness.take_actions(), [Action::Exit(0)]);
+    assert_eq!(harness.actions_on(Input::Dkron(ProcessChange::Exited(0))), [Action::Exit(0)]);
 }
 
 #[test]
 fn kills_a_dkron_that_does_not_exit_once_no_job_is_running() {
     let mut harness = Harness::joined();
-    harness.advance(60, &unseen());
-    assert!(harness.take_restart());
+    assert!(harness.restarts_within(60, &unseen()));
     harness.second += 200;
-    harness.send(Input::Tick);
-    assert_eq!(harness.take_actions(), [], "dkron may be waiting for a run that the wrapper cannot see");
+    assert_eq!(harness.actions_on(Input::Tick), [], "dkron may be waiting for a run that the wrapper cannot see");
     harness.jobs = 1;
     harness.second += 101;
-    harness.send(Input::Tick);
-    assert_eq!(harness.take_actions(), [], "a job arrived just before SIGTERM");
+    assert_eq!(harness.actions_on(Input::Tick), [], "a job arrived just before SIGTERM");
     harness.jobs = 0;
     harness.second += 301;
-    harness.send(Input::Tick);
-    assert_eq!(harness.take_actions(), [Action::Log(AgentMessage::Killing), Action::Kill]);
-    harness.send(Input::Dkron(ProcessChange::Exited(137)));
-    assert_eq!(harness.take_actions(), [Action::Start]);
+    assert_eq!(harness.actions_on(Input::Tick), [Action::Log(AgentMessage::Killing), Action::Kill]);
+    assert_eq!(harness.actions_on(Input::Dkron(ProcessChange::Exited(137))), [Action::Start]);
 }
 
 #[test]
 fn exits_when_dkron_exits_by_itself() {
     let mut harness = Harness::joined();
-    harness.send(Input::Dkron(ProcessChange::Exited(1)));
-    assert_eq!(harness.take_actions(), [Action::Exit(1)]);
+    assert_eq!(harness.actions_on(Input::Dkron(ProcessChange::Exited(1))), [Action::Exit(1)]);
 }
 
 #[test]
@@ -487,13 +470,10 @@ fn restarts_dkron_for_a_lost_plugin_once_no_job_is_running() {
         harness.send(Input::Tick);
         assert!(!harness.take_restart(), "dkron may not handle SIGTERM yet");
         harness.second += 2;
-        harness.send(Input::Tick);
-        assert_eq!(harness.take_actions().contains(&Action::Terminate), can_restart);
+        assert_eq!(harness.actions_on(Input::Tick).contains(&Action::Terminate), can_restart);
         if can_restart {
-            for input in [Input::Dkron(ProcessChange::Exited(0)), Input::Tick] {
-                harness.send(input);
-            }
-            assert_eq!(harness.take_actions(), [Action::Start]);
+            harness.send(Input::Dkron(ProcessChange::Exited(0)));
+            assert_eq!(harness.actions_on(Input::Tick), [Action::Start]);
             harness.send(plugins(1));
             assert!(harness.take_actions().contains(&warning), "the plugin has exited again before it was counted");
         }
@@ -506,12 +486,10 @@ fn a_dkron_that_the_command_has_restarted_is_stopped_like_the_first() {
     for running in [2, 1] {
         harness.send(plugins(running));
     }
-    harness.send(Input::Tick);
-    assert!(harness.take_actions().contains(&Action::Terminate));
+    assert!(harness.actions_on(Input::Tick).contains(&Action::Terminate));
     harness.send(Input::Dkron(ProcessChange::Gone));
     harness.send(Input::Dkron(ProcessChange::Replaced));
-    harness.send(Input::Stop);
-    assert!(harness.take_actions().contains(&Action::DelayExit));
+    assert!(harness.actions_on(Input::Stop).contains(&Action::DelayExit));
 }
 
 #[test]
@@ -529,10 +507,8 @@ fn reports_once_what_it_cannot_fix_beside_an_application() {
     harness.advance(3600, &unseen());
     assert_eq!(harness.take_other_actions(), report(Fault::NeedsRestart("the servers do not see this agent")));
     harness.send(Input::Dkron(ProcessChange::Gone));
-    harness.advance(3600, &unseen());
-    assert_eq!(harness.take_actions(), report(Fault::NotRunning));
-    harness.send(Input::Dkron(ProcessChange::Held));
-    assert_eq!(harness.take_actions(), [Action::Start]);
+    assert_eq!(harness.actions_after(3600, &unseen()), report(Fault::NotRunning));
+    assert_eq!(harness.actions_on(Input::Dkron(ProcessChange::Held)), [Action::Start]);
     assert_eq!(harness.agent.fault(), None);
 }
 

@@ -76,8 +76,7 @@ fn waits_while_serf_lists_another_server_at_this_ip() {
     let mut harness = Harness::restarted(0, &ALL).with_peers([peer]);
     harness.advance(99_000);
     assert_eq!((harness.take_launch(), harness.reason()), (None, &Reason::AddressConflict(name(2))));
-    harness.advance(2_000);
-    assert!(harness.take_launch().is_some(), "a peer whose Serf has failed never notices");
+    assert!(harness.launch_after(2_000).is_some(), "a peer whose Serf has failed never notices");
 }
 
 /// The configuration of `count` servers, in which the last one still has the address that `heir` has now.
@@ -101,8 +100,7 @@ fn without_a_leader_waits_while_a_peer_could_count_its_vote_twice() {
     let mut harness = starting_beside(5, leaderless());
     assert_eq!((harness.take_launch(), harness.reason()), (None, &Reason::AddressConflict(name(4))));
     harness.peers.insert(1, WrapperState { raft: Some(servers(&[0, 1, 2, 3, 4])), ..leaderless() });
-    harness.advance(1_000);
-    assert!(harness.take_launch().is_some());
+    assert!(harness.launch_after(1_000).is_some());
 }
 
 #[test]

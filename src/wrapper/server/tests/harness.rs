@@ -374,6 +374,18 @@ impl Harness {
         self.take_actions().into_iter().find_map(launch)
     }
 
+    /// Lets `millis` pass, and then calls [`Self::take_actions`].
+    pub fn actions_after(&mut self, millis: u64) -> Vec<Action> {
+        self.advance(millis);
+        self.take_actions()
+    }
+
+    /// Lets `millis` pass, and then calls [`Self::take_launch`].
+    pub fn launch_after(&mut self, millis: u64) -> Option<Launch> {
+        self.advance(millis);
+        self.take_launch()
+    }
+
     /// The `Reason` with which the server currently explains its state.
     pub fn reason(&self) -> &Reason {
         &self.machine.current_reason.reason

@@ -50,8 +50,7 @@ fn a_former_leader_waits_only_for_what_its_exit_would_lose() {
     for (description, run, is_awaited) in table {
         let mut harness = after_sigterm(former_leader(Ok(vec![run])), 1_000);
         if is_awaited {
-            harness.advance(200_000);
-            assert_eq!(harness.take_actions(), [], "{description}");
+            assert_eq!(harness.actions_after(200_000), [], "{description}");
             assert_eq!(harness.reason(), &Reason::WaitingForRuns(1), "{description}");
             harness.runs = Ok(Vec::new());
             harness.advance(2_500);
@@ -66,8 +65,7 @@ fn the_pause_between_two_children_does_not_end_the_wait() {
     harness.runs = Ok(Vec::new());
     harness.advance(1_000);
     harness.runs = Ok(vec![remote_run()]);
-    harness.advance(10_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(10_000), []);
 }
 
 #[test]
@@ -82,8 +80,7 @@ fn the_wait_is_bounded_and_a_failed_request_does_not_count_as_idle() {
     for runs in [Ok(vec![local_run()]), Err("dkron answers 500".into())] {
         let mut harness = after_sigterm(former_leader(runs), 269_000);
         assert_eq!(harness.take_actions(), []);
-        harness.advance(2_000);
-        assert_eq!(harness.take_actions(), [Action::Leave]);
+        assert_eq!(harness.actions_after(2_000), [Action::Leave]);
         assert!(!harness.logged.iter().any(|reason| matches!(reason, Reason::RunsAbandoned(_))));
     }
 }
@@ -100,8 +97,7 @@ fn without_a_deletion_a_leader_transfers_and_leaves_within_seconds() {
     let mut harness = after_sigterm_without_deletion(leader_with_runs(Ok(vec![remote_run(), first_child()])), 1_000);
     assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
     elect_server_1(&mut harness);
-    harness.advance(4_000);
-    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert_eq!(harness.actions_after(4_000), [Action::Leave]);
     assert!(harness.logged.contains(&Reason::RunsAbandoned(vec!["mail".into()])));
 }
 
@@ -116,8 +112,7 @@ fn without_a_report_from_the_sidecar_the_grace_period_applies() {
 fn one_failed_poll_does_not_end_a_long_wait() {
     let mut harness = after_sigterm(former_leader(Ok(vec![remote_run()])), 60_000);
     harness.send(Input::LocalPolled(None));
-    harness.advance(1_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(1_000), []);
 }
 
 #[test]
@@ -125,11 +120,9 @@ fn after_sigterm_dkron_has_the_rest_of_the_grace_period() {
     let mut harness = after_sigterm(Harness::in_cluster(0, 1, &ALL), 1_000);
     harness.send(Input::Left(Ok(())));
     harness.serve(None, &ALL);
-    harness.advance(295_000);
-    assert_eq!(harness.take_actions(), [Action::Leave, Action::Terminate]);
+    assert_eq!(harness.actions_after(295_000), [Action::Leave, Action::Terminate]);
     assert_eq!(harness.machine.state(harness.now).members, [], "peers must not see its outdated member list");
-    harness.advance(3_000);
-    assert_eq!(harness.take_actions(), [Action::Kill]);
+    assert_eq!(harness.actions_after(3_000), [Action::Kill]);
     assert_eq!(harness.reason(), &Reason::Killing);
 }
 
@@ -139,8 +132,7 @@ fn a_server_that_leaves_as_the_leader_waits_long_only_for_local_runs() {
     harness.send(Input::Left(Err("timed out".into())));
     assert_eq!(harness.take_actions().last(), Some(&Action::Leave));
     harness.runs = Ok(vec![remote_run()]);
-    harness.advance(4_000);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_after(4_000), [Action::Terminate]);
 }
 
 #[test]
@@ -150,8 +142,7 @@ fn a_single_server_finishes_its_runs_before_sigterm() {
     assert_eq!(harness.take_actions(), [Action::Leave]);
     assert_eq!(harness.reason(), &Reason::FinishingRuns);
     harness.serve(None, &[0]);
-    harness.advance(250);
-    assert_eq!(harness.take_actions().last(), Some(&Action::Terminate));
+    assert_eq!(harness.actions_after(250).last(), Some(&Action::Terminate));
 }
 
 /// The only server, in a StatefulSet with these replicas, a minute after SIGTERM came during a long run.
@@ -168,15 +159,13 @@ fn the_last_server_schedules_until_the_runs_from_before_sigterm_have_ended() {
     assert_eq!(harness.take_actions(), []);
     assert_eq!(harness.machine.phase(), Phase::Leaving, "followers of every release wait for a leader in this phase");
     harness.runs = Ok(vec![remote_run()]);
-    harness.advance(500);
-    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert_eq!(harness.actions_after(500), [Action::Leave]);
 }
 
 #[test]
 fn the_last_server_stops_scheduling_in_time_for_the_later_runs_or_if_it_is_scaled_away() {
     let mut harness = last_server_with_a_long_run(1);
-    harness.advance(91_000);
-    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert_eq!(harness.actions_after(91_000), [Action::Leave]);
     assert_eq!(last_server_with_a_long_run(0).take_actions(), [Action::Leave]);
 }
 
@@ -186,24 +175,19 @@ fn when_all_stop_the_followers_keep_the_quorum_for_the_leaders_runs() {
     let mut harness = after_sigterm(scaled_to_zero(2).with_peers([leaving.clone()]), 60_000);
     assert_eq!(harness.take_actions(), []);
     harness.peers.insert(1, WrapperState { leads: false, leader: None, ..leaving });
-    harness.advance(250);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_after(250), [Action::Terminate]);
 }
 
 #[test]
 fn an_unhealthy_leader_is_drained_before_its_restart() {
     let mut harness = leader_with_runs(Ok(vec![remote_run()]));
     harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
-    harness.advance(32_000);
-    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+    assert_eq!(harness.actions_after(32_000), [Action::TransferLeadership(rpc_address(1))]);
     elect_server_1(&mut harness);
-    harness.advance(60_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(60_000), []);
     harness.runs = Ok(Vec::new());
-    harness.advance(290_000);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
-    harness.advance(10_000);
-    assert_eq!(harness.take_actions(), [Action::Kill]);
+    assert_eq!(harness.actions_after(290_000), [Action::Terminate]);
+    assert_eq!(harness.actions_after(10_000), [Action::Kill]);
 }
 
 #[test]

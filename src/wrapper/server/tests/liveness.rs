@@ -16,15 +16,12 @@ fn frozen() -> Harness {
 #[test]
 fn a_hung_dkron_is_killed_and_started_again() {
     let mut harness = frozen();
-    harness.advance(24_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(24_000), []);
     assert_eq!(harness.reason(), &Reason::ApiUnreachable);
-    harness.advance(7_000);
-    assert_eq!(harness.take_actions(), [Action::Kill]);
+    assert_eq!(harness.actions_after(7_000), [Action::Kill]);
     assert_eq!(harness.reason(), &Reason::Hung);
     harness.send(Input::Dkron(ProcessChange::Exited(137)));
-    harness.advance(1_000);
-    assert!(harness.take_launch().is_some());
+    assert!(harness.launch_after(1_000).is_some());
 }
 
 #[test]
@@ -46,26 +43,22 @@ fn any_response_resets_the_count() {
 fn an_absent_sidecar_is_not_a_hang() {
     let mut harness = frozen();
     harness.probes_time_out = false;
-    harness.advance(600_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(600_000), []);
 }
 
 #[test]
 fn a_slow_start_is_not_a_hang() {
     let mut harness = Harness::restarted(0, &[0, 1, 2]).with_peers([healthy_peer(1, 1, &[1, 2])]);
     harness.probes_time_out = true;
-    harness.advance(500);
-    assert!(harness.take_launch().is_some());
-    harness.advance(600_000);
-    assert_eq!(harness.take_actions(), []);
+    assert!(harness.launch_after(500).is_some());
+    assert_eq!(harness.actions_after(600_000), []);
 }
 
 #[test]
 fn a_hung_dkron_that_nothing_would_restart_is_left_to_the_teams_probe() {
     let mut harness = frozen();
     harness.restartable = Restartable::No;
-    harness.advance(600_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(600_000), []);
     assert_eq!(harness.logged.iter().filter(|reason| **reason == Reason::Fault(Fault::Hung)).count(), 1);
     assert!(harness.machine.health().live.is_err());
     harness.serve(Some(1), &[0, 1, 2]);
@@ -79,15 +72,12 @@ fn a_replacement_is_supervised_like_the_first_dkron() {
     harness.restartable = Restartable::IfKilled;
     for change in [ProcessChange::Held, ProcessChange::Replaced, ProcessChange::Held] {
         harness.local_dkron = None;
-        harness.advance(31_000);
-        assert_eq!(harness.take_actions(), [Action::Kill]);
+        assert_eq!(harness.actions_after(31_000), [Action::Kill]);
         harness.send(Input::Dkron(ProcessChange::Gone));
         harness.send(Input::Dkron(change));
-        harness.advance(1_000);
-        assert_eq!(harness.take_launch().is_some(), change == ProcessChange::Held);
+        assert_eq!(harness.launch_after(1_000).is_some(), change == ProcessChange::Held);
         harness.serve(Some(1), &[0, 1, 2]);
-        harness.advance(600_000);
-        assert_eq!(harness.take_actions(), []);
+        assert_eq!(harness.actions_after(600_000), []);
     }
     assert_eq!(after_sigterm(harness, 2_000).take_actions(), [Action::Leave]);
 }
@@ -98,12 +88,10 @@ fn no_crash_ends_a_command_that_is_still_running() {
     for _ in 0..10 {
         harness.send(Input::Dkron(ProcessChange::Gone));
         harness.send(Input::Dkron(ProcessChange::Held));
-        harness.advance(13_000);
-        assert!(harness.take_launch().is_some());
+        assert!(harness.launch_after(13_000).is_some());
     }
     harness.send(Input::Dkron(ProcessChange::Gone));
-    harness.advance(600_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(600_000), []);
     assert_eq!(harness.machine.fault(), Some(&Fault::NotRunning));
 }
 
@@ -112,7 +100,6 @@ fn a_dead_plugin_that_needs_a_person_fails_the_teams_probe() {
     let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
     harness.restartable = Restartable::IfKilled;
     harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
-    harness.advance(40_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(40_000), []);
     assert!(harness.machine.health().live.is_err());
 }

@@ -77,8 +77,7 @@ fn a_server_that_the_leader_cannot_add_again_stays_in_raft() {
 fn does_not_restart_unless_the_others_are_a_quorum() {
     let mut harness = stray_follower();
     harness.peers.get_mut(&2).expect("a peer").leader = None;
-    harness.advance(200_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(200_000), []);
     let reason = harness.reason().to_string();
     assert!(reason.starts_with("DKHA-314: the cluster has a leader") && reason.contains("a-1"), "{reason}");
 }
@@ -91,19 +90,16 @@ fn the_leaders_configuration_decides_and_not_its_own() {
 
     let mut not_added_yet = stray_follower();
     not_added_yet.peers.values_mut().for_each(|peer| peer.raft = Some(servers(&[1, 2])));
-    not_added_yet.advance(200_000);
-    assert_eq!(not_added_yet.take_actions(), []);
+    assert_eq!(not_added_yet.actions_after(200_000), []);
 }
 
 #[test]
 fn the_restart_waits_for_a_job_beyond_the_grace_period() {
     let mut harness = stray_follower();
     harness.has_jobs = true;
-    harness.advance(1_000_000);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_after(1_000_000), [Action::Terminate]);
     harness.has_jobs = false;
-    harness.advance(6_000);
-    assert_eq!(harness.take_actions(), [Action::Kill]);
+    assert_eq!(harness.actions_after(6_000), [Action::Kill]);
 }
 
 /// Server 0 follows server 1, which its Serf lists as leaving.
@@ -151,8 +147,7 @@ fn no_server_restarts_if_all_seem_cut_off_under_a_leader() {
         for member in harness.peers.values_mut().flat_map(|peer| &mut peer.members).chain(own) {
             member.ip = [10, 96, 0, 1].into();
         }
-        harness.advance(600_000);
-        assert_eq!(harness.take_actions(), []);
+        assert_eq!(harness.actions_after(600_000), []);
         assert_eq!(harness.machine.fault(), Some(&Fault::AllCutOff));
     }
 }
@@ -162,8 +157,7 @@ fn a_restart_that_nothing_would_finish_is_neither_announced_nor_begun() {
     for restartable in [Restartable::No, Restartable::IfKilled] {
         let mut harness = stray_follower();
         harness.restartable = restartable;
-        harness.advance(600_000);
-        assert_eq!(harness.take_actions(), []);
+        assert_eq!(harness.actions_after(600_000), []);
         assert_eq!(harness.machine.state(harness.now).phase, Phase::Serving);
         assert_eq!(harness.machine.fault(), Some(&Fault::NeedsRestart(RestartCause::NotFollowing.fault())));
     }
@@ -183,8 +177,7 @@ fn joins_a_peer_of_its_cluster_that_started_at_the_same_moment() {
     let actions_with = |change: fn(&mut WrapperState)| {
         let mut harness = Harness::restarted(0, &ALL);
         harness.raft = servers(&ALL);
-        harness.advance(1_000);
-        assert_eq!(harness.take_launch().expect("dkron starts").join, []);
+        assert_eq!(harness.launch_after(1_000).expect("dkron starts").join, []);
         harness.serve(None, &[0]);
         let mut peer = WrapperState { leads: false, leader: None, ..healthy_peer(1, 1, &ALL) };
         peer.members.retain(|member| member.name == name(1));

@@ -72,8 +72,7 @@ fn a_server_that_merged_a_snapshot_rejoins_empty_and_only_once() {
     let mut harness = Harness::in_cluster(2, 0, &ALL);
     assert!(is_merged(&mut harness));
     assert!(!harness.is_ready());
-    harness.advance(1_500);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_after(1_500), [Action::Terminate]);
     harness.exit_dkron(0);
     harness.advance(500);
     harness.send(Input::PeerRemoved(name(2), Ok(())));
@@ -82,8 +81,7 @@ fn a_server_that_merged_a_snapshot_rejoins_empty_and_only_once() {
     harness.serve(Some(0), &ALL);
     harness.advance(2_000);
     assert!(!is_merged(&mut harness), "an empty server has nothing to merge the snapshot into");
-    harness.advance(200_000);
-    assert!(!harness.take_actions().contains(&Action::Terminate));
+    assert!(!harness.actions_after(200_000).contains(&Action::Terminate));
 }
 
 #[test]
@@ -95,16 +93,14 @@ fn a_merged_snapshot_is_not_worth_the_quorum() {
     harness.advance(300_000);
     assert!(harness.is_ready() && !harness.take_actions().contains(&Action::Terminate));
     harness.peers.insert(1, healthy_peer(1, 0, &ALL));
-    harness.advance(2_000);
-    assert!(harness.take_actions().contains(&Action::Terminate));
+    assert!(harness.actions_after(2_000).contains(&Action::Terminate));
 }
 
 #[test]
 fn a_merged_snapshot_is_remembered_across_a_pod_restart() {
     let mut harness = Harness::new(2, 3, Some(Marker { has_merged_snapshot: true, ..marker(&ALL) }));
     harness.peers.extend([0, 1].map(|ordinal| (ordinal, healthy_peer(ordinal, 0, &ALL))));
-    harness.advance(500);
-    assert_eq!(harness.take_actions(), [removal()]);
+    assert_eq!(harness.actions_after(500), [removal()]);
 }
 
 #[test]
@@ -138,8 +134,7 @@ fn a_later_snapshot_counts_as_merged_only_after_a_loss_of_contact() {
 fn the_snapshot_that_a_peers_json_causes_is_not_taken_for_the_leaders() {
     for has_peers_json in [false, true] {
         let mut harness = Harness::restarted(0, &[0, 1, 2]);
-        harness.advance(11_000);
-        assert!(harness.take_launch().is_some());
+        assert!(harness.launch_after(11_000).is_some());
         if has_peers_json {
             harness.send(Input::PeersJsonFound);
         }

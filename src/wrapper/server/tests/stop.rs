@@ -35,12 +35,10 @@ fn a_leader_transfers_leadership_and_then_leaves() {
     let mut harness = after_sigterm(harness, 2_000);
     assert_eq!(harness.take_actions(), [], "no transfer early in the second, when dkron starts jobs");
     harness.now.subsec_millis = 700;
-    harness.advance(500);
-    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(2))]);
+    assert_eq!(harness.actions_after(500), [Action::TransferLeadership(rpc_address(2))]);
     harness.peers = [1, 2].map(|peer| (peer, healthy_peer(peer, 2, &[0, 1, 2]))).into();
     harness.serve(Some(2), &[0, 1, 2]);
-    harness.advance(1_000);
-    assert_eq!(harness.take_actions(), [Action::Leave]);
+    assert_eq!(harness.actions_after(1_000), [Action::Leave]);
 }
 
 #[test]
@@ -50,8 +48,7 @@ fn a_server_that_the_quorum_needs_stays_until_the_grace_period_is_almost_over() 
     let mut harness = after_sigterm(harness, 200_000);
     assert_eq!(harness.take_actions(), []);
     assert_eq!(harness.reason(), &Reason::WaitingForQuorum { remaining: 1, required: 2 });
-    harness.advance(71_000);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_after(71_000), [Action::Terminate]);
     assert_eq!(harness.reason(), &Reason::StopForced);
     assert_exits_with_dkron(harness);
 }
@@ -77,14 +74,12 @@ fn one_of_two_voters_is_removed_before_it_leaves_and_restarts_if_it_was_readded(
     let removal = || Action::RemovePeer { leader: rpc_address(1), id: name(0) };
     let mut harness = Harness::in_cluster(0, 1, &[0, 1]);
     harness.send(Input::Stop);
-    harness.advance(1_000);
-    assert_eq!(harness.take_actions()[1..], [removal()]);
+    assert_eq!(harness.actions_after(1_000)[1..], [removal()]);
     harness.raft = servers(&[1]);
     harness.send(Input::PeerRemoved(name(0), Ok(())));
     harness.advance(500);
     harness.raft = servers(&[0, 1]);
-    harness.advance(500);
-    assert_eq!(harness.take_actions(), [removal()], "the leader's reconcile re-added it");
+    assert_eq!(harness.actions_after(500), [removal()], "the leader's reconcile re-added it");
     harness.raft = servers(&[1]);
     harness.send(Input::PeerRemoved(name(0), Ok(())));
     assert_eq!(harness.take_actions(), [Action::Leave], "the leave follows the second removal at once");
@@ -101,8 +96,7 @@ fn all_servers_stay_voters_when_scaled_to_zero() {
     let mut harness = after_sigterm(scaled_to_zero(0), 2_000);
     assert_eq!(harness.take_actions(), [], "the highest ordinal must exit first");
     harness.peers.remove(&2);
-    harness.advance(250);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_after(250), [Action::Terminate]);
     assert_eq!(*harness.reason(), Reason::NoServerRemains);
     assert_exits_with_dkron(harness);
 }
@@ -123,8 +117,7 @@ fn a_server_that_has_just_joined_saves_the_members_only_if_raft_lists_it() {
         let mut harness = Harness::new(1, 3, None).with_peers([0, 2].map(|peer| healthy_peer(peer, 0, &[0, 2])));
         harness.advance(500);
         harness.send(Input::PeerRemoved(name(1), Ok(())));
-        harness.advance(500);
-        assert!(harness.take_launch().is_some());
+        assert!(harness.launch_after(500).is_some());
         harness.serve(Some(0), &[0, 1, 2]);
         harness.send(Input::LocalPolled(harness.local_dkron.clone()));
         harness.raft = servers(raft);
@@ -150,13 +143,10 @@ fn terminates_a_dkron_that_is_not_serving_and_kills_one_that_does_not_exit() {
     harness.take_actions();
     let mut harness = after_sigterm(harness, 9_000);
     assert_eq!(harness.take_actions(), []);
-    harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_after(2_000), [Action::Terminate]);
     assert_eq!(harness.reason(), &Reason::CannotLeave);
-    harness.advance(285_000);
-    assert_eq!(harness.take_actions(), []);
-    harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [Action::Kill]);
+    assert_eq!(harness.actions_after(285_000), []);
+    assert_eq!(harness.actions_after(2_000), [Action::Kill]);
 }
 
 #[test]
@@ -166,8 +156,7 @@ fn uses_the_grace_period_from_the_desired_state() {
     harness.desired.as_mut().expect("desired.json exists").grace_seconds = Some(30);
     let mut harness = after_sigterm(harness, 14_000);
     assert_eq!(harness.take_actions(), []);
-    harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_after(2_000), [Action::Terminate]);
     assert_eq!(harness.machine.peers().len(), 2);
     assert_eq!(harness.machine.state(harness.now).ip, Some(ip(0)));
 }

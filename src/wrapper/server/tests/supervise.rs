@@ -13,8 +13,7 @@ fn the_marker_file_follows_the_leaders_configuration() {
     assert_eq!(harness.reason(), &Reason::ActiveVoter(name(1)));
     assert!(harness.is_ready());
     harness.raft = servers(&[0, 1, 2]);
-    harness.advance(11_000);
-    assert_eq!(harness.take_actions(), [Action::WriteMarker(marker(&[0, 1, 2]))]);
+    assert_eq!(harness.actions_after(11_000), [Action::WriteMarker(marker(&[0, 1, 2]))]);
 }
 
 #[test]
@@ -40,10 +39,8 @@ fn stops_a_leaderless_dkron_with_an_empty_raft_configuration() {
     let mut harness = Harness::new(0, 2, Some(marker(&[0]))).with_peers([empty_peer(1)]);
     harness.advance(500);
     harness.serve(None, &[0]);
-    harness.advance(10_000);
-    assert!(!harness.take_actions().contains(&Action::Terminate));
-    harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert!(!harness.actions_after(10_000).contains(&Action::Terminate));
+    assert_eq!(harness.actions_after(2_000), [Action::Terminate]);
     assert_eq!(harness.reason(), &Reason::Restarting(RestartCause::EmptyRaft));
     assert_eq!(harness.machine.state(harness.now).disk, DiskState::Empty);
 }
@@ -58,11 +55,9 @@ fn unseen_follower(members: &[u32]) -> Harness {
 #[test]
 fn announces_the_restart_of_an_unseen_server_and_then_restarts_it() {
     let mut harness = unseen_follower(&[0, 1, 2]);
-    harness.advance(15_500);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(15_500), []);
     assert_eq!(harness.machine.state(harness.now).phase, Phase::AboutToRestart);
-    harness.advance(1_000);
-    assert_eq!(harness.take_actions(), [Action::Terminate]);
+    assert_eq!(harness.actions_after(1_000), [Action::Terminate]);
     assert_eq!(harness.reason(), &Reason::Restarting(RestartCause::UnseenByPeers));
 }
 
@@ -86,8 +81,7 @@ fn polls_its_peers_less_often_only_while_all_are_healthy() {
 fn restarts_one_server_at_a_time() {
     let mut harness = unseen_follower(&[0, 1, 2]);
     harness.peers.insert(2, WrapperState { phase: Phase::AboutToRestart, ..healthy_peer(2, 1, &[1, 2]) });
-    harness.advance(60_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(60_000), []);
 }
 
 /// A peer with a higher ordinal may announce its own restart a moment later, and does not wait for this server.
@@ -95,8 +89,7 @@ fn restarts_one_server_at_a_time() {
 fn polls_its_peers_several_times_between_announcing_a_restart_and_restarting() {
     let mut harness = Harness::in_cluster(0, 1, &[0, 1, 2]);
     harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
-    harness.advance(30_500);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(30_500), []);
     assert_eq!(harness.machine.state(harness.now).phase, Phase::AboutToRestart);
     assert!(harness.machine.poll_intervals().peers * 4 <= times::PROPAGATION_DELAY);
 }
@@ -106,8 +99,7 @@ fn restarts_an_unhealthy_dkron_unless_the_quorum_needs_it() {
     let unhealthy_for_32_s = |members: &[u32]| {
         let mut harness = Harness::in_cluster(0, 1, members);
         harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;
-        harness.advance(29_000);
-        assert_eq!(harness.take_actions(), []);
+        assert_eq!(harness.actions_after(29_000), []);
         harness.advance(3_000);
         harness
     };
@@ -123,8 +115,7 @@ fn restarts_a_crashed_dkron_with_backoff_and_gives_up_at_the_fifth_crash() {
     for backoff in [0, 2, 4, 6] {
         harness.exit_dkron(1);
         assert!(harness.logged.contains(&Reason::Crashed { code: 1, backoff: Duration::from_secs(backoff) }));
-        harness.advance(backoff * 1_000 + 500);
-        assert!(harness.take_launch().is_some());
+        assert!(harness.launch_after(backoff * 1_000 + 500).is_some());
         harness.serve(Some(1), &[0, 1, 2]);
         harness.advance(1_000);
     }
@@ -155,13 +146,10 @@ fn the_leader_removes_a_server_that_was_scaled_away() {
     let mut harness = Harness::in_cluster(0, 0, &[0, 1, 2]);
     harness.serve(Some(0), &[0, 1]);
     harness.peers.remove(&2);
-    harness.advance(20_000);
-    assert_eq!(harness.take_actions(), [], "a-2 is still desired");
+    assert_eq!(harness.actions_after(20_000), [], "a-2 is still desired");
     harness.set_desired(2, &[0, 1]);
-    harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [], "a-2 could have joined a moment ago");
-    harness.advance(2_000);
-    assert_eq!(harness.take_actions(), [Action::RemovePeer { leader: rpc_address(0), id: name(2) }]);
+    assert_eq!(harness.actions_after(2_000), [], "a-2 could have joined a moment ago");
+    assert_eq!(harness.actions_after(2_000), [Action::RemovePeer { leader: rpc_address(0), id: name(2) }]);
 }
 
 #[test]

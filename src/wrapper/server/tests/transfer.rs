@@ -43,8 +43,7 @@ fn the_leader_stays_while_all_followers_apply_their_logs_but_not_beyond_its_dead
     let mut harness = after_sigterm(with_logs_applied([Some(false); 2]), 269_000);
     assert_eq!(harness.take_actions(), []);
     assert_eq!(harness.reason(), &Reason::WaitingForSuccessor);
-    harness.advance(1_500);
-    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(0))]);
+    assert_eq!(harness.actions_after(1_500), [Action::TransferLeadership(rpc_address(0))]);
 }
 
 fn awaiting_retry() -> DispatchedRun {
@@ -56,8 +55,7 @@ fn the_transfer_waits_until_a_retry_has_started() {
     let mut harness = after_sigterm(leader_with_runs(Ok(vec![awaiting_retry()])), 10_000);
     assert_eq!(harness.take_actions(), []);
     harness.runs = Ok(vec![remote_run()]);
-    harness.advance(500);
-    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+    assert_eq!(harness.actions_after(500), [Action::TransferLeadership(rpc_address(1))]);
     assert!(!harness.logged.iter().any(|reason| matches!(reason, Reason::RunsAbandoned(_))));
 }
 
@@ -75,8 +73,7 @@ fn the_transfer_waits_until_the_follower_has_the_whole_log() {
     let mut harness = after_sigterm(harness, 2_000);
     assert_eq!(harness.take_actions(), []);
     harness.lag.remove(&1);
-    harness.advance(250);
-    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+    assert_eq!(harness.actions_after(250), [Action::TransferLeadership(rpc_address(1))]);
 }
 
 #[test]
@@ -87,8 +84,7 @@ fn the_transfer_waits_until_the_leader_has_stopped_writing() {
         harness.advance(250);
     }
     assert_eq!(harness.take_actions(), []);
-    harness.advance(250);
-    assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+    assert_eq!(harness.actions_after(250), [Action::TransferLeadership(rpc_address(1))]);
 }
 
 #[test]
@@ -102,8 +98,7 @@ fn if_the_logs_never_match_a_follower_that_can_win_is_asked() {
 fn a_slow_election_is_not_disturbed() {
     let mut harness = during_election(&ALL);
     harness.lag = [(1, 1), (2, 1)].into();
-    harness.advance(2_000);
-    assert_eq!(harness.take_actions(), []);
+    assert_eq!(harness.actions_after(2_000), []);
 }
 
 #[test]
@@ -111,8 +106,7 @@ fn after_a_lost_election_the_former_leader_stands_again_at_once() {
     for members in [&ALL[..], &[0, 1]] {
         let mut harness = during_election(members);
         harness.lag = [(1, 1)].into();
-        harness.advance(250);
-        assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(0))]);
+        assert_eq!(harness.actions_after(250), [Action::TransferLeadership(rpc_address(0))]);
     }
 }
 
@@ -121,13 +115,11 @@ fn a_few_lost_elections_do_not_end_the_transfer() {
     let mut harness = during_election(&ALL);
     for _ in 0..4 {
         harness.lag = [(1, 1)].into();
-        harness.advance(250);
-        assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(0))]);
+        assert_eq!(harness.actions_after(250), [Action::TransferLeadership(rpc_address(0))]);
         harness.term += 1;
         harness.lag.clear();
         harness.serve(Some(0), &ALL);
-        harness.advance(3_000);
-        assert_eq!(harness.take_actions(), [Action::TransferLeadership(rpc_address(1))]);
+        assert_eq!(harness.actions_after(3_000), [Action::TransferLeadership(rpc_address(1))]);
         harness.term += 1;
         harness.serve(None, &ALL);
     }
@@ -139,8 +131,7 @@ fn logs_of_another_term_say_nothing_about_the_election() {
         let mut harness = during_election(&ALL);
         harness.term = term;
         harness.lag = [(1, 1)].into();
-        harness.advance(1_000);
-        assert_eq!(harness.take_actions(), []);
+        assert_eq!(harness.actions_after(1_000), []);
     }
 }
 

@@ -253,12 +253,10 @@ If it has run: dkron-ha jobs dismiss odd -n billing
     #[test]
     fn does_not_say_that_nothing_was_missed_during_an_outage() {
         let heartbeat = Heartbeat { running_at: at("09:00:00"), stopped_by: at("09:00:20"), ..Heartbeat::default() };
-        let format = |now| Missed::new(Report::default(), Some(&heartbeat), at(now)).format().unwrap();
+        let missed = |heartbeat, now| Missed::new(Report::default(), heartbeat, at(now));
+        let format = |now| missed(Some(&heartbeat), now).format().unwrap();
         assert_eq!(format("09:00:25"), "No missed runs have been recorded.\nNo runs have been checked yet.\n");
-        let refused = Missed {
-            scheduler_error: Some("forbidden".into()),
-            ..Missed::new(Report::default(), None, at("09:00:25"))
-        };
+        let refused = Missed { scheduler_error: Some("forbidden".into()), ..missed(None, "09:00:25") };
         assert!(refused.format().unwrap().starts_with("It is unknown whether runs are being missed now: forbidden."));
         assert!(format("09:00:31").starts_with("No leader has reported since 2026-06-01T09:00:00Z."));
     }

@@ -9,6 +9,7 @@ use crate::common::names::{injected, label};
 
 const OLD: &str = "registry.example/dkron-ha:0.1.0";
 const NEW: &str = "registry.example/dkron-ha:0.2.0";
+const CURRENT: Option<CurrentImage<'static>> = Some(CurrentImage::Injected(NEW));
 const PIN: &str = "dkron-ha.io/image";
 
 fn merged(mut object: Value, changes: &Value) -> Value {
@@ -56,7 +57,7 @@ fn workloads<'a>(sets: &'a [StatefulSet], pods: &'a [Pod]) -> Workloads<'a> {
 #[allow(clippy::needless_pass_by_value, reason = "every caller builds the set for this call")]
 fn find(set: Value, pods: &[Value]) -> NamespaceRestarts {
     workloads(typed::<Option<_>>(&set).as_slice(), &typed::<Vec<_>>(&pods))
-        .find_restarts(Some(CurrentImage::Injected(NEW)), Some(&ready_webhook()))
+        .find_restarts(CURRENT, Some(&ready_webhook()))
 }
 
 fn outdated(found: &NamespaceRestarts) -> Vec<&str> {
@@ -157,8 +158,7 @@ fn the_command_depends_on_who_replaces_the_pods_of_a_stateful_set() {
     let leader = merged(server("d-0", OLD), &json!({"metadata": {"labels": {label::LEADER: "true"}}}));
     let pods = [leader, server("d-1", OLD)];
     for (spec, webhook, expected) in cases {
-        let found = workloads(&[typed(&set(spec))], &typed::<Vec<_>>(&pods))
-            .find_restarts(Some(CurrentImage::Injected(NEW)), Some(&webhook));
+        let found = workloads(&[typed(&set(spec))], &typed::<Vec<_>>(&pods)).find_restarts(CURRENT, Some(&webhook));
         assert_eq!(found.restarts[0].command.as_deref(), Some(expected), "{spec} {webhook:?}");
     }
 }
@@ -174,8 +174,7 @@ fn the_pods_of_a_daemon_set_with_on_delete_must_be_deleted() {
         let daemon_sets =
             [typed(&json!({"metadata": {"name": "node"}, "spec": {"updateStrategy": {"type": strategy}}}))];
         let details = NamespaceDetails { daemon_sets: &daemon_sets, is_opted_out: false };
-        let found = Workloads { details, ..workloads(&[], &typed::<Vec<_>>(&pods)) }
-            .find_restarts(Some(CurrentImage::Injected(NEW)), None);
+        let found = Workloads { details, ..workloads(&[], &typed::<Vec<_>>(&pods)) }.find_restarts(CURRENT, None);
         assert_eq!(found.restarts[0].command.as_deref(), Some(expected));
     }
 }
@@ -186,8 +185,7 @@ fn in_an_opted_out_namespace_only_the_pods_of_an_injected_stateful_set_are_injec
     let pods = [server("d-0", OLD), owned_pod("a", OLD, "ReplicaSet", "agents-5f7"), bare_pod("b", OLD)].map(labelled);
     let details = NamespaceDetails { is_opted_out: true, daemon_sets: &[] };
     let find = |set: Value| {
-        Workloads { details, ..workloads(&[typed(&set)], &typed::<Vec<_>>(&pods)) }
-            .find_restarts(Some(CurrentImage::Injected(NEW)), None)
+        Workloads { details, ..workloads(&[typed(&set)], &typed::<Vec<_>>(&pods)) }.find_restarts(CURRENT, None)
     };
     assert_eq!(outdated(&find(set(&json!({"template": labelled(json!({}))})))), ["d-0"]);
     assert!(find(set(&json!({}))).is_empty());
@@ -240,5 +238,5 @@ fn a_named_cluster_includes_agents_whose_cluster_is_unknown() {
     let pods = [in_cluster("a", "d"), in_cluster("b", "other"), bare_pod("c", OLD)];
     let pods: Vec<_> = typed(&pods);
     let shown = Workloads { only_cluster: Some("d"), ..workloads(&[], &pods) };
-    assert_eq!(outdated(&shown.find_restarts(Some(CurrentImage::Injected(NEW)), None)), ["a", "c"]);
+    assert_eq!(outdated(&shown.find_restarts(CURRENT, None)), ["a", "c"]);
 }

@@ -24,4 +24,6 @@ pub(crate) mod json_array;
 #[cfg(feature = "webhook")]
 pub mod k8s;
 #[cfg(feature = "webhook")]
+pub mod metrics;
+#[cfg(feature = "webhook")]
 pub mod probe_server;

@@ -17,11 +17,11 @@ use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
-use super::metrics::{self, Metrics};
+use super::metrics::Metrics;
 use super::wrapper_client::{self, WrapperResponse};
 use super::{SidecarConfig, api_server};
 use crate::common::names::path;
-use crate::common::probe_server;
+use crate::common::{metrics, probe_server};
 use crate::job_runs::overview::response::{JobsStatus, TokenProblem};
 
 /// What the routes for metrics and status read.
@@ -129,8 +129,5 @@ async fn get_jobs_status(State(reports): State<Reports>) -> Response {
 async fn get_metrics(State(reports): State<Reports>) -> Response {
     reports.metrics.set_token_problem(reports.token_problem().is_some());
     reports.metrics.set_jobs_status(&reports.status.borrow());
-    match reports.metrics.render() {
-        Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
-        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
-    }
+    metrics::to_response(&reports.metrics.registry)
 }

@@ -3,8 +3,9 @@
 use k8s_openapi::jiff::Timestamp;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Metric, Registry};
+use prometheus_client::registry::Registry;
 
+use crate::common::metrics::register;
 use crate::dkron::types::Job;
 use crate::job_runs::Jobs;
 use crate::job_runs::overview::job_state::next_run;
@@ -15,12 +16,6 @@ const MAX_JOBS: usize = 1000;
 const MAX_NAME_BYTES: usize = 253;
 
 type TimeByJob = Family<[(&'static str, String); 1], Gauge>;
-
-pub(super) fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
-    let metric = M::default();
-    registry.register(name, help, metric.clone());
-    metric
-}
 
 pub struct JobMetrics {
     last_success: TimeByJob,
@@ -90,7 +85,7 @@ mod tests {
         metrics
             .jobs_by_name
             .set(&Jobs::new(jobs, Timestamp::from_second(9000).unwrap()).observed_with(Zones::UTC, None), None);
-        let page = metrics.render().unwrap();
+        let page = crate::common::metrics::render(&metrics.registry).unwrap();
         let lines = page.lines().filter_map(|line| line.strip_prefix("dkron_ha_label_"));
         let mut lines: Vec<_> = lines
             .filter(|line| line.starts_with("job_") || line.starts_with("jobs_without"))

@@ -1,24 +1,21 @@
 //! The sidecar's Prometheus metrics.
 
 use k8s_openapi::jiff::Timestamp;
-use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::job_metrics::{JobMetrics, register};
+use super::job_metrics::JobMetrics;
+use crate::common::metrics::register;
 use crate::health::Finding;
 use crate::job_runs::overview::response::{JobsStatus, SchedulerState};
-
-/// The content type of the `/metrics` response.
-pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// A counter with one label.
 type LabeledCounter = Family<[(&'static str, &'static str); 1], Counter>;
 
 pub struct Metrics {
-    registry: Registry,
+    pub registry: Registry,
     leader: Gauge,
     polls: LabeledCounter,
     patches: LabeledCounter,
@@ -203,15 +200,5 @@ impl Metrics {
         for problem in status.backup_problems() {
             self.backup_problem.get_or_create(&[("code", problem.code.to_string())]).set(1);
         }
-    }
-
-    /// Renders all metrics in the `OpenMetrics` text format.
-    ///
-    /// # Errors
-    /// Does not fail in practice, because it only writes to a `String`.
-    pub fn render(&self) -> Result<String, std::fmt::Error> {
-        let mut text = String::new();
-        encode(&mut text, &self.registry)?;
-        Ok(text)
     }
 }

@@ -6,17 +6,17 @@ use std::time::SystemTime;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::metrics::{self, Metrics};
+use super::metrics::Metrics;
 use super::phase::Phase;
 use super::readiness::{NotReady, check_readiness};
 use crate::common::names::path;
-use crate::common::probe_server;
+use crate::common::{metrics, probe_server};
 use crate::pki::CertResolver;
 use crate::pki::ca::TrustStatus;
 
@@ -61,8 +61,5 @@ async fn get_metrics(State(state): State<Arc<AdminState>>) -> Response {
     if let Some(ca) = state.ca_status.as_ref().and_then(|status| status.ca_validity()) {
         state.metrics.set_ca_expiry(ca.not_after);
     }
-    match state.metrics.render() {
-        Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
-        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
-    }
+    metrics::to_response(&state.metrics.registry)
 }

@@ -4,20 +4,17 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
-use prometheus_client::registry::{Metric, Registry};
+use prometheus_client::registry::Registry;
 
 use super::readiness::REASONS;
+use crate::common::metrics::{register, register_with};
 use crate::pki::ca::ReconcileMetrics;
 use crate::webhook::admission::{AdmissionResult, ReviewLabels};
-
-/// The content type of the `/metrics` response.
-pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The bucket bounds of the request duration histogram, in seconds. Each is roughly twice the previous one. They range
 /// from the time that a small admission request takes to the webhook's usual `timeoutSeconds` of 3.
@@ -29,7 +26,7 @@ type Labeled<const LABELS: usize, M> = Family<[(&'static str, Cow<'static, str>)
 
 #[derive(Debug)]
 pub struct Metrics {
-    registry: Registry,
+    pub registry: Registry,
     requests: Labeled<4, Counter>,
     duration: Histogram,
     in_flight: Gauge,
@@ -70,13 +67,6 @@ pub fn new_registry() -> Registry {
 impl Metrics {
     /// Adds the webhook's metrics to those that `registry` already has.
     pub fn new(mut registry: Registry) -> Self {
-        fn register_with<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
-            registry.register(name, help, metric.clone());
-            metric
-        }
-        fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
-            register_with(registry, name, help, M::default())
-        }
         registry.register("build", "Version of dkron-ha", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
         let metrics = Self {
             requests: register(
@@ -188,16 +178,6 @@ impl Metrics {
     pub fn record_reload(&self, result: &'static str) {
         self.reloads.get_or_create(&[("result", result.into())]).inc();
     }
-
-    /// Renders all metrics in the `OpenMetrics` text format.
-    ///
-    /// # Errors
-    /// Does not fail in practice, because it only writes to a `String`.
-    pub fn render(&self) -> Result<String, std::fmt::Error> {
-        let mut text = String::with_capacity(4 * 1024);
-        encode(&mut text, &self.registry)?;
-        Ok(text)
-    }
 }
 
 impl ReconcileMetrics for Metrics {
@@ -224,6 +204,7 @@ pub fn outcome_label(outcome: AdmissionResult) -> &'static str {
 mod tests {
     use super::*;
     use crate::common::diagnostics;
+    use crate::common::metrics::render;
 
     #[test]
     fn renders_every_series_under_its_documented_name() {
@@ -237,14 +218,17 @@ mod tests {
         metrics.record_review(&review, Duration::from_micros(150));
         metrics.record_http_error(StatusCode::PAYLOAD_TOO_LARGE);
         metrics.set_certificate_expiry(1_800_000_000);
-        assert!(!metrics.render().unwrap().contains("dkron_ha_authority_expiry_seconds{"), "no CA expiry has been set");
+        assert!(
+            !render(&metrics.registry).unwrap().contains("dkron_ha_authority_expiry_seconds{"),
+            "no CA expiry has been set"
+        );
         metrics.set_ca_expiry(1_900_000_000);
         metrics.set_readiness(Some("untrusted"));
         metrics.record_api_request("read_secret", "failed");
         metrics.record_reload("kept");
         metrics.record_handshake_failure("deadline");
         let open = metrics.track_connection();
-        let text = metrics.render().unwrap();
+        let text = render(&metrics.registry).unwrap();
         for line in [
             "dkron_ha_admission_requests_total{kind=\"Pod\",operation=\"CREATE\",\
              outcome=\"rejected\",code=\"DKHA-001\"} 1",
@@ -269,7 +253,7 @@ mod tests {
         }
         assert!(text.ends_with("# EOF\n"));
         drop(open);
-        assert!(metrics.render().unwrap().contains("dkron_ha_connections 0\n"));
+        assert!(render(&metrics.registry).unwrap().contains("dkron_ha_connections 0\n"));
     }
 
     #[test]
@@ -277,6 +261,6 @@ mod tests {
         let metrics = Metrics::new(new_registry());
         let review = ReviewLabels { kind: "other", operation: "other", outcome: AdmissionResult::Skipped, code: None };
         metrics.record_review(&review, Duration::ZERO);
-        assert!(metrics.render().unwrap().contains("outcome=\"skipped\",code=\"\"} 1"));
+        assert!(render(&metrics.registry).unwrap().contains("outcome=\"skipped\",code=\"\"} 1"));
     }
 }

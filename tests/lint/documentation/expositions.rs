@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use dkron_ha::common::diagnostics;
 use dkron_ha::common::job_error::JobError;
+use dkron_ha::common::metrics::render;
 use dkron_ha::controller::observed::ObservedState;
 use dkron_ha::controller::outage;
 use dkron_ha::dkron::types::Job;
@@ -37,7 +38,7 @@ pub fn webhook() -> String {
     metrics.set_ca_expiry(0);
     metrics.set_readiness(None);
     metrics.record_api_request("read_secret", "done");
-    metrics.render().expect("a text")
+    render(&metrics.registry).expect("a text")
 }
 
 pub fn sidecar() -> String {
@@ -56,7 +57,7 @@ pub fn sidecar() -> String {
         audit: Some(AuditStatus::default()),
         ..JobsStatus::default()
     });
-    metrics.render().expect("a text")
+    render(&metrics.registry).expect("a text")
 }
 
 pub fn wrapper() -> String {

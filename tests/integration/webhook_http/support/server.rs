@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use dkron_ha::common::metrics::render;
 use dkron_ha::pki::CertSource;
 use dkron_ha::webhook::server::{Config, Drain, Metrics, ServeError, Shutdown, ShutdownOutcome, ShutdownTrigger};
 use test_support::wait::asynchronous::wait_until;
@@ -98,7 +99,7 @@ impl TestServer {
 
     /// Whether the metrics page contains exactly this line.
     pub fn has_metric(&self, expected: &str) -> bool {
-        self.metrics.render().unwrap().lines().any(|line| line == expected)
+        render(&self.metrics.registry).unwrap().lines().any(|line| line == expected)
     }
 
     pub async fn wait_for_metric(&self, expected: &str) {

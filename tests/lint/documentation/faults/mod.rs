@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dkron_ha::common::diagnostics;
 use dkron_ha::common::k8s::manifest;
+use dkron_ha::common::metrics::render;
 use dkron_ha::health::{self, Cluster};
 use dkron_ha::sidecar::Metrics;
 use serde::Deserialize;
@@ -52,7 +53,12 @@ fn series_of(cluster: &Cluster) -> BTreeSet<String> {
     let metrics = Metrics::default();
     metrics.set_findings(&health::findings(cluster));
     metrics.set_jobs_status(cluster.jobs_status().expect("a status"));
-    metrics.render().expect("metrics").lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
+    render(&metrics.registry)
+        .expect("metrics")
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The alerts that select a series which a healthy cluster's sidecar does not have.

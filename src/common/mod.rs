@@ -10,6 +10,7 @@ pub mod dkron_args;
 pub mod dkron_proto;
 pub mod hash;
 pub mod moment;
+pub(crate) mod mutex;
 pub mod names;
 pub mod process_name;
 pub mod protocol;

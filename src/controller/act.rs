@@ -1,6 +1,6 @@
 //! Executes a `Plan`, the changes that one reconcile of a namespace has decided on, by writing to the API server.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Instant;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -17,6 +17,7 @@ use super::plan::{Plan, PlannedEvent, RolloutStatusUpdate};
 use super::queue::Reconciled;
 use super::rollout::Replacement;
 use crate::common::k8s::event_limiter::EventLimiter;
+use crate::common::mutex::lock;
 use crate::common::names::{annotation, object};
 
 /// The `action` field of every Event.
@@ -190,7 +191,7 @@ impl Executor {
     /// Publishes an Event, unless an identical one was published recently.
     pub async fn publish(&self, planned: &PlannedEvent) -> Result<(), Failure> {
         let key = event_key(planned);
-        if !self.limiter().is_due(&key, Instant::now()) {
+        if !lock(&self.limiter).is_due(&key, Instant::now()) {
             return Ok(());
         }
         let PlannedEvent { regarding, related, is_warning, reason, note } = planned;
@@ -203,7 +204,7 @@ impl Executor {
         };
         let result = self.recorder.publish(&event, regarding).await;
         result.map_err(|error| Failure::new(format!("publish the Event {reason}"), &error))?;
-        self.limiter().record_published(key, Instant::now());
+        lock(&self.limiter).record_published(key, Instant::now());
         tracing::info!(
             namespace = regarding.namespace,
             name = regarding.name.as_deref(),
@@ -212,10 +213,6 @@ impl Executor {
             "published an Event"
         );
         Ok(())
-    }
-
-    fn limiter(&self) -> MutexGuard<'_, EventLimiter> {
-        self.limiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The controller's main loop. It reconciles a namespace whenever a watched object in it changes, and periodically.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
@@ -26,6 +26,7 @@ use super::watches::{ActiveNamespace, Watches};
 use super::{lease, read};
 use crate::common::config::settings::Settings;
 use crate::common::job_error::JobError;
+use crate::common::mutex::lock;
 use crate::common::text::list_names;
 use crate::common::{clock, diagnostics};
 use crate::injection::{Engine, NoClusters};
@@ -73,7 +74,7 @@ struct Controller {
 impl Drop for Controller {
     /// A replica that has lost the Lease has no backlog, and watches no cluster.
     fn drop(&mut self) {
-        for (namespace, states) in self.clusters().iter() {
+        for (namespace, states) in lock(&self.clusters).iter() {
             self.config.metrics.update_clusters(namespace, states, &[]);
         }
         self.config.metrics.set_backlog(Backlog::default());
@@ -101,8 +102,8 @@ impl Controller {
                 running.push(self.reconcile_and_report(namespace).instrument(span));
             }
             let now = clock::now().at;
-            self.config.metrics.set_backlog(self.watches.queue().backlog(now));
-            let until_next = self.watches.queue().next_start().map_or(Duration::MAX, |start| start.since(now));
+            self.config.metrics.set_backlog(lock(&self.watches.queue).backlog(now));
+            let until_next = lock(&self.watches.queue).next_start().map_or(Duration::MAX, |start| start.since(now));
             tokio::select! {
                 Some(()) = running.next() => {}
                 () = self.watches.queued.notified() => {}
@@ -112,7 +113,7 @@ impl Controller {
     }
 
     fn start_next(&self) -> Option<ActiveNamespace> {
-        let mut queue = self.watches.queue();
+        let mut queue = lock(&self.watches.queue);
         loop {
             let name = queue.start_next(clock::now().at)?;
             let namespace = self.watches.namespace_to_reconcile(&name).filter(|_| name != self.config.namespace);
@@ -120,7 +121,7 @@ impl Controller {
                 return namespace;
             }
             queue.skip(&name);
-            let states = self.clusters().remove(&name).unwrap_or_default();
+            let states = lock(&self.clusters).remove(&name).unwrap_or_default();
             self.config.metrics.update_clusters(&name, &states, &[]);
         }
     }
@@ -137,7 +138,7 @@ impl Controller {
         let outcome = result.unwrap_or_else(|failure| Reconciled { requeue_soon: false, failure: Some(failure) });
         self.config.metrics.record_reconcile(outcome.failure.is_none(), started.elapsed());
         let namespace = namespace.name;
-        match self.watches.queue().finish(&namespace, outcome, fastrand::f64(), clock::now().at) {
+        match lock(&self.watches.queue).finish(&namespace, outcome, fastrand::f64(), clock::now().at) {
             Some(HealthChange::Failing(error)) => tracing::warn!(
                 namespace, %error,
                 "failed to reconcile a namespace; will retry; run dkron-ha check to see what is missing"
@@ -147,13 +148,9 @@ impl Controller {
         }
     }
 
-    fn clusters(&self) -> MutexGuard<'_, BTreeMap<String, Vec<ClusterState>>> {
-        self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Updates the metrics of the namespace's clusters, and returns the Events about those without a server.
     fn record_clusters(&self, observed: &ObservedState) -> Vec<PlannedEvent> {
-        let mut clusters = self.clusters();
+        let mut clusters = lock(&self.clusters);
         let states = clusters.entry(observed.namespace.clone()).or_default();
         let before = std::mem::take(states);
         *states = outage::find_states(observed, &before);
@@ -164,7 +161,7 @@ impl Controller {
 
     /// That series silences an alert, so it needs a current reading. An outage stays reported.
     fn forget_scaled_to_zero(&self, namespace: &str) {
-        if let Some(states) = self.clusters().get_mut(namespace) {
+        if let Some(states) = lock(&self.clusters).get_mut(namespace) {
             let stale: Vec<_> = states.extract_if(.., |state| state.servers == Availability::ScaledToZero).collect();
             self.config.metrics.update_clusters(namespace, &stale, &[]);
         }

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod, Secret, Service, ServiceAccount};
@@ -22,6 +22,7 @@ use crate::common::clock;
 use crate::common::k8s::cache::Cache;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::watch::watch_forever;
+use crate::common::mutex::lock;
 use crate::common::names::{EXCLUDED_NAMESPACES, label, object};
 
 /// A namespace that may be reconciled.
@@ -50,7 +51,7 @@ fn resource_version(object: &impl Resource) -> u64 {
 pub struct Watches {
     /// Signalled when a namespace has been queued.
     pub queued: Notify,
-    queue: Mutex<Queue>,
+    pub queue: Mutex<Queue>,
     namespaces: Cache<ActiveNamespace>,
     /// The namespaces in which a watch has seen an injected object, or one that the controller manages. They are
     /// reconciled even without the label `dkron-ha.io/injection=enabled`.
@@ -75,10 +76,6 @@ impl Watches {
         );
     }
 
-    pub fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether the namespaces have been listed. Until then, [`Self::namespace_to_reconcile`] finds none.
     pub fn has_synced(&self) -> bool {
         self.namespaces.has_synced()
@@ -90,7 +87,7 @@ impl Watches {
     }
 
     fn is_relevant(&self, namespace: &ActiveNamespace) -> bool {
-        namespace.opted_in || self.tracked().contains(&namespace.name)
+        namespace.opted_in || lock(&self.tracked).contains(&namespace.name)
     }
 
     fn on_namespace_event(&self, event: &Event<PartialObjectMeta<Namespace>>) {
@@ -104,7 +101,7 @@ impl Watches {
             }
             Event::Apply(namespace) => self.request(&namespace.name_any(), Priority::Urgent),
             Event::Delete(namespace) => {
-                self.tracked().remove(&namespace.name_any());
+                lock(&self.tracked).remove(&namespace.name_any());
             }
         }
     }
@@ -149,17 +146,13 @@ impl Watches {
 
     fn track(&self, object: &impl Resource, priority: Priority) {
         if let Some(namespace) = &object.meta().namespace {
-            self.tracked().insert(namespace.clone());
+            lock(&self.tracked).insert(namespace.clone());
             self.request(namespace, priority);
         }
     }
 
     fn request(&self, namespace: &str, priority: Priority) {
-        self.queue().request(namespace, priority, clock::now().at);
+        lock(&self.queue).request(namespace, priority, clock::now().at);
         self.queued.notify_one();
-    }
-
-    fn tracked(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

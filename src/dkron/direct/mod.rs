@@ -11,7 +11,7 @@ use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -30,6 +30,7 @@ use rustls::{ClientConfig, RootCertStore};
 use super::client::with_timeout;
 use super::{DkronError, DkronTransport};
 use crate::common::k8s::error::root_cause;
+use crate::common::mutex::lock;
 use observed::{ObservedApi, basic_authorization, sensitive_header};
 use self_signed::unverified_tls_config;
 
@@ -174,14 +175,14 @@ impl DkronSession<'_> {
         match (&self.api.ca_file, &self.api.pro_uses_tls) {
             (Some(_), _) => self.send_https(address, spec).await,
             (None, Some(tls_cache)) => {
-                let cached = *tls_cache.lock().unwrap_or_else(PoisonError::into_inner);
+                let cached = *lock(tls_cache);
                 let uses_tls = if let Some(cached) = cached { cached } else { detect_tls(address).await? };
                 let response =
                     if uses_tls { self.send_https(address, spec).await } else { self.send_http(address, spec).await };
                 // A TLS server answers plain HTTP with 400, so that status casts doubt on the cached result.
                 let is_confirmed =
                     response.as_ref().is_ok_and(|response| uses_tls || response.status() != StatusCode::BAD_REQUEST);
-                *tls_cache.lock().unwrap_or_else(PoisonError::into_inner) = is_confirmed.then_some(uses_tls);
+                *lock(tls_cache) = is_confirmed.then_some(uses_tls);
                 response
             }
             // Refuse to send the credentials without TLS, because any process that listens on dkron's port would

@@ -2,13 +2,15 @@
 //! a configuration file or `envFrom` provides, but the wrapper sees them when dkron is executed.
 
 use std::io;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
+
+use crate::common::mutex::lock;
 
 #[derive(Debug, Default)]
 pub struct ObservedApi {
@@ -29,11 +31,11 @@ impl ObservedApi {
     }
 
     pub(crate) fn authorization(&self) -> Option<HeaderValue> {
-        self.authorization.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.authorization).clone()
     }
 
     pub(crate) fn set_authorization(&self, header: HeaderValue) {
-        *self.authorization.lock().unwrap_or_else(PoisonError::into_inner) = Some(header);
+        *lock(&self.authorization) = Some(header);
     }
 
     /// Whether dkron rejected the credentials of the latest leader poll that it answered.

@@ -1,7 +1,7 @@
 //! The clients of the loops that run on the leader, and the status and the Events that those loops publish.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use hyper::Method;
@@ -16,6 +16,7 @@ use tokio::sync::{Notify, watch};
 use super::pods::Pods;
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::k8s::request::within;
+use crate::common::mutex::lock;
 use crate::common::names::{object, path};
 use crate::common::protocol::runs::RunActivity;
 use crate::common::protocol::state::SerfMember;
@@ -107,7 +108,7 @@ impl Context {
         self.backup_round.send_replace(None);
         self.metrics.set_findings(&[]);
         self.metrics.jobs_by_name.clear();
-        *self.limiter() = EventLimiter::default();
+        *lock(&self.limiter) = EventLimiter::default();
     }
 
     pub(super) fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(&self) -> Api<K> {
@@ -206,17 +207,13 @@ impl Context {
         }
         let is_published = self.warn(action, reason, note).await;
         for key in keys.iter().filter(|_| is_published) {
-            self.limiter().record_published(key.clone(), Instant::now());
+            lock(&self.limiter).record_published(key.clone(), Instant::now());
         }
     }
 
     /// Whether [`Self::warn_once`] has recently published an Event with this key.
     pub(super) fn has_warned(&self, key: &str) -> bool {
-        !self.limiter().is_due(key, Instant::now())
-    }
-
-    fn limiter(&self) -> MutexGuard<'_, EventLimiter> {
-        self.limiter.lock().unwrap_or_else(PoisonError::into_inner)
+        !lock(&self.limiter).is_due(key, Instant::now())
     }
 
     /// Publishes an Event on the StatefulSet, which outlives its pods, or on this pod if it has none. Returns `false` if

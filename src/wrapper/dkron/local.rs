@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use super::api::{self, Leadership};
 use super::http::{self, ApiProxy, Endpoint, Method};
+use crate::common::mutex::lock;
 use crate::common::protocol::state::{Leader, Name, SerfMember};
 use crate::wrapper::model::RequestResult;
 use crate::wrapper::server::DkronView;
-use crate::wrapper::sys::threads::lock;
 
 /// The timeout for opening a connection within the pod.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);

@@ -8,9 +8,9 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 
 use super::grpc::Encoded;
+use crate::common::mutex::lock;
 use crate::wrapper::model::RequestResult;
 use crate::wrapper::server::RaftConfiguration;
-use crate::wrapper::sys::threads::lock;
 
 struct RaftReading {
     server: SocketAddr,

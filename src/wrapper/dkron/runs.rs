@@ -13,9 +13,9 @@ use serde::Deserialize;
 use super::grpc;
 use super::http::{self, Endpoint, Method, Response};
 use crate::common::dkron_proto::Execution;
+use crate::common::mutex::lock;
 use crate::common::protocol::state::Name;
 use crate::wrapper::server::{DispatchedRun, RunState};
-use crate::wrapper::sys::threads::lock;
 
 /// The timeout for the gRPC call. It leaves time for the fallback.
 const GRPC_TIMEOUT: Duration = Duration::from_secs(2);

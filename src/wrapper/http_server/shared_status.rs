@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex, OnceLock};
 use std::time::Duration;
 
+use crate::common::mutex::lock;
 use crate::common::protocol::announcement::Announcement;
 use crate::common::protocol::diagnosis::Diagnosis;
 use crate::common::protocol::notices::Notices;
@@ -11,7 +12,6 @@ use crate::common::protocol::state::{Name, SerfMember, WrapperState};
 use crate::wrapper::model::Health;
 use crate::wrapper::output::relay::Output;
 use crate::wrapper::process::run_activity::RunObserver;
-use crate::wrapper::sys::threads::lock;
 
 /// How long the wrapper delays its exit after the sidecar has requested the last notices (messages for Kubernetes
 /// Events), so that the response can still be sent.

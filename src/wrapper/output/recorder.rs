@@ -5,8 +5,8 @@ use std::sync::Mutex;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::log_line::RunLine;
+use crate::common::mutex::lock;
 use crate::common::protocol::run_log::{LineKind, LogLine, NO_JOB, PAGE_SIZE, RunLog, RunLogQuery};
-use crate::wrapper::sys::threads::lock;
 
 /// Enough for a server that sends 10,000 runs to itself at once. The lines take 720 KB.
 const MAX_LINES: usize = 30_000;

@@ -14,9 +14,10 @@ use super::error_line::find_error;
 use super::log_line::{LINE_START, ParsedLine, RunLineReader, field, is_failed_discovery};
 use super::origin::{Origin, StreamName};
 use super::recorder::RunRecorder;
+use crate::common::mutex::lock;
 use crate::wrapper::dkron::storage_error::StorageErrorFinder;
 use crate::wrapper::process::child::Streams;
-use crate::wrapper::sys::threads::{self, lock};
+use crate::wrapper::sys::threads;
 
 /// Only this much of a line is examined.
 const MAX_LINE_BYTES: usize = 16 << 10;

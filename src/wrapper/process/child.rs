@@ -13,9 +13,9 @@ use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use rustix::process::{Pid, WaitOptions, getpid, set_child_subreaper, test_kill_process, waitpid};
 
 use super::dkron_cli::RUNNING_PIDS;
+use crate::common::mutex::lock;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::settings::command::ChildCommand;
-use crate::wrapper::sys::threads::lock;
 
 /// The output streams to give to the child.
 pub struct Streams {

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use rustix::process::Pid;
 
 use crate::common::dkron_args::{NO_PROXY_VARIABLES, PROXY_VARIABLES};
+use crate::common::mutex::lock;
 use crate::wrapper::exit::Exit;
-use crate::wrapper::sys::threads::lock;
 
 /// A subcommand is killed after this time, which is slightly longer than the 10 s after which dkron itself gives up on
 /// a connection.

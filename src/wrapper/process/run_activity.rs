@@ -11,10 +11,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use super::proc_fs;
 use super::table::{JobTree, ProcessTable};
 use crate::common::clock;
+use crate::common::mutex::lock;
 use crate::common::protocol::run_log::RunLog;
 use crate::common::protocol::runs::{JobProcess, PluginSocket, RunActivity};
 use crate::common::protocol::state::Name;
-use crate::wrapper::sys::threads::lock;
 
 const UNIX_SOCKET_TABLE: &str = "/proc/net/unix";
 

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use super::context::RunContext;
 use crate::common::dkron_args::{NO_PROXY_VARIABLES, PROXY_VARIABLES};
+use crate::common::mutex::lock;
 use crate::wrapper::http_server::shared_status::SharedStatus;
 use crate::wrapper::model::Fault;
 use crate::wrapper::process::dkron_cli;
-use crate::wrapper::sys::threads::{self, lock};
+use crate::wrapper::sys::threads;
 
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -3,8 +3,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread::Builder;
+
+use crate::common::mutex::lock;
 
 /// The stack size of each background thread. It leaves room for the C library's DNS resolver, which keeps responses on
 /// the stack. The extra room costs nothing, because untouched stack pages use no memory.
@@ -26,11 +28,6 @@ pub fn spawn_detached(name: &str, work: Work) -> io::Result<()> {
 /// much as a poll. A task never waits for another one: if no worker is idle, a new one is spawned.
 pub fn run_task(task: Work) -> io::Result<()> {
     POOL.run(task)
-}
-
-/// Locks `mutex`, even if a thread has panicked while it held the lock.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 struct Pool {

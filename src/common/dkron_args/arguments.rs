@@ -87,7 +87,8 @@ static FLAGS_WITH_VALUE: LazyLock<Vec<&str>> = LazyLock::new(|| {
         .collect()
 });
 
-const ENV_VAR_PREFIX: &str = "DKRON_";
+/// The prefix of all variables that dkron reads. The `DKRON_HA_` variables have it too.
+pub const ENV_VAR_PREFIX: &str = "DKRON_";
 
 /// The environment variable from which dkron reads a flag, such as `DKRON_RETRY_JOIN` for `retry-join`.
 pub fn env_var_name(flag_name: &str) -> String {

@@ -7,8 +7,7 @@
 
 use std::ffi::OsString;
 
-/// The prefix of all variables that dkron reads. The `DKRON_HA_` variables have it too.
-const DKRON_PREFIX: &str = "DKRON_";
+use super::arguments::ENV_VAR_PREFIX;
 
 /// The variables that name the proxy for dkron's gRPC calls. The first one that is set counts.
 pub const PROXY_VARIABLES: [&str; 2] = ["HTTPS_PROXY", "https_proxy"];
@@ -37,7 +36,7 @@ impl Environment {
         for (name, value) in variables {
             let Ok(name) = name.into_string() else { continue };
             let Ok(value) = value.into_string() else { continue };
-            if name.starts_with(DKRON_PREFIX) && SERVICE_LINK_SCHEMES.iter().any(|scheme| value.starts_with(scheme)) {
+            if name.starts_with(ENV_VAR_PREFIX) && SERVICE_LINK_SCHEMES.iter().any(|scheme| value.starts_with(scheme)) {
                 environment.service_links.push(name);
             } else {
                 environment.variables.push((name, value));

@@ -13,8 +13,8 @@ mod join_targets;
 mod shell;
 
 pub use arguments::{
-    AGENT_SUBCOMMAND, Arguments, DKRON_BINARY, FlagValue, UNRESOLVED, env_var_name, flag, is_dkron, is_env_var_for,
-    is_loopback_address, is_shell, parse_go_bool, split_flag,
+    AGENT_SUBCOMMAND, Arguments, DKRON_BINARY, ENV_VAR_PREFIX, FlagValue, UNRESOLVED, env_var_name, flag, is_dkron,
+    is_env_var_for, is_loopback_address, is_shell, parse_go_bool, split_flag,
 };
 pub use environment::{Environment, NO_PROXY_VARIABLES, PROXY_VARIABLES};
 pub use join_targets::{Joins, OwnNames, describe_join_target, join_address, summarize_query};

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 
-use crate::common::dkron_args::{NO_PROXY_VARIABLES, PROXY_VARIABLES};
+use crate::common::dkron_args::{ENV_VAR_PREFIX, NO_PROXY_VARIABLES, PROXY_VARIABLES};
 use crate::common::mutex::lock;
 use crate::wrapper::exit::Exit;
 
@@ -24,10 +24,6 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A subcommand's output is truncated to this many bytes. `raft list-peers` prints about 100 bytes per server.
 const MAX_OUTPUT_SIZE: u64 = 64 * 1024;
-
-/// Environment variables with this prefix are not passed to subcommands. They configure `dkron agent`, and make some
-/// other subcommands fail.
-const AGENT_ENV_PREFIX: &str = "DKRON_";
 
 /// The PIDs of the dkron subcommands that [`run`] is waiting for. The wrapper's main loop must not reap these
 /// processes, or their exit status would be lost.
@@ -45,8 +41,9 @@ pub struct CliOutput {
 pub fn run(program: &Path, args: &[&str], proxy_variables: &BTreeMap<String, String>) -> io::Result<CliOutput> {
     let mut command = Command::new(program);
     command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    // dkron's variables configure `dkron agent`, and make some other subcommands fail.
     for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(AGENT_ENV_PREFIX.as_bytes()) {
+        if name.as_encoded_bytes().starts_with(ENV_VAR_PREFIX.as_bytes()) {
             command.env_remove(name);
         }
     }

@@ -16,6 +16,7 @@ use super::launcher::Launcher;
 use super::mode::Mode;
 use super::supervisor::Command;
 use crate::common::clock;
+use crate::common::names::env;
 use crate::wrapper::agent::{Action, Agent, Input, LocalAgent};
 use crate::wrapper::dkron::local::LocalDkron;
 use crate::wrapper::exit::Exit;
@@ -32,9 +33,6 @@ use crate::wrapper::unmanaged::UnmanagedServer;
 
 /// How often the wrapper checks whether an unmanaged server listens on its HTTP port.
 const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The kubelet sets this in every container.
-const API_SERVER_VARIABLE: &str = "KUBERNETES_SERVICE_HOST";
 
 struct NonServerSupervisor<'a> {
     context: &'a RunContext<'a>,
@@ -234,7 +232,7 @@ impl NonServerSupervisor<'_> {
         let container = self.context.container;
         matches!(join, Some(AgentJoin::ByDefault(_) | AgentJoin::Also(_)))
             && container.domain.is_none()
-            && container.start.environment.get(API_SERVER_VARIABLE).is_some()
+            && container.start.environment.get(env::KUBERNETES_HOST).is_some()
     }
 
     fn start_child(&mut self) -> Result<(), FatalError> {

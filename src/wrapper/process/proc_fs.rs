@@ -14,7 +14,7 @@ use rustix::process::{Pid, geteuid, getpid};
 use super::dkron_cli::RUNNING_PIDS;
 use super::table::{Details, DkronPid, Process, ProcessId, ProcessTable};
 use crate::common::dkron_args::Environment;
-use crate::wrapper::sys::threads::lock;
+use crate::common::mutex::lock;
 
 /// Passes the address of the wrapper's socket, as JSON, through the start script to the shim.
 pub const LAUNCH_ENV_VAR: &str = "DKRON_HA_LAUNCH";

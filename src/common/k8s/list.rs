@@ -31,7 +31,7 @@ const PAGE_SIZE: u32 = 200;
 /// The API server ends a list request after 60 s, so a connection that is silent for this long is lost.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(65);
 
-const ITEMS_START: &[u8] = br#""items":["#;
+const ITEMS_KEY: &[u8] = br#""items":"#;
 
 /// An object from the API server.
 pub struct Measured<K> {
@@ -138,9 +138,10 @@ impl Page {
             return items.extend(chunk);
         }
         self.head.extend_from_slice(chunk);
-        let Some(start) = memchr::memmem::find(&self.head, ITEMS_START) else { return };
-        let array = self.head.split_off(start + ITEMS_START.len() - 1);
-        self.items.insert(JsonArray::default()).extend(&array);
+        let Some(start) = memchr::memmem::find(&self.head, ITEMS_KEY).map(|key| key + ITEMS_KEY.len()) else { return };
+        if self.head[start..].trim_ascii_start().starts_with(b"[") {
+            self.items.insert(JsonArray::default()).extend(&self.head.split_off(start));
+        }
     }
 
     fn next_item(&mut self) -> Result<Option<&RawValue>, ArrayError> {
@@ -209,6 +210,7 @@ mod tests {
         for (response, expected) in [
             (r#"{"kind":"L","metadata":{"resourceVersion":"7"},"items":[{"items":[]},{"a":"]"}]}"#, both),
             (r#"{"items":[{"items":[]},{"a":"]"}],"metadata":{"resourceVersion":"7"}}"#, both),
+            (r#"{ "metadata": { "resourceVersion": "7" }, "items": [ {}, {} ] }"#, "{} {} 7"),
             (r#"{"metadata":{"resourceVersion":"7"},"items":[]}"#, "7"),
             (r#"{"metadata":{"resourceVersion":"7"},"items":null}"#, "7"),
         ] {
@@ -223,7 +225,7 @@ mod tests {
 
     #[test]
     fn items_that_it_cannot_find_are_an_error() {
-        assert_eq!(read(r#"{"metadata":{},"items": [{}]}"#, 5), None);
+        assert_eq!(read(r#"{"metadata":{},"items" :[{}]}"#, 5), None);
     }
 
     #[test]

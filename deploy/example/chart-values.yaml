@@ -1,4 +1,4 @@
-# Values for dkron's official Helm chart, version 2.0.3. docs/dkron-chart.md explains them.
+# Values for dkron's official Helm chart, version 2.0.3. docs/production.md explains them.
 image:
   tag: 4.1.2 # The chart's default is 3.2.1.
 

@@ -61,7 +61,7 @@ enum Command {
     },
 }
 
-/// Returns the definition of all commands and flags. Shell completions and `docs/reference.md` are generated from it.
+/// Returns the definition of all commands and flags. Shell completions and `docs/interfaces.md` are generated from it.
 pub fn command() -> clap::Command {
     Cli::command()
 }

@@ -12,6 +12,9 @@ use crate::read;
 /// The pages that `dkron-ha explain` prints from.
 const EXPLAINED_PAGES: [&str; 3] = ["codes.md", "monitoring.md", "wrapper.md"];
 
+/// The pages that list a release's names.
+const NAMING_PAGES: [&str; 4] = ["reference.md", "interfaces.md", "wrapper.md", "monitoring.md"];
+
 /// The name of each recorded example from `wrapper.md`, and the heading above it.
 const JSON_EXAMPLES: [[&str; 2]; 6] = [
     ["desired", "`desired.json`"],
@@ -57,9 +60,9 @@ fn record_source(release: &Build) {
         modules.iter().filter(logs).map(|module| module.name.replacen("crate", "dkron_ha", 1)),
     );
 
-    let manual =
-        ["reference.md", "wrapper.md", "monitoring.md", "guarantees.md"].map(|name| page(release, name)).concat();
-    let code = manual.split('`').skip(1).step_by(2);
+    let manual = NAMING_PAGES.map(|name| page(release, name)).concat();
+    let help = ["status", "jobs-list", "jobs-missed"].map(|name| page(release, &format!("help/{name}.txt"))).concat();
+    let code = manual.split('`').skip(1).step_by(2).chain([&*help]);
     let documented: BTreeSet<_> =
         code.flat_map(|code| code.split(|c: char| !c.is_alphanumeric() && c != '-')).collect();
     // These modules serialize the objects of Kubernetes.
@@ -75,7 +78,7 @@ fn record_source(release: &Build) {
 /// reliable, because the release's own tests checked the annotations, metrics, wrapper Events and JSON examples there
 /// against its binaries.
 fn record_manual(release: &Build) {
-    let manual = ["reference.md", "wrapper.md", "monitoring.md"].map(|name| page(release, name)).join("\n");
+    let manual = NAMING_PAGES.map(|name| page(release, name)).join("\n");
     let annotations = first_column(&manual, "| name | allowed values |").map(|name| format!("dkron-ha.io/{name}"));
     write_list("annotations.txt", annotations);
     write_list("metrics.txt", first_column(&manual, "| metric |"));

@@ -2,7 +2,7 @@
 //!
 //! The connection normally stays inside the pod, where only a dkron job could impersonate dkron on its port. A job can
 //! already read the password from dkron's command line, but it could obtain an ACL token in this way. Requests to a peer
-//! without a wrapper cross the pod network. `docs/dkron-pro.md` states both limits.
+//! without a wrapper cross the pod network. The manual states both limits.
 
 use std::sync::Arc;
 

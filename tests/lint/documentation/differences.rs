@@ -85,7 +85,7 @@ fn covers(field: &str, path: &str) -> bool {
 
 #[test]
 fn every_difference_of_an_injected_pod_is_a_row_that_names_its_test() {
-    let rows = markdown::table(&read("docs/reference.md"), "differences").expect("the table");
+    let rows = markdown::table(&read("docs/guarantees.md"), "differences").expect("the table");
     let tests: String = files("tests", ".rs").iter().map(read).collect();
     let mut unused: BTreeSet<_> = rows.iter().flat_map(|row| code_spans(&row[0])).collect();
     for Difference { path, is_users } in differences_of_all_pods() {

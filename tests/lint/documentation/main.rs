@@ -82,7 +82,7 @@ fn words<'t>(text: &'t str, prefix: &'t str, is_word_char: fn(char) -> bool) -> 
 
 #[test]
 fn every_shared_name_is_in_the_reference() {
-    let page = read("docs/reference.md");
+    let page = read("docs/reference.md") + &read("docs/interfaces.md");
     let source = read("src/common/names.rs");
     let strings = shared_names();
     let mut names: Vec<&str> = strings.iter().map(String::as_str).collect();
@@ -90,7 +90,7 @@ fn every_shared_name_is_in_the_reference() {
     names.extend(ports);
     assert!(names.len() > 50, "only {names:?}");
     let missing: Vec<_> = names.iter().filter(|name| **name != "dkron-ha.io" && !mentions(&page, name)).collect();
-    assert!(missing.is_empty(), "in src/common/names.rs, but not in docs/reference.md: {missing:?}");
+    assert!(missing.is_empty(), "in src/common/names.rs, but not in docs/reference.md or docs/interfaces.md: {missing:?}");
 }
 
 #[test]

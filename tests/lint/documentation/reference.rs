@@ -1,4 +1,4 @@
-//! Generates the tables of commands, options and metrics in `docs/reference.md`.
+//! Generates the tables of commands, options and metrics in `docs/interfaces.md` and `docs/reference.md`.
 
 use dkron_ha::cli;
 use dkron_ha::common::config::options::{Options, TABLE};
@@ -10,12 +10,12 @@ use crate::generated::{self, Rows, Table, code_list};
 fn the_reference_tables_are_up_to_date() {
     let tables = [
         Table { marker: "commands", rows: commands() },
-        Table { marker: "options", rows: options() },
         Table { marker: "serve-flags", rows: flags() },
         Table { marker: "webhook-metrics", rows: metrics(&expositions::webhook()) },
         Table { marker: "sidecar-metrics", rows: metrics(&expositions::sidecar()) },
     ];
-    generated::assert_up_to_date("docs/reference.md", tables);
+    generated::assert_up_to_date("docs/interfaces.md", tables);
+    generated::assert_up_to_date("docs/reference.md", [Table { marker: "options", rows: options() }]);
 }
 
 fn commands() -> Rows {

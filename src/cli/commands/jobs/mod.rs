@@ -49,6 +49,7 @@ pub struct Jobs {
 #[derive(Debug, Subcommand)]
 enum JobsCommand {
     /// List the jobs with their state, next run and last result, those with a problem first
+    #[command(after_long_help = include_str!("../../../../docs/help/jobs-list.txt"))]
     List {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
@@ -119,6 +120,7 @@ enum JobsCommand {
         discard: bool,
     },
     /// List the runs that were due but did not start, why, and whether they were caught up
+    #[command(after_long_help = include_str!("../../../../docs/help/jobs-missed.txt"))]
     Missed {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,

@@ -22,6 +22,7 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 /// Also lists the pods that must be restarted to get the wrapper that the webhook injects now. The exit code is 1
 /// unless every cluster shown has exactly one leader. For one that reflects all problems, use `dkron-ha check`.
 #[derive(Debug, Args)]
+#[command(after_long_help = include_str!("../../../../docs/help/status.txt"))]
 pub struct Status {
     /// Name of the StatefulSet, or the cluster name of bare pods [default: all clusters in the namespace]
     set: Option<String>,

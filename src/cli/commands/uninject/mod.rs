@@ -37,6 +37,7 @@ use crate::injection::uninject::{has_join_configuration, uninject, uninject_live
 /// join their cluster.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("input").required(true))]
+#[command(after_long_help = include_str!("../../../../docs/help/uninject.txt"))]
 pub struct Uninject {
     /// Name of a live StatefulSet to opt out of injection; Kubernetes then replaces its pods with uninjected ones
     #[arg(group = "input")]

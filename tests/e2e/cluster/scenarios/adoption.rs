@@ -1,5 +1,5 @@
 //! Opts a running plain (uninjected) cluster in to injection, and an injected cluster out again, with the commands from
-//! docs/opt-in.md and docs/operations.md. No job may be lost in either direction.
+//! docs/install.md. No job may be lost in either direction.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ use crate::servers::{REQUEST_TIMEOUT, Server, Servers, is_leader, is_serving, jo
 use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 
 const PROCEDURES: &str =
-    concat!(include_str!("../../../../docs/opt-in.md"), include_str!("../../../../docs/operations.md"));
+    include_str!("../../../../docs/install.md");
 
 /// A manifest of three servers that form a cluster without dkron-ha. They have no volumes.
 pub const RUNNING_MANIFEST: &str = include_str!("../manifests/running.yaml");

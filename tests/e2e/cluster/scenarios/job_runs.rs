@@ -100,7 +100,7 @@ pub fn routine_operations(cluster: &Cluster) -> Result<()> {
 pub fn long_run_on_a_follower(cluster: &Cluster) -> Result<()> {
     let servers = start_tagged_servers(cluster)?;
     // The leader leaves 65 s into the run. If a long job kept its pod alive for 35 s more, the result would be lost, as
-    // "What can still be lost" in docs/restarts.md says.
+    // "When a run can be lost" in docs/guarantees.md says.
     let mut background = jobs::full(&Tag::agent());
     background.retain(|job| job.duration < seconds(30));
     let mut loaded = load_with_agents(&servers, background)?;

@@ -1,4 +1,4 @@
-//! Changes dkron's HTTP and RPC ports in a rollout of their own, as `docs/operations.md` advises.
+//! Changes dkron's HTTP and RPC ports in a rollout of their own, as `docs/install.md` advises.
 
 use std::collections::BTreeSet;
 

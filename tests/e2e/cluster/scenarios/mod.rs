@@ -261,7 +261,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Alone, job_runs::routine_operations).timed(),
     scenario!(Measurement, Alone, jobs::resumes_a_large_restore),
     scenario!(Measurement, Alone, jobs::restore_speed),
-    scenario!(Measurement, Alone, jobs::routine_speed),
+    scenario!(Measurement, Alone, jobs::command_speed),
     scenario!(Measurement, Alone, job_recovery::repair::speed),
     scenario!(Extended, Alone, jobs::resumes_without_repeating_runs).timed(),
     scenario!(Extended, Alone, jobs::survives_a_slow_log_replay),

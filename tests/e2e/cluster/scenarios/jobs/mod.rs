@@ -1,5 +1,6 @@
 //! Tests the job backup: job definitions must survive the loss of the servers' storage, and no job may run twice.
 
+mod command_speed;
 mod data_loss;
 mod definitions;
 mod earlier_runs;
@@ -15,6 +16,7 @@ mod routine;
 mod usage;
 mod withdrawn;
 
+pub use command_speed::command_speed;
 pub use data_loss::{restores_after_losing_all_pods, restores_while_a_client_writes, survives_losing_two_volumes};
 pub use definitions::{custom_job, names};
 pub use earlier_runs::a_restored_forbid_job_waits_for_its_run;
@@ -26,7 +28,7 @@ pub use manual::exports_and_restores_manually;
 pub use older_volumes::survives_older_volumes;
 pub use own_account::restores_with_own_service_account;
 pub use restore_speed::restore_speed;
-pub use routine::{jobs_in_git, pause_with_a_crash, routine_speed};
+pub use routine::{jobs_in_git, pause_with_a_crash};
 pub use usage::leader_sidecar_usage;
 pub use withdrawn::{
     a_change_during_the_stop_is_saved, a_change_is_saved_before_a_crash, a_graceful_stop_saves_last,

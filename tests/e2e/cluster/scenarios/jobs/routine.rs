@@ -1,12 +1,10 @@
 //! What a team does every week: it applies its jobs from Git, and pauses them for maintenance.
 
 use std::fs;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use test_support::kubernetes::command;
-use test_support::report::{Row, Times};
+use test_support::report::Row;
 use test_support::wait::wait_until;
 use test_support::workload::jobs::{Job, Schedule, Tag};
 use test_support::workload::ledger::Ledger;
@@ -18,9 +16,8 @@ use crate::network::CONTROL_PLANE_IP;
 use crate::report::RowExt as _;
 use crate::scenarios::job_recovery::audit::reports::{Missed, is_alerting};
 use crate::scenarios::job_recovery::{run_cli, runs_of, sleep_until, wait_for_heartbeat};
-use crate::scenarios::{STARTUP_TIMEOUT, millis, seconds, time};
+use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
-use crate::slow_link;
 
 use super::definitions::custom_job;
 use super::fixture::{job_definitions, single_server, start_servers};
@@ -134,42 +131,5 @@ pub fn pause_with_a_crash(cluster: &Cluster) -> Result<()> {
         .check(missed.misses.iter().all(|miss| miss.cause == "paused"), &format!("listed {:?}", missed.misses))
         .check(!is_alerting(&servers)?, "the alert has fired")
         .check(job_definitions(&servers)? == before, "the jobs have changed")
-        .finish()
-}
-
-/// Times the commands 50 ms from the API server, beside one listing of the jobs with `kubectl get --raw`.
-pub fn routine_speed(cluster: &Cluster) -> Result<()> {
-    [100, 1000].map(|count| measure(cluster, count)).into_iter().collect()
-}
-
-fn measure(cluster: &Cluster, count: usize) -> Result<()> {
-    let servers = start_servers(cluster, MANIFEST_WITH_VOLUMES)?;
-    let job = |number: usize| {
-        let parent = (number % 10 == 9).then(|| format!("job-{}", number - 1));
-        custom_job(&format!("job-{number}"), &json!({"parent_job": parent}))
-    };
-    apply(&servers, &(0..count).map(job).collect::<Value>().to_string())?;
-    let file = write_file(&servers, &jobs(&servers, &["export", "-o", "yaml"])?)?;
-    let laptop = slow_link::connect(&servers.kubectl, Duration::from_millis(50))?;
-    let listing =
-        format!("/api/v1/namespaces/{}/pods/{}:8080/proxy/v1/jobs", servers.namespace, servers.leader()?.name);
-    let timed = |arguments: &[&str]| {
-        let mut cli = laptop.with_environment(&cluster.assets.dkron_ha);
-        time(|| command::run(cli.arg("jobs").args(arguments), "", "dkron-ha jobs".into())?.ok())
-    };
-    let (mut listings, mut diffs) = (Times::default(), Times::default());
-    for _ in 0..5 {
-        listings.push(time(|| laptop.run(&["get", "--raw", &listing], None)?.ok())?);
-        diffs.push(timed(&["diff", "-f", &file])?);
-    }
-    let (pause, resume) = (timed(&["pause", "--all"])?, timed(&["resume", "--all"])?);
-    servers.run_kubectl(&["delete", "statefulset/dkron", "--cascade=foreground"])?;
-    Row::new(cluster, &format!("{count} jobs at 50 ms"), "`diff` in 2 listings; `pause` in 10 s")
-        .measure("one listing", millis(listings.median()))
-        .measure("diff", millis(diffs.median()))
-        .measure("pause", millis(pause))
-        .measure("resume", millis(resume))
-        .at_most(diffs.median(), 2 * listings.median(), "the diff")
-        .at_most(pause, seconds(10), "the pause")
         .finish()
 }

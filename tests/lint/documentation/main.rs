@@ -90,7 +90,10 @@ fn every_shared_name_is_in_the_reference() {
     names.extend(ports);
     assert!(names.len() > 50, "only {names:?}");
     let missing: Vec<_> = names.iter().filter(|name| **name != "dkron-ha.io" && !mentions(&page, name)).collect();
-    assert!(missing.is_empty(), "in src/common/names.rs, but not in docs/reference.md or docs/interfaces.md: {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "in src/common/names.rs, but not in docs/reference.md or docs/interfaces.md: {missing:?}"
+    );
 }
 
 #[test]

@@ -21,8 +21,7 @@ use crate::servers::{REQUEST_TIMEOUT, Server, Servers, is_leader, is_serving, jo
 
 use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 
-const PROCEDURES: &str =
-    include_str!("../../../../docs/install.md");
+const PROCEDURES: &str = include_str!("../../../../docs/install.md");
 
 /// A manifest of three servers that form a cluster without dkron-ha. They have no volumes.
 pub const RUNNING_MANIFEST: &str = include_str!("../manifests/running.yaml");

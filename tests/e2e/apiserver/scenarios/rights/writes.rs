@@ -149,7 +149,8 @@ impl Write {
 
 /// Reads the table with the columns role, verbs, resource, name and reason. A cell can list several words.
 fn documented_writes() -> Result<BTreeSet<String>> {
-    let (_, section) = INTERFACES_PAGE.split_once(TABLE_HEADING).context("docs/interfaces.md lacks the table of writes")?;
+    let (_, section) =
+        INTERFACES_PAGE.split_once(TABLE_HEADING).context("docs/interfaces.md lacks the table of writes")?;
     let rows = section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
     let mut titles = BTreeSet::new();
     for row in rows.skip(2).map(|row| row.replace('`', "")) {

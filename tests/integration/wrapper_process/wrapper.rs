@@ -4,16 +4,38 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::{self, Child, Command};
+use std::sync::{LazyLock, Mutex};
+use std::thread;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getpid, kill_process};
+use signal_hook::iterator::Signals;
 use tempfile::TempDir;
+use test_support::interrupt::TERMINATION_SIGNALS;
 use test_support::wait::{eventually, eventually_some};
 
 use crate::process_tree::descendants;
 
 /// The wrapper that Cargo built for these tests.
 pub const CARGO_BUILT_WRAPPER: &str = env!("CARGO_BIN_EXE_dkron-ha-init");
+
+/// Held while a wrapper is started. The first use arranges for a termination signal to kill all wrappers with their
+/// descendants: a signal to the tests' process group does not reach them, and no destructor runs then.
+static SPAWNING: LazyLock<Mutex<()>> = LazyLock::new(|| {
+    let mut signals = Signals::new(TERMINATION_SIGNALS).expect("signal handlers");
+    thread::spawn(move || {
+        let signal = signals.forever().next().unwrap_or_default();
+        let _no_more_wrappers = SPAWNING.lock();
+        // Stop them first, so that none starts a process that the second list lacks.
+        for signal in [Signal::STOP, Signal::KILL] {
+            for pid in descendants(getpid()) {
+                let _ = kill_process(pid, signal);
+            }
+        }
+        process::exit(128 + signal);
+    });
+    Mutex::new(())
+});
 
 /// Returns the path of the wrapper under test. Set `DKRON_HA_INIT` to test another build, such as the static release.
 pub fn wrapper_path() -> String {
@@ -73,6 +95,7 @@ impl WrapperCommand {
         fs::write(path("stdin"), self.stdin.unwrap_or_default()).expect("write the stdin file");
         let wrapper = OsString::from(wrapper_path());
         let mut argv = self.prefix.into_iter().chain([wrapper]).chain(self.arguments);
+        let _spawning = SPAWNING.lock();
         let child = Command::new(argv.next().expect("a non-empty command line"))
             .args(argv)
             .env_clear()
@@ -148,7 +171,7 @@ impl RunningWrapper {
 
 impl Drop for RunningWrapper {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        if thread::panicking() {
             eprintln!("the wrapper's stderr:\n{}", self.read("stderr"));
         }
         if self.child.try_wait().is_ok_and(|status| status.is_some()) {

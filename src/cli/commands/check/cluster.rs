@@ -13,7 +13,8 @@ pub fn check_cluster(namespace: &str, cluster: &str, findings: &[Finding]) -> Ch
         (errors, Some(unknown)) if errors.is_empty() => Err(ApiError { status: 0, message: unknown.problem.clone() }),
         (errors, _) => Ok(errors),
     };
-    let description = format!("{namespace}: the servers, agents and jobs of {cluster} are healthy");
+    let state = if of(Severity::Warning).next().is_some() { "need attention" } else { "are healthy" };
+    let description = format!("{namespace}: the servers, agents and jobs of {cluster} {state}");
     let failure = format!("{namespace}: a server, an agent or a job of {cluster} has a problem");
     CheckResult::new(description, failure, result)
         .with_warnings(faults(Severity::Warning))
@@ -42,6 +43,7 @@ mod tests {
         assert!(check(&[]).to_string().starts_with("ok"));
         let warning = check(&[Severity::Warning]);
         assert!(warning.outcome == Grade::Ok && warning.to_string().starts_with("warning"), "{warning}");
+        assert!(!warning.to_string().contains("healthy"), "a cluster that is scaled to zero only has a warning");
         assert_eq!(check(&[Severity::Unknown, Severity::Warning]).outcome, Grade::Unknown);
         assert_eq!(check(&[Severity::Error, Severity::Unknown]).outcome, Grade::Failed);
     }

@@ -95,7 +95,7 @@ impl<'a> Progress<'a> {
             return Step::Wait(format!("{} is stopping", node.pod));
         }
         if servers().count() < self.replicas {
-            return Step::Wait("a server's pod has not been created; see the Events of the StatefulSet".into());
+            return Step::Wait("Kubernetes is creating a server's pod; if this lasts, see the StatefulSet's Events".into());
         }
         let has_leader = servers().any(|node| node.is_leader);
         let is_stuck =

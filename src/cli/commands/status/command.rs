@@ -20,7 +20,7 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 ///
 /// Queries each server through the Kubernetes API server's pod proxy, and shows each problem with its cause and fix.
 /// Also lists the pods that must be restarted to get the wrapper that the webhook injects now. The exit code is 1
-/// unless every cluster shown has exactly one leader. For one that reflects all problems, use `dkron-ha check`.
+/// unless every cluster shown has exactly one leader. `dkron-ha check` also fails for any other error.
 #[derive(Debug, Args)]
 #[command(after_long_help = include_str!("../../../../docs/help/status.txt"))]
 pub struct Status {

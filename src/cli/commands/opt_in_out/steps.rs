@@ -95,7 +95,9 @@ impl<'a> Progress<'a> {
             return Step::Wait(format!("{} is stopping", node.pod));
         }
         if servers().count() < self.replicas {
-            return Step::Wait("Kubernetes is creating a server's pod; if this lasts, see the StatefulSet's Events".into());
+            return Step::Wait(
+                "Kubernetes is creating a server's pod; if this lasts, see the StatefulSet's Events".into(),
+            );
         }
         let has_leader = servers().any(|node| node.is_leader);
         let is_stuck =

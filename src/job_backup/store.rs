@@ -18,7 +18,8 @@
 //!
 //! 1. **A new cluster has lost it.** The record names the ID of the cluster that `latest` belongs to. A newly
 //!    bootstrapped cluster has another ID, and gets the jobs of `latest` that it lacks. No backup is written until they
-//!    all exist, which the record's `restoring` flag tracks. They are only enabled with a [proof].
+//!    all exist, which the record's `restoring` flag tracks. They are only enabled with a
+//!    [proof](restore_proof).
 //! 2. **It was deleted if the same leader has seen it.** The next backup no longer has it.
 //! 3. **In every other case the cause is unknown,** so the job moves to `kept` and is not restored. That covers a
 //!    change of leader, a job that dkron rejects, and a cluster that has another ID but is not new. The jobs also move

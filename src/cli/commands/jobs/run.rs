@@ -2,17 +2,20 @@
 
 use std::io::{self, Write as _};
 
+use anyhow::ensure;
 use clap::Args;
 use clap::error::ErrorKind;
 use k8s_openapi::jiff::SignedDuration;
 use kube::Client;
 
+use super::leader::Leader;
 use super::run_missed::RunMissed;
 use super::{control, parse_period, wait};
-use crate::cli::cluster::api_client::list_servers;
+use crate::cli::cluster::api_client::{find_leader_pod, list_servers};
 use crate::cli::exit::Exit;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::k8s::metadata::MetadataExt as _;
+use crate::dkron::Dkron;
 use crate::job_runs::requests::DEFAULT_PERIOD;
 
 #[derive(Debug, Args)]
@@ -68,8 +71,15 @@ impl RunArgs {
     }
 }
 
-/// The only argument of `--missed` can also name the cluster.
+/// The only argument of `--missed` can also name the cluster. That selects all its jobs, so it must not name a job too.
 async fn is_cluster(client: &Client, name: &str) -> anyhow::Result<bool> {
-    let servers = list_servers(client).await?;
-    Ok(name.contains('/') || servers.iter().any(|pod| pod.metadata.server_of() == Some(name)))
+    if list_servers(client).await?.iter().all(|pod| pod.metadata.server_of() != Some(name)) {
+        return Ok(name.contains('/'));
+    }
+    let leader = Leader::new(client, &find_leader_pod(client, Some(name)).await?);
+    ensure!(
+        Dkron(&leader).job_json(name).await?.is_none(),
+        "{name} is both a cluster and a job; pass `--set {name}` for all jobs, or `{name} --set {name}` for that job"
+    );
+    Ok(true)
 }

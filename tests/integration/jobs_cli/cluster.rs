@@ -68,6 +68,7 @@ pub struct State {
     /// The last request to the sidecar.
     pub request: Value,
     record: Option<Value>,
+    pub refuses_secrets: bool,
 }
 
 impl State {
@@ -89,6 +90,7 @@ impl State {
                 self.record.insert(serde_json::from_slice(body).expect("JSON")).clone()
             }
             ("GET", "dkron-ha-applied-jobs") if self.record.is_some() => json!(self.record),
+            (_, "dkron-ha-jobs") if self.refuses_secrets => return StatusCode::FORBIDDEN.into_response(),
             (_, "jobs-status") => {
                 let replies = self.request.get("id").map_or(json!([]), |id| json!([{"id": id, "jobs": []}]));
                 json!({"audit": {"checkedUntil": Timestamp::now(), "replies": replies}})

@@ -74,3 +74,13 @@ async fn a_save_that_dkron_undoes_is_repeated() {
     }
     assert_eq!((cluster.summary(), cluster.ok(&DIFF, &edited).await), ("-a".into(), String::new()));
 }
+
+#[tokio::test]
+async fn a_pause_says_so_if_it_cannot_check_the_backup() {
+    for refuses_secrets in [false, true] {
+        let cluster = Cluster::with_jobs(&jobs()).await;
+        cluster.state().refuses_secrets = refuses_secrets;
+        let output = cluster.run(&["pause", "bill"], "").await;
+        assert_eq!((output.code, output.stderr.contains("backup")), (0, refuses_secrets), "{output:?}");
+    }
+}

@@ -14,7 +14,7 @@ use super::backup::read_backup;
 use super::leader::{Leader, MAX_SAVES, change_jobs, list_settled, note};
 use super::request::{POLL_INTERVAL, wait_until_checked};
 use super::{flag_place, missed};
-use crate::cli::cluster::api_client::find_leader_pod;
+use crate::cli::cluster::api_client::{ApiError, find_leader_pod};
 use crate::cli::terminal::progress::with_progress;
 use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS};
 use crate::common::job_error::JobError;
@@ -203,14 +203,22 @@ impl PauseTarget {
 /// Until the backup has the pause, servers that crash and lose their data would restore the jobs as enabled.
 async fn wait_for_backup(client: &Client, cluster: &str, jobs: &BTreeSet<&str>) -> anyhow::Result<()> {
     let started = Instant::now();
-    while let Ok(backup) = read_backup(client, Some(cluster), Version::Latest).await
-        && JobSource::from_gzip(backup, usize::MAX)?.jobs.iter().any(|job| !job.disabled && jobs.contains(&*job.name))
-    {
+    loop {
+        let backup = match read_backup(client, Some(cluster), Version::Latest).await {
+            Ok(backup) => JobSource::from_gzip(backup, usize::MAX)?,
+            Err(error) if error.downcast_ref::<ApiError>().is_some_and(|error| error.status != 404) => {
+                return Ok(writeln!(io::stderr(), "Warning: the pause may not be in the backup yet: {error}")?);
+            }
+            // There is no backup that could end the pause.
+            Err(_) => return Ok(()),
+        };
+        if backup.jobs.iter().all(|job| job.disabled || !jobs.contains(&*job.name)) {
+            return Ok(());
+        }
         ensure!(
             started.elapsed() < BACKUP_TIMEOUT,
             "the jobs are paused, but not in the backup, so a restore could end the pause; see `dkron-ha status`"
         );
         sleep(POLL_INTERVAL).await;
     }
-    Ok(())
 }

@@ -4,7 +4,7 @@ use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, ValueEnum};
 
-use crate::common::config::options::{Options, TABLE};
+use crate::common::config::options::{Options, TABLE, env_var_name};
 use crate::common::config::settings::{Ports, Settings};
 use crate::common::names::{object, port};
 
@@ -86,7 +86,7 @@ impl Args for OptionFlags {
             command.arg(
                 Arg::new(row.name)
                     .long(row.name)
-                    .env(row.env_var_name())
+                    .env(env_var_name(row.name))
                     .value_name("VALUE")
                     .help(help)
                     .help_heading(DEFAULTS_HEADING)

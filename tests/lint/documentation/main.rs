@@ -102,7 +102,7 @@ fn names_in_the_documentation_exist() {
     let sources = [files("src", ".rs"), files("benches", ".rs"), files("tests", ".rs"), files("tests", "run")];
     let source: String = sources.into_iter().flatten().map(read).collect();
     let variables: Vec<String> =
-        TABLE.iter().map(dkron_ha::common::config::options::OptionSpec::env_var_name).collect();
+        TABLE.iter().map(|row| dkron_ha::common::config::options::env_var_name(row.name)).collect();
     for file in files("", ".md") {
         let text = prose(&read(&file));
         for name in words(&text, "dkron-ha.io/", |c| c.is_ascii_lowercase() || c == '-') {

@@ -1,7 +1,7 @@
 //! Generates the tables of commands, options and metrics in `docs/interfaces.md` and `docs/reference.md`.
 
 use dkron_ha::cli;
-use dkron_ha::common::config::options::{Options, TABLE};
+use dkron_ha::common::config::options::{Options, TABLE, env_var_name};
 
 use crate::expositions;
 use crate::generated::{self, Rows, Table, code_list};
@@ -27,7 +27,7 @@ fn commands() -> Rows {
 fn options() -> Rows {
     let rows = TABLE.iter().map(|row| {
         let default = code_list(row.format_value(&Options::builtin()));
-        vec![code_list([row.name]), row.allowed.into(), code_list([row.env_var_name()]), row.help.into(), default]
+        vec![code_list([row.name]), row.allowed.into(), code_list([env_var_name(row.name)]), row.help.into(), default]
     });
     rows.collect()
 }

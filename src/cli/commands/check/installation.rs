@@ -14,7 +14,7 @@ use x509_parser::pem::Pem;
 
 use super::{CheckResult, Fault, Findings};
 use crate::cli::cluster::api_client::{ApiResult, optional_object};
-use crate::cli::commands::status::webhook::webhook_container;
+use crate::cli::commands::status::webhook::{option_value, webhook_container};
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -79,17 +79,15 @@ pub fn check_version(version: &str) -> CheckResult {
     CheckResult::new(format!("Kubernetes {version} is {minimum} or newer"), "Kubernetes is too old", Ok(faults))
 }
 
-/// Infers the options that dkron-ha was installed with from the command-line flags in the webhook's Deployment.
+/// Infers the options that dkron-ha was installed with from the flags and variables in the webhook's Deployment.
 /// Optional features, such as the `NetworkPolicy`, are turned off in the result, so that rendering the installation
 /// with these options yields only the objects that must exist.
 pub fn minimal_options(namespace: &str, deployment: Option<&Deployment>) -> InstallOptions {
-    let args =
-        deployment.and_then(webhook_container).and_then(|container| container.args.as_deref()).unwrap_or_default();
-    let has_flag = |flag| args.iter().any(|arg| arg.starts_with(flag));
+    let option = |name| option_value(webhook_container(deployment?)?, name);
     InstallOptions {
         settings: Settings { namespace: namespace.into(), ..Settings::default() },
-        certificates: if has_flag("--cert-dir") { Certificates::Files(None) } else { Certificates::BuiltInCa },
-        controller: !has_flag("--controller=never"),
+        certificates: if option("cert-dir").is_some() { Certificates::Files(None) } else { Certificates::BuiltInCa },
+        controller: option("controller") != Some("never"),
         guard: GuardAction::Off,
         replicas: 1,
         network_policy: None,

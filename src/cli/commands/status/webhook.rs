@@ -6,7 +6,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Container, EnvVar, Pod};
 use serde::Serialize;
 
-use crate::common::config::options::{RolloutMode, TABLE};
+use crate::common::config::options::{RolloutMode, env_var_name};
 use crate::common::k8s::pod::PodExt as _;
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Webhook {
             image: injected_image(container).map(str::to_owned),
             state,
             default_rollout: is_leader_last.then_some(RolloutMode::LeaderLast),
-            runs_controller: flag_value(container, "controller") != Some("never"),
+            runs_controller: option_value(container, "controller") != Some("never"),
         }
     }
 }
@@ -65,12 +65,13 @@ fn injected_image(container: &Container) -> Option<&str> {
     option_value(container, "image").or(container.image.as_deref().filter(|_| !has_hidden_variables))
 }
 
-fn option_value<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
+/// Returns the value of a flag of `dkron-ha serve`, or of its variable.
+pub fn option_value<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
     flag_value(container, name).or_else(|| option_variable(container, name)?.value.as_deref())
 }
 
 fn option_variable<'a>(container: &'a Container, name: &str) -> Option<&'a EnvVar> {
-    let variable_name = TABLE.iter().find(|option| option.name == name)?.env_var_name();
+    let variable_name = env_var_name(name);
     container.env.iter().flatten().find(|variable| variable.name == variable_name)
 }
 
@@ -119,9 +120,14 @@ mod tests {
 
     #[test]
     fn reads_the_flags_that_decide_who_replaces_pods() {
-        let container = json!({"args": ["--rollout=leader-last", "--controller=never"]});
-        let webhook = webhook(deployment(&container), &[]);
-        assert_eq!((webhook.default_rollout, webhook.runs_controller), (Some(RolloutMode::LeaderLast), false));
+        let variable = json!({"name": "DKRON_HA_CONTROLLER", "value": "never"});
+        for container in [
+            json!({"args": ["--rollout=leader-last", "--controller=never"]}),
+            json!({"args": ["--rollout=leader-last"], "env": [variable]}),
+        ] {
+            let webhook = webhook(deployment(&container), &[]);
+            assert_eq!((webhook.default_rollout, webhook.runs_controller), (Some(RolloutMode::LeaderLast), false));
+        }
     }
 
     #[test]

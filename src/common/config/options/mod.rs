@@ -146,11 +146,11 @@ impl OptionSpec {
     pub fn format_value(&self, options: &Options) -> Option<String> {
         (self.getter)(options)
     }
+}
 
-    /// The name of the environment variable that sets this option's default for all workloads.
-    pub fn env_var_name(&self) -> String {
-        format!("DKRON_HA_{}", self.name.to_uppercase().replace('-', "_"))
-    }
+/// The name of the environment variable that takes the place of this flag of `dkron-ha serve`.
+pub fn env_var_name(flag: &str) -> String {
+    format!("DKRON_HA_{}", flag.to_uppercase().replace('-', "_"))
 }
 
 impl Options {

@@ -295,7 +295,9 @@ fn find_fix(servers: &Servers<'_>, case: &Case) -> Result<Option<String>> {
     // an error.
     let report: Value = serde_json::from_str(&run_script(servers, "dkron-ha check -n $NS -o json || [ $? != 2 ]")?)?;
     let code = format!("DKHA-{}", case.code);
-    let mut faults = array_items(&report["checks"]).flat_map(|check| array_items(&check["faults"]));
+    // One agent that is down does not fail the check.
+    let list = if case.code == 312 { "warnings" } else { "faults" };
+    let mut faults = array_items(&report["checks"]).flat_map(|check| array_items(&check[list]));
     let fault = faults.find(|fault| fault["code"] == code && str_or_empty(&fault["found"]).contains(case.message));
     Ok(fault.map(|fault| str_or_empty(&fault["mend"]).to_owned()))
 }

@@ -131,14 +131,13 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
                 None => suite.run(scenario).map_err(|error| Failed::from(format!("{error:#}"))),
             })
         };
-        let test_threads = arguments.test_threads.into_iter().chain([threads]).min();
-        let arguments = Arguments { test_threads, ..arguments.clone() };
+        let arguments = Arguments { test_threads: Some(threads), ..arguments.clone() };
         libtest_mimic::run(&arguments, run.batch(scenarios, need).map(trial).collect())
     };
     if std::env::var_os(scenarios::RECORD_VARIABLE).is_some() {
         return Ok(run_batch(scenarios::RECORDING, Need::Alone, 1).exit_code());
     }
-    let shared = run_batch(scenarios::ALL, Need::Shared, SHARED_THREADS);
+    let shared = run_batch(scenarios::ALL, Need::Shared, arguments.test_threads.unwrap_or(SHARED_THREADS));
     // If `run_batch` is given one thread, it runs the scenarios on the main thread. Scenarios that start nodes need
     // this: a child process is killed when the thread that started it exits, so a node started from a worker thread
     // would die with that thread.

@@ -82,7 +82,9 @@ impl ClusterView {
     fn is_leader_finishing_runs(&self, full_stop_since: Moment) -> bool {
         let Some(leader) = self.peers().filter_map(Peer::state).find(|state| state.leads) else { return false };
         let mut pods = self.fresh_desired().into_iter().flat_map(|desired| &desired.pods);
-        let is_terminating = leader.phase == Phase::Holding || pods.any(|pod| pod.name == leader.pod && pod.deleting);
+        let is_terminating = leader.phase == Phase::Holding
+            || self.are_all_pods_deleted_together()
+            || pods.any(|pod| pod.name == leader.pod && pod.deleting);
         // How long to wait for a terminating leader to begin leaving the cluster. Within this time the leader
         // recognises that no server will remain, and its peers see that it has begun to leave.
         let decision_timeout = times::DESIRED_STATE_TIMEOUT + times::PROPAGATION_DELAY;

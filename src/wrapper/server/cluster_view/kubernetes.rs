@@ -89,6 +89,12 @@ impl ClusterView {
         self.fresh_desired().is_some_and(|desired| desired.replicas == 0 || desired.set_deleting)
     }
 
+    /// Whether Kubernetes deletes every pod without waiting for another to stop. It may not have reached all of them yet.
+    pub fn are_all_pods_deleted_together(&self) -> bool {
+        self.fresh_desired()
+            .is_some_and(|desired| desired.set_deleting || (desired.replicas == 0 && !desired.ordered_ready))
+    }
+
     /// Whether the sidecar's report (`desired.json`) is not stale, and shows that the pod is outside the StatefulSet's
     /// replicas and no longer exists.
     pub fn is_scaled_away(&self, pod: &Name) -> bool {

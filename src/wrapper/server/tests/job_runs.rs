@@ -179,6 +179,17 @@ fn when_all_stop_the_followers_keep_the_quorum_for_the_leaders_runs() {
 }
 
 #[test]
+fn when_all_stop_the_followers_wait_for_a_leader_whose_pod_is_deleted_later() {
+    let mut harness = after_sigterm(scaled_to_zero(2), 2_000);
+    assert_eq!(harness.take_actions(), []);
+    harness.peers.insert(1, WrapperState { phase: Phase::Leaving, ..healthy_peer(1, 1, &ALL) });
+    assert_eq!(harness.actions_after(60_000), []);
+
+    let mut harness = after_sigterm(scaled_to_zero(2), 5_000);
+    assert_eq!(harness.take_actions(), [Action::Terminate], "the leader has not begun to stop in time");
+}
+
+#[test]
 fn an_unhealthy_leader_is_drained_before_its_restart() {
     let mut harness = leader_with_runs(Ok(vec![remote_run()]));
     harness.local_dkron.as_mut().expect("dkron is serving").unhealthy = true;

@@ -1,6 +1,7 @@
 //! Tests the graceful shutdown of a server.
 
 use super::harness::{Harness, after_sigterm, healthy_peer, ip, name, rpc_address, scaled_to_zero, servers};
+use crate::common::protocol::state::WrapperState;
 use crate::wrapper::model::SIGTERM_EXIT_CODE;
 use crate::wrapper::server::*;
 
@@ -91,9 +92,14 @@ fn one_of_two_voters_is_removed_before_it_leaves_and_restarts_if_it_was_readded(
     assert!(harness.take_launch().is_some(), "dkron must restart, because the leader needs its vote");
 }
 
+/// A follower of a StatefulSet that is scaled to zero, whose leader has finished its runs and stepped down.
+fn follower_of_a_stopped_leader(ordinal: u32) -> Harness {
+    scaled_to_zero(ordinal).with_peers([WrapperState { leads: false, ..healthy_peer(1, 1, &[0, 1, 2]) }])
+}
+
 #[test]
 fn all_servers_stay_voters_when_scaled_to_zero() {
-    let mut harness = after_sigterm(scaled_to_zero(0), 2_000);
+    let mut harness = after_sigterm(follower_of_a_stopped_leader(0), 2_000);
     assert_eq!(harness.take_actions(), [], "the highest ordinal must exit first");
     harness.peers.remove(&2);
     assert_eq!(harness.actions_after(250), [Action::Terminate]);
@@ -103,9 +109,9 @@ fn all_servers_stay_voters_when_scaled_to_zero() {
 
 #[test]
 fn the_highest_ordinal_exits_at_once_and_the_lowest_after_a_timeout() {
-    assert_eq!(after_sigterm(scaled_to_zero(2), 500).take_actions(), [Action::Terminate]);
+    assert_eq!(after_sigterm(follower_of_a_stopped_leader(2), 500).take_actions(), [Action::Terminate]);
     assert_eq!(
-        after_sigterm(scaled_to_zero(0), 4_500).take_actions(),
+        after_sigterm(follower_of_a_stopped_leader(0), 4_500).take_actions(),
         [Action::Terminate],
         "the peers still have a quorum"
     );

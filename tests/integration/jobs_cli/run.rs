@@ -112,6 +112,6 @@ async fn the_argument_of_missed_names_the_cluster_if_there_is_one_of_that_name_a
 async fn missed_starts_nothing_for_a_name_of_both_the_cluster_and_a_job() {
     let cluster = Cluster::with_jobs(&json!([{"name": "dkron"}])).await;
     let output = cluster.run(&["run", "--missed", "dkron"], "").await;
-    assert!(output.code == 1 && output.stderr.contains("--set dkron"), "{output:?}");
+    assert!(output.code == 1 && output.stderr.contains("`--missed --set dkron`"), "{output:?}");
     assert_eq!(cluster.state().request, Value::Null);
 }

@@ -79,7 +79,8 @@ async fn is_cluster(client: &Client, name: &str) -> anyhow::Result<bool> {
     let leader = Leader::new(client, &find_leader_pod(client, Some(name)).await?);
     ensure!(
         Dkron(&leader).job_json(name).await?.is_none(),
-        "{name} is both a cluster and a job; pass `--set {name}` for all jobs, or `{name} --set {name}` for that job"
+        "{name} is both a cluster and a job; write `--missed --set {name}` to start all of the cluster's missed jobs, \
+         or `--missed {name} --set {name}` to start only that job"
     );
     Ok(true)
 }

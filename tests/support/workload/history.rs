@@ -52,6 +52,8 @@ impl History {
         for (job, executions) in records.iter_mut() {
             let mut current = Executions::new();
             jobs::executions(leader, job, &mut current)?;
+            // An execution that was lost with a server's disk blocks nothing.
+            executions.retain(|id, known| known.finished || current.contains_key(id));
             // Never overwrite the record of a successful execution, because a leader that is replaying its log may show
             // a finished execution as running.
             current.retain(|id, _| !executions.get(id).is_some_and(|known| known.success));

@@ -32,7 +32,7 @@ impl Tag {
 #[derive(Clone, Copy, Debug)]
 enum Executor {
     Shell,
-    Http,
+    Http { timeout: u64 },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,7 +99,13 @@ impl Job {
 
     #[must_use]
     pub fn over_http(self) -> Self {
-        Self { executor: Executor::Http, ..self }
+        self.over_http_with_timeout(900)
+    }
+
+    /// A `forbid` job whose request is cut off stays blocked until these `seconds` have passed.
+    #[must_use]
+    pub fn over_http_with_timeout(self, seconds: u64) -> Self {
+        Self { executor: Executor::Http { timeout: seconds }, ..self }
     }
 
     #[must_use]
@@ -138,11 +144,12 @@ impl Job {
                 job["executor"] = json!("shell");
                 job["executor_config"] = json!({"shell": "true", "command": command});
             }
-            Executor::Http => {
+            Executor::Http { timeout } => {
                 let route = if self.needs_retry { "retried-run" } else { "run" };
                 let url = format!("http://{ledger}/{route}/{name}/{seconds}");
                 job["executor"] = json!("http");
-                job["executor_config"] = json!({"method": "GET", "url": url, "expectCode": "200", "timeout": "900"});
+                job["executor_config"] =
+                    json!({"method": "GET", "url": url, "expectCode": "200", "timeout": timeout.to_string()});
             }
         }
         job

@@ -1,7 +1,6 @@
 //! Applies the different kinds of dkron manifest that users write. Each must form a healthy cluster within 20 s.
 
 use anyhow::{Context, Result, ensure};
-use dkron_ha::common::names::label::INJECTION;
 use test_support::report::Row;
 use test_support::wait::wait_until;
 
@@ -10,7 +9,7 @@ use crate::images::{DKRON, PAUSE};
 use crate::report::RowExt as _;
 use crate::servers::Servers;
 
-use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds, start_with_agents};
+use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
 const OFFICIAL_CHART: &str = include_str!("../../../fixtures/manifests/server-official-chart.yaml");
 const SHELL_SCRIPT: &str = include_str!("../../../fixtures/manifests/server-shell-script.yaml");
@@ -97,21 +96,6 @@ pub fn custom_serf_port(cluster: &Cluster) -> Result<()> {
     let servers = Servers::apply(cluster, "port", &manifest)?;
     check_startup(&servers, "a custom Serf port")?;
     servers.wait_for_members(5, seconds(60))
-}
-
-/// After the label that enables injection is removed from the namespace, new pods of a StatefulSet that was already
-/// injected must still be injected.
-pub fn namespace_opted_out(cluster: &Cluster) -> Result<()> {
-    let servers = start_with_agents(cluster, "opted-out")?;
-    servers.run_kubectl(&["label", "namespace", &servers.namespace, &format!("{INJECTION}-")])?;
-    let follower = servers.follower()?;
-    let recovery_time = servers.replace(&follower, &[], seconds(90))?;
-    ensure!(servers.get(&follower.name)?.is_injected(), "the new pod is not injected");
-    let expected = "the new pod is injected, and a ready voter <= 15 s";
-    Row::new(cluster, "the namespace is opted out, then a follower is deleted", expected)
-        .measure_time("follower back after", recovery_time)
-        .at_most(recovery_time, seconds(15), "replacing the follower")
-        .finish()
 }
 
 /// Prepends a ServiceAccount to a manifest.

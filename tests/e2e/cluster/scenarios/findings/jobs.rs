@@ -141,13 +141,14 @@ fn restore_invalid_jobs(servers: &Servers<'_>) -> Result<()> {
         job("orphan", &json!({"parent_job": "absent"})),
         job("typed", &json!({"retries": "3"})),
     ]);
-    let reasons = ["five was rejected", "begins with the seconds", "parent job not found", "Job.retries", "DKHA-406"];
+    let reasons =
+        ["five was rejected", "with seconds first", "its parent absent is missing", "its field retries", "DKHA-406"];
     restore(&invalid.to_string(), 1, &reasons)?;
     restore("[\n{\"name\": five}]", 1, &["line 2 column"])?;
     restore(
         &json!([job("twin", &json!({})), job("twin", &json!({}))]).to_string(),
         1,
-        &["more than one job is named twin"],
+        &["already has a job of this name"],
     )?;
     restore(&job("single", &json!({})).to_string(), 0, &["1 jobs created"]).map(drop)
 }

@@ -131,7 +131,7 @@ impl<'c> Fixture<'c> {
         // Give each server a shell job and an HTTP job of its own, so that every crash of a server costs a run of each.
         for server in &servers.list()? {
             jobs.push(pinned_job(&pinned_job_name(server), server, 10, 7));
-            jobs.push(pinned_job(&format!("http-on-{}", server.name), server, 10, 7).over_http());
+            jobs.push(pinned_job(&format!("http-on-{}", server.name), server, 10, 7).over_http_with_timeout(20));
         }
         let forbid_jobs = jobs.iter().filter(|job| job.forbid).cloned().collect();
         let workload = servers.start_workload(jobs)?;

@@ -43,7 +43,7 @@ const SLOW_POLL_INTERVAL: Duration = seconds(1);
 /// What a crash kills.
 #[derive(Clone, Copy, Debug)]
 enum Crash {
-    /// Only dkron. On a server its shell jobs run on, and the wrapper starts it again.
+    /// Only dkron. On a server, the wrapper kills its shell jobs and starts it again.
     Process,
     /// dkron's container with all its jobs. The kubelet starts it again.
     Container,

@@ -14,6 +14,7 @@ use test_support::wait::wait_until;
 use crate::cluster::Cluster;
 use crate::ledger::{self, Ledger};
 use crate::report::RowExt as _;
+use crate::scenarios::job_recovery::scale;
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 
@@ -35,11 +36,15 @@ const REFUSAL: &str = "the test refuses this write";
 pub fn retries_a_failing_restore(cluster: &Cluster) -> Result<()> {
     let fixture = BackedUpCluster::start(cluster, &ledger::manifest_without_volumes()?, 200)?;
     let servers = &fixture.servers;
+    // The old servers need the access until they are gone. Without their last save, the jobs would be held.
+    scale(servers, 0)?;
+    wait_until("the servers to be gone", seconds(120), || Ok(servers.list()?.is_empty().then_some(())))?;
     // Revoke the sidecar's access by removing the RoleBinding's subjects. Also remove its `managed-by` label, so that
     // the controller no longer treats the binding as its own and does not repair it.
     let revoke_access = "---\n{metadata: {labels: {app.kubernetes.io/managed-by: null}}, subjects: null}";
     servers.run_kubectl(&["patch", "rolebinding", "dkron-ha-jobs", "-p", revoke_access])?;
-    fixture.delete_all_pods()?;
+    scale(servers, 3)?;
+    wait_for_leader(servers)?;
     let elected_at = Instant::now();
     fixture.wait_for_event("JobsCopyFailed", "DKHA-407")?;
     wait_until("five minutes to pass", seconds(310), || Ok((elected_at.elapsed() > seconds(300)).then_some(())))?;

@@ -37,7 +37,7 @@ pub fn failed_notification(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
-/// The parents outlive dkron, so their commands succeed, but their results reach no server.
+/// The parents are killed with dkron, and nothing records how far they have come.
 pub fn lost_result(cluster: &Cluster) -> Result<()> {
     const PARENTS: [&str; 2] = ["allow", "forbid"];
     let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
@@ -61,8 +61,8 @@ pub fn lost_result(cluster: &Cluster) -> Result<()> {
             Status::read_findings(servers)?.iter().any(|finding| finding.problem.contains("4 jobs may have lost"));
         Ok(Row::new(cluster, "dkron crashes while two parents run on it", "both are unknown, with their children")
             .check(
-                PARENTS.iter().all(|job| runs_of(&server.ledger, job).iter().all(|run| run.ended)),
-                "a parent failed",
+                PARENTS.iter().all(|job| runs_of(&server.ledger, job).iter().all(|run| !run.ended)),
+                "a parent has outlived dkron",
             )
             .check(server.ledger.runs().len() == 2, "dkron-ha has started a job")
             .check(all.iter().all(|job| missed.outcomes(job) == ["unknown"]), &format!("listed {:?}", missed.misses))

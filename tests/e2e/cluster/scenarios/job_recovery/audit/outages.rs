@@ -85,10 +85,9 @@ fn check_caught_up(server: &SingleServer<'_>, scenario: &str, jobs: &[&str]) -> 
 /// The server that has received the request goes on with it, as web servers do.
 pub fn request_outlives_its_container(cluster: &Cluster) -> Result<()> {
     let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
-    let job = Job::new("billing", Schedule::Every { period: 10, offset: 0 }, 80, &Tag::server()).over_http();
-    let mut definition = job.definition(server.ledger.address);
-    definition["executor_config"]["timeout"] = json!("90");
-    server.api()?.save(&definition)?;
+    let job =
+        Job::new("billing", Schedule::Every { period: 10, offset: 0 }, 80, &Tag::server()).over_http_with_timeout(90);
+    server.api()?.save(&job.definition(server.ledger.address))?;
     wait_for_unfinished_execution(&server.servers, "billing")?;
     Crash::Container.cause(&server.servers, &server.servers.get("dkron-0")?)?;
     let second = wait_until("the next request", seconds(240), || Ok(server.starts("billing").get(1).copied()))?;

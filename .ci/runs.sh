@@ -35,31 +35,6 @@ compile() {
   wait_for_background target/ci/programs.out
 }
 
-# With real dkron, the step wrapper takes half an hour and mostly waits. It needs few programs, so the others are
-# compiled and tested meanwhile, with the processor time that it leaves.
-test_components_during_wrapper_step() {
-  install_namespace_tools
-  run_steps wrapper_program
-  check_again compile_wrapper_suite cargo test --quiet --locked --no-run --test wrapper_cluster
-  in_background target/ci/components.out test_components_at_idle_priority
-  run_steps wrapper
-  wait_for_background target/ci/components.out
-}
-
-test_components_at_idle_priority() {
-  # A subshell does not inherit the trap, and `compile` starts process groups of its own.
-  trap stop_background EXIT
-  chrt --idle --pid 0 "$BASHPID"
-  compile
-  # If this fails, the step real_cluster tries again and reports the error.
-  build_previous_image
-  test_components
-}
-
-test_random_cases() {
-  run_steps simulation properties rotations
-}
-
 test_components() {
   if is_run measurements; then
     run_steps apiserver test slow_tests pid_one rollouts many_namespaces
@@ -69,26 +44,17 @@ test_components() {
     if is_run default release; then run_steps test slow_tests; fi
   fi
   if is_run default release; then run_steps demo; fi
-  case $DKRON_HA_TEST_RUN in
-  default) run_steps simulation ;;
-  all) test_random_cases ;;
-  esac
-  if is_run extended; then run_steps peers; fi
+  if is_run default release extended; then run_steps simulation; fi
+  if is_run release extended; then run_steps properties; fi
+  if is_run extended; then run_steps rotations peers; fi
   is_run measurements || wait_for_background target/ci/apiserver.out
 }
 
 # These need the processors: a starved leader steps down, and dkron drops job results until the next one is elected.
 test_clusters() {
-  [ "$DKRON_HA_TEST_RUN" = release ] || run_steps wrapper
-  run_steps job_runs
+  run_steps wrapper job_runs
   if [ "$DKRON_HA_TEST_RUN" = default ]; then
     run_steps cluster
-  elif [ "$DKRON_HA_TEST_RUN" = release ]; then
-    # The cluster suite begins with an hour of shared scenarios, which mostly wait and survive elections.
-    # On two cores the random cases take about 90 minutes, so they also overlap the first scenarios that run alone.
-    in_background target/ci/random_cases.out test_random_cases
-    run_steps real_cluster
-    wait_for_background target/ci/random_cases.out
   elif [ -n "${DKRON_BIN:-}" ]; then
     run_steps real_cluster
   else
@@ -97,14 +63,38 @@ test_clusters() {
   fi
 }
 
+# The shared scenarios mostly wait and survive elections, so the components are tested with the time that they leave.
+test_shared_scenarios() {
+  in_background target/ci/components.out test_components_at_idle_priority
+  DKRON_HA_BATCH=shared run_steps wrapper real_cluster
+  wait_for_background target/ci/components.out
+}
+
+test_components_at_idle_priority() {
+  # A subshell does not inherit the trap, and `test_components` starts a process group of its own.
+  trap stop_background EXIT
+  chrt --idle --pid 0 "$BASHPID"
+  test_components
+}
+
+# Each of these has a cluster to itself, and three of them leave most of two processors idle.
+test_lone_scenarios() {
+  local -x DKRON_HA_BATCH=alone
+  in_background target/ci/wrappers.out run_steps wrapper job_runs
+  DKRON_HA_SHARD=2/2 in_background target/ci/second_cluster.out run_steps real_cluster
+  DKRON_HA_SHARD=1/2 run_steps real_cluster
+  wait_for_background target/ci/wrappers.out target/ci/second_cluster.out
+}
+
 run_everything() {
+  compile
   if [ "$DKRON_HA_TEST_RUN" = release ]; then
-    test_components_during_wrapper_step
+    test_shared_scenarios
+    test_lone_scenarios
   else
-    compile
     test_components
+    test_clusters
   fi
-  test_clusters
   # `release` comes last, because it compiles other addresses into the programs.
   if is_run extended; then run_steps dockerfile signed release; fi
 }

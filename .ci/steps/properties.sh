@@ -2,7 +2,7 @@
 
 step_properties() {
   local objects=20000 backups=300 audits=100
-  if is_run release; then objects=50000 backups=2000 audits=2000; fi
+  if is_run extended; then objects=50000 backups=2000 audits=2000; fi
   # The cases take about half a second each, so two processes share them.
   check_audits audit_properties_2 $((audits / 2)) $((audits / 2)) >/dev/null &
   check_audits audit_properties_1 0 $((audits / 2))

@@ -6,18 +6,15 @@ step_real_cluster() {
   [ -n "${DKRON_BIN:-}" ] || { skip real_cluster "DKRON_BIN does not name real dkron"; return; }
   can_run_cluster real_cluster && has_image real_cluster || return
   install_optional_cluster_tools
-  check_build real_cluster run_real_cluster
+  local name=real_cluster${DKRON_HA_BATCH:+_$DKRON_HA_BATCH}${DKRON_HA_SHARD:+_${DKRON_HA_SHARD%/*}}
+  check_build "$name" run_real_cluster "$name"
 }
 
-# Prints the path of the archive.
-build_previous_image() {
-  image/released "$previous_release"
-}
-
+# run_real_cluster NAME
 run_real_cluster() (
   [ "$DKRON_HA_TEST_RUN" != default ] || export DKRON_HA_TEST_RUN=all DKRON_HA_ADDONS=1
-  DKRON_HA_PREVIOUS_IMAGE_TAR=$(build_previous_image) || return 1
-  export DKRON_HA_PREVIOUS_IMAGE_TAR DKRON_HA_PROGRESS=$PROGRESS/scenarios
+  DKRON_HA_PREVIOUS_IMAGE_TAR=$(image/released "$previous_release") || return 1
+  export DKRON_HA_PREVIOUS_IMAGE_TAR DKRON_HA_PROGRESS=$PROGRESS/$1.scenarios DKRON_HA_TEST_CLUSTER=${DKRON_HA_TEST_CLUSTER:-cluster}${1#real_cluster}
   [ -n "$RESUME" ] || rm -rf "$DKRON_HA_PROGRESS"
   mkdir -p "$DKRON_HA_PROGRESS" || return 1
   trap 'is_checkout_unchanged || rm -rf "$DKRON_HA_PROGRESS"' EXIT

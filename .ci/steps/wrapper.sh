@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 
 step_wrapper() {
-  check_wrappers wrapper --skip job_runs_
+  check_wrappers "wrapper${DKRON_HA_BATCH:+_$DKRON_HA_BATCH}" --skip job_runs_
   if is_run extended; then DKRON_HA_TEST_RUN=all check_wrappers start_styles --full start_styles; fi
 }
 

@@ -18,8 +18,9 @@ jobs:
       matrix:
         arguments:
           - advisories
-          - --release format lint dependencies workflows demo test slow_tests properties rotations
-          - --release simulation
+          - --release format lint dependencies workflows demo test slow_tests
+          - --extended properties rotations
+          - --extended simulation
           - --release programs apiserver
           - --measurements programs test slow_tests pid_one rollouts
           - --measurements programs apiserver many_namespaces

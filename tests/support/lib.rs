@@ -35,6 +35,7 @@ pub mod pod_client;
 pub mod ports;
 pub mod report;
 pub mod scenario;
+pub mod shard;
 pub mod skip;
 pub mod source;
 pub mod time_limits;

@@ -7,6 +7,7 @@ use anyhow::{Result, bail, ensure};
 use crate::time_limits;
 
 const RUN_VARIABLE: &str = "DKRON_HA_TEST_RUN";
+const BATCH_VARIABLE: &str = "DKRON_HA_BATCH";
 
 /// The first run that includes a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +28,18 @@ pub enum Need {
     Shared,
     /// It disrupts or starves other scenarios, or fails if their load causes an election.
     Alone,
+}
+
+impl Need {
+    /// The batches that a suite runs, in their order. `DKRON_HA_BATCH` selects one of them.
+    pub fn from_environment() -> Result<&'static [Self]> {
+        Ok(match std::env::var(BATCH_VARIABLE).unwrap_or_default().as_str() {
+            "shared" => &[Self::Shared],
+            "alone" => &[Self::Alone],
+            "" => &[Self::Shared, Self::Alone],
+            other => bail!("{BATCH_VARIABLE} must be shared or alone, but is {other:?}"),
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,7 +19,7 @@ use test_support::wait::{TimedOut, wait_until};
 use crate::assets::Assets;
 use crate::audit::AuditLog;
 use crate::components::{self, Ports, Profile};
-use crate::shard::log_dir;
+use crate::suite::log_dir;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 

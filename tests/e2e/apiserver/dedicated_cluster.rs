@@ -13,7 +13,7 @@ use crate::control_plane::ControlPlane;
 use crate::installation::Installation;
 use crate::replica::{Replica, ReplicaConfig};
 use crate::service::FakeService;
-use crate::shard::log_dir;
+use crate::suite::log_dir;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::program::{self, dkron_ha};
 use crate::replica::{Replica, ReplicaConfig};
 use crate::service::FakeService;
-use crate::shard::log_dir;
+use crate::suite::log_dir;
 
 /// How long the webhook may take on a busy machine to recover from a change to the CA Secret. Recovery has three steps:
 /// a webhook replica notices the change, the new CA stays in the `caBundle` for long enough to be put into use, and

@@ -30,7 +30,6 @@ mod report;
 mod scenarios;
 mod server_set;
 mod service;
-mod shard;
 mod sidecar;
 mod snapshot;
 mod suite;
@@ -43,10 +42,10 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use libtest_mimic::{Arguments, Failed, Trial};
 use test_support::scenario::Run;
+use test_support::shard::Shard;
 use test_support::{interrupt, kill_with_parent};
 
 use crate::scenarios::Scenario;
-use crate::shard::Shard;
 use crate::suite::Suite;
 
 fn main() -> ExitCode {

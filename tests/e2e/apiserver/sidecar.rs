@@ -12,7 +12,7 @@ use dkron_ha::common::names::path::METRICS;
 use test_support::kubernetes::process::Process;
 use test_support::memory;
 
-use crate::shard::log_dir;
+use crate::suite::log_dir;
 use crate::{http, program};
 
 /// How long to wait for the sidecar to exit after SIGTERM. Its graceful shutdown takes at most 3 s.

@@ -1,16 +1,22 @@
 //! Runs the scenarios on one shared cluster, which starts with the first scenario and stops after the last.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use test_support::interrupt;
+use test_support::shard::Shard;
 
 use crate::cluster::Cluster;
 use crate::report;
 use crate::scenarios::Scenario;
-use crate::shard::log_dir;
+
+/// The directory with the logs of this shard's latest run.
+pub fn log_dir() -> PathBuf {
+    let number = Shard::from_environment().map_or(1, |shard| shard.number);
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("apiserver-logs-{number}"))
+}
 
 /// The state that all scenarios of a run share.
 pub struct Suite {

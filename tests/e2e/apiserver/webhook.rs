@@ -11,7 +11,7 @@ use test_support::kubernetes::process::{Process, UnexpectedExit};
 use test_support::wait::wait_until;
 
 use crate::counts::AdmissionCounts;
-use crate::shard::log_dir;
+use crate::suite::log_dir;
 use crate::{http, program};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(30);

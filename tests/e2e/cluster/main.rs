@@ -40,6 +40,7 @@ use std::{fs, thread};
 use anyhow::{Context, Result};
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use test_support::scenario::{Need, Run};
+use test_support::shard::Shard;
 use test_support::{interrupt, kill_with_parent, namespaces};
 
 use crate::assets::Assets;
@@ -51,7 +52,7 @@ use crate::suite::Suite;
 const UP_FLAG: &str = "--up";
 
 /// With more scenarios at once, dkron leaders starve on a machine with two cores.
-const SHARED_THREADS: usize = 4;
+const SHARED_THREADS: usize = 7;
 
 fn main() -> ExitCode {
     if let Some(exit_code) = kill_with_parent::exec_if_launcher() {
@@ -120,8 +121,8 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let skips = unavailable_scenarios(&assets);
-    let run = Run::from_environment()?;
-    let run_batch = |scenarios, need, threads| {
+    let (run, shard) = (Run::from_environment()?, Shard::from_environment()?);
+    let run_batch = |scenarios, need| {
         let trial = |scenario: Scenario| {
             let name = scenario.name;
             let suite = Arc::clone(&suite);
@@ -131,19 +132,18 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
                 None => suite.run(scenario).map_err(|error| Failed::from(format!("{error:#}"))),
             })
         };
+        // With one thread, the scenarios run on the main thread. Those that start nodes need this: a child process is
+        // killed when the thread that started it exits, so a node started from a worker thread would die with it.
+        let threads = if need == Need::Shared { arguments.test_threads.unwrap_or(SHARED_THREADS) } else { 1 };
         let arguments = Arguments { test_threads: Some(threads), ..arguments.clone() };
-        libtest_mimic::run(&arguments, run.batch(scenarios, need).map(trial).collect())
+        libtest_mimic::run(&arguments, shard.select(run.batch(scenarios, need)).map(trial).collect())
     };
     if std::env::var_os(scenarios::RECORD_VARIABLE).is_some() {
-        return Ok(run_batch(scenarios::RECORDING, Need::Alone, 1).exit_code());
+        return Ok(run_batch(scenarios::RECORDING, Need::Alone).exit_code());
     }
-    let shared = run_batch(scenarios::ALL, Need::Shared, arguments.test_threads.unwrap_or(SHARED_THREADS));
-    // If `run_batch` is given one thread, it runs the scenarios on the main thread. Scenarios that start nodes need
-    // this: a child process is killed when the thread that started it exits, so a node started from a worker thread
-    // would die with that thread.
-    let alone = run_batch(scenarios::ALL, Need::Alone, 1);
+    let conclusions: Vec<_> = Need::from_environment()?.iter().map(|&need| run_batch(scenarios::ALL, need)).collect();
     suite.print_summary()?;
-    let failed = [shared, alone].into_iter().find(libtest_mimic::Conclusion::has_failed);
+    let failed = conclusions.into_iter().find(libtest_mimic::Conclusion::has_failed);
     Ok(failed.map_or(ExitCode::SUCCESS, |conclusion| conclusion.exit_code()))
 }
 

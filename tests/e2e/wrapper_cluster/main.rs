@@ -53,9 +53,12 @@ fn run_suite() -> Result<ExitCode> {
     flag::register_conditional_default(SIGINT, Arc::new(AtomicBool::new(true)))?;
     // The conformance checks run in parallel on the loopback interface. They run before the scenarios, so that the
     // scenarios have the machine to themselves.
-    let mut trials = self_tests::trials();
-    if run.includes(&conformance::ALL) {
-        trials.extend(conformance::ALL.run(|list| Ok(list()))?);
+    let mut trials = Vec::new();
+    if Need::from_environment()?.contains(&Need::Shared) {
+        trials = self_tests::trials();
+        if run.includes(&conformance::ALL) {
+            trials.extend(conformance::ALL.run(|list| Ok(list()))?);
+        }
     }
     let conformance = run_batch(Need::Shared, trials);
     let exit_code = namespaces::enter(&[]).or_else(|reason| run_scenarios(run, Some(&format!("{reason:#}"))))?;
@@ -65,7 +68,8 @@ fn run_suite() -> Result<ExitCode> {
 /// Runs the scenarios and prints the results table. Must be called inside the Linux network, PID and mount namespaces
 /// that the suite creates for itself, unless `obstacle` says why those could not be created.
 fn run_scenarios(run: Run, obstacle: Option<&str>) -> Result<ExitCode> {
-    let conclusions = [Need::Shared, Need::Alone].map(|need| run_batch(need, scenarios::trials(run, need, obstacle)));
+    let batches = Need::from_environment()?.iter();
+    let conclusions: Vec<_> = batches.map(|&need| run_batch(need, scenarios::trials(run, need, obstacle))).collect();
     report::print_table()?;
     Ok(conclusions.iter().find(|conclusion| conclusion.has_failed()).map_or(ExitCode::SUCCESS, Conclusion::exit_code))
 }
@@ -73,7 +77,7 @@ fn run_scenarios(run: Run, obstacle: Option<&str>) -> Result<ExitCode> {
 fn run_batch(need: Need, trials: Vec<Trial>) -> Conclusion {
     let arguments = Arguments::from_args();
     // Tests mostly wait for timers. Real dkron needs more CPU time than the fake.
-    let shared_threads = if std::env::var_os("DKRON_BIN").is_some() { 4 } else { 10 };
+    let shared_threads = if std::env::var_os("DKRON_BIN").is_some() { 6 } else { 10 };
     let threads = match need {
         Need::Shared => arguments.test_threads.unwrap_or(shared_threads),
         Need::Alone => 1,

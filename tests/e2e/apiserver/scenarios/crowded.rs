@@ -22,8 +22,8 @@ use crate::program;
 use crate::replica::{Replica, ReplicaConfig};
 use crate::report::RowExt as _;
 use crate::server_set::ServerSet;
-use crate::shard::log_dir;
 use crate::sidecar::desired_file;
+use crate::suite::log_dir;
 
 /// The total size of the foreign objects. The benchmark sets it to 200.
 const SIZE_VARIABLE: &str = "DKRON_HA_FOREIGN_MB";

@@ -10,7 +10,7 @@ use super::samples::servers_with_name;
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::is_injected_pod;
 use crate::program::dkron_ha;
-use crate::shard::log_dir;
+use crate::suite::log_dir;
 
 const SECRET: &str = "sesame";
 

@@ -1,14 +1,12 @@
 //! Selects a part of the scenarios, so that several processes can run the suite at once, each with its own control plane.
 
-use std::path::{Path, PathBuf};
-
 use anyhow::{Context, Result};
 
 /// A value such as `2/3` selects every third scenario, starting with the second.
 const VARIABLE: &str = "DKRON_HA_SHARD";
 
 pub struct Shard {
-    number: usize,
+    pub number: usize,
     count: usize,
 }
 
@@ -24,10 +22,4 @@ impl Shard {
     pub fn select<T>(&self, scenarios: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
         scenarios.skip(self.number - 1).step_by(self.count)
     }
-}
-
-/// The directory with the logs of this shard's latest run.
-pub fn log_dir() -> PathBuf {
-    let number = Shard::from_environment().map_or(1, |shard| shard.number);
-    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("apiserver-logs-{number}"))
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use dkron_ha::cli::offline::pods_for_workload;
+use dkron_ha::common::names::annotation;
 use dkron_ha::common::names::object::{AGENT_ACCOUNT, SERVER_ACCOUNT};
 use serde_json::{Value, json};
 use test_support::kubernetes::command::Output;
@@ -100,9 +101,14 @@ fn run_file(cluster: &Cluster, namespace: &Namespace, file: &Path) -> Result<Cas
     let custom_validate_flag = command_for(file).iter().find(|argument| argument.starts_with("--validate"));
     let validate_flag = custom_validate_flag.unwrap_or(&"--validate=strict");
     let file_flag = format!("--filename={}", file.display());
-    let dry_run = || namespace.kubectl.run(&["create", "--dry-run=server", "-o=json", validate_flag, &file_flag], None);
+    let objects = corpus::parse_objects(&fs::read(file)?)?;
+    // `inject` imitates an apply. After `kubectl create`, the webhook cannot tell this value from the default.
+    let names_policy = objects.iter().any(|object| object["spec"]["podManagementPolicy"] == "OrderedReady");
+    let verb: &[&str] = if names_policy { &["apply", "--server-side"] } else { &["create"] };
+    let command = [verb, &["--dry-run=server", "-o=json", validate_flag, &file_flag]].concat();
+    let dry_run = || namespace.kubectl.run(&command, None);
     let inject_output = dkron_ha(&["inject", "-n", &namespace.name, &file_flag], "")?;
-    compare_outcomes(cluster, &corpus::parse_objects(&fs::read(file)?)?, dry_run, &inject_output, file_name(file))
+    compare_outcomes(cluster, &objects, dry_run, &inject_output, file_name(file))
 }
 
 /// Passes the pods, as one List, to both kubectl and `dkron-ha inject`.
@@ -140,7 +146,11 @@ fn compare_outcomes(
     from_inject.retain(is_pod_or_stateful_set);
     let rejected = inputs.len() - from_inject.len();
     let changed = from_inject.iter().filter(|object| !inputs.contains(object)).count();
-    let patched_by_webhook = counts.matching(&[("outcome", "patched")]);
+    // The webhook counts a pod as skipped if it only adds the annotation that exempts it from the guard.
+    let is_exempted = |object: &&Value| object["metadata"]["annotations"][annotation::SKIPPED].is_string();
+    let exempted = from_inject.iter().filter(is_exempted).count() as u64;
+    let patched_by_webhook =
+        counts.matching(&[("outcome", "patched")]) + exempted.min(counts.matching(&[("outcome", "skipped")]));
     let rejected_by_webhook = counts.matching(&[("outcome", "rejected")]);
     ensure!(
         patched_by_webhook == changed as u64 && rejected_by_webhook == rejected as u64,

@@ -189,7 +189,7 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has lost runs, or may have.
-        description: Run "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }} --dry-run" to see which jobs have lost a run, and then "dkron-ha jobs run --missed {{ $labels.dkron_cluster }} -n {{ $labels.namespace }}" to start them. For the next steps, run "dkron-ha explain DkronRunsMissed".
+        description: Run "dkron-ha jobs run --missed --set {{ $labels.dkron_cluster }} -n {{ $labels.namespace }} --dry-run" to see which jobs have lost a run, and then "dkron-ha jobs run --missed --set {{ $labels.dkron_cluster }} -n {{ $labels.namespace }}" to start them. For the next steps, run "dkron-ha explain DkronRunsMissed".
     # The range bridges a change of leader.
     - alert: DkronRestoreHeld
       expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_jobs_copy_problem{code=~"DKHA-(411|413|414)"}[2m])) > 0

@@ -194,7 +194,8 @@ fn check_audit(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
     let list = format!("list the runs with `dkron-ha jobs missed -n {namespace} {name}`");
     let (hours, since) =
         (hours_covering(audit.oldest_open_run, cluster.now), since_flag(audit.oldest_open_run, cluster.now));
-    let start = format!("{list}, then start their jobs with `dkron-ha jobs run --missed {name} -n {namespace}{since}`");
+    let start =
+        format!("{list}, then start their jobs with `dkron-ha jobs run --missed --set {name} -n {namespace}{since}`");
     for (count, what, fix) in [(audit.lost_jobs, "lost", start), (unexplained, "may have lost", list)] {
         let problem = format!("{} {what} a run in the last {hours}h", count_of(count, "job"));
         let finding = Finding::new(Warning, RUNS_MISSED, problem, fix).about(Names { count, first: Vec::new() });

@@ -337,7 +337,7 @@ fn users_text_stays_short_and_harmless() {
 #[test]
 fn a_fix_has_commands_that_can_be_pasted() {
     for (status, command) in [
-        (json!({"audit": {"lostJobs": 1}}), "`dkron-ha jobs run --missed cron -n n`"),
+        (json!({"audit": {"lostJobs": 1}}), "`dkron-ha jobs run --missed --set cron -n n`"),
         (json!({"audit": {"unknownJobs": 1}}), "`dkron-ha jobs missed -n n cron`"),
         (json!({"audit": {"neverRun": {"createdTooLate": ["once"]}}}), "`dkron-ha jobs run -n n once cron`"),
         (json!({"waitingSince": ago(900)}), ": kubectl -n n logs cron-0"),

@@ -149,7 +149,7 @@ impl Missed {
         };
         text.extend(state.lines().map(|line| wrap(line, "")));
         if self.misses.iter().any(|miss| miss.state() == MissState::Lost) {
-            let Self { place, since_flag, .. } = self;
+            let (place, since_flag) = (super::flag_place(&self.place), &self.since_flag);
             writeln!(text, "To start the jobs that have lost a run: dkron-ha jobs run --missed {place}{since_flag}")?;
         }
         // Starting a parent also starts its children, so a child that was started first would run twice.

@@ -239,12 +239,11 @@ fn place(client: &Client, set: Option<&str>) -> String {
     format!("{}-n {}", set.map(|set| format!("{set} ")).unwrap_or_default(), client.default_namespace())
 }
 
-/// The same for a command that takes several jobs.
-fn flag_place(client: &Client, set: Option<&str>) -> String {
-    format!("{}{}", if set.is_some() { "--set " } else { "" }, place(client, set))
+/// A command that takes several jobs needs a flag for the set in [`place`].
+fn flag_place(place: &str) -> String {
+    format!("{}{place}", if place.starts_with("-n ") { "" } else { "--set " })
 }
 
-/// `jobs dismiss` takes several jobs, so it needs a flag for the set in [`place`].
 fn dismiss_command(job: &str, place: &str) -> String {
-    format!("dkron-ha jobs dismiss {job} {}{place}", if place.starts_with("-n ") { "" } else { "--set " })
+    format!("dkron-ha jobs dismiss {job} {}", flag_place(place))
 }

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::backup::read_backup;
 use super::leader::{Leader, MAX_SAVES, change_jobs, list_settled, note};
 use super::request::{POLL_INTERVAL, wait_until_checked};
-use super::{flag_place, missed};
+use super::{flag_place, missed, place};
 use crate::cli::cluster::api_client::{ApiError, find_leader_pod};
 use crate::cli::terminal::progress::with_progress;
 use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS};
@@ -116,8 +116,11 @@ impl PauseTarget {
         let jobs: BTreeSet<_> = due.iter().map(|miss| &miss.job).collect();
         let runs = count_of(due.iter().map(|miss| miss.runs).sum(), "run");
         let names: String = jobs.iter().filter(|_| !self.all).map(|job| as_argument(job) + " ").collect();
-        let command =
-            format!("dkron-ha jobs run --missed {names}{}{}", flag_place(client, set), since_flag(Some(oldest), now));
+        let command = format!(
+            "dkron-ha jobs run --missed {names}{}{}",
+            flag_place(&place(client, set)),
+            since_flag(Some(oldest), now)
+        );
         let jobs = count_of(jobs.len(), "job");
         Ok(writeln!(
             io::stdout(),

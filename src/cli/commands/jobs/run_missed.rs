@@ -93,8 +93,8 @@ impl Summary<'_> {
             )?;
         }
         if let Some(oldest) = self.answers.iter().find(|it| it.answer == Answer::TooOld) {
-            let command =
-                format!("dkron-ha jobs run --missed {}{}", self.place, since_flag(Some(oldest.due), self.now));
+            let (place, since) = (super::flag_place(self.place), since_flag(Some(oldest.due), self.now));
+            let command = format!("dkron-ha jobs run --missed {place}{since}");
             writeln!(text, "\nTo see a plan that includes the older runs:\n  {command} --dry-run")?;
         }
         if let Some(job) = first(|it| matches!(it.answer, Answer::InDoubt | Answer::Unconfirmed)) {
@@ -186,10 +186,10 @@ mod tests {
 
     #[test]
     fn the_summary_says_how_to_include_an_older_run() {
-        let (due, place) = (Timestamp::UNIX_EPOCH, "-n a");
+        let (due, place) = (Timestamp::UNIX_EPOCH, "cron -n a");
         let answers = &[JobAnswer { job: "monthly".into(), due, answer: Answer::TooOld, caution: None }];
         let text = Summary { answers, since: due, now: due + SignedDuration::from_hours(70), place }.format().unwrap();
-        assert!(text.ends_with("dkron-ha jobs run --missed -n a --since 72h --dry-run\n"), "{text}");
+        assert!(text.ends_with("dkron-ha jobs run --missed --set cron -n a --since 72h --dry-run\n"), "{text}");
     }
 
     #[test]

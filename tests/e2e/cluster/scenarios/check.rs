@@ -27,11 +27,11 @@ pub const INSTALL_EXPIRING_CERTIFICATE: &str = r#"cd "$(mktemp -d -p "$HOME")"
 ///
 /// - `create API_VERSION KIND NAME SPEC` creates an object.
 /// - `remove_field KIND JSON_POINTER` removes a field from the object named `dkron-ha`.
-/// - `create_set NAME ARGS MORE_METADATA` creates a dkron StatefulSet with no replicas.
+/// - `create_set NAME ARGS` creates a dkron StatefulSet with no replicas.
 const SHELL_PRELUDE: &str = r#"ADMISSION=admissionregistration.k8s.io/v1
     create() { printf 'apiVersion: %s\nkind: %s\nmetadata: {name: %s}\nspec: %s\n' "$@" | kubectl create -f -; }
     remove_field() { kubectl patch $1 dkron-ha --type=json -p "[{op: remove, path: $2}]"; }
-    create_set() { create apps/v1 StatefulSet "$1$3" "{replicas: 0, selector: {matchLabels: {a: b}},
+    create_set() { create apps/v1 StatefulSet "$1" "{replicas: 0, selector: {matchLabels: {a: b}},
         template: {metadata: {labels: {a: b}}, spec: {containers: [{name: d, image: '$DKRON', args: $2}]}}}"; }"#;
 
 /// One fault that `dkron-ha check` must report.
@@ -127,17 +127,18 @@ const CASES_WITH_WEBHOOK: &[Case] = &[
     },
     Case {
         code: 108,
-        message: "created before the namespace was opted in",
+        message: "from before the namespace was opted in",
         cause: Some(
-            r#"create_set old '[agent, --server]' ', labels: {dkron-ha.io/inject: "false"}'
-            kubectl label sts old dkron-ha.io/inject-"#,
+            "kubectl label namespace $NS dkron-ha.io/injection-; sleep 2; create_set old '[agent, --server]'
+            kubectl scale sts old --replicas=1; kubectl rollout status sts old --timeout=90s
+            kubectl label namespace $NS dkron-ha.io/injection=enabled",
         ),
-        repair: Repair::Script("kubectl delete sts old"),
+        repair: Repair::Script("kubectl delete sts old --cascade=foreground"),
     },
     Case {
         code: 108,
         message: "DKHA-122",
-        cause: Some("create_set odd '[agent --server]' ''"),
+        cause: Some("create_set odd '[agent --server]'"),
         repair: Repair::Script("kubectl delete sts odd"),
     },
     Case {
@@ -146,7 +147,11 @@ const CASES_WITH_WEBHOOK: &[Case] = &[
         cause: Some(
             "kubectl patch service dkron-join -p 'metadata: {labels: null}\nspec: {selector: {app: x, dkron-ha.io/server-of: null}}'",
         ),
-        repair: Repair::Script("kubectl delete service dkron-join"),
+        // The controller does not watch a Service without its label, so it needs another change to reconcile at once.
+        repair: Repair::Script(
+            "kubectl delete service dkron-join; kubectl annotate sts dkron example.com/reconcile=again
+            kubectl wait --for=create service/dkron-join --timeout=90s",
+        ),
     },
 ];
 

@@ -1,7 +1,5 @@
 # shellcheck shell=bash
 
-previous_release=b41b0672
-
 step_real_cluster() {
   [ -n "${DKRON_BIN:-}" ] || { skip real_cluster "DKRON_BIN does not name real dkron"; return; }
   can_run_cluster real_cluster && has_image real_cluster || return
@@ -13,7 +11,7 @@ step_real_cluster() {
 # run_real_cluster NAME
 run_real_cluster() (
   [ "$DKRON_HA_TEST_RUN" != default ] || export DKRON_HA_TEST_RUN=all DKRON_HA_ADDONS=1
-  DKRON_HA_PREVIOUS_IMAGE_TAR=$(image/released "$previous_release") || return 1
+  DKRON_HA_PREVIOUS_IMAGE_TAR=$(image/released "$(cat tests/compatibility/previous-release)") || return 1
   export DKRON_HA_PREVIOUS_IMAGE_TAR DKRON_HA_PROGRESS=$PROGRESS/$1.scenarios DKRON_HA_TEST_CLUSTER=${DKRON_HA_TEST_CLUSTER:-cluster}${1#real_cluster}
   [ -n "$RESUME" ] || rm -rf "$DKRON_HA_PROGRESS"
   mkdir -p "$DKRON_HA_PROGRESS" || return 1

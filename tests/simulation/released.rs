@@ -13,7 +13,7 @@ use dkron_ha::wrapper::server::{
     LocalServer, LogPosition, PeerName, PollIntervals, RaftConfiguration, Reason, RunState, Storage,
 };
 use released::common::moment as old_time;
-use released::wrapper::state_machine as old;
+use released::wrapper::{model as old_model, server as old};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -31,22 +31,12 @@ fn to_old_time(now: Now) -> old_time::Now {
     old_time::Now { at: old_time::Moment(now.at.0), subsec_millis: now.subsec_millis }
 }
 
-/// The previous release treats all kinds of failure alike.
-fn to_old_reply<A, B>(reply: Option<A>, convert: impl FnOnce(A) -> B) -> old::Reply<B> {
-    reply.map(convert).map_or(old::Reply::NoResponse, old::Reply::Answer)
-}
-
 fn to_old_view(DkronView { leader, is_leader, members, unhealthy }: DkronView) -> old::DkronView {
     old::DkronView { leader: via_json(&leader), is_leader, members: via_json(&members), unhealthy }
 }
 
 fn to_old_poll(AddressPoll { ip, wrapper, dkron }: AddressPoll) -> old::AddressPoll {
-    old::AddressPoll {
-        ip,
-        from_dns: false,
-        wrapper: to_old_reply(wrapper, |state| via_json(&state)),
-        dkron: to_old_reply(dkron, to_old_view),
-    }
+    old::AddressPoll { ip, wrapper: via_json(&wrapper), dkron: dkron.map(to_old_view) }
 }
 
 fn to_old_version(version: DkronVersion) -> old::DkronVersion {
@@ -68,9 +58,9 @@ fn to_old_input(input: Input) -> old::Input {
     match input {
         Input::Tick => old::Input::Tick,
         Input::RestartChecked(restartable) => old::Input::RestartChecked(match restartable {
-            Restartable::Yes => old::Restartable::Yes,
-            Restartable::IfKilled => old::Restartable::IfKilled,
-            Restartable::No => old::Restartable::No,
+            Restartable::Yes => old_model::Restartable::Yes,
+            Restartable::IfKilled => old_model::Restartable::IfKilled,
+            Restartable::No => old_model::Restartable::No,
         }),
         Input::Stop => old::Input::Stop,
         Input::PeerPolled { pod, started_at, results } => {
@@ -82,10 +72,10 @@ fn to_old_input(input: Input) -> old::Input {
         Input::Desired(desired, written_at) => old::Input::Desired(via_json(&desired), old_time::Moment(written_at.0)),
         Input::DkronVersion(version) => old::Input::DkronVersion(to_old_version(version)),
         Input::Dkron(change) => old::Input::Dkron(match change {
-            ProcessChange::Exited(code) => old::ProcessChange::Exited(code),
-            ProcessChange::Gone => old::ProcessChange::Gone,
-            ProcessChange::Held => old::ProcessChange::Held,
-            ProcessChange::Replaced => old::ProcessChange::Replaced,
+            ProcessChange::Exited(code) => old_model::ProcessChange::Exited(code),
+            ProcessChange::Gone => old_model::ProcessChange::Gone,
+            ProcessChange::Held => old_model::ProcessChange::Held,
+            ProcessChange::Replaced => old_model::ProcessChange::Replaced,
         }),
         Input::StateCorrupt(error) => old::Input::StateCorrupt(error),
         Input::PeersJsonFound => old::Input::PeersJsonFound,
@@ -128,6 +118,8 @@ fn from_old_action(action: old::Action) -> Action {
         old::Action::Terminate => Action::Terminate,
         old::Action::Kill => Action::Kill,
         old::Action::ReleaseName { node, previous_ip, peers } => Action::ReleaseName { node, previous_ip, peers },
+        old::Action::Introduce(peer) => Action::Introduce(peer),
+        old::Action::RefuseRuns(leader) => Action::RefuseRuns(leader),
         old::Action::CheckRestart => Action::CheckRestart,
         old::Action::LinkConfig => Action::LinkConfig,
         old::Action::ListRaft(address) => Action::ListRaft(address),
@@ -202,7 +194,7 @@ impl Released {
     }
 
     pub fn health(&self) -> Health {
-        let old::Health { live, ready } = self.0.health();
+        let old_model::Health { live, ready } = self.0.health();
         Health { live, ready }
     }
 }

@@ -13,7 +13,7 @@ use super::rendered::{DEPLOY_DIR, manifests_yaml};
 use crate::cluster::Cluster;
 use crate::installed_objects::{ObjectsByName, compare, fetch_live, index_by_name, normalize};
 
-const COMMIT: &str = "b41b0672";
+const COMMIT: &str = include_str!("../../../compatibility/previous-release").trim_ascii();
 
 /// Installs this release if its argument is true, and otherwise the previous one.
 type Install<'a> = &'a dyn Fn(bool) -> Result<command::Output>;

@@ -32,7 +32,10 @@ fn each_report_keeps_every_value_but_the_probes_of_ports() {
         let stored = Stored::from_keys(binary_data.expect("data"), "dkron");
         let mut report = stored.decode().expect("readable");
         let written = report.encode(report.checked_until).expect("small enough");
-        assert_eq!(serde_json::json!(report.gap_log()), json(stored.gap_log.as_deref()));
+        // Since commit 168adeac, the gaps are only in the report itself.
+        if stored.gap_log.is_some() {
+            assert_eq!(serde_json::json!(report.gap_log()), json(stored.gap_log.as_deref()));
+        }
         let differences = json_patch::diff(&json(stored.report.as_deref()), &json(written.report.as_deref())).0;
         let is_probe = |operation: &PatchOperation| operation.path().as_str().ends_with("/unreachable");
         let is_new_key = |operation: &PatchOperation| {

@@ -110,7 +110,12 @@ fn injecting_an_injected_set_again_does_not_roll_it() {
 #[test]
 fn the_status_annotation_restores_the_plain_set() {
     for file in recorded("injected.yaml") {
-        assert_eq!(spec_after("uninject", &file), spec(&read(file.with_file_name("plain.yaml"))));
+        let mut expected = spec(&read(file.with_file_name("plain.yaml")));
+        // Since commit 168adeac, a StatefulSet has no such annotation. Its only change is this field, which is immutable.
+        if !read(&file).contains("dkron-ha.io/status") {
+            expected["podManagementPolicy"] = json!("Parallel");
+        }
+        assert_eq!(spec_after("uninject", &file), expected);
     }
 }
 

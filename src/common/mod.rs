@@ -8,6 +8,7 @@ pub mod connection_slots;
 pub mod diagnostics;
 pub mod dkron_args;
 pub mod dkron_proto;
+pub mod dkron_release;
 pub mod hash;
 pub mod moment;
 pub(crate) mod mutex;

@@ -219,6 +219,9 @@ pub mod join_probe {
 /// mistaken for it.
 pub const EXIT_DELAY_JOB: &str = "dkron-ha.io/leave";
 
+/// The name under which dkron logs the wrapper's [trial run](super::protocol::runs::TrialRun). It is not valid either.
+pub const TRIAL_RUN_JOB: &str = "dkron-ha.io/trial";
+
 /// Default ports. All of them can be configured.
 pub mod port {
     /// The webhook's HTTPS port.
@@ -278,6 +281,8 @@ pub mod path {
     pub const RUNS: &str = "/v1/runs/";
     /// The route on which a wrapper lists what its dkron has logged about job runs.
     pub const RUN_LOG: &str = "/v1/run-log";
+    /// The route on which a wrapper reports what a trial run has shown of its dkron.
+    pub const TRIAL_RUN: &str = "/v1/trial-run";
     /// The route on which a wrapper serves a time zone file of its container. The zone's name follows this prefix, and is
     /// empty for the local zone.
     pub const ZONES: &str = "/v1/zones/";

@@ -56,6 +56,7 @@ const PURE: &[&str] = &[
     "common::connection_slots",
     "common::diagnostics",
     "common::dkron_args",
+    "common::dkron_release",
     "common::hash",
     "common::k8s::manifest",
     "common::k8s::metadata",

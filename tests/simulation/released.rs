@@ -31,7 +31,7 @@ fn to_old_time(now: Now) -> old_time::Now {
     old_time::Now { at: old_time::Moment(now.at.0), subsec_millis: now.subsec_millis }
 }
 
-fn to_old_view(DkronView { leader, is_leader, members, unhealthy }: DkronView) -> old::DkronView {
+fn to_old_view(DkronView { leader, is_leader, members, unhealthy, .. }: DkronView) -> old::DkronView {
     old::DkronView { leader: via_json(&leader), is_leader, members: via_json(&members), unhealthy }
 }
 
@@ -44,7 +44,7 @@ fn to_old_version(version: DkronVersion) -> old::DkronVersion {
 }
 
 fn to_old_run(
-    DispatchedRun { job, is_local, state, age, since_dispatch, later_siblings }: DispatchedRun,
+    DispatchedRun { job, is_local, state, age, since_dispatch, later_siblings, .. }: DispatchedRun,
 ) -> old::DispatchedRun {
     let state = match state {
         RunState::Running => old::RunState::Running,
@@ -97,6 +97,7 @@ fn to_old_input(input: Input) -> old::Input {
         Input::RunsListed(outcome) => {
             old::Input::RunsListed(outcome.map(|runs| runs.into_iter().map(to_old_run).collect()))
         }
+        Input::AgentProbed { .. } => unreachable!("the previous release probes no agent"),
         Input::JobsCompared { local, leader } => {
             let convert = |JobTotals { jobs, results }| old::JobTotals { jobs, results };
             old::Input::JobsCompared { local: local.map(convert), leader: leader.map(convert) }
@@ -155,6 +156,7 @@ impl Released {
             },
             dkron_version: to_old_version(local.dkron_version),
             grace_period: local.grace_period,
+            has_other_containers: local.has_other_containers,
             rpc_port: local.rpc_port,
             http_port: local.http_port,
             wrapper_port: local.wrapper_port,

@@ -26,6 +26,20 @@ pub struct RunActivity {
     pub sockets: Vec<PluginSocket>,
     /// The number of plugins that have outlived their dkron. Such a plugin can continue a run that has no socket.
     pub orphaned_plugins: usize,
+    /// Whether a [`TrialRun`] has shown that this dkron opens such a socket.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub opens_run_sockets: bool,
+}
+
+/// The response of `GET /v1/trial-run`: the signs that dkron left of a run which the wrapper sent to it. The leader's
+/// sidecar asks for that if a node has a release that is not tested, because the proofs rely on those signs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct TrialRun {
+    /// dkron had a socket open during the run, and closed it afterwards.
+    pub opens_run_sockets: bool,
+    /// The wrapper recognizes the line with which dkron logs that it has received a run.
+    pub logs_received_runs: bool,
 }
 
 /// The names with which a wrapper signs an answer about runs.

@@ -9,6 +9,9 @@ use crate::common::protocol::state::{Leader, SerfMember};
 use crate::wrapper::agent::MemberReport;
 use crate::wrapper::server::{DkronView, JobTotals};
 
+/// Further agents are left out of a view, which bounds the memory of PID 1.
+const MAX_LIVE_NODES: usize = 1024;
+
 /// A Serf member list with more servers than this is rejected. The count includes servers that have left, which Serf
 /// keeps in the list for a day.
 const MAX_SERVERS: usize = 1000;
@@ -42,7 +45,9 @@ pub fn fetch_view(
         (confirm_leader(endpoint, named.as_ref(), deadline)?, is_leader)
     };
     let mut servers = Vec::new();
-    for_each_member(endpoint, deadline, &mut |SerfNode { member, is_server }| {
+    let mut live_nodes = Vec::new();
+    for_each_member(endpoint, deadline, &mut |SerfNode { member, is_server, live }| {
+        live_nodes.extend(live.filter(|_| is_server || live_nodes.len() < MAX_LIVE_NODES));
         if is_server {
             // Keep the servers sorted by name, because Serf lists them in a different order each time.
             let index = servers.partition_point(|server: &SerfMember| server.name <= member.name);
@@ -54,7 +59,7 @@ pub fn fetch_view(
         }
         Ok(())
     })?;
-    Ok(DkronView { leader, is_leader, members: servers, unhealthy: false })
+    Ok(DkronView { leader, is_leader, members: servers, unhealthy: false, live_nodes })
 }
 
 fn fetch_unconfirmed_leader(endpoint: &Endpoint, deadline: Instant) -> io::Result<Option<Leader>> {

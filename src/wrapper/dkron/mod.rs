@@ -10,7 +10,8 @@
 //! | `log_position` | reads a server's Raft term and log length | sockets |
 //! | `grpc` | a minimal client for dkron's gRPC API | sockets |
 //! | `runs` | lists the job runs that a server has dispatched | sockets |
-//! | `exit_delay` | keeps an agent from exiting until it has left Serf | sockets |
+//! | `own_run` | starts a run of the wrapper's own | sockets |
+//! | `exit_delay` | keeps an agent from exiting until it has left Serf, and delivered its results | sockets |
 //! | `gossip` | reads a node's Serf members, and introduces an agent to a server | sockets |
 //! | `raft_reader` | decides whether `dkron raft list-peers` has to run again | none |
 //! | `raft_output` | parses the output of `dkron raft` | none |
@@ -26,6 +27,7 @@ pub mod local;
 pub mod log_position;
 #[cfg(test)]
 pub(super) mod mocks;
+pub mod own_run;
 pub mod raft_output;
 pub mod raft_reader;
 mod responses;

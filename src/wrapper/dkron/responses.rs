@@ -8,7 +8,9 @@ use std::io;
 use serde::Deserialize;
 
 use super::http::invalid_data;
+use crate::common::dkron_release::Release;
 use crate::common::protocol::state::{Leader, MemberStatus, Name, SerfMember};
+use crate::wrapper::server::LiveNode;
 
 const UNEXPECTED_STATUS: &str = "the HTTP status is not one that dkron returns";
 const UNEXPECTED_BODY: &str = "the response body is not the JSON that dkron returns";
@@ -28,6 +30,7 @@ struct Tags {
     role: Option<Name>,
     server: Option<Name>,
     rpc_addr: Option<Name>,
+    version: Option<Name>,
 }
 
 impl RawMember {
@@ -46,6 +49,8 @@ impl RawMember {
 pub struct SerfNode {
     pub member: SerfMember,
     pub is_server: bool,
+    /// `None` unless the member is alive, and has an address for runs.
+    pub live: Option<LiveNode>,
 }
 
 /// An element of `/v1/jobs`, reduced to its counters.
@@ -96,8 +101,12 @@ pub fn parse_member(raw: RawMember) -> io::Result<Option<SerfNode>> {
     let tags = raw.tags.unwrap_or_default();
     // The tags `port` and `rpc_addr` are not required, because a starting server does not have them yet.
     let is_server = tags.role.as_deref() == Some("dkron") && tags.server.as_deref() == Some("true");
+    let is_before_4_2 = !Release::of(tags.version.as_deref()).confirms_forwarded_results();
+    let rpc_address = tags.rpc_addr.filter(|_| status == MemberStatus::Alive).and_then(|address| address.parse().ok());
+    let live =
+        rpc_address.map(|rpc_address| LiveNode { name: raw.name.clone(), rpc_address, is_server, is_before_4_2 });
     match raw.addr.and_then(|addr| addr.parse().ok()) {
-        Some(ip) => Ok(Some(SerfNode { member: SerfMember::new(raw.name, ip, status), is_server })),
+        Some(ip) => Ok(Some(SerfNode { member: SerfMember::new(raw.name, ip, status), is_server, live })),
         None if is_server => Err(invalid_data(UNEXPECTED_BODY)),
         None => Ok(None),
     }

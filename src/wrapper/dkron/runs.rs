@@ -98,7 +98,8 @@ impl RunLister {
             if dispatched_at <= led_until {
                 runs.push(DispatchedRun {
                     job: execution.job_name.unwrap_or_default(),
-                    is_local: execution.node_name.is_some_and(|node| node == self.node),
+                    is_local: execution.node_name.as_ref() == Some(&self.node),
+                    node: execution.node_name.unwrap_or_default(),
                     state: RunState::Running,
                     age: dispatched_at.elapsed().unwrap_or_default(),
                     since_dispatch: dispatched_at.elapsed().unwrap_or_default(),
@@ -162,6 +163,7 @@ fn describe(
         let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
         DispatchedRun {
             job: execution.job_name.as_str().into(),
+            node: execution.node_name.as_str().into(),
             is_local: execution.node_name == local_node,
             state,
             age: since_epoch.saturating_sub(Duration::from_secs(seconds.try_into().unwrap_or(0))),

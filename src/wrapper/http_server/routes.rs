@@ -7,7 +7,8 @@ use super::metrics;
 use super::shared_status::SharedStatus;
 use crate::common::names::path;
 use crate::common::protocol::announcement::{Announcement, ClusterRef};
-use crate::common::protocol::run_log::RunLogQuery;
+use crate::common::protocol::run_log::{LineKind, RunLogQuery};
+use crate::common::protocol::runs::TrialRun;
 use crate::common::protocol::state::WrapperState;
 use crate::common::protocol::zone::ZoneFile;
 use crate::wrapper::agent::MemberReport;
@@ -24,13 +25,14 @@ const INTERNAL_SERVER_ERROR: &str = "500 Internal Server Error";
 const SERVICE_UNAVAILABLE: &str = "503 Service Unavailable";
 
 /// The paths of all `GET` routes. Those that end with a slash are only prefixes, to which requests append a name.
-const PATHS: [&str; 11] = [
+const PATHS: [&str; 12] = [
     path::STATE,
     path::DIAGNOSIS,
     path::NOTICES,
     path::MEMBER,
     path::RUNS,
     path::RUN_LOG,
+    path::TRIAL_RUN,
     path::ZONES,
     path::PROBE_LIVE,
     path::PROBE_READY,
@@ -96,10 +98,10 @@ pub fn find_head_end(bytes: &[u8]) -> Option<usize> {
     bytes.windows(4).position(|window| window == b"\r\n\r\n").map(|start| start + 4)
 }
 
-/// Whether `request` is complete, and its route reads files. With many processes or a slow disk, that takes a while.
+/// Whether `request` is complete, and its route reads files or calls dkron. With many processes or a slow disk, that takes a while.
 pub fn is_slow(request: &[u8]) -> bool {
-    RequestLine::parse(request)
-        .is_some_and(|line| line.path.starts_with(path::RUNS) || line.path.starts_with(path::ZONES))
+    let slow_paths = [path::RUNS, path::ZONES, path::TRIAL_RUN];
+    RequestLine::parse(request).is_some_and(|line| slow_paths.iter().any(|path| line.path.starts_with(path)))
 }
 
 /// Builds the response to `request`, which holds the bytes received so far. If the headers are incomplete, the response
@@ -142,6 +144,7 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> RouteResponse {
         path::RUN_LOG => {
             RouteResponse::json(&status.runs.sign(status.output.runs.read(RunLogQuery::parse(request.query))))
         }
+        path::TRIAL_RUN => get_trial_run(status),
         path::NOTICES => match status.read_notices() {
             Some(notices) => RouteResponse::json(&*notices),
             None => RouteResponse::text(NOT_FOUND, "notices are only available on dkron servers"),
@@ -170,6 +173,16 @@ fn get_state(query: &str, state: Option<&WrapperState>, status: &SharedStatus) -
         status.record_caller(pod);
     }
     RouteResponse::json(state)
+}
+
+/// Handles `/v1/trial-run`. Only the first request makes a run.
+fn get_trial_run(status: &SharedStatus) -> RouteResponse {
+    status.runs.trial.ensure_made();
+    let recognized = status.output.runs.read(RunLogQuery { after: 0, max_age: 0 }).recognized;
+    RouteResponse::json(&TrialRun {
+        opens_run_sockets: status.runs.trial.has_shown_socket(),
+        logs_received_runs: recognized.contains(&LineKind::Received),
+    })
 }
 
 /// Handles `/v1/member/NAME`, with which an agent's wrapper checks whether this server sees the agent.

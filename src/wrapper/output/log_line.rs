@@ -44,6 +44,13 @@ pub fn is_failed_discovery(line: &str) -> bool {
         && field(line, "error").is_some_and(|error| error.contains(PROVIDER))
 }
 
+/// Returns the job whose result dkron now sends to another server, because the one that dispatched the run is gone.
+pub fn find_redirected_result(line: &str) -> Option<&str> {
+    const MESSAGE: &str = "grpc_agent: error sending the final execution";
+    let is_redirect = line.contains(MESSAGE) && field(line, "msg")?.starts_with(MESSAGE);
+    if is_redirect { field(line, "job") } else { None }
+}
+
 /// Splits the text after an opening `"` into the quoted part and the rest.
 pub fn split_at_closing_quote(text: &str) -> (&str, &str) {
     let mut is_escaped = false;
@@ -74,7 +81,7 @@ impl<'a> ParsedLine<'a> {
     }
 }
 
-/// Recognizes the lines about job runs of dkron 3.2 to 4.1.
+/// Recognizes the lines about job runs of dkron 3.2 to 4.2.
 #[derive(Debug, Default)]
 pub struct RunLineReader {
     /// The hashed addresses to which dkron could not connect. Only its next line about an address names the job.

@@ -5,16 +5,18 @@
 use std::io::{self, ErrorKind, PipeReader, Read as _, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use time::OffsetDateTime;
 
 use super::error_line::find_error;
-use super::log_line::{LINE_START, ParsedLine, RunLineReader, field, is_failed_discovery};
+use super::log_line::{LINE_START, ParsedLine, RunLineReader, field, find_redirected_result, is_failed_discovery};
 use super::origin::{Origin, StreamName};
 use super::recorder::RunRecorder;
 use crate::common::mutex::lock;
+use crate::common::names::EXIT_DELAY_JOB;
 use crate::wrapper::dkron::storage_error::StorageErrorFinder;
 use crate::wrapper::process::child::Streams;
 use crate::wrapper::sys::threads;
@@ -45,6 +47,8 @@ pub struct Output {
     pub runs: RunRecorder,
     /// Whether dkron has ever logged that its Kubernetes query has failed.
     pub has_discovery_failed: AtomicBool,
+    /// Is told of each job whose [result is redirected](find_redirected_result). Only a stopping agent sets this.
+    pub redirects: OnceLock<SyncSender<()>>,
     /// See [`super::log_line::hidden_levels`]. A start script runs before dkron's level is known.
     pub hidden_levels: OnceLock<&'static [&'static str]>,
 }
@@ -177,6 +181,12 @@ impl<'a> Stream<'a> {
         if is_own {
             self.reader.read(parsed).for_each(|line| self.output.runs.record(line));
             self.output.has_discovery_failed.fetch_or(is_failed_discovery(&text), Ordering::Relaxed);
+            if let Some(redirects) = self.output.redirects.get()
+                && find_redirected_result(&text).is_some_and(|job| job != EXIT_DELAY_JOB)
+            {
+                // If the channel is full, a delay is about to begin anyway.
+                let _ = redirects.try_send(());
+            }
         } else if let Some(line) = self.origin.find_doubtful_run(&text) {
             self.output.runs.record(line);
         }

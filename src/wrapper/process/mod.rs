@@ -15,6 +15,8 @@
 //! | `tracker` | follows the command and its dkron from one reading to the next, and decides on their signals |
 //! | `jobs` | counts the runs that an agent's connections show |
 //! | `run_activity` | lists the processes and sockets that could be a run of a job |
+//! | `run_sockets` | lists the sockets that dkron opens for its runs |
+//! | `trial_run` | finds out whether this dkron opens such sockets |
 //! | `time_zones` | finds the time zone files that dkron uses |
 
 pub mod child;
@@ -27,11 +29,13 @@ pub mod jobs;
 pub mod kill;
 pub mod proc_fs;
 pub mod run_activity;
+mod run_sockets;
 pub mod shim;
 pub mod table;
 pub mod takeover;
 pub mod time_zones;
 pub mod tracker;
+mod trial_run;
 
 // `table` and `tracker` do no I/O, so these two plain values are all that they may use from rustix.
 use rustix::process::{Pid, Signal};

@@ -1,25 +1,19 @@
 //! Collects the signs of job runs in this container for `/v1/runs/JOB`. It only observes: the leader's sidecar decides
 //! what they mean.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::path::Path;
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::proc_fs;
 use super::table::{JobTree, ProcessTable};
+use super::trial_run::Trial;
+use super::{proc_fs, run_sockets};
 use crate::common::clock;
 use crate::common::mutex::lock;
 use crate::common::protocol::run_log::RunLog;
 use crate::common::protocol::runs::{JobProcess, PluginSocket, RunActivity};
 use crate::common::protocol::state::Name;
-
-const UNIX_SOCKET_TABLE: &str = "/proc/net/unix";
-
-/// The value in the flags column of `/proc/net/unix` for a listening socket.
-const LISTENING: &str = "00010000";
 
 /// The sidecar asks about one job after the other. This long, all answers come from one reading of `/proc`.
 const MAX_READING_AGE: Duration = Duration::from_secs(1);
@@ -46,6 +40,7 @@ pub struct RunObserver {
     first_start: OnceLock<i64>,
     latest_start: Mutex<Option<i64>>,
     latest: Mutex<Option<Reading>>,
+    pub trial: Trial,
 }
 
 impl RunObserver {
@@ -107,35 +102,19 @@ impl RunObserver {
             processes: Vec::new(),
             sockets: Vec::new(),
             orphaned_plugins: table.orphaned_plugins().count(),
+            opens_run_sockets: self.trial.has_shown_socket(),
         };
         Ok(Reading { booted_at, trees: table.job_trees(), table, sockets: None, activity, finished: Instant::now() })
     }
 }
 
 fn read_sockets(processes: &ProcessTable) -> io::Result<Vec<PluginSocket>> {
-    let table = fs::read(UNIX_SOCKET_TABLE)?;
-    let table = String::from_utf8_lossy(&table);
-    // Each plugin listens on a socket of its own for as long as it lives. Only dkron's sockets belong to runs.
-    let paths = plugin_sockets(&table, &proc_fs::sockets_of_plugins(processes));
     let created_at = |path| fs::metadata(path).and_then(|file| file.modified()).ok().map(unix_millis);
-    Ok(paths.into_iter().map(|path| PluginSocket { created_at: created_at(path) }).collect())
+    Ok(run_sockets::list(processes)?.into_iter().map(|path| PluginSocket { created_at: created_at(path) }).collect())
 }
 
 fn unix_millis(time: SystemTime) -> i64 {
     time.duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_millis().try_into().unwrap_or(i64::MAX))
-}
-
-/// Returns the paths of the listening sockets that are named `plugin<digits>`, except those with an `excluded` inode.
-/// Each line of `table` has the form `SLOT: REFERENCES PROTOCOL FLAGS TYPE STATE INODE PATH`.
-fn plugin_sockets<'a>(table: &'a str, excluded: &BTreeSet<u64>) -> Vec<&'a Path> {
-    let listening = table.lines().filter(|line| line.split_whitespace().nth(3) == Some(LISTENING));
-    let paths = listening.filter_map(|line| {
-        let inode = line.split_whitespace().nth(6)?.parse().ok()?;
-        let path = Path::new(line.get(line.find('/')?..)?);
-        let number = path.file_name()?.to_str()?.strip_prefix("plugin")?;
-        (number.parse::<u64>().is_ok() && !excluded.contains(&inode)).then_some(path)
-    });
-    paths.collect()
 }
 
 #[cfg(test)]
@@ -144,20 +123,6 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-
-    #[test]
-    fn finds_only_listening_plugin_sockets() {
-        let table = concat!(
-            "Num       RefCount Protocol Flags    Type St Inode Path\n",
-            "0000000000000000: 00000002 00000000 00010000 0001 01 11 /tmp/plugin123\n",
-            "0000000000000000: 00000003 00000000 00000000 0001 03 12 /tmp/plugin123\n",
-            "0000000000000000: 00000002 00000000 00010000 0001 01 13 /my dir/plugin4\n",
-            "0000000000000000: 00000002 00000000 00010000 0001 01 14 /run/plugin.sock\n",
-            "0000000000000000: 00000002 00000000 00010000 0001 01 15\n",
-            "0000000000000000: 00000002 00000000 00010000 0001 01 16 /tmp/plugin5\n",
-        );
-        assert_eq!(plugin_sockets(table, &BTreeSet::from([16])), ["/tmp/plugin123", "/my dir/plugin4"].map(Path::new));
-    }
 
     #[test]
     fn reports_a_live_process_for_its_own_job_only() {

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 
 use super::context::RunContext;
@@ -44,6 +44,19 @@ impl Clients {
     fn send(&self, input: Input) {
         // Sending only fails while the wrapper is exiting.
         drop(self.events.send(Event::AgentInput(input)));
+    }
+
+    /// Holds the agent's exit back during its leave, and again whenever it redirects a result. Returns only if an earlier
+    /// stop already does the latter.
+    fn hold_until_results_are_delivered(&self, delay: ExitDelay) {
+        let (sender, redirects) = mpsc::sync_channel(1);
+        drop(self.output.redirects.set(sender));
+        delay.end_after_leave(self.serf_address);
+        for () in redirects {
+            if let Ok(delay) = ExitDelay::start(self.rpc_address) {
+                drop(threads::run_task(Box::new(move || delay.end_after_redirect())));
+            }
+        }
     }
 
     /// dkron's node name. If that can change between starts, it is the name of the only live member at dkron's address.
@@ -118,7 +131,7 @@ impl AgentRequests {
         let spawned = threads::run_task(Box::new(move || match ExitDelay::start(clients.rpc_address) {
             Ok(delay) => {
                 clients.send(Input::ExitDelayed(Ok(())));
-                delay.end_after_leave(clients.serf_address);
+                clients.hold_until_results_are_delivered(delay);
             }
             Err(error) => clients.send(Input::ExitDelayed(stringify_error(Err(error)))),
         }));

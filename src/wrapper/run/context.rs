@@ -192,6 +192,8 @@ impl<'a> RunContext<'a> {
         if let Some(node) = &self.dkron.node_name {
             self.container.status.runs.record_node(node.as_str().into());
         }
+        let ips = self.settings.pod_ip.into_iter().chain(self.secondary_ipv4_address());
+        self.container.status.runs.trial.addresses.get_or_init(|| ips.map(|ip| self.dkron.rpc_address(ip)).collect());
     }
 
     /// Returns an empty list of messages for the sidecar.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,6 +43,9 @@ const LOG_POSITION_TIMEOUT: Duration = Duration::from_millis(400);
 /// The timeout for the gRPC call that shows whether a Raft configuration has changed. It is short, because it delays the
 /// reading that follows a timeout.
 const RAFT_CHECK_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The timeout for connecting to an agent. It allows for one lost packet.
+const AGENT_PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 pub struct Requests {
     raft_reader: Arc<RaftReader>,
@@ -94,6 +97,14 @@ impl Requests {
         let led_until = SystemTime::now() - age;
         self.spawn(move || {
             Input::RunsListed(stringify_error(runs.list(&api, led_until, Instant::now() + RUNS_TIMEOUT)))
+        });
+    }
+
+    /// Finds out whether an agent that has left Serf is still running.
+    pub fn probe_agent(&self, address: SocketAddr) {
+        self.spawn(move || {
+            let is_listening = TcpStream::connect_timeout(&address, AGENT_PROBE_TIMEOUT).is_ok();
+            Input::AgentProbed { address, is_listening }
         });
     }
 

@@ -263,6 +263,7 @@ impl<'a> Supervisor<'a> {
                 self.requests.leave(self.state_machine.state(clock::now()).leads.then_some(socket));
             }
             Action::ListRuns { led_until } => self.requests.list_runs(led_until),
+            Action::ProbeAgent(address) => self.requests.probe_agent(address),
             Action::CompareJobs(leader) => self.requests.compare_jobs(leader),
             Action::Probe => self.requests.probe(self.command.count_jobs() > Some(0)),
             Action::WriteMarker(marker) => {

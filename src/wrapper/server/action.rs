@@ -49,6 +49,8 @@ pub enum Action {
         /// that were dispatched up to then count as this server's.
         led_until: Moment,
     },
+    /// Check whether the agent at this gRPC address accepts connections. The result arrives as `Input::AgentProbed`.
+    ProbeAgent(SocketAddr),
     /// Sum up the jobs of the local dkron, and then those of the leader at this HTTP address. The result arrives as
     /// `Input::JobsCompared`.
     CompareJobs(SocketAddr),

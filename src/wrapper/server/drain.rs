@@ -3,7 +3,8 @@
 //! The result of a run goes to the server that dispatched it, which forwards it to the current leader. A dkron that has
 //! left the cluster knows no leader, and drops the result. Once that dkron has exited, the node that executes the run
 //! sends the result to another server instead. So a leader first transfers leadership, and then waits only for what its
-//! exit would lose, as [`DispatchedRun::needs_its_dispatcher`] decides.
+//! exit would lose or repeat, as [`DispatchedRun::needs_its_dispatcher`] decides. Any server also waits for a
+//! [stopping agent](super::stopping_agents) that knows no other.
 //!
 //! The drain does not wait for runs that another server dispatched to this one. Leaving the cluster stops new ones from
 //! arriving, and after SIGTERM dkron itself waits for those that are still running.
@@ -13,7 +14,7 @@ use std::time::Duration;
 use super::action::Action;
 use super::input::{DispatchedRun, DkronView, RunState};
 use super::reason::Reason;
-use super::{StateMachine, times};
+use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
 use crate::wrapper::model::RequestResult;
@@ -22,10 +23,11 @@ impl DispatchedRun {
     /// Whether something is likely to be lost if the server that dispatched this run leaves now.
     ///
     /// A run on another node loses its result only if it ends between that server's leave and its exit. That is likely
-    /// for a short run, and unlikely for one that has already lasted for [`times::LONG_RUN_AGE`].
-    fn needs_its_dispatcher(&self) -> bool {
+    /// for a short run, and unlikely for one that has already lasted for [`times::LONG_RUN_AGE`]. `can_redirect` is
+    /// whether the run's node can safely send the result to another server afterwards.
+    fn needs_its_dispatcher(&self, can_redirect: bool) -> bool {
         let is_at_risk = match self.state {
-            RunState::Running => self.is_local || self.age < times::LONG_RUN_AGE,
+            RunState::Running => self.is_local || !can_redirect || self.age < times::LONG_RUN_AGE,
             RunState::AwaitingRetry | RunState::Ended => self.age < times::FOLLOW_UP_TIME,
         };
         is_at_risk || !self.later_siblings.is_empty()
@@ -117,6 +119,10 @@ impl StateMachine {
         if self.view.is_leader() {
             return !self.transfer_leadership(out_of_time);
         }
+        self.has_drained_own_runs(out_of_time) && (out_of_time || !self.waits_for_stopping_agent())
+    }
+
+    fn has_drained_own_runs(&mut self, out_of_time: bool) -> bool {
         let Dispatches { led_until, drained_until, child_expected_until, .. } = self.dkron.dispatches;
         let Some(led_until) = led_until.filter(|_| drained_until != led_until) else { return true };
         // This server cannot forward results to a leader whose dkron version uses other gRPC service names. They changed
@@ -135,7 +141,7 @@ impl StateMachine {
                 }
                 None => return false,
             };
-            let needed = runs.iter().filter(|run| run.needs_its_dispatcher()).count();
+            let needed = runs.iter().filter(|run| run.needs_its_dispatcher(self.can_redirect(&run.node))).count();
             if needed > 0 {
                 self.set_reason(Reason::WaitingForRuns(needed));
             }
@@ -144,6 +150,30 @@ impl StateMachine {
             }
         }
         self.dkron.dispatches.drained_until = Some(led_until);
+        true
+    }
+
+    /// Whether `node` can safely send a result to another server than the one that dispatched the run.
+    ///
+    /// A stopping agent may know only servers that are about to be replaced. And a follower before dkron 4.2 forwards a
+    /// result but answers with an error, so a newer node sends it again, and an older leader starts the children each time.
+    fn can_redirect(&self, node: &Name) -> bool {
+        let live_nodes = self.view.local_dkron.as_ref().map_or(&[][..], |dkron| &dkron.live_nodes);
+        let is_stopping = self.dkron.agents.all().any(|agent| agent.name == *node);
+        let repeats_results = live_nodes.iter().any(|live| live.name == *node && !live.is_before_4_2);
+        let has_old_server = live_nodes.iter().any(|live| live.is_server && live.is_before_4_2);
+        !(is_stopping || (repeats_results && has_old_server))
+    }
+
+    /// Whether a stopping agent knows no server that remains. A dkron that only restarts keeps its address.
+    fn waits_for_stopping_agent(&mut self) -> bool {
+        if !matches!(self.stage, Stage::Stopping(_)) {
+            return false;
+        }
+        let known_since = self.view.oldest_remaining_peer().map(|joined| joined + times::JOIN_GOSSIP_TIME);
+        let dependent = self.dkron.agents.all().find(|agent| known_since.is_none_or(|since| since > agent.alive_at));
+        let Some(agent) = dependent.map(|agent| agent.name.clone()) else { return false };
+        self.set_reason(Reason::WaitingForAgent(agent));
         true
     }
 

@@ -123,6 +123,18 @@ pub struct DkronView {
     pub members: Vec<SerfMember>,
     /// `/health` answers 503.
     pub unhealthy: bool,
+    /// The servers and agents that are alive in its Serf member list. A peer's wrapper does not pass these on.
+    pub live_nodes: Vec<LiveNode>,
+}
+
+/// A server or an agent that can be sent runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LiveNode {
+    pub name: Name,
+    pub rpc_address: SocketAddr,
+    pub is_server: bool,
+    /// Whether its dkron is [older than 4.2](crate::common::dkron_release::Release::confirms_forwarded_results).
+    pub is_before_4_2: bool,
 }
 
 impl DkronView {
@@ -154,6 +166,8 @@ pub struct RaftConfiguration {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DispatchedRun {
     pub job: Name,
+    /// The node on which the run executes.
+    pub node: Name,
     /// Whether the run executes on this server.
     pub is_local: bool,
     pub state: RunState,
@@ -243,6 +257,11 @@ pub enum Input {
     Left(RequestResult<()>),
     /// The response to `Action::ListRuns`.
     RunsListed(RequestResult<Vec<DispatchedRun>>),
+    /// The response to `Action::ProbeAgent`.
+    AgentProbed {
+        address: SocketAddr,
+        is_listening: bool,
+    },
     /// The response to `Action::CompareJobs`.
     JobsCompared {
         local: RequestResult<JobTotals>,

@@ -23,6 +23,7 @@
 //! | `replay` | when a server that has started has applied its Raft log |
 //! | `stop` | the graceful shutdown after SIGTERM |
 //! | `transfer`, `drain`, `full_stop` | how a shutdown protects job runs, with and without remaining servers |
+//! | `stopping_agents` | the agents that have left Serf, and still have results to deliver |
 //! | `liveness` | what is known about dkron's process, and when it is killed |
 //! | `quorum` | whether the cluster can spare this server, or needs its vote or more replicas |
 //! | `raft` | reading the Raft configuration, saving it in the marker file, and removing servers from it |
@@ -55,6 +56,7 @@ mod replay;
 mod reset;
 mod start;
 mod stop;
+mod stopping_agents;
 mod supervise;
 mod times;
 mod transfer;
@@ -66,8 +68,8 @@ use std::time::Duration;
 
 pub use action::{Action, DiskPreparation, Launch};
 pub use input::{
-    AddressPoll, DispatchedRun, DkronVersion, DkronView, Input, JobTotals, LocalServer, LogPosition, Marker, PeerName,
-    RaftConfiguration, RunState, Storage,
+    AddressPoll, DispatchedRun, DkronVersion, DkronView, Input, JobTotals, LiveNode, LocalServer, LogPosition, Marker,
+    PeerName, RaftConfiguration, RunState, Storage,
 };
 pub use reason::{Reason, RestartCause, StartMode, StateFault};
 pub use times::{EVENT_RESERVE, JOB_LIST_TIMEOUT, PROBE_TIMEOUT};
@@ -211,6 +213,9 @@ impl StateMachine {
             Input::TransferRequested(_, Err(error)) => self.on_transfer_rejected(error),
             Input::Left(outcome) => self.on_leave_returned(outcome.is_ok()),
             Input::RunsListed(runs) => self.on_runs_listed(runs),
+            Input::AgentProbed { address, is_listening } => {
+                self.dkron.agents.record_probe(address, is_listening, self.view.now.at);
+            }
             Input::JobsCompared { local, leader } => self.dkron.replay.record(&local, &leader, self.view.now.at),
             Input::Probed { timed_out, has_jobs } => self.dkron.liveness.record_probe(timed_out, has_jobs),
         }
@@ -224,6 +229,8 @@ impl StateMachine {
                 dkron.name_itself(&local.node, *advertised);
             }
             self.dkron.dispatches.observe(dkron, self.view.now.at);
+            self.dkron.agents.observe(&dkron.live_nodes, self.view.now.at);
+            self.actions.extend(self.dkron.agents.begin_probes(self.view.now.at).into_iter().map(Action::ProbeAgent));
         }
         // Once dkron has been sent SIGTERM or SIGKILL and knows no leader, treat its API as if it did not answer. While
         // dkron waits for its last jobs, the API still shows the Serf members as they were when dkron left the cluster,

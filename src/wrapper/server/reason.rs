@@ -123,6 +123,8 @@ pub enum Reason {
     TransferFailed,
     /// This server waits for this many of the job runs that it dispatched.
     WaitingForRuns(usize),
+    /// This agent has left the cluster and is finishing its runs. It knows no other server that remains.
+    WaitingForAgent(Name),
     /// DKHA-607: this server can wait no longer, and these child jobs or retries will not be started.
     RunsAbandoned(Vec<Name>),
     /// No server will keep running, and the shutdown waits for the leader's job runs to end.
@@ -369,6 +371,10 @@ impl fmt::Display for Reason {
                 f.write_str("leadership transfer failed: no job starts until the other servers elect a leader")
             }
             Self::WaitingForRuns(count) => write!(f, "waiting for job runs that this server dispatched: {count} left"),
+            Self::WaitingForAgent(agent) => {
+                let agent = list_names([&**agent]);
+                write!(f, "waiting for the stopping agent {agent}, which can deliver its results to no other server")
+            }
             Self::RunsAbandoned(jobs) => {
                 let names = list_names(jobs.iter().map(|job| &**job));
                 let details = format!("{names}; start them with dkron-ha jobs run if they are still needed");

@@ -11,6 +11,7 @@ use super::reason::{Reason, RestartCause, StartMode};
 use super::rejoin::Restarts;
 use super::replay::Replay;
 use super::reset::SnapshotWatch;
+use super::stopping_agents::StoppingAgents;
 use super::transfer::Transfer;
 use super::wait::StartupWait;
 use super::{Stage, StateMachine, times};
@@ -63,6 +64,7 @@ pub struct DkronProcess {
     pub replay: Replay,
     pub transfer: Transfer,
     pub dispatches: Dispatches,
+    pub agents: StoppingAgents,
     pub liveness: Liveness,
 }
 

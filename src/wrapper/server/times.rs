@@ -220,6 +220,9 @@ pub const RUNS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// reaches this age, so it is not a round number at which jobs tend to end.
 pub const LONG_RUN_AGE: Duration = Duration::from_secs(65);
 
+/// How long Serf may take to tell every agent about a new server.
+pub const JOIN_GOSSIP_TIME: Duration = Duration::from_secs(2);
+
 /// How long after the end of a run the leader may need to send its notifications, and to start its retry or its first
 /// child. The pause before a retry is the longest part: 11 s before the tenth attempt of a job that takes an hour.
 pub const FOLLOW_UP_TIME: Duration = Duration::from_secs(15);

@@ -29,7 +29,7 @@ impl World {
             leader: self.reported_leader(slot),
             is_leader: process.raft.is_leader,
             members: members.collect(),
-            unhealthy: false,
+            ..DkronView::default()
         })
     }
 

@@ -13,6 +13,7 @@ use crate::wrapper::dkron::local::{LocalDkron, stringify_error};
 use crate::wrapper::dkron::mocks::{Handler, follower, free_port, ip, member_json, server_tags, start_mock};
 use crate::wrapper::dkron::runs::RunLister;
 use crate::wrapper::model::RequestResult;
+use crate::wrapper::server::LiveNode;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -31,7 +32,13 @@ fn fetches_the_leader_and_the_servers() {
         SerfMember::new("a-0".into(), ip(2), MemberStatus::Failed),
         SerfMember::new("a-1".into(), ip(3), MemberStatus::Alive),
     ];
-    assert_eq!(view_of(follower), Ok(DkronView { leader: Some(leader), members, ..DkronView::default() }));
+    let live_nodes = vec![LiveNode {
+        name: "a-1".into(),
+        rpc_address: SocketAddr::new(ip(3), 6868),
+        is_server: true,
+        is_before_4_2: true,
+    }];
+    assert_eq!(view_of(follower), Ok(DkronView { leader: Some(leader), members, live_nodes, ..DkronView::default() }));
 }
 
 #[test]

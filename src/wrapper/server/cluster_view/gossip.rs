@@ -54,6 +54,15 @@ impl ClusterView {
         self.serf_members.get(node).is_some_and(|tracked| tracked.member.status == MemberStatus::Alive)
     }
 
+    /// Of the peers that are alive in Serf and not stopping, since when the oldest has had its address.
+    pub fn oldest_remaining_peer(&self) -> Option<Moment> {
+        let remains = |tracked: &&TrackedMember| {
+            tracked.member.status == MemberStatus::Alive
+                && self.peer(&tracked.member.name).is_some_and(|peer| !self.is_stopping(peer))
+        };
+        self.serf_members.values().filter(remains).map(|tracked| tracked.since).min()
+    }
+
     /// Whether the local dkron has left Serf, and has had the time to tell the other members.
     pub fn has_gossiped_leave(&self) -> bool {
         self.serf_members.get(&self.local.node).is_some_and(|tracked| {

@@ -231,7 +231,7 @@ impl ClusterView {
             leader: state.leader.clone(),
             is_leader: state.leads,
             members,
-            unhealthy: false,
+            ..DkronView::default()
         });
         Some(PeerResponse { ip: gossip_ip(ip, state.ip), advertised: state.advertised, state: Some(state), dkron })
     }

@@ -94,6 +94,7 @@ pub fn remote_run() -> DispatchedRun {
     let age = Duration::from_secs(1);
     DispatchedRun {
         job: "bill".into(),
+        node: "worker".into(),
         is_local: false,
         state: RunState::Running,
         age,
@@ -255,7 +256,7 @@ impl Harness {
             leader: leader_ordinal.map(leader),
             is_leader: leader_ordinal == Some(self.ordinal),
             members: alive_members(alive),
-            unhealthy: false,
+            ..DkronView::default()
         });
     }
 
@@ -353,6 +354,7 @@ impl Harness {
                     | Action::ListRuns { .. }
                     | Action::CompareJobs(_)
                     | Action::Probe
+                    | Action::ProbeAgent(_)
                     | Action::CheckRestart
                     | Action::LinkConfig
             )

@@ -1,10 +1,11 @@
 //! Tests that stopping or restarting a server does not lose the results of running jobs.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::harness::{
-    ALL, Harness, after_sigterm, after_sigterm_without_deletion, healthy_peer, leader, leader_with_runs, remote_run,
-    rpc_address, scaled_to_zero,
+    ALL, Harness, after_sigterm, after_sigterm_without_deletion, healthy_peer, leader, leader_with_runs, name,
+    remote_run, rpc_address, scaled_to_zero,
 };
 use crate::wrapper::model::RequestResult;
 use crate::wrapper::server::*;
@@ -57,6 +58,84 @@ fn a_former_leader_waits_only_for_what_its_exit_would_lose() {
         }
         assert_eq!(harness.take_actions(), [Action::Leave], "{description}");
     }
+}
+
+fn agent_address() -> SocketAddr {
+    "10.9.9.9:6868".parse().expect("an address")
+}
+
+/// Makes the agent `worker` and the three servers alive in Serf, each kind with an old or a new dkron.
+fn with_agent(mut harness: Harness, are_servers_old: bool, is_agent_old: bool) -> Harness {
+    let server = |ordinal| LiveNode {
+        name: name(ordinal),
+        rpc_address: rpc_address(ordinal),
+        is_server: true,
+        is_before_4_2: are_servers_old,
+    };
+    let agent =
+        LiveNode { name: "worker".into(), rpc_address: agent_address(), is_server: false, is_before_4_2: is_agent_old };
+    harness.local_dkron.as_mut().expect("dkron is serving").live_nodes =
+        [ALL.map(server).to_vec(), vec![agent]].concat();
+    harness.advance(5_000);
+    harness
+}
+
+fn let_agent_leave(harness: &mut Harness) {
+    harness.local_dkron.as_mut().expect("dkron is serving").live_nodes.retain(|node| node.is_server);
+    harness.advance(1_000);
+}
+
+/// Gives a peer a new address in the local Serf, as its new pod would have.
+fn replace_peer(harness: &mut Harness, ordinal: u32) {
+    let members = &mut harness.local_dkron.as_mut().expect("dkron is serving").members;
+    let position = members.iter().position(|member| member.name == name(ordinal)).expect("a member");
+    let member = members.remove(position);
+    harness.advance(500);
+    harness.local_dkron.as_mut().expect("dkron is serving").members.insert(position, member);
+    harness.advance(5_000);
+    harness.take_actions();
+}
+
+#[test]
+fn a_former_leader_waits_for_an_old_run_on_a_stopping_agent() {
+    let mut harness = with_agent(former_leader(Ok(vec![aged(remote_run(), 100)])), false, false);
+    let_agent_leave(&mut harness);
+    let mut harness = after_sigterm(harness, 100_000);
+    assert_eq!((harness.take_actions(), harness.reason()), (vec![], &Reason::WaitingForRuns(1)));
+    harness.send(Input::AgentProbed { address: agent_address(), is_listening: false });
+    assert_eq!(harness.actions_after(1_000), [Action::Leave], "an agent that has vanished is not waited for");
+}
+
+#[test]
+fn a_former_leader_waits_for_an_old_run_whose_node_would_repeat_its_result() {
+    for (are_servers_old, is_agent_old) in [(true, false), (true, true), (false, true), (false, false)] {
+        let harness = with_agent(former_leader(Ok(vec![aged(remote_run(), 100)])), are_servers_old, is_agent_old);
+        let expected = if are_servers_old && !is_agent_old { vec![] } else { vec![Action::Leave] };
+        assert_eq!(after_sigterm(harness, 2_000).take_actions(), expected, "{are_servers_old} {is_agent_old}");
+    }
+}
+
+#[test]
+fn only_the_last_server_that_a_stopping_agent_knows_waits_for_it() {
+    let after_replacing = |peers: &[u32]| {
+        let mut harness = with_agent(Harness::in_cluster(0, 1, &ALL), false, false);
+        let_agent_leave(&mut harness);
+        for peer in peers {
+            replace_peer(&mut harness, *peer);
+        }
+        after_sigterm(harness, 2_000)
+    };
+    assert_eq!(after_replacing(&[2]).take_actions(), [Action::Leave]);
+
+    let mut until_exit = after_replacing(&[2, 1]);
+    assert_eq!(until_exit.actions_after(100_000), []);
+    assert_eq!(until_exit.reason(), &Reason::WaitingForAgent("worker".into()));
+    until_exit.send(Input::AgentProbed { address: agent_address(), is_listening: false });
+    assert_eq!(until_exit.actions_after(1_000), [Action::Leave]);
+
+    let mut until_limit = after_replacing(&[2, 1]);
+    assert_eq!(until_limit.actions_after(267_000), []);
+    assert_eq!(until_limit.actions_after(2_000), [Action::Leave]);
 }
 
 #[test]

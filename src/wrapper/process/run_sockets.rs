@@ -1,0 +1,62 @@
+//! Lists the Unix sockets that dkron opens for its runs.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::proc_fs;
+use super::table::ProcessTable;
+
+const UNIX_SOCKET_TABLE: &str = "/proc/net/unix";
+
+/// The value in the flags column of `/proc/net/unix` for a listening socket.
+const LISTENING: &str = "00010000";
+
+/// # Errors
+/// Fails if `/proc` cannot be read.
+pub fn list(processes: &ProcessTable) -> io::Result<Vec<PathBuf>> {
+    let table = fs::read(UNIX_SOCKET_TABLE)?;
+    let table = String::from_utf8_lossy(&table);
+    // Each plugin listens on a socket of its own for as long as it lives. Only dkron's sockets belong to runs.
+    Ok(plugin_sockets(&table, &proc_fs::sockets_of_plugins(processes)).into_iter().map(Path::to_owned).collect())
+}
+
+/// Like [`list`], but reads the processes itself.
+///
+/// # Errors
+/// Fails if `/proc` cannot be read.
+pub fn list_now() -> io::Result<Vec<PathBuf>> {
+    list(&proc_fs::read_table().ok_or(io::ErrorKind::NotFound)?)
+}
+
+/// Returns the paths of the listening sockets that are named `plugin<digits>`, except those with an `excluded` inode.
+/// Each line of `table` has the form `SLOT: REFERENCES PROTOCOL FLAGS TYPE STATE INODE PATH`.
+fn plugin_sockets<'a>(table: &'a str, excluded: &BTreeSet<u64>) -> Vec<&'a Path> {
+    let listening = table.lines().filter(|line| line.split_whitespace().nth(3) == Some(LISTENING));
+    let paths = listening.filter_map(|line| {
+        let inode = line.split_whitespace().nth(6)?.parse().ok()?;
+        let path = Path::new(line.get(line.find('/')?..)?);
+        let number = path.file_name()?.to_str()?.strip_prefix("plugin")?;
+        (number.parse::<u64>().is_ok() && !excluded.contains(&inode)).then_some(path)
+    });
+    paths.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_only_listening_plugin_sockets() {
+        let table = concat!(
+            "Num       RefCount Protocol Flags    Type St Inode Path\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 11 /tmp/plugin123\n",
+            "0000000000000000: 00000003 00000000 00000000 0001 03 12 /tmp/plugin123\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 13 /my dir/plugin4\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 14 /run/plugin.sock\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 15\n",
+            "0000000000000000: 00000002 00000000 00010000 0001 01 16 /tmp/plugin5\n",
+        );
+        assert_eq!(plugin_sockets(table, &BTreeSet::from([16])), ["/tmp/plugin123", "/my dir/plugin4"].map(Path::new));
+    }
+}

@@ -118,6 +118,14 @@ spec:
       annotations:
         summary: A run of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} takes too long. If its job forbids overlapping runs, dkron skips that job.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the job and its node. For the next steps, run "dkron-ha explain DkronRunTooLong".
+    # Only the leader that has found an overlap reports it, so the range keeps the alert firing for a while after that leader.
+    - alert: DkronRunsOverlapped
+      expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_findings{code="DKHA-627"}[15m])) > 0
+      for: 0m
+      labels: {severity: warning}
+      annotations:
+        summary: dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has started a job beside its earlier run, although the job forbids that.
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the job and both runs. For the next steps, run "dkron-ha explain DkronRunsOverlapped".
     - alert: DkronAgentsNotJoined
       expr: sum by (namespace, dkron_cluster) (dkron_ha_label_findings{code="DKHA-312"}) > 0
       for: 5m

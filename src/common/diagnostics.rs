@@ -194,6 +194,8 @@ codes! {
     RUN_TOO_LONG = 623, "a run takes too long";
     EXPECTED_DURATION_INVALID = 624, "a job has an invalid value for dkron-ha.io/expected-duration";
     PAUSE_OVERDUE = 625, "jobs are still paused after the planned end of their pause";
+    RELEASES_MIXED = 626, "the mix of dkron releases can repeat child jobs and retries";
+    RUNS_OVERLAPPED = 627, "dkron has started a forbid job beside an earlier run";
 }
 
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
-use super::types::{Execution, ExecutionWithOutput, Job, Member, Nodes, Tags};
+use super::types::{Execution, ExecutionWithOutput, GIVEN_UP_BYTES, Job, Member, Nodes, Tags};
 use super::{DkronError, if_found};
 use crate::common::json_array::{ArrayError, JsonArray, MAX_ITEM_BYTES};
 use crate::common::text::excerpt;
@@ -165,6 +165,11 @@ impl<T: DkronTransport> Dkron<'_, T> {
     /// Like [`Self::executions`], but a job that has been deleted has none.
     pub async fn executions_or_empty(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
         Ok(if_found(self.executions(job).await)?.unwrap_or_default())
+    }
+
+    /// Like [`Self::executions_or_empty`], with enough output to tell which executions dkron has given up.
+    pub async fn executions_with_causes(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
+        Ok(if_found(self.executions_with_output(job, GIVEN_UP_BYTES).await)?.unwrap_or_default())
     }
 
     /// Like [`Self::executions`], with the last `max_bytes` of each output.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use hyper::header::{CONTENT_TYPE, TE};
 use hyper::{HeaderMap, Request};
+use k8s_openapi::jiff;
 use prost::Message;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -26,13 +27,13 @@ type CallResult = Result<(), Box<dyn Error + Send + Sync>>;
 /// call as a follower.
 ///
 /// The end time is set to the start time. Of two versions of an execution, dkron keeps the one that ends later, so the
-/// run's real result wins whether it arrives before or after this call.
+/// run's real result wins whether it arrives before or after this call. An execution that dkron has given up keeps its
+/// end time, and only gets the new output.
 ///
 /// # Errors
 /// Fails if dkron cannot be reached, requires TLS, or rejects the call.
 pub async fn close_execution(address: SocketAddr, execution: &Execution, output: &str) -> Result<(), DkronError> {
-    let started_at = execution.started_at;
-    let time = Timestamp { seconds: started_at.as_second(), nanos: started_at.subsec_nanosecond() };
+    let time = |time: jiff::Timestamp| Timestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() };
     let message = ExecutionMessage {
         job_name: execution.job_name.clone(),
         success: false,
@@ -40,8 +41,8 @@ pub async fn close_execution(address: SocketAddr, execution: &Execution, output:
         node_name: execution.node_name.clone(),
         group: execution.group,
         attempt: execution.attempt,
-        started_at: Some(time),
-        finished_at: Some(time),
+        started_at: Some(time(execution.started_at)),
+        finished_at: Some(time(execution.ended_at().unwrap_or(execution.started_at))),
     };
     let result = timeout(CALL_TIMEOUT, call(address, &message)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     result.map_err(|error| DkronError::Failed(format!("the gRPC call to {address} failed: {error}")))

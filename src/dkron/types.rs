@@ -12,16 +12,23 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::common::dkron_release::Release;
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY, annotation};
 
-/// The newest release of dkron with which the conformance tests have run.
-pub const NEWEST_TESTED_RELEASE: [u32; 3] = [4, 1, 2];
+/// The [mark](Job::restore_mark) of a job that [awaits a result](Job::awaits_result).
+const AWAITING_RESULT: &str = "awaiting-result";
 
 /// The timeout of the executors `http` and `grpc`, if a job sets none.
 const DEFAULT_TIMEOUT_SECONDS: u32 = 30;
 
 /// The start of the output of an execution whose node stopped responding during the run.
 const BROKEN_STREAM: &str = "grpc: Error on execution streaming";
+
+/// The end of the output of an execution that dkron has recorded as failed because no server was waiting for it.
+const STALE: &str = "Execution marked as failed: detected as stale (not active on any node)";
+
+/// How much of an execution's output is needed to tell whether dkron has [given it up](GivenUp).
+pub const GIVEN_UP_BYTES: usize = 1024;
 
 /// The `Status` of a Serf member that is alive.
 const SERF_STATUS_ALIVE: u8 = 1;
@@ -164,7 +171,12 @@ impl Job {
 
     /// Whether the job's owner has disabled it. A paused job is still due, and runs again after its pause.
     pub fn is_switched_off(&self) -> bool {
-        self.disabled && !self.is_paused()
+        self.disabled && !self.is_paused() && !self.awaits_result()
+    }
+
+    /// Whether the sidecar has disabled the job, because an earlier run that dkron overlooks may be alive.
+    pub fn awaits_result(&self) -> bool {
+        self.restore_mark() == Some(AWAITING_RESULT)
     }
 
     /// Whether dkron may choose a node with these tags, if it is in the leader's region.
@@ -216,7 +228,7 @@ impl Job {
 
     /// Whether a lost result can keep the job from running.
     pub fn can_be_blocked(&self) -> bool {
-        self.forbids_overlap() && !self.disabled
+        self.forbids_overlap() && (!self.disabled || self.awaits_result())
     }
 
     /// Whether dkron's scheduler starts the job. It does not start a child job, which runs after its parent.
@@ -262,9 +274,18 @@ pub struct Execution {
     pub group: i64,
     pub attempt: u32,
     pub success: bool,
-    /// Whether the connection to the node broke during the run. It is only set if the output has been read.
-    #[serde(default, rename = "output", deserialize_with = "reports_broken_stream")]
-    pub has_broken_stream: bool,
+    /// It is only set if the output has been read.
+    #[serde(default, rename = "output", deserialize_with = "given_up")]
+    pub given_up: Option<GivenUp>,
+}
+
+/// Why dkron has recorded a failure without a result from the node. The run itself may go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GivenUp {
+    /// The connection to the node broke. Since 4.2, that includes a node that has been silent for over five minutes.
+    BrokenStream,
+    /// The execution was four hours old, and its dispatching server was gone. dkron does that since 4.1.
+    Stale,
 }
 
 impl<'de> Deserialize<'de> for Execution {
@@ -282,7 +303,11 @@ impl<'de> Deserialize<'de> for Execution {
 impl Execution {
     /// dkron's ID of the execution, which is unique within its job.
     pub fn id(&self) -> String {
-        format!("{}-{}", self.started_at.as_nanosecond(), self.node_name)
+        Self::id_of(self.started_at, &self.node_name)
+    }
+
+    pub fn id_of(started_at: Timestamp, node: &str) -> String {
+        format!("{}-{node}", started_at.as_nanosecond())
     }
 
     pub fn is_same(&self, other: &Self) -> bool {
@@ -298,6 +323,11 @@ impl Execution {
     /// of the attempt before it.
     pub fn ended_at(&self) -> Option<Timestamp> {
         self.finished_at.filter(|end| self.attempt <= 1 || *end >= self.started_at)
+    }
+
+    /// Whether the node's own result is missing, so that dkron's record does not show that the run has ended.
+    pub fn lacks_result(&self) -> bool {
+        self.ended_at().is_none() || (self.given_up.is_some() && self.has_started())
     }
 
     /// Whether a node has confirmed the start. If the connection breaks earlier, dkron records a failure without a node.
@@ -379,21 +409,8 @@ impl Tags {
         self.get("rpc_addr")?.parse().ok()
     }
 
-    /// The major, minor and patch version, or `None` for a build without a version number.
-    pub fn release(&self) -> Option<[u32; 3]> {
-        let mut numbers =
-            self.get("version")?.trim_start_matches('v').split(['.', '-', '+']).map(|part| part.parse().ok());
-        Some([numbers.next()??, numbers.next()??, numbers.next()??])
-    }
-
-    /// Whether a stored unfinished execution blocks a job with `concurrency: forbid`. It does since dkron 4.0.9.
-    pub fn blocks_on_lost_results(&self) -> bool {
-        self.release().is_none_or(|release| release >= [4, 0, 9])
-    }
-
-    /// Whether an attempt with a [broken stream](Execution::has_broken_stream) gets a retry. It does since dkron 4.1.
-    pub fn retries_broken_streams(&self) -> bool {
-        self.release().is_none_or(|release| release >= [4, 1, 0])
+    pub fn release(&self) -> Release {
+        Release::of(self.get("version"))
     }
 }
 
@@ -422,8 +439,12 @@ fn is_set<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> 
     Ok(Option::<String>::deserialize(deserializer)?.is_some_and(|text| !text.is_empty()))
 }
 
-fn reports_broken_stream<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
-    Ok(Option::<String>::deserialize(deserializer)?.is_some_and(|output| output.starts_with(BROKEN_STREAM)))
+fn given_up<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<GivenUp>, D::Error> {
+    let output = Option::<String>::deserialize(deserializer)?.unwrap_or_default();
+    if output.starts_with(BROKEN_STREAM) {
+        return Ok(Some(GivenUp::BrokenStream));
+    }
+    Ok(output.ends_with(STALE).then_some(GivenUp::Stale))
 }
 
 /// A start in 1970 or earlier is no limit. One that is out of range, on the last day of the year 9999, never comes.
@@ -504,11 +525,5 @@ mod tests {
     fn the_fingerprint_is_stable() {
         let job = Job { name: "bill".into(), schedule: "@daily".into(), ..Job::default() };
         assert_eq!(job.fingerprint(), 419_180_039);
-    }
-
-    #[test]
-    fn only_releases_before_4_0_9_ignore_lost_results() {
-        let blocks = |version: &str| Tags([("version".into(), version.into())].into()).blocks_on_lost_results();
-        assert_eq!(["3.2.7", "v4.0.8", "4.0.9", "4.1.0-beta1", "devel"].map(blocks), [false, false, true, true, true]);
     }
 }

@@ -8,11 +8,11 @@ use super::finding::{Finding, MAX_DETAIL_BYTES, explain};
 use crate::common::diagnostics::{
     CATCH_UP_INVALID, CHILD_DECLARED_TWICE, EXPECTED_DURATION_INVALID, JOB_BLOCKED, JOB_NEVER_RUNS, JOBS_FAILING,
     JOBS_WITHOUT_NODE, LONG_EVERY_PERIOD, NO_ACTIVE_JOB, NO_SCHEDULER, PAUSE_OVERDUE, PLUGIN_EXITED, RESTART_NEEDED,
-    RUN_TOO_LONG, RUNS_MISSED, RUNS_NOT_CHECKED,
+    RUN_TOO_LONG, RUNS_MISSED, RUNS_NOT_CHECKED, RUNS_OVERLAPPED,
 };
 use crate::common::text::{Names, as_argument, count_of, excerpt, list_names};
 use crate::job_runs::long_runs::LongRun;
-use crate::job_runs::overview::response::{BlockCause, BlockedJob, JobsStatus};
+use crate::job_runs::overview::response::{BlockCause, BlockedJob, JobsStatus, OverlappedRun};
 use crate::job_runs::overview::summary::{FailingJob, Survey, TagGroup};
 use crate::job_runs::report::NeverRuns;
 use crate::job_runs::requests::{hours_covering, since_flag};
@@ -20,7 +20,7 @@ use crate::job_runs::requests::{hours_covering, since_flag};
 /// A new leader with many jobs or a long Raft log can take this long to start its scheduler.
 const SCHEDULER_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
-/// The number of blocked jobs, and of long runs, that get a finding of their own.
+/// The number of blocked jobs, of long runs, and of overlaps that get a finding of their own.
 const MAX_EXPLAINED_JOBS: usize = 5;
 
 pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
@@ -34,6 +34,7 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
     };
     let mut findings = check_blocked(cluster, &status.blocked);
     findings.extend(check_long_runs(cluster, &status.long_runs));
+    findings.extend(check_overlaps(&status.overlaps));
     if let Some(since) = status.waiting_since.filter(|since| cluster.has_lasted(*since, SCHEDULER_TIMEOUT)) {
         let problem = format!("the leader has been without a scheduler since {since:.0}, so no job starts");
         let fix = cluster.leaders().next().map_or_else(
@@ -118,6 +119,24 @@ fn check_long_runs(cluster: &Cluster, runs: &[LongRun]) -> Vec<Finding> {
         let fix = format!("for the nodes: dkron-ha status -n {} {} -o json", cluster.namespace, cluster.name);
         findings
             .push(Finding::new(Warning, RUN_TOO_LONG, format!("also running too long: {others}"), fix).about(others));
+    }
+    findings
+}
+
+fn check_overlaps(overlaps: &[OverlappedRun]) -> Vec<Finding> {
+    let fix = "check what both runs did; a job that must never overlap needs a lock of its own";
+    let describe = |OverlappedRun { job, node, started_at, next_started_at, is_certain }: &OverlappedRun| {
+        let (subject, node) = (Names::from_iter([&**job]), list_names([&**node]));
+        let state = if *is_certain { "was still running" } else { "may still have been running" };
+        let problem = format!(
+            "dkron started {subject} at {next_started_at:.0}, although its run from {started_at:.0} {state} on {node}"
+        );
+        Finding::new(Warning, RUNS_OVERLAPPED, problem, fix).about(subject)
+    };
+    let mut findings: Vec<_> = overlaps.iter().take(MAX_EXPLAINED_JOBS).map(describe).collect();
+    let others: Names = overlaps.iter().skip(MAX_EXPLAINED_JOBS).map(|overlap| &*overlap.job).collect();
+    if others.count > 0 {
+        findings.push(Finding::new(Warning, RUNS_OVERLAPPED, format!("also overlapped: {others}"), fix).about(others));
     }
     findings
 }

@@ -10,7 +10,7 @@
 //! | `observe` | asks the wrappers | yes |
 //! | `earlier_runs` | asks them for the runs of jobs that are being restored | yes |
 //! | `finding` | one problem, and its fix | no |
-//! | `servers`, `volumes`, `processes`, `jobs`, `sidecar` | the rules | no |
+//! | `servers`, `volumes`, `processes`, `jobs`, `releases`, `sidecar` | the rules | no |
 
 mod cluster;
 mod earlier_runs;
@@ -19,6 +19,7 @@ mod jobs;
 mod observe;
 mod pod;
 mod processes;
+mod releases;
 mod servers;
 mod sidecar;
 #[cfg(test)]
@@ -48,5 +49,5 @@ pub fn findings(cluster: &Cluster) -> Vec<Finding> {
 
 /// Returns the findings that need only the status of the leader's sidecar. It has those even if it may not list pods.
 pub fn check_sidecar_status(cluster: &Cluster) -> Vec<Finding> {
-    [jobs::check(cluster), sidecar::check(cluster)].concat()
+    [jobs::check(cluster), releases::check(cluster).into_iter().collect(), sidecar::check(cluster)].concat()
 }

@@ -346,3 +346,23 @@ fn a_fix_has_commands_that_can_be_pasted() {
         assert!(findings[0].fix.ends_with(command), "{findings:?}");
     }
 }
+
+#[test]
+fn a_newer_node_beside_two_older_servers_is_an_error_unless_the_servers_are_being_replaced() {
+    let case = |servers: [&str; 3], agent: &str| {
+        let mut members = vec![json!({"name": "agent", "version": agent})];
+        for (ordinal, version) in servers.iter().enumerate() {
+            members.push(json!({"name": format!("cron-{ordinal}"), "isServer": true, "version": version}));
+        }
+        Case::healthy().with(json!({"jobs": {"survey": {"members": members}}}))
+    };
+    let is_error = |case: Case| case.describe().starts_with("error 626");
+    let (old, new) = ("4.1.3", "4.2.0");
+    assert!(is_error(case([old; 3], new)) && is_error(case([old, old, new], old)) && is_error(case([old; 3], "4.9.0")));
+    for harmless in [case([old; 3], old), case([new; 3], old), case([old, new, new], new)] {
+        assert_eq!(harmless.describe(), "");
+    }
+    let started = json!({"containerStatuses": [container(json!({"running": {"startedAt": ago(30)}}), json!({}))]});
+    assert!(!is_error(case([old, old, new], old).with_status("cron-2", started.clone())));
+    assert!(is_error(case([old, old, new], new).with_status("cron-2", started)));
+}

@@ -187,8 +187,11 @@ impl<T: DkronTransport> Writer<'_, T> {
             (Action::Create, None) => Ok(body),
             (Action::Update, Some(current)) => match Pause::of(&read(&current)?).filter(|_| !job.disabled) {
                 // A held job is disabled by its mark, and stays so for its pause.
-                Some(pause) => pause::set_mark(&body, step.mark.map(|_| Mark::HeldDisabled), true)
-                    .and_then(|body| pause::set_pause(&body, Some(&pause))),
+                Some(pause) => {
+                    let mark =
+                        step.mark.map(|mark| if mark == Mark::AwaitingResult { mark } else { Mark::HeldDisabled });
+                    pause::set_mark(&body, mark, true).and_then(|body| pause::set_pause(&body, Some(&pause)))
+                }
                 None => Ok(body),
             },
             (Action::Pause(pause), Some(current)) => match read(&current)? {

@@ -1,4 +1,4 @@
-//! Keeps a restored job from running until it may. Does no I/O.
+//! Keeps a job from running until it may: after a restore, and while an earlier run of a `forbid` job may be alive. Does no I/O.
 //!
 //! A paused job is disabled, and has a mark in its `metadata`. The mark tells it from a job that a user has disabled.
 //! Because the mark is stored in dkron, any leader can see which jobs still have to be enabled.
@@ -28,6 +28,9 @@ pub enum Mark {
     ManualComplete,
     /// A node may still be running this `forbid` job. The leader's sidecar enables it once none is.
     AwaitingRun,
+    /// Like `AwaitingRun`, for a run of this cluster that dkron [overlooks](crate::job_runs::unblock::watch). Its
+    /// execution says which node to ask.
+    AwaitingResult,
     /// The backup had no [proof](super::restore_proof), so only a person can enable or discard the job.
     Held,
     /// Like `Held`, for a job that was disabled in the backup. It stays disabled when its mark is removed.
@@ -42,13 +45,20 @@ impl Mark {
     pub fn parse(text: &str, is_disabled: bool) -> Option<Self> {
         let mark: Result<_, Error> = Self::deserialize(text.into_deserializer());
         match mark.ok()? {
-            Self::AwaitingRun | Self::Held | Self::HeldDisabled if !is_disabled => Some(Self::Overridden),
+            Self::AwaitingRun | Self::AwaitingResult | Self::Held | Self::HeldDisabled if !is_disabled => {
+                Some(Self::Overridden)
+            }
             mark => Some(mark),
         }
     }
 
     pub fn of(job: &Job) -> Option<Self> {
         Self::parse(job.restore_mark()?, job.disabled)
+    }
+
+    /// Whether the job waits for the end of an earlier run. It is due all the same.
+    pub fn is_waiting(self) -> bool {
+        matches!(self, Self::AwaitingRun | Self::AwaitingResult)
     }
 
     /// Whether the job waits for a person. Backups and exports keep such a mark.
@@ -89,10 +99,30 @@ pub fn set_pause(job: &str, pause: Option<&Pause>) -> serde_json::Result<String>
     set_metadata(job, PAUSE_KEY, pause.map(serde_json::to_string).transpose()?, false)
 }
 
+/// Returns the job with the mark `wait` in place of [`Mark::AwaitingResult`], or `None` if it needs no change. A job that
+/// its owner or a restore has disabled is left alone.
+///
+/// # Errors
+/// Fails if `job` is not a job.
+pub fn set_wait(job: &str, wait: Option<Mark>) -> serde_json::Result<Option<String>> {
+    let current = Job::from_definition(job)?;
+    let mark = Mark::of(&current);
+    match wait {
+        _ if mark == wait => Ok(None),
+        _ if mark == Some(Mark::AwaitingResult) => set_mark(job, wait, false).map(Some),
+        // A pause that a user has overridden would count again once the job is disabled.
+        Some(Mark::AwaitingResult) if !current.disabled => set_mark(&set_pause(job, None)?, wait, false).map(Some),
+        Some(Mark::AwaitingResult) if current.is_paused() && mark.is_none() => set_mark(job, wait, false).map(Some),
+        _ => Ok(None),
+    }
+}
+
 fn set_metadata(job: &str, key: &str, mark: Option<impl Serialize>, is_disabled: bool) -> serde_json::Result<String> {
-    let disabled = to_raw_value(&(is_disabled || mark.is_some()))?;
     let mark = mark.map(|mark| to_raw_value(&mark)).transpose()?;
     let mut metadata = serde_json::from_str::<PauseState<'_>>(job)?.metadata.unwrap_or_default();
+    // A job that is both paused and awaiting a result stays disabled until both have ended.
+    let has_both = metadata.contains_key(PAUSE_KEY) && find_mark(job) == Some(Mark::AwaitingResult);
+    let disabled = to_raw_value(&(is_disabled || mark.is_some() || has_both))?;
     metadata.remove(key);
     metadata.extend(mark.as_deref().map(|mark| (key.to_owned(), mark)));
     let metadata = to_raw_value(&Some(metadata).filter(|metadata| !metadata.is_empty()))?;
@@ -114,6 +144,37 @@ mod tests {
             assert!(paused.contains(r#""disabled":true"#), "{paused}");
             assert_eq!(find_mark(&paused), Some(Mark::Automatic));
             assert_eq!(set_mark(&paused, None, false).unwrap(), job);
+        }
+    }
+
+    #[test]
+    fn a_wait_and_a_pause_end_independently_in_either_order() {
+        let pause: Pause =
+            serde_json::from_str(r#"{"since": "2027-01-01T00:00:00Z", "until": "2027-01-01T01:00:00Z"}"#).unwrap();
+        let original = r#"{"disabled":false,"metadata":null,"name":"a"}"#;
+        // Capital letters begin the wait or the pause, and small letters end it.
+        for order in ["WPwp", "WPpw", "PWwp", "PWpw"] {
+            let mut job = original.to_owned();
+            for letter in order.chars() {
+                assert_eq!(Job::from_definition(&job).unwrap().disabled, job != original, "{order}: {job}");
+                job = match letter {
+                    'W' => set_wait(&job, Some(Mark::AwaitingResult)).unwrap().unwrap(),
+                    'w' => set_wait(&job, None).unwrap().unwrap(),
+                    'P' => set_pause(&job, Some(&pause)).unwrap(),
+                    _ => set_pause(&job, None).unwrap(),
+                };
+            }
+            assert_eq!(job, original, "{order}");
+        }
+    }
+
+    #[test]
+    fn a_wait_never_enables_a_job_that_someone_else_has_disabled() {
+        let off = r#"{"name":"a","disabled":true}"#;
+        for job in [off.to_owned(), set_mark(off, Some(Mark::Held), true).unwrap()] {
+            for wait in [None, Some(Mark::AwaitingResult), Some(Mark::AwaitingRun)] {
+                assert_eq!(set_wait(&job, wait).unwrap(), None, "{job} {wait:?}");
+            }
         }
     }
 

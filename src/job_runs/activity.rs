@@ -13,8 +13,19 @@ pub struct Unfinished {
     /// The run is active, although no server is waiting for its result.
     pub running: BTreeSet<String>,
     pub blocked: BTreeSet<String>,
+    /// The job is disabled until an earlier run has ended.
+    pub waiting: BTreeSet<String>,
+    /// When this leader last ended such a wait.
+    pub waited_until: BTreeMap<String, Timestamp>,
     /// When the runs were dispatched whose result dkron will not record, as far as anyone can tell, and to which node.
     pub lost: BTreeMap<String, BTreeMap<Timestamp, String>>,
+}
+
+impl Unfinished {
+    /// Whether the job may have been disabled at `time`, to wait for an earlier run.
+    pub fn was_waiting_at(&self, job: &str, time: Timestamp) -> bool {
+        self.waiting.contains(job) || self.waited_until.get(job).is_some_and(|end| time <= *end)
+    }
 }
 
 /// What is known about the runs in progress.
@@ -54,12 +65,13 @@ impl<'a> Activity<'a> {
         let latest = stored.iter().map(|run| run.group).max();
         // Before dkron 4.0.9, nothing ever closes a lost execution. An earlier run only counts if dkron counts it too.
         let lacks_result = |run: &&Execution| {
-            let blocks_dkron = run.finished_at.is_none() && dkron.blocks_on_lost_results();
+            let blocks_dkron = run.finished_at.is_none() && dkron.release().blocks_on_lost_results();
             blocks_dkron || (Some(run.group) == latest && run.ended_at().is_none())
         };
         (self.dispatched_of(job).next().map(Overlap::Dispatched))
             .or(self.unfinished.running.contains(job).then_some(Overlap::SeenRunning))
             .or(self.unfinished.blocked.contains(job).then_some(Overlap::Blocked))
+            .or(self.unfinished.waiting.contains(job).then_some(Overlap::Blocked))
             .or(stored.iter().find(lacks_result).map(Overlap::WithoutResult))
             .or(self.dispatched.is_none().then_some(Overlap::Unknown))
     }
@@ -101,6 +113,7 @@ mod tests {
             (Some(vec![finished(0, 1)]), Unfinished::default(), [false, true, true]),
             (Some(vec![]), Unfinished { running: job(), ..Unfinished::default() }, [true, true, true]),
             (Some(vec![]), Unfinished { blocked: job(), ..Unfinished::default() }, [false, false, true]),
+            (Some(vec![]), Unfinished { waiting: job(), ..Unfinished::default() }, [false, false, true]),
         ];
         for (dispatched, unfinished, expected) in table {
             let activity = Activity { dispatched: dispatched.as_deref(), unfinished: &unfinished };

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::common::dkron_release::Release;
 use crate::common::protocol::run_log::{LineKind, NO_JOB, RunLog, job_key};
-use crate::dkron::types::{Execution, NEWEST_TESTED_RELEASE, Tags};
+use crate::dkron::types::{Execution, Tags};
 
 /// The limit on the lines of all nodes together, which bounds the sidecar's memory.
 const MAX_LINES: usize = 100_000;
@@ -47,6 +48,8 @@ pub struct NodeLog {
     recognized: Vec<LineKind>,
     /// Whether the node has a version of dkron whose lines the wrapper is known to recognize.
     has_tested_version: bool,
+    /// The kinds of lines that have been recognized on any node with the same release of dkron.
+    recognized_in_release: Vec<LineKind>,
     /// The kinds of lines that dkron must have written, because there are executions.
     expected: Vec<LineKind>,
     /// Whether the last answer was that there is no record, as from an uninjected node or an earlier release.
@@ -69,8 +72,8 @@ pub enum Dispatch {
 impl NodeLog {
     /// Whether a line of this kind would have been noticed at any time from `from` to `to`.
     fn covers(&self, kind: LineKind, from: Timestamp, to: Timestamp) -> bool {
-        let is_readable = self.recognized.contains(&kind)
-            || (self.has_tested_version && self.recognized.contains(&LineKind::Started));
+        let is_known = self.has_tested_version || self.recognized_in_release.contains(&kind);
+        let is_readable = self.recognized.contains(&kind) || (is_known && self.recognized.contains(&LineKind::Started));
         self.since <= from && self.reaches(to) && is_readable && !self.lacks_lines()
     }
 
@@ -142,12 +145,22 @@ impl Logs {
     /// Forgets what is older than `horizon`, and the nodes without tags. Call this after adding pages, and before any query.
     pub fn finish<'a>(&mut self, horizon: Timestamp, tags_of: impl Fn(&str) -> Option<&'a Tags>) {
         self.forget_until(horizon);
-        self.nodes.retain(|node, log| {
-            let tags = tags_of(node);
-            log.has_tested_version =
-                tags.and_then(Tags::release).is_some_and(|release| release <= NEWEST_TESTED_RELEASE);
-            **node == *self.leader || tags.is_some()
-        });
+        self.nodes.retain(|node, _| **node == *self.leader || tags_of(node).is_some());
+        let release_of = |node: &str| tags_of(node).map_or(Release::Unnumbered, Tags::release);
+        let mut by_release = BTreeMap::<Release, Vec<LineKind>>::new();
+        // Two builds without a number need not be alike.
+        for (node, log) in self.nodes.iter().filter(|(node, _)| release_of(node) != Release::Unnumbered) {
+            let kinds = by_release.entry(release_of(node)).or_default();
+            for kind in &log.recognized {
+                if !kinds.contains(kind) {
+                    kinds.push(*kind);
+                }
+            }
+        }
+        for (node, log) in &mut self.nodes {
+            log.has_tested_version = release_of(node).is_tested();
+            log.recognized_in_release = by_release.get(&release_of(node)).cloned().unwrap_or_default();
+        }
         self.lines.sort_unstable_by_key(|line| (line.job, line.at));
     }
 

@@ -6,7 +6,7 @@ use std::iter::successors;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::JobAudit;
-use crate::dkron::types::{Execution, Job};
+use crate::dkron::types::{Execution, GivenUp, Job};
 use crate::job_runs::history::History;
 use crate::job_runs::report::{DISPATCH_DELAY, Trigger};
 use crate::job_runs::schedule::Schedule;
@@ -170,7 +170,7 @@ impl JobAudit<'_> {
         };
         let needs_retry = |execution: &&Execution| {
             let has_failed = !execution.success && execution.has_started() && !execution.was_closed();
-            has_failed && execution.attempt <= *retries && !execution.has_broken_stream
+            has_failed && execution.attempt <= *retries && execution.given_up != Some(GivenUp::BrokenStream)
         };
         history.own.iter().filter(needs_retry).filter_map(|execution| follow(execution, Trigger::Retry)).collect()
     }

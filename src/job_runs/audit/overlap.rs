@@ -17,12 +17,14 @@ impl JobAudit<'_> {
         if !self.job.forbids_overlap() || due.trigger == Trigger::Retry {
             return None;
         }
+        // No execution shows a run of a lost cluster, or that a run which dkron has given up is alive.
+        let was_waiting = self.audit.unfinished.was_waiting_at(&self.job.name, due.at);
+        self.find_earlier_run(due, history, was_skipped).or(was_waiting.then_some(Obstacle::LostResult))
+    }
+
+    fn find_earlier_run(&self, due: &Due<'_>, history: &History, was_skipped: bool) -> Option<Obstacle> {
         let Audit { jobs, gaps, unfinished, .. } = *self.audit;
         let dispatched = self.audit.dispatched.unwrap_or_default();
-        // A restored job waits for a run of the lost cluster, which has no execution here.
-        if self.job.restore_mark().is_some() && unfinished.blocked.contains(&*self.job.name) {
-            return Some(Obstacle::LostResult);
-        }
         // A run that is in `/v1/busy` counts even if its execution has been erased.
         let own = || history.own.iter().chain(self.dispatched(&self.job.name));
         let earlier = || own().filter(|run| run.has_started() && run.dispatched_at() < due.at);

@@ -8,7 +8,7 @@ use tokio::task::coop::consume_budget;
 use super::read_logs::Scope;
 use super::{Auditor, Environment, Observed};
 use crate::common::protocol::run_log::LineKind;
-use crate::dkron::types::{Execution, Job};
+use crate::dkron::types::{Execution, GIVEN_UP_BYTES, Job};
 use crate::dkron::{Dkron, DkronError, if_found};
 use crate::job_runs::audit::{Audit, CheckedJob, JobAudit, Need, Previous};
 use crate::job_runs::history::History;
@@ -25,9 +25,6 @@ const MAX_RESULT_DELAY: SignedDuration = SignedDuration::from_mins(2);
 
 /// The number of descendants whose executions are read for a `forbid` job, or that are listed with a lost result.
 const MAX_DESCENDANTS: usize = 20;
-
-/// The length of an output that is enough to recognise a broken stream.
-const BROKEN_STREAM_BYTES: usize = 1024;
 
 /// What the rounds of one scheduler remember.
 #[derive(Default)]
@@ -255,7 +252,7 @@ impl Auditor {
                 if need == Need::Required { budget.is_available(started) } else { budget.has_spare(started) };
             let mut history = None;
             if can_read {
-                let read = read_history(env, jobs, job, self.dkron.retries_broken_streams()).await;
+                let read = read_history(env, jobs, job, self.dkron.release().retries_broken_streams()).await;
                 budget.charge(env.now().duration_since(started));
                 if matches!(read, Ok(None)) {
                     // The job has just been deleted. The next round settles its mark.
@@ -413,7 +410,7 @@ async fn read_history(
         history.parent = Dkron(env).executions_or_empty(&job.parent_job).await?;
     }
     let may_lack_retry = !retries_broken_streams && job.retries > 0 && job.last_error.is_some();
-    let own = Dkron(env).executions_with_output(&job.name, if may_lack_retry { BROKEN_STREAM_BYTES } else { 0 }).await;
+    let own = Dkron(env).executions_with_output(&job.name, if may_lack_retry { GIVEN_UP_BYTES } else { 0 }).await;
     let Some(own) = if_found(own)? else { return Ok(None) };
     history.own = own;
     if job.forbids_overlap() {

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::summary::Survey;
 use crate::common::diagnostics::JOBS_VANISHED;
 use crate::common::job_error::JobError;
+use crate::common::protocol::runs::TrialRun;
+use crate::dkron::types::Execution;
 use crate::job_runs::activity::Unfinished;
 use crate::job_runs::long_runs::LongRun;
 use crate::job_runs::report::{GapSummary, NeverRuns};
@@ -32,6 +34,10 @@ pub struct JobsStatus {
     /// The jobs with a run that is still in progress, although no server is waiting for its result.
     pub running: Vec<String>,
     pub long_runs: Vec<LongRun>,
+    /// The `forbid` jobs that dkron has started beside an earlier run within the last hour.
+    pub overlaps: Vec<OverlappedRun>,
+    /// The nodes with an untested release of dkron on which a trial run has not shown all that the proofs need.
+    pub unproven_nodes: Vec<UnprovenNode>,
     /// The enabled jobs with an invalid value for `dkron-ha.io/expected-duration`.
     pub invalid_expected_duration: Vec<String>,
     /// The enabled jobs with an `@every` period of an hour or more, which do not ask for catch-up.
@@ -79,7 +85,7 @@ impl JobsStatus {
     /// The CLI's view of what the sidecar has found. It lacks the lost results.
     pub fn unfinished(&self) -> Unfinished {
         let blocked = self.blocked.iter().map(|blocked| blocked.job.clone()).collect();
-        Unfinished { running: self.running.iter().cloned().collect(), blocked, lost: BTreeMap::new() }
+        Unfinished { running: self.running.iter().cloned().collect(), blocked, ..Unfinished::default() }
     }
 
     pub fn scheduler_started_at(&self) -> Option<Timestamp> {
@@ -168,6 +174,33 @@ pub struct BlockedJob {
     pub detail: String,
 }
 
+/// A run of a job with `concurrency: forbid`, beside which dkron has started the next one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OverlappedRun {
+    pub job: String,
+    /// The dkron node of the earlier run.
+    pub node: String,
+    pub started_at: Timestamp,
+    pub next_started_at: Timestamp,
+    /// Whether the earlier run is known to have been alive then. Otherwise there is just no proof that it had ended.
+    pub is_certain: bool,
+}
+
+impl OverlappedRun {
+    pub fn new(earlier: &Execution, next_started_at: Timestamp, is_certain: bool) -> Self {
+        let (job, node) = (earlier.job_name.clone(), earlier.node_name.clone());
+        Self { job, node, started_at: earlier.started_at, next_started_at, is_certain }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnprovenNode {
+    pub node: String,
+    #[serde(flatten)]
+    pub trial: TrialRun,
+}
+
 /// Why the sidecar has not closed an unfinished execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -182,7 +215,7 @@ pub enum BlockCause {
     NotificationStuck,
     /// The container has a leftover process or socket that may or may not belong to the run.
     Ambiguous,
-    /// The node's dkron version is one for which the wrapper can only observe shell jobs.
+    /// Nothing has shown that the node's dkron opens a socket for each run, so only shell jobs can be observed.
     UnsupportedVersion,
     /// The run was cut off, but the service that it called may still be working on it.
     RemoteWork,

@@ -71,6 +71,8 @@ pub struct LiveMember {
     pub name: String,
     pub ip: Option<IpAddr>,
     pub is_server: bool,
+    /// The Serf tag `version`.
+    pub version: Option<String>,
 }
 
 /// Counts the live nodes that can run a job, once for each set of tags.
@@ -96,6 +98,7 @@ impl Survey {
             name: member.name.clone(),
             ip: member.addr,
             is_server: member.is_server(),
+            version: member.tags.get("version").map(|version| excerpt(version, MAX_TAGS_BYTES)),
         });
         let tags = nodes.local.iter().filter(live).flat_map(|member| &member.tags.0);
         let tags = tags.filter(|(key, _)| !INTERNAL_TAGS.contains(&key.as_str()));

@@ -7,8 +7,10 @@
 //! | [`watchlist`] | Whose executions are read, and which of them are followed? |
 //! | [`proof`] | Has the run behind an unfinished execution ended? |
 //! | [`watch`] | What is the next step for that execution? |
+//! | [`waits`] | Which jobs have to be disabled or enabled again? |
 
 pub mod proof;
 pub mod scan;
+pub mod waits;
 pub mod watch;
 pub mod watchlist;

@@ -115,12 +115,7 @@ pub fn needs_wrapper(execution: &Execution, is_dispatched: bool, member: &Member
 
 pub fn assess(execution: &Execution, evidence: &EndEvidence<'_>) -> RunState {
     let is_alive = evidence.member.is_some_and(Member::is_alive);
-    let is_server = evidence.member.is_none_or(Member::is_server);
-    let activity = evidence.activity.filter(|activity| {
-        let signature = Signature { namespace: &activity.namespace, node: activity.node.as_deref() };
-        // Without a name, only Serf can vouch for the address.
-        (is_alive || signature.node.is_some()) && signature.is_of(&execution.node_name, is_server, evidence.namespace)
-    });
+    let activity = answer_of_its_node(execution, evidence);
     let started_at = execution.started_at.as_millisecond();
     let same_container = activity.filter(|activity| activity.since.is_some_and(|since| since <= started_at));
     if evidence.is_dispatched {
@@ -150,6 +145,31 @@ pub fn assess(execution: &Execution, evidence: &EndEvidence<'_>) -> RunState {
     RunState::Unproven(if activity.is_some() { BlockCause::PodReplaced } else { BlockCause::NodeUnreachable })
 }
 
+/// Whether the node shows this very run. [`RunState::Running`] only says that something may be it, which includes a later
+/// run of the same job. `next_start` is when the job was next dispatched.
+pub fn is_seen(execution: &Execution, evidence: &EndEvidence<'_>, next_start: Option<Timestamp>) -> bool {
+    let Some(activity) = answer_of_its_node(execution, evidence) else { return false };
+    let is_of_this_run = |time: i64| {
+        let can_be_next = next_start.is_some_and(|next| time >= *start_window(next.as_millisecond()).start());
+        start_window(execution.started_at.as_millisecond()).contains(&time) && !can_be_next
+    };
+    if evidence.is_shell_job {
+        activity.processes.iter().any(|it| it.identified && !it.orphaned && is_of_this_run(it.started_at))
+    } else {
+        activity.sockets.iter().filter_map(|socket| socket.created_at).any(is_of_this_run)
+    }
+}
+
+fn answer_of_its_node<'a>(execution: &Execution, evidence: &EndEvidence<'a>) -> Option<&'a RunActivity> {
+    let is_alive = evidence.member.is_some_and(Member::is_alive);
+    let is_server = evidence.member.is_none_or(Member::is_server);
+    evidence.activity.filter(|activity| {
+        let signature = Signature { namespace: &activity.namespace, node: activity.node.as_deref() };
+        // Without a name, only Serf can vouch for the address.
+        (is_alive || signature.node.is_some()) && signature.is_of(&execution.node_name, is_server, evidence.namespace)
+    })
+}
+
 /// The times at which the socket and the process of a run that started at `started_at` can appear to have been created.
 pub fn start_window(started_at: i64) -> RangeInclusive<i64> {
     started_at - CLOCK_TOLERANCE_MILLIS..=started_at + START_WINDOW_MILLIS
@@ -170,10 +190,10 @@ fn assess_live_container(started_at: i64, activity: &RunActivity, evidence: &End
         process.orphaned && process.started_at >= earliest
     });
     if !evidence.is_shell_job {
-        // The socket per run is a detail of how dkron calls its plugins, so its absence only proves something for the
-        // versions that are known to open it.
-        let release = evidence.member.and_then(|member| member.tags.release());
-        if !release.is_some_and(|release| ([4, 0, 9]..[4, 2, 0]).contains(&release)) {
+        // The socket per run is a detail of how dkron calls its plugins, so its absence only proves something if this
+        // dkron is known to open it.
+        let is_known = evidence.member.is_some_and(|member| member.tags.release().is_known_to_open_run_sockets());
+        if !is_known && !activity.opens_run_sockets {
             return RunState::Unproven(BlockCause::UnsupportedVersion);
         }
         if activity.sockets.iter().filter_map(|socket| socket.created_at).any(|time| start_window.contains(&time)) {
@@ -342,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn other_executors_are_judged_by_their_socket_on_known_versions_only() {
+    fn other_executors_are_judged_by_their_socket_if_dkron_is_known_to_open_one() {
         let verdict = |version: &str, created_at| {
             assess_with(|case| {
                 case.is_shell_job = false;
@@ -354,8 +374,15 @@ mod tests {
         assert_eq!(verdict("4.1.2", None), AMBIGUOUS);
         assert_eq!(verdict("4.1.2", Some(START - 5000)), ENDED);
         assert_eq!(verdict("4.1.2", Some(START + 30_000)), ENDED);
-        for version in ["4.2.0", "devel"] {
+        assert_eq!(verdict("4.2.1", Some(0)), ENDED);
+        for version in ["4.0.8", "4.9.0", "devel"] {
             assert_eq!(verdict(version, Some(0)), RunState::Unproven(BlockCause::UnsupportedVersion));
+            let after_a_trial = assess_with(|case| {
+                case.is_shell_job = false;
+                case.member.tags.0.insert("version".into(), version.into());
+                case.activity().opens_run_sockets = true;
+            });
+            assert_eq!(after_a_trial, ENDED);
         }
     }
 

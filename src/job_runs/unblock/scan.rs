@@ -29,6 +29,8 @@ const ROUTINE_INTERVAL: SignedDuration = SignedDuration::from_mins(5);
 /// Why a job's executions should be read. The most urgent reason sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
+    /// dkron may start the job beside a run that it does not count.
+    RunOverlooked,
     /// The job has been due since its last result, or had an unfinished execution at the last read.
     ResultMissing,
     Unscheduled,

@@ -1,19 +1,30 @@
 //! Decides whose executions a search reads, and keeps the unfinished ones that it finds.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::scan::{self, Priority};
-use super::watch::WatchedRun;
+use super::waits::{Change, Waits};
+use super::watch::{NextRun, Wait, WatchedRun};
 use crate::dkron::types::{Execution, Job, Member};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Unfinished;
 use crate::job_runs::long_runs::{self, LongRun};
-use crate::job_runs::overview::response::BlockedJob;
+use crate::job_runs::overview::response::{BlockedJob, OverlappedRun};
+use crate::job_runs::schedule::is_one_off;
 
 /// A job's descendants beyond this number are ignored.
 const MAX_DESCENDANTS: usize = 1000;
+
+/// The sidecar notices an election a moment after it, and the scheduler may start runs in between.
+const ELECTION_NOTICE_DELAY: SignedDuration = SignedDuration::from_secs(2);
+
+/// For this long after dkron has given a run up, its node is asked about it even if the job has run again.
+const RECENTLY_GIVEN_UP: SignedDuration = SignedDuration::from_mins(10);
+
+/// Two runs only count as overlapping by their recorded times if they do so for this long. Their nodes' clocks differ.
+const MIN_RECORDED_OVERLAP: SignedDuration = SignedDuration::from_secs(2);
 
 #[derive(Default)]
 pub struct Watchlist {
@@ -23,10 +34,11 @@ pub struct Watchlist {
     lost: BTreeMap<String, BTreeMap<Timestamp, String>>,
     /// When each job's executions were last read.
     last_read: HashMap<Box<str>, Timestamp>,
-    /// The jobs with a limit whose executions this leader has read.
+    /// The `forbid` jobs, and the jobs with a limit, whose executions this leader has read.
     searched: HashSet<Box<str>>,
     /// The unfinished executions, by job name.
     runs: BTreeMap<String, Vec<WatchedRun>>,
+    pub waits: Waits,
 }
 
 /// A job whose executions should be read.
@@ -35,6 +47,8 @@ pub struct Candidate<'a> {
     is_blocking: bool,
     priority: Priority,
     last_read: Option<Timestamp>,
+    /// A `forbid` job's executions in `/v1/busy`.
+    dispatched: Vec<Execution>,
 }
 
 impl Candidate<'_> {
@@ -47,6 +61,16 @@ impl Candidate<'_> {
 /// Whether a search needs `/v1/busy` and dkron's version.
 pub fn needs_dispatched(jobs: &Jobs) -> bool {
     jobs.all().iter().any(is_followed) || gone_members(jobs).next().is_some()
+}
+
+/// Whether a search looks at the job at all.
+pub fn is_searched(job: &Job) -> bool {
+    !job.disabled || job.awaits_result()
+}
+
+/// When the job was first dispatched after `run`.
+fn next_dispatch(run: &Execution, stored: &[Execution]) -> Option<Timestamp> {
+    stored.iter().filter(|other| other.has_started() && other.group > run.group).map(Execution::dispatched_at).min()
 }
 
 fn is_followed(job: &Job) -> bool {
@@ -64,7 +88,8 @@ impl Watchlist {
 
     /// Forgets the jobs that are deleted or disabled.
     pub fn begin_search(&mut self, jobs: &Jobs) {
-        let is_enabled = |name: &str| jobs.get(name).is_some_and(|job| !job.disabled);
+        self.waits.observe(jobs);
+        let is_enabled = |name: &str| jobs.get(name).is_some_and(is_searched);
         self.last_read.retain(|name, _| is_enabled(name));
         self.searched.retain(|name| is_enabled(name));
         self.runs.retain(|name, _| is_enabled(name));
@@ -86,6 +111,9 @@ impl Watchlist {
         let inherited = self.followed(job).filter(|run| may_hide_a_run && run.dispatched_at() < self.elected_by);
         let inherited: Vec<_> =
             inherited.filter(|run| !dispatched.iter().any(|busy| busy.is_same(run))).cloned().collect();
+        if self.may_have_overlooked_run(job, &dispatched, is_blocking, now) {
+            return Some(Candidate { job, is_blocking, priority: Priority::RunOverlooked, last_read, dispatched });
+        }
         let priority = if may_hide_a_run && (!inherited.is_empty() || !self.searched.contains(&job.name)) {
             self.track(job, jobs, [dispatched, inherited].concat(), false);
             Some(Priority::ResultMissing)
@@ -101,27 +129,99 @@ impl Watchlist {
         } else {
             None
         };
-        Some(Candidate { job, is_blocking, priority: priority?, last_read })
+        Some(Candidate { job, is_blocking, priority: priority?, last_read, dispatched: Vec::new() })
     }
 
-    /// Takes the candidate's `unfinished` executions, whose read began at `read_at`.
-    pub fn record_read(
-        &mut self,
-        candidate: &Candidate<'_>,
-        jobs: &Jobs,
-        mut unfinished: Vec<Execution>,
-        read_at: Timestamp,
-    ) {
+    /// Whether the job may have a run that dkron [overlooks](super::watch), whatever else it is running.
+    fn may_have_overlooked_run(&self, job: &Job, dispatched: &[Execution], is_blocking: bool, now: Timestamp) -> bool {
+        // A retry follows a failure, and dkron also records one when it gives a run up.
+        let is_new_suspect = job.last_error.is_some()
+            && !self.searched.contains(&job.name)
+            && (job.last_error >= job.last_success || !dispatched.is_empty());
+        let has_left_busy = |run: &WatchedRun| !dispatched.iter().any(|busy| busy.is_same(&run.execution));
+        let mut followed = self.runs.get(&*job.name).into_iter().flatten();
+        self.waits.is_marked(&job.name)
+            || followed.any(|run| run.is_waited_for() || (run.is_at_risk(now) && has_left_busy(run)))
+            || (is_blocking && is_new_suspect)
+    }
+
+    /// Takes the candidate's `stored` executions, whose read began at `read_at`.
+    pub fn record_read(&mut self, candidate: &Candidate<'_>, jobs: &Jobs, stored: &[Execution], read_at: Timestamp) {
         let Candidate { job, is_blocking, .. } = *candidate;
-        self.searched.extend(long_runs::has_limit(job).then(|| job.name.clone()));
-        let is_inherited = |run: &Execution| run.dispatched_at() < self.elected_by && !self.is_lost(run);
-        let is_timed =
-            |run: &Execution| long_runs::has_limit(job) && self.followed(job).any(|other| other.is_same(run));
-        unfinished.retain(|run| is_blocking || is_inherited(run) || is_timed(run));
-        if unfinished.is_empty() || (is_blocking && self.runs.contains_key(&*job.name)) {
+        self.searched.extend((is_blocking || long_runs::has_limit(job)).then(|| job.name.clone()));
+        let mut unfinished: Vec<_> =
+            stored.iter().filter(|run| self.is_worth_following(candidate, run, stored, read_at)).cloned().collect();
+        let is_settled = unfinished.iter().all(|run| run.given_up.is_some());
+        if !candidate.dispatched.is_empty() {
+            self.last_read.remove(&job.name);
+        } else if is_settled || (is_blocking && self.runs.contains_key(&*job.name)) {
             self.last_read.insert(job.name.clone(), read_at);
         }
+        // Erasing an execution does not end its run.
+        let waited_for = self.runs.get(&*job.name).into_iter().flatten().filter(|run| run.is_waited_for());
+        let erased = waited_for.map(|run| &run.execution).filter(|run| !stored.iter().any(|it| it.is_same(run)));
+        for run in candidate.dispatched.iter().chain(erased) {
+            if !unfinished.iter().any(|known| known.is_same(run)) {
+                unfinished.push(run.clone());
+            }
+        }
         self.track(job, jobs, unfinished, is_blocking);
+
+        let has_inherited_mark = self.waits.is_unread(&job.name);
+        self.waits.record_read(&job.name, !stored.is_empty());
+        let first_start = self.first_start();
+        for run in self.runs.get_mut(&*job.name).into_iter().flatten() {
+            run.next_run = match next_dispatch(&run.execution, stored) {
+                None => NextRun::None,
+                Some(at) if at >= first_start => NextRun::UnderThisLeader(at),
+                Some(at) => NextRun::UnderEarlierLeader(at),
+            };
+            if has_inherited_mark && run.next_run == NextRun::None && run.wait == Wait::NotNeeded {
+                run.wait = Wait::Needed;
+            }
+        }
+        if is_blocking {
+            self.find_recorded_overlaps(stored);
+        }
+    }
+
+    fn is_worth_following(
+        &self,
+        candidate: &Candidate<'_>,
+        run: &Execution,
+        all: &[Execution],
+        now: Timestamp,
+    ) -> bool {
+        let Candidate { job, is_blocking, .. } = *candidate;
+        let is_followed = self.followed(job).any(|other| other.is_same(run));
+        match run.ended_at() {
+            None => {
+                let is_inherited = run.dispatched_at() < self.elected_by && !self.is_lost(run);
+                is_blocking || is_inherited || (long_runs::has_limit(job) && is_followed)
+            }
+            Some(end) if is_blocking && run.lacks_result() => {
+                is_followed || now.duration_since(end) < RECENTLY_GIVEN_UP || next_dispatch(run, all).is_none()
+            }
+            Some(_) => false,
+        }
+    }
+
+    /// Finds the retries that an earlier leader had sent, and that ended after this one had started the job again.
+    fn find_recorded_overlaps(&mut self, stored: &[Execution]) {
+        let first_start = self.first_start();
+        for retry in stored.iter().filter(|run| run.attempt > 1 && run.dispatched_at() < first_start) {
+            let next_start = next_dispatch(retry, stored).filter(|at| *at >= first_start && !retry.lacks_result());
+            if let Some((next_start, end)) = next_start.zip(retry.ended_at())
+                && end.duration_since(next_start) >= MIN_RECORDED_OVERLAP
+            {
+                self.waits.record_overlap(OverlappedRun::new(retry, next_start, true));
+            }
+        }
+    }
+
+    /// The earliest time at which this leader can have started a run.
+    fn first_start(&self) -> Timestamp {
+        self.elected_by - ELECTION_NOTICE_DELAY
     }
 
     /// Replaces the job's unfinished executions, and keeps what is known about those that were already followed.
@@ -130,12 +230,18 @@ impl Watchlist {
         for execution in executions {
             let position = known.iter().position(|other| other.execution.is_same(&execution));
             let mut run = if let Some(index) = position {
-                known.swap_remove(index)
+                let mut run = known.swap_remove(index);
+                run.execution = execution;
+                run
             } else {
                 let family = jobs.descendants(&job.name, MAX_DESCENDANTS).into_iter().chain([job]);
                 WatchedRun::new(execution, job.work(), family.map(|job| job.name.clone()).collect())
             };
             run.is_blocking = is_blocking;
+            // A job that is due only once has no next run to hold back, and saving it again could repeat its run.
+            if job.parent_job.is_empty() && is_one_off(&job.schedule) {
+                run.wait = Wait::Over;
+            }
             self.runs.entry(job.name.to_string()).or_default().push(run);
         }
     }
@@ -158,11 +264,32 @@ impl Watchlist {
     }
 
     pub fn keep(&mut self, run: WatchedRun) {
+        if let Some(overlap) = run.to_overlap() {
+            self.waits.record_overlap(overlap);
+        }
         self.runs.entry(run.execution.job_name.clone()).or_default().push(run);
     }
 
-    pub fn forget(&mut self, job: &str) {
-        self.runs.remove(job);
+    /// Ends the job's wait for the executions with these IDs, because a person has said that their runs have ended.
+    pub fn end_waits(&mut self, job: &str, executions: &[String]) {
+        for run in self.runs.get_mut(job).into_iter().flatten() {
+            if executions.contains(&run.execution.id()) {
+                run.wait = Wait::Over;
+            }
+        }
+    }
+
+    /// Forgets the job's executions with these IDs.
+    pub fn forget(&mut self, job: &str, executions: &[String]) {
+        if let Some(runs) = self.runs.get_mut(job) {
+            runs.retain(|run| !executions.contains(&run.execution.id()));
+        }
+        self.runs.retain(|_, runs| !runs.is_empty());
+    }
+
+    pub fn wait_changes(&self) -> BTreeMap<String, Change> {
+        let waited_for = self.runs.values().flatten().filter(|run| run.is_waited_for());
+        self.waits.changes(&waited_for.map(|run| &*run.execution.job_name).collect::<BTreeSet<_>>())
     }
 
     pub fn record_lost(&mut self, execution: &Execution) {
@@ -186,6 +313,8 @@ impl Watchlist {
         Unfinished {
             running: running.map(|(job, _)| job.clone()).collect(),
             blocked: blocked.iter().map(|blocked| blocked.job.clone()).collect(),
+            waiting: self.waits.marked(),
+            waited_until: self.waits.ended_at(),
             lost: self.lost.clone(),
         }
     }
@@ -201,7 +330,7 @@ mod tests {
         let jobs = Jobs::new(vec![job.clone()], at(200));
         watchlist.begin_search(&jobs);
         if let Some(candidate) = watchlist.consider(job, &jobs, dispatched.to_vec(), job.can_be_blocked(), at(200)) {
-            watchlist.record_read(&candidate, &jobs, stored.to_vec(), at(200));
+            watchlist.record_read(&candidate, &jobs, stored, at(200));
         }
         watchlist.followed(job).map(|run| run.started_at).collect()
     }

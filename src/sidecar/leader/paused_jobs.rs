@@ -67,14 +67,18 @@ impl PausedJobs {
     }
 }
 
-/// A job that waits for an earlier run is due all the same. The audit sees it as enabled but [blocked](awaiting_runs), so
+/// A job that waits for an earlier run is due all the same. The audit sees it as enabled but [waiting](waiting_jobs), so
 /// that it reports the runs that the job misses, and catches them up only afterwards.
 pub(super) fn treat_waiting_as_enabled(jobs: &mut [Job]) {
-    jobs.iter_mut().filter(|job| Mark::of(job) == Some(Mark::AwaitingRun)).for_each(|job| job.disabled = false);
+    for job in jobs {
+        if Mark::of(job).is_some_and(Mark::is_waiting) && !job.is_paused() {
+            job.disabled = false;
+        }
+    }
 }
 
-pub(super) fn awaiting_runs(jobs: &Jobs) -> impl Iterator<Item = String> {
+pub(super) fn waiting_jobs(jobs: &Jobs) -> impl Iterator<Item = String> {
     let is_waiting =
-        |job: &&Job| job.restore_mark().and_then(|text| Mark::parse(text, true)) == Some(Mark::AwaitingRun);
+        |job: &&Job| job.restore_mark().and_then(|text| Mark::parse(text, true)).is_some_and(Mark::is_waiting);
     jobs.all().iter().filter(is_waiting).map(|job| job.name.to_string())
 }

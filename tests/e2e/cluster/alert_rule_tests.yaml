@@ -287,6 +287,18 @@ tests:
   - {eval_time: 17m, expr: *firing, exp_samples: []}
   - {eval_time: 20m, expr: *firing, exp_samples: [{labels: '{alertname="DkronJobsMisconfigured", dkron_cluster="invalid"}', value: 1}]}
 
+- name: overlapping runs
+  interval: 1m
+  input_series:
+  - *webhook
+  # The overlap is found in minute 5, and its leader is replaced in minute 10.
+  - {series: 'dkron_ha_label_findings{code="DKHA-627", severity="warning", namespace="a", dkron_cluster="overlaps", pod="overlaps-0"}', values: _x5 1x4 stale}
+  promql_expr_test:
+  - {eval_time: 4m, expr: *firing, exp_samples: []}
+  - {eval_time: 5m, expr: *firing, exp_samples: &overlaps [{labels: '{alertname="DkronRunsOverlapped", dkron_cluster="overlaps"}', value: 1}]}
+  - {eval_time: 20m, expr: *firing, exp_samples: *overlaps}
+  - {eval_time: 25m, expr: *firing, exp_samples: []}
+
 - name: held jobs
   interval: 1m
   input_series:

@@ -64,7 +64,7 @@ impl FakeDkron {
     pub fn with_jobs(cluster_id: &str, jobs: BTreeMap<String, Job>) -> Self {
         Self {
             cluster_id: cluster_id.into(),
-            version: "4.1.2",
+            version: "4.2.1",
             rpc_port: free_port(),
             scheduler: Scheduler::Started,
             is_follower: false,
@@ -130,6 +130,7 @@ impl FakeDkron {
                 "namespace": "jobs", "node": "dkron-0", "now": now * 1000, "since": 1, "until": now * 1000,
                 "lines": self.run_log,
             }),
+            ["v1", "trial-run"] => json!({"opensRunSockets": false, "logsReceivedRuns": true}),
             ["v1", "zones", ""] => json!({"file": null}),
             ["v1", "runs", ..] if self.processes.is_some() => json!({
                 "namespace": "jobs", "pod": "dkron-0", "node": "dkron-0", "since": 0, "now": now,

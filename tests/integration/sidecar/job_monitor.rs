@@ -3,6 +3,7 @@
 
 mod faults;
 mod requests;
+mod waits;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -97,7 +97,7 @@ pub fn sample_pod() -> Value {
     let Options { cpu_request, cpu_limit, memory_request, memory_limit, .. } = Options::builtin();
     let container = json!({
         "name": "dkron",
-        "image": "dkron/dkron:4.1.2",
+        "image": "dkron/dkron:4.2.1",
         "args": ["agent", "--retry-join=dkron"],
         "resources": {
             "requests": {"cpu": cpu_request, "memory": memory_request},

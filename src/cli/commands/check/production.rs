@@ -79,7 +79,7 @@ fn find_faults(snapshot: &NamespaceSnapshot<'_>, budgets: &ApiResult<Vec<PodDisr
             (
                 member.has_pinned_version(),
                 "the image's tag can move",
-                "name a full version, such as 4.1.2, or a digest",
+                "name a full version, such as 4.2.1, or a digest",
             ),
             (member.runs_as_non_root(), "dkron may run as root", "set runAsNonRoot and runAsUser"),
             (profile.encrypts_gossip || profile.may_have_hidden_settings, "anyone can join", "set DKRON_ENCRYPT"),

@@ -29,7 +29,7 @@ spec:
     spec:
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         args:
         - agent
         - --server
@@ -68,7 +68,7 @@ spec:
     spec:
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         args: [agent, --tag=worker=cron]
 ---
 apiVersion: v1
@@ -79,5 +79,5 @@ metadata:
 spec:
   containers:
   - name: dkron
-    image: dkron/dkron:4.1.2
+    image: dkron/dkron:4.2.1
     args: [agent, --server, --bootstrap-expect=1]

@@ -118,6 +118,7 @@ impl List {
                 _ if Mark::of(job) == Some(Mark::AwaitingRun) => JobState::Waiting,
                 (true, _) => JobState::Blocked,
                 _ if too_long.contains(&*job.name) => JobState::TooLong,
+                _ if Mark::of(job) == Some(Mark::AwaitingResult) && !job.is_paused() => JobState::Waiting,
                 (false, true) => own_state.min(JobState::Running),
                 (false, false) if undelivered.contains(&*job.name) => own_state.min(JobState::Undelivered),
                 (false, false) if never_run.contains(&*job.name) => own_state.min(JobState::NeverRuns),

@@ -22,6 +22,7 @@ use crate::common::text::{as_argument, count_of, list_names};
 use crate::dkron::Dkron;
 use crate::job_backup::apply::Writer;
 use crate::job_backup::definition::JobSummary;
+use crate::job_backup::pause::Mark;
 use crate::job_backup::plan;
 use crate::job_backup::restore::Target as _;
 use crate::job_backup::source::JobSource;
@@ -147,8 +148,9 @@ impl PauseTarget {
             Some(pause) => job.has_pause || (!job.disabled && job.repeats_from.is_none_or(|due| due > pause.since)),
             None => job.has_pause,
         };
+        let can_change = |job: &&JobSummary| matches!(job.mark, None | Some(Mark::AwaitingResult));
         let (selected, restored): (Vec<_>, Vec<_>) =
-            self.select(listed)?.into_iter().filter(needs_change).partition(|job| job.mark.is_none());
+            self.select(listed)?.into_iter().filter(needs_change).partition(can_change);
         let advice = "not all jobs were changed; it is safe to repeat the command";
         let save = async |listed: &JobSource, jobs: &[&JobSummary]| {
             let applied = writer.apply_all(&plan::change_pause(&listed.jobs, jobs, pause), listed).await?;

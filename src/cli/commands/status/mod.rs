@@ -16,14 +16,17 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::cli::terminal::text_wrap::{COLUMNS, printable, wrap};
+use crate::common::dkron_release::Release;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::{Obstacle, PodExt as _};
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{annotation, env};
+use crate::common::protocol::runs::TrialRun;
 use crate::common::protocol::state::{Phase, WrapperState};
+use crate::common::text::Names;
 use crate::common::text::count_of;
 use crate::controller::rollout::ReportedStatus;
-use crate::dkron::types::{Execution, Member, NEWEST_TESTED_RELEASE};
+use crate::dkron::types::{Execution, Member};
 use crate::health::{Cluster, Finding, JobsReport, Severity};
 use crate::job_runs::overview::response::JobsStatus;
 use jobs::{format_age, format_jobs};
@@ -188,10 +191,31 @@ impl ClusterStatus {
 
     fn version_note(&self) -> Option<String> {
         let live = self.members.iter().flatten().filter(|member| member.is_alive());
-        let newest = live.filter_map(|member| member.tags.release()).max().filter(|it| *it > NEWEST_TESTED_RELEASE)?;
-        let [newest, tested] =
-            [newest, NEWEST_TESTED_RELEASE].map(|release| release.map(|it| it.to_string()).join("."));
-        Some(format!("Note: dkron {newest} is newer than {tested}, the last that this dkron-ha was tested with"))
+        let newest = live.map(|member| member.tags.release()).max().filter(|release| !release.is_tested())?;
+        let unproven = self.jobs().map_or(&[][..], |jobs| &jobs.unproven_nodes);
+        let nodes_without = |is_shown: fn(&TrialRun) -> bool| -> Names {
+            unproven.iter().filter(|node| !is_shown(&node.trial)).map(|node| &*node.node).collect()
+        };
+        let (without_sockets, without_log) =
+            (nodes_without(|trial| trial.opens_run_sockets), nodes_without(|trial| trial.logs_received_runs));
+        if newest == Release::Unnumbered && unproven.is_empty() {
+            return None;
+        }
+        let tested = Release::NEWEST_TESTED;
+        let mut sentences = vec![format!("Note: dkron {newest} has not been tested with this dkron-ha; {tested} has")];
+        if without_sockets.count > 0 {
+            sentences.push(format!(
+                "A trial run has shown no socket on {without_sockets}, so a forbid job that loses a result there needs \
+                 `dkron-ha jobs unblock`, unless it is a shell job"
+            ));
+        }
+        if without_log.count > 0 {
+            sentences.push(format!(
+                "A trial run has left no known log line on {without_log}, so a run that was due there when the leader \
+                 was lost can be unknown, and is then not caught up"
+            ));
+        }
+        Some(sentences.join(". "))
     }
 
     fn format_findings(&self) -> String {

@@ -102,7 +102,7 @@ fn notes_only_a_dkron_that_is_newer_than_the_tested_ones() {
             from_value(json!([{"Name": "a", "Addr": null, "Status": 1, "Tags": {"version": version}}])).unwrap();
         ClusterStatus { members, ..cluster([]) }.to_string().contains("Note: dkron")
     };
-    assert_eq!(["3.2.7", "4.1.2", "devel", "v4.10.0"].map(has_note), [false, false, false, true]);
+    assert_eq!(["3.2.7", "4.2.1", "devel", "v4.10.0"].map(has_note), [false, false, false, true]);
 }
 
 #[test]

@@ -335,7 +335,10 @@ fn a_retry_is_not_started_for_the_nodes_that_succeeded_or_after_a_broken_stream(
     assert_eq!(misses(&[failed(40, 10)]), [(Cause::NodeGone, true)]);
     let on_b = Execution { node_name: "b".into(), ..finished(40, 1) };
     assert_eq!(misses(&[failed(40, 10), on_b]), [(Cause::NodeGone, false)]);
-    assert_eq!(misses(&[Execution { has_broken_stream: true, ..failed(40, 10) }]), []);
+    assert_eq!(
+        misses(&[Execution { given_up: Some(crate::dkron::types::GivenUp::BrokenStream), ..failed(40, 10) }]),
+        []
+    );
 }
 
 #[test]

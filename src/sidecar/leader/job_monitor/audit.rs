@@ -211,7 +211,7 @@ impl Steps<'_> {
         dispatch_limit: SignedDuration,
     ) -> Observed<'a> {
         let mut unfinished = self.term.unfinished.borrow().clone();
-        unfinished.blocked.extend(jobs.into_iter().flat_map(paused_jobs::awaiting_runs));
+        unfinished.waiting.extend(jobs.into_iter().flat_map(paused_jobs::waiting_jobs));
         Observed {
             jobs,
             requests: requests.iter().filter(|request| request.is_valid_at(Timestamp::now())).cloned().collect(),

@@ -48,6 +48,8 @@ fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
         diagnostics::JOBS_WITHOUT_NODE => Some("JobsWithoutNode"),
         diagnostics::LEADER_SERVICE_WRONG => Some("LeaderServiceWrong"),
         diagnostics::RUN_TOO_LONG => Some("RunTooLong"),
+        diagnostics::RELEASES_MIXED => Some("ReleasesMixed"),
+        diagnostics::RUNS_OVERLAPPED => Some("RunsOverlapped"),
         diagnostics::EXPECTED_DURATION_INVALID => Some("ExpectedDurationInvalid"),
         _ => None,
     }

@@ -7,6 +7,7 @@
 //! | `term` | what the loops of one scheduler's term pass to each other | no |
 //! | `unblock` | finds and closes lost executions | yes |
 //! | `audit` | runs the audit, publishes its Events, and writes the scheduler's heartbeat | yes |
+//! | `trials` | has the wrappers observe an untested release of dkron | yes |
 //! | `findings` | publishes what is wrong with the cluster | yes |
 //! | `records` | the Lease and the ConfigMap | yes |
 
@@ -14,6 +15,7 @@ mod audit;
 mod findings;
 mod records;
 mod term;
+mod trials;
 mod unblock;
 
 use std::time::{Duration, Instant};
@@ -109,6 +111,7 @@ async fn run_term(
     tokio::select! {
         () = unblocker.run(&term.jobs, &term.unfinished) => false,
         () = audit.run(&term) => false,
+        () = trials::run(context, &term.jobs) => false,
         () = JobReader::new(context, &term.jobs).run(backup, is_leader.clone()) => false,
         has_seen_stop = follow_scheduler(context, &term, is_leader) => has_seen_stop,
     }

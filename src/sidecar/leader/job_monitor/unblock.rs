@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::FutureExt as _;
 use k8s_openapi::jiff::Timestamp;
+use kube::runtime::events::EventType;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
@@ -13,13 +14,15 @@ use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::types::{Execution, Member, Work};
-use crate::dkron::{DkronError, grpc};
+use crate::dkron::{DkronError, Written, grpc};
+use crate::job_backup::pause::{self, Mark};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Unfinished;
 use crate::job_runs::overview::response::{BlockedJob, UnblockRequest};
 use crate::job_runs::read_budget::Budget;
 use crate::job_runs::unblock::proof::{self, EndEvidence, FollowUp, RunState};
 use crate::job_runs::unblock::scan;
+use crate::job_runs::unblock::waits::Change;
 use crate::job_runs::unblock::watch::{Input, Policy, Step, WatchedRun};
 use crate::job_runs::unblock::watchlist::{self, Candidate, Watchlist};
 use crate::sidecar::leader::context::{Context, MONITORING};
@@ -63,6 +66,7 @@ impl<'a> Unblocker<'a> {
             let mut result = list_error.borrow_and_update().clone().map_or(last_search.clone(), Err).and(result);
             if !matches!(result, Err(DkronError::UnknownFormat { .. })) {
                 result = result.and(self.follow_up().await);
+                result = result.and(self.change_waits().await);
             }
             let is_idle = self.watchlist.is_empty() && result.is_ok();
             self.report(result.err(), found).await;
@@ -88,15 +92,15 @@ impl<'a> Unblocker<'a> {
         let mut dispatched = BTreeMap::<_, Vec<_>>::new();
         if watchlist::needs_dispatched(jobs) {
             blocks_on_lost_results = match &jobs.nodes {
-                Some(nodes) => nodes.leader.blocks_on_lost_results(),
-                None => self.context.dkron().own_tags().await?.blocks_on_lost_results(),
+                Some(nodes) => nodes.leader.release().blocks_on_lost_results(),
+                None => self.context.dkron().own_tags().await?.release().blocks_on_lost_results(),
             };
             for execution in self.context.dkron().dispatched_executions().await? {
                 dispatched.entry(execution.job_name.clone()).or_default().push(execution);
             }
         }
         let (mut queue, now) = (Vec::new(), Timestamp::now());
-        for job in jobs.all().iter().filter(|job| !job.disabled) {
+        for job in jobs.all().iter().filter(|job| watchlist::is_searched(job)) {
             consume_budget().await;
             let executions = dispatched.remove(&*job.name).unwrap_or_default();
             let is_blocking = job.can_be_blocked() && blocks_on_lost_results;
@@ -109,18 +113,70 @@ impl<'a> Unblocker<'a> {
             if !self.budget.is_available(read_at) {
                 break;
             }
-            let unfinished = self.read_unfinished(&candidate.job.name).await;
+            let stored = self.read_executions(&candidate.job.name, candidate.job.forbids_overlap()).await;
             self.budget.charge(Timestamp::now().duration_since(read_at));
-            result = result.and(unfinished.map(|runs| self.watchlist.record_read(&candidate, jobs, runs, read_at)));
+            result = result.and(stored.map(|runs| self.watchlist.record_read(&candidate, jobs, &runs, read_at)));
         }
         let found = self.watchlist.long_runs(jobs);
         self.context.show(|status| status.long_runs = found);
         result
     }
 
-    async fn read_unfinished(&self, job: &str) -> Result<Vec<Execution>, DkronError> {
-        let executions = self.context.dkron().executions_or_empty(job).await?;
-        Ok(executions.into_iter().filter(|execution| execution.ended_at().is_none()).collect())
+    /// Only for a `forbid` job does it matter which executions dkron has given up.
+    async fn read_executions(&self, job: &str, forbids_overlap: bool) -> Result<Vec<Execution>, DkronError> {
+        let dkron = self.context.dkron();
+        if forbids_overlap { dkron.executions_with_causes(job).await } else { dkron.executions_or_empty(job).await }
+    }
+
+    /// Reads the run's execution again, and returns whether the node's result is still missing.
+    async fn lacks_result(&self, run: &mut WatchedRun) -> Result<bool, DkronError> {
+        let stored = self.read_executions(&run.execution.job_name, run.is_blocking).await?;
+        let Some(execution) = stored.into_iter().find(|execution| execution.is_same(&run.execution)) else {
+            // Erasing an execution does not end its run.
+            return Ok(run.is_waited_for());
+        };
+        run.execution = execution;
+        Ok(run.execution.lacks_result())
+    }
+
+    /// Disables the jobs that have to wait for a run, and enables those that no longer have to.
+    async fn change_waits(&mut self) -> Result<(), DkronError> {
+        let mut result = Ok(());
+        for (job, change) in self.watchlist.wait_changes() {
+            match self.change_wait(&job, change).await {
+                Ok(()) => self.watchlist.waits.record_change(job, change, Timestamp::now()),
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+
+    async fn change_wait(&self, job: &str, change: Change) -> Result<(), DkronError> {
+        let (mark, action) = match change {
+            Change::Begin => (Some(Mark::AwaitingResult), "disable"),
+            Change::End => (None, "enable"),
+            Change::AskAllNodes => (Some(Mark::AwaitingRun), "change"),
+        };
+        let failed =
+            |cause: &str| DkronError::Failed(format!("failed to {action} the job {}: {cause}", list_names([job])));
+        // dkron would forward the write to the next leader, whose scheduler ignores what is saved before it starts.
+        self.context.confirm_leadership().await?;
+        let Some(current) = self.context.dkron().job_json(job).await? else { return Ok(()) };
+        let Some(changed) = pause::set_wait(&current, mark).map_err(|_| failed("it has an unexpected format"))? else {
+            return Ok(());
+        };
+        if self.context.dkron().write_job(changed).await? != Written::Accepted {
+            return Err(failed("dkron has rejected it"));
+        }
+        tracing::info!(job, ?change, "changed the job's wait for an earlier run");
+        if change == Change::Begin {
+            let note = format!(
+                "disabled {} until its earlier run has ended, because dkron would start the next one beside it",
+                list_names([job])
+            );
+            self.context.publish_event(EventType::Normal, MONITORING, "JobWaiting", &note).await;
+        }
+        Ok(())
     }
 
     /// Checks each unfinished execution, and closes those whose run has ended.
@@ -133,7 +189,7 @@ impl<'a> Unblocker<'a> {
         let mut check = Check { dispatched, members, silent: BTreeMap::new() };
         let mut unblocked = BTreeMap::<_, BTreeSet<_>>::new();
         for mut run in self.watchlist.take_runs() {
-            let state = self.assess(&run, &mut check).await;
+            let state = self.assess(&mut run, &mut check).await;
             let step = self.carry_out(&mut run, state).await;
             if matches!(step, Step::Close(_) | Step::ReportLost) {
                 self.watchlist.record_lost(&run.execution);
@@ -160,10 +216,15 @@ impl<'a> Unblocker<'a> {
                 Policy { is_manual: self.is_manual(), blocked_delay: self.context.config.timing.blocked_delay };
             let step = run.advance(input, policy, Timestamp::now());
             input = match step {
-                Step::Read => match self.read_unfinished(&run.execution.job_name).await {
-                    Ok(unfinished) if unfinished.iter().any(|it| it.is_same(&run.execution)) => Input::StillUnfinished,
-                    Ok(_) => Input::Finished,
+                Step::Read => match self.lacks_result(run).await {
+                    Ok(true) => Input::StillUnfinished,
+                    Ok(false) => Input::Finished,
                     Err(error) => Input::ReadFailed(error.to_string()),
+                },
+                Step::Recheck => match self.lacks_result(run).await {
+                    Ok(true) => Input::StillWithoutResult,
+                    Ok(false) => Input::Finished,
+                    Err(_) => Input::RecheckFailed,
                 },
                 Step::Close(proof) => match self.close(&run.execution, proof.text()).await {
                     Ok(()) => return step,
@@ -174,7 +235,7 @@ impl<'a> Unblocker<'a> {
         }
     }
 
-    async fn assess(&self, run: &WatchedRun, check: &mut Check) -> RunState {
+    async fn assess(&self, run: &mut WatchedRun, check: &mut Check) -> RunState {
         let (execution, now) = (&run.execution, Timestamp::now());
         let is_dispatched = check.dispatched.iter().any(|other| other.is_same(execution));
         let member = check.members.iter().find(|member| member.name == execution.node_name);
@@ -202,6 +263,8 @@ impl<'a> Unblocker<'a> {
             terminations: &self.context.pods.terminations.borrow(),
         };
         let state = proof::assess(execution, &evidence);
+        run.was_seen |=
+            state == RunState::Running && proof::is_seen(execution, &evidence, run.next_run.dispatched_at());
         tracing::debug!(
             job = execution.job_name, execution = execution.id(), ?state, is_dispatched, follow_up = ?evidence.follow_up, ?activity,
             "assessed an unfinished execution"
@@ -233,8 +296,9 @@ impl<'a> Unblocker<'a> {
     async fn handle_request(&mut self) -> Result<(), DkronError> {
         let request = self.request();
         if let Some(UnblockRequest { job, executions }) = request.as_ref().filter(|_| request != self.handled_request) {
-            let mut requested = self.read_unfinished(job).await?;
-            requested.retain(|execution| executions.contains(&execution.id()));
+            let mut requested = self.read_executions(job, true).await?;
+            requested.retain(|execution| execution.lacks_result() && executions.contains(&execution.id()));
+            self.watchlist.end_waits(job, executions);
             for execution in &requested {
                 if let Err(cause) = self.close(execution, "an operator ran `dkron-ha jobs unblock`").await {
                     self.handled_request.clone_from(&request);
@@ -246,7 +310,7 @@ impl<'a> Unblocker<'a> {
                 for execution in &requested {
                     self.watchlist.record_lost(execution);
                 }
-                self.watchlist.forget(job);
+                self.watchlist.forget(job, executions);
                 self.announce_unblocked(&list_names([&**job]), "an operator asked for it").await;
             }
         }
@@ -278,6 +342,7 @@ impl<'a> Unblocker<'a> {
         let unfinished = self.watchlist.summarize(&blocked);
         self.context.show(|status| {
             status.blocked.clone_from(&blocked);
+            status.overlaps = self.watchlist.waits.recent_overlaps(Timestamp::now());
             status.running = unfinished.running.iter().cloned().collect();
             status.blocked_error = error.as_ref().map(DkronError::to_monitoring_error);
         });

@@ -26,12 +26,13 @@ const STATUS_SCRIPT: &str = concat!(
 
 /// The alerts that [`alerts_fire`] does not trigger in the cluster. They fire in the unit tests of the rules, and some
 /// also in the scenarios of `layers`, `findings::faults` and `job_recovery::audit::stalls`.
-const UNIT_TESTED_ALERTS: [&str; 12] = [
+const UNIT_TESTED_ALERTS: [&str; 13] = [
     "DkronAgentsNotJoined",
     "DkronJobBlocked",
     "DkronJobsFailing",
     "DkronJobsMisconfigured",
     "DkronRunTooLong",
+    "DkronRunsOverlapped",
     "DkronRunsNotChecked",
     "DkronScaledToZero",
     "DkronSchedulerStopped",

@@ -120,6 +120,13 @@ fn faulty_status(code: Code) -> Option<Value> {
         codes::NO_ACTIVE_JOB => json!({"survey": {"inactive": {"disabled": {"count": 1}}}}),
         codes::JOB_NEVER_RUNS => json!({"audit": {"neverRun": {"notListed": ["bill"]}}}),
         codes::CHILD_DECLARED_TWICE => json!({"survey": {"repeatedChildren": {"count": 1}}}),
+        codes::RELEASES_MIXED => {
+            let server = |name| json!({"name": name, "isServer": true, "version": "4.1.2"});
+            json!({"survey": {"members": [server("a"), server("b"), {"name": "agent", "version": "4.2.1"}]}})
+        }
+        codes::RUNS_OVERLAPPED => {
+            json!({"overlaps": [{"job": "bill", "node": "a", "startedAt": LONG_AGO, "nextStartedAt": NOW, "isCertain": true}]})
+        }
         codes::PAUSE_OVERDUE => json!({"survey": {"pauses": [{"until": LONG_AGO}]}}),
         _ => return None,
     })

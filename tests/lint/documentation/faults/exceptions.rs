@@ -58,7 +58,7 @@ pub enum Event {
     NoWarning,
 }
 
-const OTHER_WORDS: &str = "AddressesReplaced Created FoundingCluster JobsRestored OneOffJobsGone RaftStateReset \
+const OTHER_WORDS: &str = "AddressesReplaced Created FoundingCluster JobWaiting JobsRestored OneOffJobsGone RaftStateReset \
     Replacing RolloutDone RunCaughtUp SurplusRemoved \
     CatchingUp CopyingJobs MonitoringJobs Reconciling Watching \
     AlwaysAllow Apply ClusterRole Failed Group None OnDelete OrderedReady Parallel Pending Pod \
@@ -93,6 +93,8 @@ pub fn of_event(reason: &str) -> Option<Event> {
         "JobsVanished" => Reports(codes::JOBS_VANISHED),
         "ServiceCannotWork" => Reports(codes::SERVICE_MISCONFIGURED),
         "NamespaceTooLarge" => Reports(codes::NAMESPACE_TOO_LARGE),
+        "ReleasesMixed" => Reports(codes::RELEASES_MIXED),
+        "RunsOverlapped" => Reports(codes::RUNS_OVERLAPPED),
         "RunTooLong" => Reports(codes::RUN_TOO_LONG),
         "ExpectedDurationInvalid" => Reports(codes::EXPECTED_DURATION_INVALID),
         "JobBlocked" => Reports(codes::JOB_BLOCKED),

@@ -1,0 +1,120 @@
+//! Which jobs have the mark that makes them [wait](super::watch) for a run, and which marks have to change.
+//!
+//! The mark is stored in dkron, so a wait outlasts a change of leader. The next leader finds the run in the job's
+//! executions, and removes no mark before it has read them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::job_runs::Jobs;
+use crate::job_runs::overview::response::OverlappedRun;
+
+/// How long an overlap is reported.
+const OVERLAP_REPORT_TIME: SignedDuration = SignedDuration::from_hours(1);
+
+/// The number of overlaps that are remembered.
+const MAX_OVERLAPS: usize = 100;
+
+#[derive(Default)]
+pub struct Waits {
+    marked: BTreeMap<String, History>,
+    /// When this sidecar last changed a mark. A job list from before then is outdated.
+    changed_at: Timestamp,
+    ended_at: BTreeMap<String, Timestamp>,
+    overlaps: Vec<OverlappedRun>,
+}
+
+/// What this leader knows about a marked job's executions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum History {
+    Unread,
+    Read,
+    Erased,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    Begin,
+    End,
+    /// Nothing says any more which node has the run, so every node has to be asked, as after a restore.
+    AskAllNodes,
+}
+
+impl Waits {
+    /// Takes the marks from a job list. A client that saves a job can erase its mark.
+    pub fn observe(&mut self, jobs: &Jobs) {
+        self.ended_at.retain(|job, _| jobs.get(job).is_some());
+        if jobs.read_at <= self.changed_at {
+            return;
+        }
+        let known = std::mem::take(&mut self.marked);
+        for job in jobs.all().iter().filter(|job| job.awaits_result()) {
+            self.marked.insert(job.name.to_string(), known.get(&*job.name).copied().unwrap_or(History::Unread));
+        }
+    }
+
+    pub fn is_marked(&self, job: &str) -> bool {
+        self.marked.contains_key(job)
+    }
+
+    /// Whether the job has a mark whose run this leader has yet to find.
+    pub fn is_unread(&self, job: &str) -> bool {
+        self.marked.get(job) == Some(&History::Unread)
+    }
+
+    pub fn record_read(&mut self, job: &str, has_executions: bool) {
+        if let Some(history @ History::Unread) = self.marked.get_mut(job) {
+            *history = if has_executions { History::Read } else { History::Erased };
+        }
+    }
+
+    /// `needed` are the jobs that have to wait.
+    pub fn changes(&self, needed: &BTreeSet<&str>) -> BTreeMap<String, Change> {
+        let mut changes = BTreeMap::new();
+        for job in needed.iter().filter(|job| !self.is_marked(job)) {
+            changes.insert((*job).to_owned(), Change::Begin);
+        }
+        for (job, history) in self.marked.iter().filter(|(job, _)| !needed.contains(job.as_str())) {
+            match history {
+                History::Unread => None,
+                History::Read => changes.insert(job.clone(), Change::End),
+                History::Erased => changes.insert(job.clone(), Change::AskAllNodes),
+            };
+        }
+        changes
+    }
+
+    pub fn record_change(&mut self, job: String, change: Change, now: Timestamp) {
+        self.changed_at = now;
+        if change == Change::Begin {
+            self.marked.insert(job, History::Read);
+        } else {
+            self.marked.remove(&job);
+            self.ended_at.insert(job, now);
+        }
+    }
+
+    pub fn marked(&self) -> BTreeSet<String> {
+        self.marked.keys().cloned().collect()
+    }
+
+    pub fn ended_at(&self) -> BTreeMap<String, Timestamp> {
+        self.ended_at.clone()
+    }
+
+    pub fn record_overlap(&mut self, overlap: OverlappedRun) {
+        let is_same = |known: &&mut OverlappedRun| known.job == overlap.job && known.started_at == overlap.started_at;
+        if let Some(known) = self.overlaps.iter_mut().find(is_same) {
+            known.is_certain |= overlap.is_certain;
+        } else {
+            self.overlaps.insert(0, overlap);
+            self.overlaps.truncate(MAX_OVERLAPS);
+        }
+    }
+
+    pub fn recent_overlaps(&self, now: Timestamp) -> Vec<OverlappedRun> {
+        let is_recent = |overlap: &&OverlappedRun| now.duration_since(overlap.next_started_at) < OVERLAP_REPORT_TIME;
+        self.overlaps.iter().filter(is_recent).cloned().collect()
+    }
+}

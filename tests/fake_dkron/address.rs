@@ -59,7 +59,7 @@ pub fn resolve_all(host: &str, default_port: u16) -> Result<Vec<SocketAddr>, Str
 /// Chooses the Serf address to advertise to other members.
 ///
 /// The result is `advertise` if that is set. Otherwise it is the bound IP address with the default Serf port, because
-/// dkron 4.0.9 advertises the default port even when it listens on another one.
+/// dkron advertises the default port even when it listens on another one.
 ///
 /// # Errors
 /// Fails if an address cannot be resolved. Without `advertise`, also fails if `bind` is a loopback address, or is the

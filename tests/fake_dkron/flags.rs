@@ -26,9 +26,12 @@ impl Flag {
 }
 
 /// Every flag of `dkron agent`.
-pub const AGENT_FLAGS: [Flag; 44] = [
+pub const AGENT_FLAGS: [Flag; 47] = [
     Flag::new("advertise-addr", FlagKind::Text, ""),
     Flag::new("advertise-rpc-port", FlagKind::Int, "0"),
+    Flag::new("agent-run-max-retries", FlagKind::Int, "3"),
+    Flag::new("agent-run-retry-initial-interval", FlagKind::Text, "1s"),
+    Flag::new("agent-run-retry-max-interval", FlagKind::Text, "30s"),
     Flag::new("bind-addr", FlagKind::Text, "{{ GetPrivateIP }}:8946"),
     Flag::new("bootstrap-expect", FlagKind::Int, "0"),
     Flag::new("config", FlagKind::Text, ""),

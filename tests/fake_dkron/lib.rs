@@ -1,4 +1,4 @@
-//! A fake dkron for tests. It behaves like dkron 4.0.9 or 3.2.7 in everything that the wrapper can observe.
+//! A fake dkron for tests. It behaves like dkron 4.2.1 or 3.2.7 in everything that the wrapper can observe.
 //!
 //! The conformance tests in `tests/e2e/wrapper_cluster` run the same checks against the fake and against real dkron. The fake models:
 //!
@@ -9,17 +9,20 @@
 //! - the failure to start on a corrupt `raft.db`, or on a volume that cannot be written
 //! - leaving the cluster, signal handling, and plugins as child processes
 //! - enough of jobs to count scheduled runs, and to lose or keep the result of a long run
+//! - sending a run or its result again, and ignoring a result that is already stored
 //! - retries and child jobs, and the time that a restarted server needs to apply a log with large outputs
 //! - when a job is due: time zones, `~`, `starts_at` and `expires_at`
 //! - what saving, restoring and deleting a job do to counters, children and the executions of other jobs
 //! - the processes and sockets by which the wrapper recognises a run
 //! - the gRPC calls and the exchange of Serf member lists that dkron-ha uses
 //!
-//! It also has two features that only dkron 4.1 has: `DELETE /v1/jobs/NAME/executions`, and the schedule `@after`.
+//! As dkron 3, it also has `DELETE /v1/jobs/NAME/executions` and the schedule `@after`, which came with 4.1.
 //!
 //! It does not model other gRPC calls, snapshots, TLS, encryption between fakes (`--encrypt` only keeps out nodes with
 //! another key), the web UI, pause, metrics, discovery providers, executors other than `shell` and `http` (GET only),
-//! names of months and weekdays, or the runs that dkron skips where clocks change at midnight or by half an hour.
+//! names of months and weekdays, or the runs that dkron skips where clocks change at midnight or by half an hour. Nor does
+//! it model three long waits: the 10 s in which a new leader calls a dead server, the five minutes after which a silent
+//! node's run is given up, and the four hours after which an unfinished execution is.
 //!
 //! This library has no binary, because `cargo install --git` would then have to choose between packages. The test program
 //! `wrapper_cluster` calls [`main`] when it is run under the name `dkron`.

@@ -35,7 +35,7 @@ pub struct Node {
     pub known_servers: Mutex<BTreeMap<String, Member>>,
     pub scheduler: Scheduler,
     pub plugins: Plugins,
-    /// The number of jobs that this node's executors are running.
+    /// Above zero while this node is running a job, or delivering its result.
     pub running_jobs: AtomicUsize,
     /// The unfinished executions that this node has dispatched, by execution ID.
     pub active_executions: Mutex<BTreeMap<String, Execution>>,

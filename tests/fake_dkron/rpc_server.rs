@@ -15,7 +15,8 @@ use super::jobs::run;
 use super::jobs::store::Command;
 use super::node::Node;
 use super::raft::{Raft, real_protocol};
-use super::rpc::{self, Reply, Request};
+use super::rpc::{Reply, Request};
+use super::version::MajorVersion;
 use super::{grpc, wire};
 
 pub const PARENT_NOT_FOUND_ERROR: &str = "specified parent job not found";
@@ -99,12 +100,11 @@ pub fn handle_request(node: &Arc<Node>, request: Request) -> Reply {
         Request::GetActiveExecutions => json_reply(&node.active_executions().values().collect::<Vec<_>>()),
         Request::ExecutionDone(execution) => empty_reply(handle_execution_done(node, raft, execution)),
         Request::SetExecution(execution) => {
-            if let Err(error) = raft.apply_command(Command::SetExecution(execution)) {
-                // Like dkron 4.0.9, exit if the execution cannot be committed to the Raft log, even on a follower.
-                // dkron 4.1 returns an error instead.
-                node.log.fatal("agent: error applying SetExecutionType", &[("error", &error)]);
+            let result = raft.apply_command(Command::SetExecution(execution));
+            if let (Err(error), MajorVersion::V3) = (&result, node.version) {
+                node.log.fatal("agent: error applying SetExecutionType", &[("error", error)]);
             }
-            empty_reply(Ok(()))
+            empty_reply(result)
         }
         Request::AgentRun { .. } => Err("AgentRun is a streaming call and cannot have a single reply".to_owned()),
     }
@@ -159,11 +159,15 @@ fn delete_executions(raft: &Raft, name: &str) -> Result<Job, String> {
 /// Records a finished execution. Retries it if it failed, and runs the job's dependent jobs one after another if it
 /// succeeded. An ephemeral job is deleted after that.
 ///
-/// A server that is not the leader forwards the execution to the leader, and returns an error even if that worked.
+/// A server that is not the leader forwards the execution to the leader. dkron 3 then returns an error even if that
+/// worked.
 fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) -> Result<(), String> {
     if !raft.is_leader() {
-        let _ = rpc::call_grpc::<()>(&raft.leader_address(), &Request::ExecutionDone(execution));
-        return Err(NOT_LEADER_ERROR.to_owned());
+        let forwarded = run::send_result(node, raft.leader_address(), &execution);
+        return if node.version == MajorVersion::V3 { Err(NOT_LEADER_ERROR.to_owned()) } else { forwarded };
+    }
+    if node.version == MajorVersion::V4 && raft.core().store.has_result(&execution) {
+        return Ok(());
     }
     if raft.core().store.job(&execution.job_name).is_none() {
         return Err("not found".to_owned());
@@ -171,8 +175,9 @@ fn handle_execution_done(node: &Arc<Node>, raft: &Raft, execution: Execution) ->
     let job_name = execution.job_name.clone();
     raft.apply_command(Command::ExecutionDone(execution.clone()))?;
     let find_job = |name: &str| raft.core().store.job(name).cloned();
-    // Up to 4.0.9, dkron does not retry after a broken stream, because the run may have succeeded. dkron 4.1 does.
-    let has_failed = !execution.success && !execution.output.starts_with(run::BROKEN_STREAM_ERROR);
+    // dkron 3 does not retry after a broken stream, because the run may have succeeded.
+    let may_have_succeeded = node.version == MajorVersion::V3 && execution.output.starts_with(run::BROKEN_STREAM_ERROR);
+    let has_failed = !execution.success && !may_have_succeeded;
     if has_failed && find_job(&job_name).is_some_and(|job| execution.attempt <= job.retries) {
         let retry = Execution { attempt: execution.attempt + 1, output: String::new(), ..execution };
         thread::sleep(retry.backoff());

@@ -44,6 +44,8 @@ pub struct Settings {
     /// How often the leader reconciles the Raft configuration with Serf. dkron has no flag for this setting.
     pub reconcile_interval: Duration,
     pub serf_reconnect_timeout: Duration,
+    /// The pause before each further attempt to send a run or its result. dkron 3 makes none.
+    pub resend_pauses: Vec<Duration>,
     /// Why no configuration file was loaded, or `None` if one was.
     pub config_file_error: Option<String>,
 }
@@ -105,6 +107,16 @@ impl Sources {
     fn duration(&self, key: &str, default: &str) -> Result<Duration, String> {
         let text = self.find(key).map_or_else(|| default.to_owned(), |value| to_unquoted_string(&value));
         parse_duration(&text).ok_or_else(|| decoding_error(key, &format!("time: invalid duration {text:?}")))
+    }
+
+    fn resend_pauses(&self) -> Result<Vec<Duration>, String> {
+        if MajorVersion::from_environment() == MajorVersion::V3 {
+            return Ok(Vec::new());
+        }
+        let first = self.duration("agent-run-retry-initial-interval", "1s")?;
+        let longest = self.duration("agent-run-retry-max-interval", "30s")?;
+        let pause = |retry| first.saturating_mul(2_u32.saturating_pow(retry)).min(longest);
+        Ok((0..self.number("agent-run-max-retries")?).map(pause).collect())
     }
 
     /// The Serf tags that the user has configured. Any `--tag` or `DKRON_TAG` replaces all of the configuration file's
@@ -176,6 +188,7 @@ impl Settings {
             raft_multiplier: sources.number("raft-multiplier")?,
             reconcile_interval: sources.duration("reconcileinterval", "60s")?,
             serf_reconnect_timeout: sources.duration("serf-reconnect-timeout", "24h")?,
+            resend_pauses: sources.resend_pauses()?,
             config_file_error,
         })
     }

@@ -6,7 +6,7 @@ pub enum MajorVersion {
     /// dkron 3.2.7. Its Raft only dials the addresses in the Raft configuration and has no pre-vote, and it bootstraps
     /// without asking the other servers whether they already have a cluster.
     V3,
-    /// dkron 4.0.9.
+    /// dkron 4.2.1.
     V4,
 }
 
@@ -21,7 +21,7 @@ impl MajorVersion {
     pub fn full_version(self) -> &'static str {
         match self {
             Self::V3 => "3.2.7",
-            Self::V4 => "4.0.9",
+            Self::V4 => "4.2.1",
         }
     }
 }

@@ -22,6 +22,7 @@ mod member_names;
 mod node;
 mod raft_membership;
 mod restart;
+mod results;
 mod rpc;
 mod run_evidence;
 mod runs;
@@ -83,6 +84,7 @@ fn trials() -> Vec<Trial> {
             history::CHECKS,
             runs::CHECKS,
             follow_ups::CHECKS,
+            results::CHECKS,
             run_evidence::CHECKS,
             log_lines::CHECKS,
             scheduling::CHECKS,

@@ -20,7 +20,7 @@ pub fn handle_request(node: &Arc<Node>, request: &Request) -> Response {
     let path = percent_decode_str(&request.path).decode_utf8_lossy();
     let segments: Vec<&str> = path.trim_start_matches('/').split('/').collect();
     match (request.method.as_str(), segments.as_slice()) {
-        ("GET", ["health"]) => Response::json(200, &json!({"status": "healthy"}), false).without_whom_header(),
+        ("GET", ["health"]) => health(node).without_whom_header(),
         ("GET", ["debug", "vars"]) => debug_variables(node),
         ("GET", ["v1"] | ["v1", ""]) => ok_response(request, &node_status(node)),
         ("GET", ["v1", "members"]) => list_members(node, request),
@@ -29,17 +29,25 @@ pub fn handle_request(node: &Arc<Node>, request: &Request) -> Response {
         ("POST", ["v1", "leave"]) => leave(node, request),
         ("GET", ["v1", "busy"]) => list_active_executions(node, request),
         ("GET", ["v1", "jobs"]) => list_jobs(node, request),
-        ("POST" | "PATCH", ["v1", "jobs"]) | ("PUT", ["v1", "jobs", _]) => set_job(node, request),
+        ("POST" | "PATCH", ["v1", "jobs"]) => set_job(node, request, None),
+        ("PUT", ["v1", "jobs", name]) => set_job(node, request, Some(name)),
         ("GET", ["v1", "jobs", name]) => get_job(node, request, name),
         ("DELETE", ["v1", "jobs", name]) => delete_job(node, request, name),
         ("POST", ["v1", "jobs", name] | ["v1", "jobs", name, "run"]) => run_job(node, request, name),
         ("GET", ["v1", "jobs", name, "executions"]) => list_executions(node, request, name),
-        // Only dkron 4.1 has this route. The fake serves it anyway, so that tests can clear a job's history.
         ("DELETE", ["v1", "jobs", name, "executions"]) => delete_executions(node, request, name),
         ("POST", ["v1", "jobs", name, "toggle"]) => toggle_job(node, request, name),
         ("POST", ["v1", "restore"]) => restore(node, request),
         _ => Response::unknown_route(),
     }
+}
+
+fn health(node: &Node) -> Response {
+    let issues: Vec<_> = node.plugins.exited().iter().map(|name| format!("plugin {name} has exited")).collect();
+    if node.version == MajorVersion::V3 || issues.is_empty() {
+        return Response::json(200, &json!({"status": "healthy"}), false);
+    }
+    Response::json(503, &json!({"status": "unhealthy", "issues": issues}), false)
 }
 
 fn ok_response(request: &Request, value: &Value) -> Response {
@@ -148,11 +156,14 @@ fn get_job(node: &Node, request: &Request, name: &str) -> Response {
     find_job(node, name).map_or_else(|| Response::empty(404), |job| ok_response(request, &json!(job)))
 }
 
-fn set_job(node: &Node, request: &Request) -> Response {
+fn set_job(node: &Node, request: &Request, name_in_path: Option<&str>) -> Response {
     let job = match Job::parse(&request.body, node.version) {
         Ok(job) => job,
         Err(error) => return Response::sniffed(400, &error),
     };
+    if node.version == MajorVersion::V4 && name_in_path.is_some_and(|name| name != job.name) {
+        return Response::sniffed(400, "Job name cannot be changed after creation.");
+    }
     match rpc::call_grpc::<()>(&node.leader_address(), &rpc::Request::SetJob(job.clone())) {
         Ok(()) => {
             let location = format!("{}/{}", request.path, job.name);

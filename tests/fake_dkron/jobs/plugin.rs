@@ -127,6 +127,13 @@ impl Plugins {
         receiver
     }
 
+    /// The names of the plugins whose process has ended.
+    pub fn exited(&self) -> Vec<&'static str> {
+        let mut children = lock(&self.children);
+        let states = children.iter_mut().map(Child::try_wait).zip(PLUGIN_NAMES);
+        states.filter(|(state, _)| !matches!(state, Ok(None))).map(|(_, name)| name).collect()
+    }
+
     /// Kills the plugins, and removes their sockets. Commands that they have started keep running.
     pub fn stop(&self) {
         for child in lock(&self.children).iter_mut() {

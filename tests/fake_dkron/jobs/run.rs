@@ -18,8 +18,9 @@ use super::plugin_socket::{self, PluginSocket};
 use super::store::Command;
 use crate::member::{Member, Status};
 use crate::node::Node;
-use crate::rpc::{self, Reply, Request};
+use crate::rpc::{self, GrpcError, Reply, Request};
 use crate::time;
+use crate::version::MajorVersion;
 use crate::wire;
 
 pub const BROKEN_STREAM_ERROR: &str = "grpc: Error on execution streaming, agent connection was abruptly terminated";
@@ -126,9 +127,7 @@ fn spawn_dispatch(node: &Arc<Node>, target: &Member, job: &Job, execution: &Exec
 ///
 /// If the connection breaks, the execution is reported as finished, with the error as its output.
 fn dispatch(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution) -> Result<(), String> {
-    let mut stream = rpc::dial_with_retries(address).inspect_err(|error| {
-        node.log.error("grpc: error dialing.", &[("error", error), ("method", "AgentRun"), ("server_addr", address)]);
-    })?;
+    let mut stream = connect_for_run(node, address, &job.name)?;
     let request = Request::AgentRun { job, execution: execution.clone() };
     wire::send(&mut stream, &request).map_err(|error| error.to_string())?;
     // An execution's ID contains its start time and node name. The target node sets both, so the ID is only known after
@@ -158,11 +157,45 @@ fn dispatch(node: &Arc<Node>, address: &str, job: Job, mut execution: Execution)
         execution.finished_at = time::now();
         execution.output = format!("{BROKEN_STREAM_ERROR}: {error}");
     }
-    let result_report = rpc::call_grpc::<()>(&node.leader_address(), &Request::ExecutionDone(execution.clone()));
+    let result_report = send_result(node, node.leader_address(), &execution);
     if let Some(id) = execution_id {
         node.active_executions().remove(&id);
     }
-    result_report.map_err(|error| error.to_string())
+    result_report
+}
+
+fn connect_for_run(node: &Node, address: &str, job: &str) -> Result<TcpStream, String> {
+    let mut pauses = node.settings.resend_pauses.iter();
+    loop {
+        let error = match rpc::dial_with_retries(address) {
+            Ok(stream) => return Ok(stream),
+            Err(error) => error,
+        };
+        node.log.error("grpc: error dialing.", &[("error", &error), ("method", "AgentRun"), ("server_addr", address)]);
+        let Some(pause) = pauses.next() else { return Err(error) };
+        node.log
+            .warning("grpc: Retrying AgentRun after failure", &[("error", &error), ("job", job), ("node", address)]);
+        thread::sleep(*pause);
+    }
+}
+
+/// Sends a result to the server at `address`. If the connection fails, it is sent again, to the leader if one is known.
+pub fn send_result(node: &Node, mut address: String, execution: &Execution) -> Result<(), String> {
+    let mut pauses = node.settings.resend_pauses.iter();
+    loop {
+        let Err(error) = rpc::call_grpc::<()>(&address, &Request::ExecutionDone(execution.clone())) else {
+            return Ok(());
+        };
+        // Like dkron 4.2.1, give up if there was no leader to send it to.
+        let is_transient = !address.is_empty() && !matches!(error, GrpcError::Remote(_));
+        let Some(pause) = pauses.next().filter(|_| is_transient) else { return Err(error.to_string()) };
+        node.log.warning("grpc: ExecutionDone was not committed; retrying", &[("server_addr", &address)]);
+        thread::sleep(*pause);
+        let leader = node.leader_address();
+        if !leader.is_empty() {
+            address = leader;
+        }
+    }
 }
 
 /// Handles `AgentRun` on the target node: reports the start, runs the job, and reports the result.
@@ -173,6 +206,8 @@ pub fn handle_agent_run(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut 
     if wire::send(&mut stream, &to_reply(&execution)).is_err() {
         return;
     }
+    // dkron 4.2 counts the run until its result is delivered, which for another server includes the run's children.
+    let _delivery = (node.version == MajorVersion::V4).then(|| RunningJob::count(node));
     execute(node, job, &mut execution);
     if has_peer_disconnected(&mut stream) || wire::send(&mut stream, &to_reply(&execution)).is_err() {
         node.log.error(
@@ -182,8 +217,24 @@ pub fn handle_agent_run(node: &Arc<Node>, mut stream: TcpStream, job: &Job, mut 
         let mut addresses = node.alive_servers().into_iter().map(|server| server.raft_address());
         let reachable = addresses.find(|address| wire::dial(address, Duration::from_secs(1)).is_ok());
         if let Some(address) = reachable {
-            let _ = rpc::call_grpc::<()>(&address, &Request::ExecutionDone(execution));
+            let _ = send_result(node, address, &execution);
         }
+    }
+}
+
+/// Keeps a node that has been told to stop from exiting.
+struct RunningJob<'a>(&'a Node);
+
+impl<'a> RunningJob<'a> {
+    fn count(node: &'a Node) -> Self {
+        node.running_jobs.fetch_add(1, Ordering::SeqCst);
+        Self(node)
+    }
+}
+
+impl Drop for RunningJob<'_> {
+    fn drop(&mut self) {
+        self.0.running_jobs.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -196,12 +247,11 @@ pub fn mark_started(node: &Node, job: &Job, execution: &mut Execution) {
 /// Runs the job on this node, and stores the result in `execution`.
 pub fn execute(node: &Node, job: &Job, execution: &mut Execution) {
     if ["shell", "http"].contains(&job.executor.as_str()) {
-        node.running_jobs.fetch_add(1, Ordering::SeqCst);
+        let _running = RunningJob::count(node);
         let _socket = PluginSocket::open(plugin_socket::random_path());
         let result = node.plugins.execute(job).recv().unwrap_or_else(|_| JobResult::failure("plugin exited"));
         execution.success = result.success;
         execution.output = result.output;
-        node.running_jobs.fetch_sub(1, Ordering::SeqCst);
     } else {
         "grpc_agent: Specified executor is not present".clone_into(&mut execution.output);
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::execution::Execution;
 use super::job::Job;
-use crate::time::{self, JobTime};
+use crate::time::JobTime;
 use crate::version::MajorVersion;
 
 /// dkron keeps only this many of a job's latest executions.
@@ -141,13 +141,17 @@ impl Store {
         self.executions.retain(|job_name, _| !job_name.starts_with(name));
     }
 
-    /// Stores an execution, unless it is already stored with a later end. Like dkron 4.0.9, this compares whole
-    /// seconds. dkron 4.1 compares nanoseconds.
+    /// Whether the execution is stored with this end or a later one.
+    pub fn has_result(&self, execution: &Execution) -> bool {
+        let mut stored = self.executions.get(&execution.job_name).into_iter().flatten();
+        stored.any(|it| it.id() == execution.id() && it.is_finished() && it.finished_at >= execution.finished_at)
+    }
+
+    /// Stores an execution, unless it is already stored with a later end.
     fn set_execution(&mut self, execution: &Execution) {
-        let end_second = |execution: &Execution| execution.finished_at / time::NANOS_PER_SECOND;
         let executions = self.executions.entry(execution.job_name.clone()).or_default();
         match executions.iter_mut().find(|existing| existing.id() == execution.id()) {
-            Some(existing) if end_second(existing) > end_second(execution) => {}
+            Some(existing) if existing.finished_at > execution.finished_at => {}
             Some(existing) => *existing = execution.clone(),
             None => executions.push(execution.clone()),
         }

@@ -79,8 +79,7 @@ impl Dkron {
     /// Whether this is dkron 4.1 or later. Those versions retry a run on another server if the first is not ready, and
     /// report dead plugins in `/health`.
     pub fn is_v4_1_or_later(&self) -> bool {
-        let mut numbers = self.version.split('.').map(|number| number.parse().unwrap_or(0));
-        (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= (4, 1)
+        self.is_v4_or_later() && !self.version.starts_with("4.0.")
     }
 
     pub fn is_v4_or_later(&self) -> bool {

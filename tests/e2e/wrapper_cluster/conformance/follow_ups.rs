@@ -16,6 +16,7 @@ use super::http_api::start_single_server;
 use super::job_updates::job;
 use super::jobs::{create_job, executions, tagged_servers_with_leader_last};
 use super::node::{Node, TestEnv, poll, seconds, watch};
+use super::results::start_agent;
 use super::rpc::timeout_now;
 use super::subject::Subject;
 
@@ -138,10 +139,7 @@ fn loses_a_retry_with_its_leadership(subject: &Subject) -> Result<(), Failed> {
 fn retries_a_broken_stream_since_4_1(subject: &Subject) -> Result<(), Failed> {
     let env = TestEnv::new(subject);
     let server = start_single_server(&env)?;
-    let start_agent = || env.start(9, 9, &[&format!("--retry-join={}", server.address), "--tag=here=yes"]);
-    let mut agent = start_agent();
-    let has_joined = || server.member(&agent.name)["Tags"]["rpc_addr"] == agent.rpc_address();
-    poll(seconds(30), || (has_joined() && agent.is_listening(6868)).then_some(())).ok_or("the agent did not join")?;
+    let mut agent = start_agent(&env, &server)?;
     let marker = env.path("started");
     let command = format!("[ -e '{0}' ] || {{ touch '{0}'; sleep 120; }}", marker.display());
     let config = json!({"shell": "true", "command": command});
@@ -152,7 +150,7 @@ fn retries_a_broken_stream_since_4_1(subject: &Subject) -> Result<(), Failed> {
         poll(seconds(30), || executions(&server, "job").pop().filter(|_| marker.exists())).ok_or("no run started")?;
         agent.kill();
         // A retry goes to the same node, so that node has to return.
-        let _restarted_agent = start_agent();
+        let _restarted_agent = start_agent(&env, &server)?;
         assert_eq!(manual_run.join().ok().flatten().map(|response| response.status), Some(200));
         Ok::<_, Failed>(())
     })?;

@@ -22,7 +22,7 @@ pub const CHECKS: &[Check] = &[
 
 const OUTPUT: &str = "closed by a conformance check";
 
-fn close(node: &Node, execution: &Value) -> Result<(), String> {
+pub fn close(node: &Node, execution: &Value) -> Result<(), String> {
     let execution: Execution = serde_json::from_str(&execution.to_string()).expect("an execution");
     let address = node.rpc_address().parse().expect("an address");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

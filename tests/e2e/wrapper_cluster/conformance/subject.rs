@@ -30,7 +30,7 @@ impl Subject {
     }
 
     fn fake(major_version: u8) -> Self {
-        let version = if major_version == 3 { "3.2.7" } else { "4.0.9" };
+        let version = if major_version == 3 { "3.2.7" } else { "4.2.1" };
         Self { program: fake_dkron_link().to_owned(), label: format!("fake {version}"), major_version, is_fake: true }
     }
 
@@ -45,10 +45,14 @@ impl Subject {
 
     /// Whether this is dkron 4.1 or later.
     pub fn is_at_least_4_1(&self) -> bool {
-        self.major_version == 4 && !self.label.contains("4.0.")
+        self.major_version == 4 && !self.label.contains(" 4.0.")
     }
 
-    /// Whether this dkron can clear a job's history, and knows `@after`. The fake has both, although it imitates 4.0.9.
+    pub fn is_at_least_4_2(&self) -> bool {
+        self.is_at_least_4_1() && !self.label.contains(" 4.1.")
+    }
+
+    /// Whether this dkron can clear a job's history, and knows `@after`. The fake has both even as dkron 3.
     pub fn has_features_of_4_1(&self) -> bool {
         self.is_fake || self.is_at_least_4_1()
     }

@@ -49,8 +49,25 @@ jobs:
     uses: ./.github/workflows/run.yml
     with:
       arguments: --strict ${{ matrix.run }} ${{ matrix.steps }}
-      dkron_version: 4.1.2
+      dkron_version: 4.2.1
+      dkron_4_1_version: 4.1.2
       dkron_3_version: 3.2.7
+
+  # Whichever release is the newest, and the older ones that are still supported. Those lack what some scenarios need.
+  other-dkrons:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {version: latest, steps: wrapper job_runs}
+          - {version: latest, steps: programs image real_cluster}
+          - {version: 4.1.2, steps: wrapper job_runs}
+          - {version: 4.0.9, steps: wrapper job_runs}
+    uses: ./.github/workflows/run.yml
+    with:
+      arguments: --release ${{ matrix.steps }}
+      dkron_version: ${{ matrix.version }}
+      dkron_4_1_version: 4.1.2
 
   # The commands of the README, exactly as they are written. The runner has Docker, kind, kubectl and rustup.
   quick-start:

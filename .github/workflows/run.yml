@@ -9,7 +9,11 @@ on:
         type: string
         default: ''
       dkron_version:
-        description: A release of dkron to test with, instead of the fake dkron
+        description: A release of dkron, or `latest`, to test with instead of the fake dkron
+        type: string
+        default: ''
+      dkron_4_1_version:
+        description: A release of dkron 4.1, for the cluster scenarios that mix releases
         type: string
         default: ''
       dkron_3_version:
@@ -60,6 +64,7 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
           VERSION: ${{ inputs.dkron_version }}
+          VERSION_4_1: ${{ inputs.dkron_4_1_version }}
           VERSION_3: ${{ inputs.dkron_3_version }}
         run: |
           # download VARIABLE VERSION [PLUGIN...]
@@ -72,7 +77,9 @@ jobs:
             tar -xzf "$archive" dkron "${@:3}"
             echo "$1=$PWD/dkron" >>"$GITHUB_ENV"
           }
+          [ "$VERSION" != latest ] || VERSION=$(gh release view --repo dkron-io/dkron --json tagName --jq '.tagName | ltrimstr("v")')
           [ -z "$VERSION" ] || download DKRON_BIN "$VERSION"
+          [ -z "$VERSION_4_1" ] || download DKRON_BIN_V4_1 "$VERSION_4_1"
           # dkron 4 has these executors built in. dkron 3 looks for them beside its own program.
           [ -z "$VERSION_3" ] || download DKRON_BIN_V3 "$VERSION_3" dkron-executor-{shell,http}
       # The steps `cluster` and `dockerfile` need root, and Ubuntu denies user namespaces to other users.

@@ -1,6 +1,6 @@
 # Values for dkron's official Helm chart, version 2.0.3. docs/production.md explains them.
 image:
-  tag: 4.1.2 # The chart's default is 3.2.1.
+  tag: 4.2.1 # The chart's default is 3.2.1.
 
 replicaCount: 2 # The number of agents. The chart ignores agent.replicaCount.
 

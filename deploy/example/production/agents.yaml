@@ -29,7 +29,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         args: [agent, --tag=worker=cron, --retry-join=dkron]
         env:
         - name: DKRON_ENCRYPT

@@ -22,7 +22,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         args: [agent, --server, --data-dir=/data]
         env:
         - name: DKRON_ENCRYPT

@@ -37,6 +37,8 @@ pub struct Assets {
     /// The dkron that pods run: the real one if `DKRON_BIN` is set, and otherwise the fake one.
     pub dkron: PathBuf,
     pub is_real_dkron: bool,
+    /// A real dkron 4.1, for the scenarios that mix releases.
+    pub dkron_4_1: Option<PathBuf>,
     /// The fake dkron. It is needed even when pods run real dkron, because it also simulates Dkron Pro by acting as a
     /// proxy in front of another dkron.
     pub fake_dkron: PathBuf,
@@ -53,6 +55,7 @@ impl Assets {
             image: required("DKRON_HA_IMAGE_TAR")?,
             previous_release_image: optional("DKRON_HA_PREVIOUS_IMAGE_TAR"),
             is_real_dkron: real_dkron.is_some(),
+            dkron_4_1: optional("DKRON_BIN_V4_1").filter(|_| real_dkron.is_some()),
             fake_dkron: required("DKRON_STANDIN")?,
             dkron: real_dkron.map_or_else(|| required("DKRON_STANDIN"), Ok)?,
         })

@@ -12,10 +12,13 @@ use crate::assets::{Assets, BUSYBOX};
 
 /// The name of the dkron image that the suite builds. It is the name of an official image, so that ordinary dkron
 /// manifests work unchanged.
-pub const DKRON: &str = "dkron/dkron:4.1.2";
+pub const DKRON: &str = "dkron/dkron:4.2.1";
+
+/// The name of the image that the suite builds from `DKRON_BIN_V4_1`, if that is set.
+pub const DKRON_4_1: &str = "dkron/dkron:4.1.2";
 
 /// The name of the simulated Dkron Pro image that the suite builds. It is the name of an official Dkron Pro image.
-pub const DKRON_PRO: &str = "registry.gitlab.com/distribworks/dkron-pro:4.1.2";
+pub const DKRON_PRO: &str = "registry.gitlab.com/distribworks/dkron-pro:4.2.1";
 
 /// The name that `image/pack` gives to the dkron-ha image.
 pub const DKRON_HA: &str = concat!("dkron-ha:", env!("CARGO_PKG_VERSION"));
@@ -60,7 +63,8 @@ impl Images {
             assets.previous_release_image.clone().map(|path| Archive { path, import_as: Some(DKRON_HA_PREVIOUS) }),
             Some(Archive { path: assets.image.clone(), import_as: current_name }),
             Some(named(build_pause(directory)?)),
-            Some(named(build_dkron(assets, directory)?)),
+            Some(named(build_dkron(&assets.dkron, DKRON, directory)?)),
+            assets.dkron_4_1.as_ref().map(|dkron| build_dkron(dkron, DKRON_4_1, directory)).transpose()?.map(named),
             Some(named(build_dkron_pro(assets, directory)?)),
         ];
         Ok(Self { archives: archives.into_iter().flatten().collect() })
@@ -86,16 +90,16 @@ pub fn qualified_name(name: &str) -> String {
 
 /// Builds an image like the official one since dkron 3.2: the entry point is `/usr/local/bin/dkron`, and there is no
 /// working directory. A static busybox replaces Alpine.
-fn build_dkron(assets: &Assets, directory: &Path) -> Result<PathBuf> {
-    let rootfs = create_rootfs(directory, "dkron")?;
-    install_program(&assets.dkron, &rootfs.join(DKRON_PATH))?;
+fn build_dkron(program: &Path, name: &str, directory: &Path) -> Result<PathBuf> {
+    let rootfs = create_rootfs(directory, if name == DKRON { "dkron" } else { "older-dkron" })?;
+    install_program(program, &rootfs.join(DKRON_PATH))?;
     // dkron rejects a job whose time zone has no file. Few scenarios have such a job, so the host may lack it.
     let zone_file = Path::new("usr/share/zoneinfo").join(TIME_ZONE);
     let host_zone_file = Path::new("/").join(&zone_file);
     if host_zone_file.exists() {
         install_program(&host_zone_file, &rootfs.join(zone_file))?;
     }
-    pack(directory, &rootfs, &format!("docker.io/{DKRON}"), &json!([format!("/{DKRON_PATH}")]))
+    pack(directory, &rootfs, &format!("docker.io/{name}"), &json!([format!("/{DKRON_PATH}")]))
 }
 
 /// Builds an image whose entry point is the fake Dkron Pro, which adds TLS and a password in front of the suite's

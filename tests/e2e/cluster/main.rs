@@ -188,6 +188,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         "job_recovery::audit::stalls::plugin_killed",
         "job_recovery::audit::undelivered_catch_up",
         "job_recovery::benchmark",
+        "job_recovery::overlooked_runs::cut_off",
         "jobs::survives_a_slow_log_replay",
         "neighbours::copy_of_production",
         "rest_of_the_pod::",
@@ -204,6 +205,9 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         .then_some(Skip { name_prefix: "production::applied_by_flux", reason: "flux-apply was not built" });
     let terraform = (scenarios::terraform::installation().is_none())
         .then_some(Skip { name_prefix: "terraform::", reason: "DKRON_HA_OPENTOFU is not set" });
-    let single = policies.into_iter().chain(alerts).chain([certificates, flux, terraform, previous_release]).flatten();
+    let older_dkron = (assets.dkron_4_1.is_none())
+        .then_some(Skip { name_prefix: "dkron_releases::mix", reason: "DKRON_BIN_V4_1 or DKRON_BIN is not set" });
+    let others = [certificates, flux, terraform, previous_release, older_dkron];
+    let single = policies.into_iter().chain(alerts).chain(others).flatten();
     single.chain(real_dkron_only).collect()
 }

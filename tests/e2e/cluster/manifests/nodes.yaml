@@ -14,7 +14,7 @@ spec:
     spec:
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         args: [agent, --server, --bootstrap-expect=3, --data-dir=/data]
         volumeMounts:
         - {name: ledger, mountPath: /ledger}

@@ -43,7 +43,7 @@ spec:
       serviceAccountName: scheduler
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         command: [/usr/local/bin/dkron]
         args:
         - agent
@@ -80,7 +80,7 @@ spec:
       serviceAccountName: scheduler
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         command: [/usr/local/bin/dkron]
         args:
         - agent

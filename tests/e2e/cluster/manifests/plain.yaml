@@ -25,7 +25,7 @@ spec:
     spec:
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         args:
         - agent
         - --server
@@ -59,5 +59,5 @@ spec:
     spec:
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         args: [agent, --tag=worker=cron]

@@ -20,7 +20,7 @@ spec:
     spec:
       containers:
       - name: dkron
-        image: registry.gitlab.com/distribworks/dkron-pro:4.1.2
+        image: registry.gitlab.com/distribworks/dkron-pro:4.2.1
         args: [agent, --server, --username=ops, --password=$(PASSWORD), --data-dir=/data]
         env:
         - name: PASSWORD
@@ -52,7 +52,7 @@ spec:
     spec:
       containers:
       - name: dkron
-        image: registry.gitlab.com/distribworks/dkron-pro:4.1.2
+        image: registry.gitlab.com/distribworks/dkron-pro:4.2.1
         args: [agent, --username=ops, --password=$(PASSWORD)]
         env:
         - name: PASSWORD

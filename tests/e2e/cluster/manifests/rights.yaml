@@ -43,7 +43,7 @@ spec:
       hostPID: false
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         args: [agent, --server, --bootstrap-expect=1, --data-dir=/data]
         volumeMounts: [{name: data, mountPath: /data}]
       volumes: [{name: data, emptyDir: {}}]
@@ -61,6 +61,6 @@ spec:
       hostPID: false
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         args: [agent]
         envFrom: [{configMapRef: {name: settings}}]

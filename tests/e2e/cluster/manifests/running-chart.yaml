@@ -48,7 +48,7 @@ spec:
       securityContext: {fsGroup: 1000}
       containers:
       - name: dkron
-        image: dkron/dkron:4.1.2
+        image: dkron/dkron:4.2.1
         command: [/usr/local/bin/dkron]
         args: [agent, --server, --config=/etc/dkron/dkron.yaml]
         lifecycle:

@@ -27,7 +27,7 @@ const LEADER_LAST_PATCH: &str =
     r#"{"spec":{"template":{"metadata":{"annotations":{"dkron-ha.io/rollout":"leader-last"}}}}}"#;
 
 /// How long to wait for pods to be replaced. It allows each of three servers to use its whole grace period.
-const ROLLOUT_TIMEOUT: Duration = seconds(1000);
+pub const ROLLOUT_TIMEOUT: Duration = seconds(1000);
 
 /// Kubernetes replaces the pods by ordinal, wherever the leader is, so leadership can move with each of them.
 pub const ROLLOUT_LEADER_CHANGES: RangeInclusive<usize> = 1..=3;
@@ -187,7 +187,7 @@ pub fn restart_agents(servers: &Servers<'_>) -> Result<()> {
 }
 
 /// Adds two agents to the servers, and starts these jobs.
-fn load_with_agents<'s>(servers: &'s Servers<'s>, jobs: Vec<Job>) -> Result<LoadedCluster<'s>> {
+pub fn load_with_agents<'s>(servers: &'s Servers<'s>, jobs: Vec<Job>) -> Result<LoadedCluster<'s>> {
     start_agents(servers, 2)?;
     LoadedCluster::start(servers, jobs)
 }

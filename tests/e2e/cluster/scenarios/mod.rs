@@ -8,6 +8,7 @@ mod agent_discovery;
 mod certificates;
 mod check;
 mod comparison;
+mod dkron_releases;
 mod findings;
 mod idle;
 mod job_recovery;
@@ -57,7 +58,15 @@ macro_rules! scenario {
 
 pub const ALL: &[Scenario] = &[
     // The long ones come first, so that the batch does not end with one of them running alone.
+    scenario!(Release, Shared, job_recovery::overlooked_runs::cut_off_agent),
     scenario!(Release, Shared, agent_deployments::idle).timed(),
+    scenario!(Release, Shared, job_recovery::overlooked_runs::retry_outlives_its_leader),
+    scenario!(Release, Shared, dkron_releases::rollout_beside_a_stopping_agent),
+    scenario!(Release, Shared, dkron_releases::agent_stops_after_its_dispatcher),
+    scenario!(Release, Shared, dkron_releases::lost_http_result),
+    scenario!(Release, Shared, dkron_releases::catch_up_on_a_new_agent),
+    scenario!(Release, Shared, dkron_releases::mix_with_a_newer_agent),
+    scenario!(Release, Shared, dkron_releases::mix_with_an_older_stopping_agent),
     scenario!(Default, Shared, job_recovery::audit::two_faults).timed(),
     scenario!(Release, Shared, job_recovery::audit::edited_jobs),
     scenario!(Default, Shared, job_recovery::audit::random_operator),
@@ -272,11 +281,12 @@ pub const ALL: &[Scenario] = &[
     scenario!(Extended, Alone, on_call::alerts_fire),
     scenario!(Release, Alone, layers::each_loss_fires_an_alert),
     scenario!(Release, Alone, job_runs::routine_operations).timed(),
+    scenario!(Release, Alone, dkron_releases::mix_in_an_upgrade_and_a_rollback),
     scenario!(Release, Alone, outage::webhook_down).timed(),
     scenario!(Extended, Alone, certificates::cert_manager_and_back).timed(),
     scenario!(Release, Alone, upgrade::from_the_previous_release).timed(),
     scenario!(Release, Alone, upgrade::from_the_previous_release_with_reports),
-    scenario!(Release, Alone, upgrade::from_the_previous_release_with_own_accounts).timed(),
+    scenario!(Release, Alone, upgrade::from_the_previous_release_under_load).timed(),
     scenario!(Extended, Alone, upgrade::from_the_previous_release_with_faults).timed(),
     scenario!(Default, Alone, upgrade::uninstall_leaves_nothing).timed(),
 ];

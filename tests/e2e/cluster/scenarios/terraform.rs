@@ -16,7 +16,7 @@ use crate::servers::Servers;
 use super::{STARTUP_TIMEOUT, seconds};
 
 /// Another name for [`DKRON`], to which the image is changed.
-const NEXT_IMAGE: &str = "docker.io/dkron/dkron:4.1.2-next";
+const NEXT_IMAGE: &str = "docker.io/dkron/dkron:4.2.1-next";
 
 /// A directory with `bin/tofu`, and the provider below `plugins`, as conda-forge installs them.
 pub fn installation() -> Option<PathBuf> {

@@ -8,6 +8,7 @@ pub mod benchmark;
 pub mod crashes;
 pub mod live_runs;
 pub mod missed;
+pub mod overlooked_runs;
 pub mod repair;
 pub mod unblocks;
 
@@ -42,7 +43,7 @@ const SLOW_POLL_INTERVAL: Duration = seconds(1);
 
 /// What a crash kills.
 #[derive(Clone, Copy, Debug)]
-enum Crash {
+pub enum Crash {
     /// Only dkron. On a server, the wrapper kills its shell jobs and starts it again.
     Process,
     /// dkron's container with all its jobs. The kubelet starts it again.
@@ -51,7 +52,7 @@ enum Crash {
 
 impl Crash {
     /// Sends SIGKILL, and returns the Unix time at which it had been sent.
-    fn cause(self, servers: &Servers<'_>, pod: &Server) -> Result<Duration> {
+    pub fn cause(self, servers: &Servers<'_>, pod: &Server) -> Result<Duration> {
         match self {
             Self::Process => drop(servers.run_shell(&format!("kill -KILL {}", servers.find_dkron_process(pod)?))?),
             Self::Container => servers.cluster.ensure_node(node_of(pod)?)?.kill_container(&pod.uid, "dkron")?,
@@ -67,14 +68,14 @@ pub fn send_signal(pid: &str, signal: Signal) -> Result<()> {
 
 /// dkron's record of a run.
 #[derive(Debug, Deserialize)]
-struct Execution {
+pub struct Execution {
     /// Empty if the node failed before it had confirmed the run's start.
     #[serde(default)]
     node_name: String,
     started_at: String,
     finished_at: Option<String>,
     #[serde(default)]
-    success: bool,
+    pub success: bool,
     #[serde(default)]
     output: String,
 }
@@ -91,7 +92,7 @@ impl Execution {
 }
 
 /// Fetches a job's executions from the leader. It retries, because the leader may have just been killed.
-fn executions(servers: &Servers<'_>, job: &str) -> Result<Vec<Execution>> {
+pub fn executions(servers: &Servers<'_>, job: &str) -> Result<Vec<Execution>> {
     let path = format!("/v1/jobs/{job}/executions");
     let list = wait_until(&format!("the executions of {job}"), STARTUP_TIMEOUT, || {
         let response = http::get((wait_for_leader(servers)?, DKRON_HTTP), &path, REQUEST_TIMEOUT);
@@ -101,7 +102,7 @@ fn executions(servers: &Servers<'_>, job: &str) -> Result<Vec<Execution>> {
 }
 
 /// Waits until dkron has stored an unfinished execution of the job, and returns the name of the node that runs it.
-fn wait_for_unfinished_execution(servers: &Servers<'_>, job: &str) -> Result<String> {
+pub fn wait_for_unfinished_execution(servers: &Servers<'_>, job: &str) -> Result<String> {
     wait_until(&format!("an unfinished execution of {job}"), STARTUP_TIMEOUT, || {
         let unfinished = executions(servers, job)?.into_iter().find(|execution| !execution.is_finished());
         Ok(unfinished.map(|execution| execution.node_name))

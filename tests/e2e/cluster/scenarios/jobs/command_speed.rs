@@ -111,7 +111,7 @@ impl<'c> Benchmark<'c> {
     fn time_local_commands(&mut self) -> Result<()> {
         let agents = (0..self.count / 10).map(|number| {
             let (name, args) = (format!("agents-{number}"), json!(["agent", "--retry-join=dkron"]));
-            let pod = json!({"containers": [{"name": "dkron", "image": "dkron/dkron:4.1.2", "args": args}]});
+            let pod = json!({"containers": [{"name": "dkron", "image": "dkron/dkron:4.2.1", "args": args}]});
             let spec = json!({"selector": {"matchLabels": {"app": name}},
                 "template": {"metadata": {"labels": {"app": name}}, "spec": pod}});
             format!(

@@ -1,9 +1,9 @@
 //! Upgrades, downgrades and uninstalls dkron-ha while a dkron cluster is running.
 
-mod own_accounts;
 mod previous_release;
 mod record;
 mod reports;
+mod under_load;
 
 use std::time::{Duration, Instant};
 
@@ -21,10 +21,10 @@ use crate::servers::{Server, Servers};
 
 use super::{PLAIN_MANIFEST, STARTUP_TIMEOUT, seconds};
 
-pub use own_accounts::from_the_previous_release_with_own_accounts;
 pub use previous_release::from_the_previous_release;
 pub use record::record_stored_data;
 pub use reports::{from_the_previous_release_with_faults, from_the_previous_release_with_reports};
+pub use under_load::from_the_previous_release_under_load;
 
 /// Waits until a rollout has ended and the three servers are healthy, and returns how long that took. Fails unless all
 /// of them then have the wrapper from `image`.

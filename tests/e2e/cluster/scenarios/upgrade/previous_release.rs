@@ -37,8 +37,6 @@ pub(super) fn with_previous_release(cluster: &Cluster, scenario: fn(&Cluster, &R
     uninstall(cluster)?;
     let result = scenario(cluster, &previous);
     cluster.switch_image(images::DKRON_HA)?;
-    // The changelog has this upgrade step, because `kubectl apply` removes no object.
-    cluster.kubectl().run(&["delete", "--ignore-not-found", "clusterrole", "dkron-ha-server-no-patch"], None)?.ok()?;
     result
 }
 

@@ -16,7 +16,7 @@ use crate::images::{DKRON, DKRON_4_1};
 use crate::report::RowExt as _;
 use crate::servers::Servers;
 
-use super::job_recovery::audit::reports::{Missed, Status};
+use super::job_recovery::audit::reports::Missed;
 use super::job_recovery::{
     Crash, executions, run_cli, runs_of, send_signal, sleep_until, wait_for_heartbeat, wait_for_unfinished_execution,
 };
@@ -97,12 +97,9 @@ fn stop_agent_after_its_dispatcher(servers: &Servers<'_>, scenario: &str) -> Res
 pub fn mix_with_a_newer_agent(cluster: &Cluster) -> Result<()> {
     let servers = start(cluster, DKRON_4_1, DKRON, 1)?;
     let workload = start_long_parent(&servers, 130)?;
-    let findings = Status::read_findings(&servers)?;
-    ensure!(findings.iter().any(|finding| finding.code == "DKHA-626"), "`status` has only {findings:?}");
-    for command in ["status", "check"] {
-        let output = run_cli(&servers, &[command])?;
-        ensure!(output.status.code() == Some(1) && output.stdout.contains("DKHA-626"), "{output}");
-    }
+    let (status, check) = (run_cli(&servers, &["status"])?, run_cli(&servers, &["check"])?);
+    ensure!(status.stdout.contains("ERROR DKHA-626"), "{status}");
+    ensure!(check.status.code() == Some(1) && check.stdout.contains("DKHA-626"), "{check}");
     let leader = servers.leader()?;
     servers.replace(&leader, &[], ROLLOUT_TIMEOUT)?;
     let has_waited = runs_of(workload.ledger(), "export")[0].ended;

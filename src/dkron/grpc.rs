@@ -34,6 +34,7 @@ type CallResult = Result<(), Box<dyn Error + Send + Sync>>;
 /// Fails if dkron cannot be reached, requires TLS, or rejects the call.
 pub async fn close_execution(address: SocketAddr, execution: &Execution, output: &str) -> Result<(), DkronError> {
     let time = |time: jiff::Timestamp| Timestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() };
+    let given_up_at = execution.given_up.and(execution.ended_at());
     let message = ExecutionMessage {
         job_name: execution.job_name.clone(),
         success: false,
@@ -42,7 +43,7 @@ pub async fn close_execution(address: SocketAddr, execution: &Execution, output:
         group: execution.group,
         attempt: execution.attempt,
         started_at: Some(time(execution.started_at)),
-        finished_at: Some(time(execution.ended_at().unwrap_or(execution.started_at))),
+        finished_at: Some(time(given_up_at.unwrap_or(execution.started_at))),
     };
     let result = timeout(CALL_TIMEOUT, call(address, &message)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     result.map_err(|error| DkronError::Failed(format!("the gRPC call to {address} failed: {error}")))

@@ -75,10 +75,13 @@ impl Node {
 
     /// The member whose `rpc_addr` tag equals the Raft leader's address.
     ///
-    /// This reproduces a bug in dkron. While there is no leader, the leader's address is an empty string. A member that
-    /// is still starting has an empty `rpc_addr` tag, so it matches and is wrongly reported as the leader.
+    /// As dkron 3, this reproduces a bug that lasted until 4.2. While there is no leader, the leader's address is an
+    /// empty string. A starting member has an empty `rpc_addr` tag, so it matches and is reported as the leader.
     pub fn leader_member(&self) -> Option<Member> {
         let leader_address = self.raft()?.leader_address();
+        if leader_address.is_empty() && self.version == MajorVersion::V4 {
+            return None;
+        }
         self.serf.members().into_iter().find(|member| member.tag("rpc_addr") == leader_address)
     }
 

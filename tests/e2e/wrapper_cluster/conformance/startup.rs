@@ -17,7 +17,11 @@ pub const CHECKS: &[Check] = &[
     Check::new("is not blocked by an empty join list or by --join", 3..=4, starts_without_a_reachable_peer),
     Check::new("hangs after its last join attempt", 3..=4, hangs_after_the_last_join_attempt),
     Check::new("reports that it has no leader", 3..=4, reports_that_it_has_no_leader),
-    Check::new("mistakes a starting member for the leader", 4..=4, mistakes_a_starting_member_for_the_leader),
+    Check::new(
+        "mistakes a starting member for the leader before 4.2",
+        4..=4,
+        mistakes_a_starting_member_for_the_leader,
+    ),
     Check::new("advertises a preset rpc_addr tag until it sets its own", 3..=4, advertises_a_preset_rpc_address),
     Check::new("does not bootstrap with fewer servers than expected", 3..=4, waits_for_the_expected_servers),
     Check::new("starts plugins that survive when it is killed", 4..=4, leaves_plugins_behind_when_killed),
@@ -93,6 +97,10 @@ fn mistakes_a_starting_member_for_the_leader(subject: &Subject) -> Result<(), Fa
     assert!(node.wait_for_http(seconds(6)));
     thread::sleep(seconds(1));
     let response = node.get("/v1/leader").ok_or("no response")?;
+    if subject.is_at_least_4_2() {
+        assert_eq!(response.status, 500);
+        return Ok(());
+    }
     assert_eq!(response.status, 200);
     assert_eq!(response.json_or_null()["Name"], "dkron-1");
     assert!(response.json_or_null()["Tags"]["rpc_addr"].is_null(), "{}", response.body);

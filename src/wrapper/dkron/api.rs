@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::http::{self, Endpoint, Method};
 use super::responses::{self, JobCounters, SerfNode};
-use crate::common::protocol::state::{Leader, SerfMember};
+use crate::common::protocol::state::{Leader, MemberStatus, SerfMember};
 use crate::wrapper::agent::MemberReport;
 use crate::wrapper::server::{DkronView, JobTotals};
 
@@ -45,9 +45,12 @@ pub fn fetch_view(
         (confirm_leader(endpoint, named.as_ref(), deadline)?, is_leader)
     };
     let mut servers = Vec::new();
-    let mut live_nodes = Vec::new();
+    let (mut live_nodes, mut failed_agents) = (Vec::new(), Vec::new());
     for_each_member(endpoint, deadline, &mut |SerfNode { member, is_server, live }| {
         live_nodes.extend(live.filter(|_| is_server || live_nodes.len() < MAX_LIVE_NODES));
+        if !is_server && member.status == MemberStatus::Failed && failed_agents.len() < MAX_LIVE_NODES {
+            failed_agents.push(member.name.clone());
+        }
         if is_server {
             // Keep the servers sorted by name, because Serf lists them in a different order each time.
             let index = servers.partition_point(|server: &SerfMember| server.name <= member.name);
@@ -59,7 +62,7 @@ pub fn fetch_view(
         }
         Ok(())
     })?;
-    Ok(DkronView { leader, is_leader, members: servers, unhealthy: false, live_nodes })
+    Ok(DkronView { leader, is_leader, members: servers, unhealthy: false, live_nodes, failed_agents })
 }
 
 fn fetch_unconfirmed_leader(endpoint: &Endpoint, deadline: Instant) -> io::Result<Option<Leader>> {

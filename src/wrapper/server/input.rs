@@ -125,6 +125,8 @@ pub struct DkronView {
     pub unhealthy: bool,
     /// The servers and agents that are alive in its Serf member list. A peer's wrapper does not pass these on.
     pub live_nodes: Vec<LiveNode>,
+    /// The agents that have failed in that list. They are not passed on either.
+    pub failed_agents: Vec<Name>,
 }
 
 /// A server or an agent that can be sent runs.

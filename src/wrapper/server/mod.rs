@@ -229,7 +229,7 @@ impl StateMachine {
                 dkron.name_itself(&local.node, *advertised);
             }
             self.dkron.dispatches.observe(dkron, self.view.now.at);
-            self.dkron.agents.observe(&dkron.live_nodes, self.view.now.at);
+            self.dkron.agents.observe(dkron, self.view.now.at);
             self.actions.extend(self.dkron.agents.begin_probes(self.view.now.at).into_iter().map(Action::ProbeAgent));
         }
         // Once dkron has been sent SIGTERM or SIGKILL and knows no leader, treat its API as if it did not answer. While

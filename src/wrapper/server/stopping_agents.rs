@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use super::input::LiveNode;
+use super::input::DkronView;
 use super::times;
 use crate::common::moment::Moment;
 use crate::common::protocol::state::Name;
@@ -41,12 +41,15 @@ enum Probe {
 }
 
 impl StoppingAgents {
-    /// Records the members that are alive in the local dkron's Serf.
-    pub fn observe(&mut self, live_nodes: &[LiveNode], now: Moment) {
-        for (address, name) in std::mem::take(&mut self.live) {
+    /// Records the members of the local dkron's Serf.
+    pub fn observe(&mut self, dkron: &DkronView, now: Moment) {
+        let mut was_alive = std::mem::take(&mut self.live);
+        // A failed agent is not stopping, but the port of a frozen one is still open.
+        was_alive.retain(|_, name| !dkron.failed_agents.contains(name));
+        for (address, name) in was_alive {
             self.stopping.insert(address, StoppingAgent { name, alive_at: self.polled_at, probe: Probe::DueAt(now) });
         }
-        for node in live_nodes {
+        for node in &dkron.live_nodes {
             // The agent is still a member, or has joined again, or its address now belongs to another pod.
             self.stopping.remove(&node.rpc_address);
             if !node.is_server {

@@ -116,6 +116,17 @@ fn a_former_leader_waits_for_an_old_run_whose_node_would_repeat_its_result() {
 }
 
 #[test]
+fn no_server_waits_for_an_agent_that_has_failed_with_its_port_open() {
+    let mut harness = with_agent(Harness::in_cluster(0, 1, &ALL), false, false);
+    harness.local_dkron.as_mut().expect("dkron is serving").failed_agents = vec!["worker".into()];
+    let_agent_leave(&mut harness);
+    for peer in [2, 1] {
+        replace_peer(&mut harness, peer);
+    }
+    assert_eq!(after_sigterm(harness, 2_000).take_actions(), [Action::Leave]);
+}
+
+#[test]
 fn only_the_last_server_that_a_stopping_agent_knows_waits_for_it() {
     let after_replacing = |peers: &[u32]| {
         let mut harness = with_agent(Harness::in_cluster(0, 1, &ALL), false, false);

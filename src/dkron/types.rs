@@ -226,9 +226,9 @@ impl Job {
         &*self.concurrency == "forbid"
     }
 
-    /// Whether a lost result can keep the job from running.
+    /// Whether a lost result can keep the job from running, now or after its pause.
     pub fn can_be_blocked(&self) -> bool {
-        self.forbids_overlap() && (!self.disabled || self.awaits_result())
+        self.forbids_overlap() && !self.is_switched_off()
     }
 
     /// Whether dkron's scheduler starts the job. It does not start a child job, which runs after its parent.

@@ -109,6 +109,8 @@ pub fn set_wait(job: &str, wait: Option<Mark>) -> serde_json::Result<Option<Stri
     let mark = Mark::of(&current);
     match wait {
         _ if mark == wait => Ok(None),
+        // The end of that wait would also end the pause.
+        Some(Mark::AwaitingRun) if current.is_paused() => Ok(None),
         _ if mark == Some(Mark::AwaitingResult) => set_mark(job, wait, false).map(Some),
         // A pause that a user has overridden would count again once the job is disabled.
         Some(Mark::AwaitingResult) if !current.disabled => set_mark(&set_pause(job, None)?, wait, false).map(Some),
@@ -166,6 +168,14 @@ mod tests {
             }
             assert_eq!(job, original, "{order}");
         }
+    }
+
+    #[test]
+    fn a_paused_job_does_not_begin_to_wait_like_a_restored_one() {
+        let metadata = r#"{"dkron-ha.io/pause":"{}","dkron-ha.io/restore":"awaiting-result"}"#;
+        let job = format!(r#"{{"name":"a","disabled":true,"metadata":{metadata}}}"#);
+        assert_eq!(set_wait(&job, Some(Mark::AwaitingRun)).unwrap(), None);
+        assert!(set_wait(&set_pause(&job, None).unwrap(), Some(Mark::AwaitingRun)).unwrap().is_some());
     }
 
     #[test]

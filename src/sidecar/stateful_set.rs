@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt as _;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::core::{Expression, PartialObjectMeta, Selector};
@@ -30,6 +31,7 @@ use crate::common::clock;
 use crate::common::config::options::UnblockMode;
 use crate::common::k8s::list::{self, Measured};
 use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::k8s::watch::watch_forever;
 use crate::common::moment::Moment;
 use crate::common::names::{annotation, label};
@@ -62,6 +64,8 @@ pub(super) struct Snapshot {
     pub replicas: Option<Replicas>,
     /// Whether the sidecar may close lost executions by itself.
     pub unblocks_jobs: bool,
+    /// Whether the cluster has an uninjected server, or is opted out and is going to get one.
+    pub may_get_plain_leader: bool,
     pub default_catch_up: Window,
     /// The request that `dkron-ha jobs unblock` has put on this pod.
     pub unblock_request: Option<UnblockRequest>,
@@ -236,6 +240,15 @@ async fn list_peers(pods: &Api<Pod>, peers: Option<&PeerSelector>) -> kube::Resu
     Ok(found)
 }
 
+fn may_get_plain_leader(Objects { pods, set, .. }: &Objects) -> bool {
+    let Some(set) = set else { return false };
+    let is_plain_server =
+        |pod: &Pod| pod.metadata.owning_set() == Some(set.metadata.name()) && pod.metadata.server_of().is_none();
+    set.metadata.has_opted_out()
+        || set.template_metadata().is_some_and(ObjectMeta::has_opted_out)
+        || pods.iter().any(is_plain_server)
+}
+
 fn to_snapshot(objects: &Objects) -> Snapshot {
     let own_pod = &objects.own_pod;
     let annotation = |key| own_pod.metadata.annotation(key);
@@ -248,6 +261,7 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
         is_terminating: own_pod.metadata.is_terminating(),
         replicas: objects.set.as_ref().map(Replicas::of),
         unblocks_jobs: annotation(annotation::UNBLOCK_JOBS).is_none_or(|mode| mode == UnblockMode::Auto.text()),
+        may_get_plain_leader: may_get_plain_leader(objects),
         default_catch_up: annotation(annotation::CATCH_UP).and_then(|text| catch_up::parse_window(text).ok()?),
         unblock_request: annotation(annotation::UNBLOCK_REQUEST).and_then(|json| serde_json::from_str(json).ok()),
         run_requests: own_pod.metadata.annotations.as_ref().map(Request::from_annotations).unwrap_or_default(),

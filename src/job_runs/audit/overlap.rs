@@ -14,12 +14,14 @@ impl JobAudit<'_> {
     /// Looks at the runs that were dispatched before `due`, if the job forbids overlapping runs. `was_skipped` is whether
     /// dkron has logged a skip.
     pub(super) fn find_obstacle(&self, due: &Due<'_>, history: &History, was_skipped: bool) -> Option<Obstacle> {
-        if !self.job.forbids_overlap() || due.trigger == Trigger::Retry {
+        if !self.job.forbids_overlap() {
             return None;
         }
         // No execution shows a run of a lost cluster, or that a run which dkron has given up is alive.
         let was_waiting = self.audit.unfinished.was_waiting_at(&self.job.name, due.at);
-        self.find_earlier_run(due, history, was_skipped).or(was_waiting.then_some(Obstacle::LostResult))
+        let earlier_run =
+            if due.trigger == Trigger::Retry { None } else { self.find_earlier_run(due, history, was_skipped) };
+        earlier_run.or(was_waiting.then_some(Obstacle::LostResult))
     }
 
     fn find_earlier_run(&self, due: &Due<'_>, history: &History, was_skipped: bool) -> Option<Obstacle> {

@@ -33,6 +33,8 @@ pub struct JobsStatus {
     pub blocked: Vec<BlockedJob>,
     /// The jobs with a run that is still in progress, although no server is waiting for its result.
     pub running: Vec<String>,
+    /// The runs that dkron overlooks, and for which their `forbid` job waits.
+    pub awaited_runs: Vec<AwaitedRun>,
     pub long_runs: Vec<LongRun>,
     /// The `forbid` jobs that dkron has started beside an earlier run within the last hour.
     pub overlaps: Vec<OverlappedRun>,
@@ -172,6 +174,20 @@ pub struct BlockedJob {
     pub cause: BlockCause,
     /// The cause and the next step, in words.
     pub detail: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AwaitedRun {
+    pub job: String,
+    pub node: String,
+    pub started_at: Timestamp,
+}
+
+impl AwaitedRun {
+    pub fn new(run: &Execution) -> Self {
+        Self { job: run.job_name.clone(), node: run.node_name.clone(), started_at: run.started_at }
+    }
 }
 
 /// A run of a job with `concurrency: forbid`, beside which dkron has started the next one.

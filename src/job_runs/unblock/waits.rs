@@ -2,13 +2,22 @@
 //!
 //! The mark is stored in dkron, so a wait outlasts a change of leader. The next leader finds the run in the job's
 //! executions, and removes no mark before it has read them.
+//!
+//! The mark disables the job, and dkron does not retry a run of a disabled job. So a job whose run may still be retried
+//! only has the mark while it [may start soon](may_start_soon).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
+use crate::dkron::types::Job;
 use crate::job_runs::Jobs;
 use crate::job_runs::overview::response::OverlappedRun;
+use crate::job_runs::report::DISPATCH_DELAY;
+use crate::job_runs::schedule::Schedule;
+
+/// How long before a due time the mark has to be there. That is enough for a change of leader.
+const LEAD_TIME: SignedDuration = SignedDuration::from_mins(2);
 
 /// How long an overlap is reported.
 const OVERLAP_REPORT_TIME: SignedDuration = SignedDuration::from_hours(1);
@@ -41,6 +50,21 @@ pub enum Change {
     AskAllNodes,
 }
 
+/// Whether dkron may start `job` before the sidecar could react. `is_running` is asked about its ancestors.
+pub fn may_start_soon(job: &Job, jobs: &Jobs, is_running: impl Fn(&str) -> bool, now: Timestamp) -> bool {
+    let ancestors: Vec<_> = jobs.ancestors(&job.name).collect();
+    // A pause can end at any time.
+    if job.is_paused() || ancestors.iter().any(|ancestor| is_running(&ancestor.name)) {
+        return true;
+    }
+    let root = ancestors.last().copied().unwrap_or(job);
+    match Schedule::of(root, &jobs.zones) {
+        Ok(Schedule::Every(_)) => root.next.is_none_or(|due| due <= now + LEAD_TIME),
+        Ok(schedule) => schedule.next_after(now - DISPATCH_DELAY).is_some_and(|due| due <= now + LEAD_TIME),
+        Err(_) => true,
+    }
+}
+
 impl Waits {
     /// Takes the marks from a job list. A client that saves a job can erase its mark.
     pub fn observe(&mut self, jobs: &Jobs) {
@@ -69,10 +93,10 @@ impl Waits {
         }
     }
 
-    /// `needed` are the jobs that have to wait.
+    /// `needed` are the jobs that must have the mark. Each gets a `Begin`, because a client may have erased its mark.
     pub fn changes(&self, needed: &BTreeSet<&str>) -> BTreeMap<String, Change> {
         let mut changes = BTreeMap::new();
-        for job in needed.iter().filter(|job| !self.is_marked(job)) {
+        for job in needed {
             changes.insert((*job).to_owned(), Change::Begin);
         }
         for (job, history) in self.marked.iter().filter(|(job, _)| !needed.contains(job.as_str())) {
@@ -86,6 +110,9 @@ impl Waits {
     }
 
     pub fn record_change(&mut self, job: String, change: Change, now: Timestamp) {
+        if change == Change::Begin && self.is_marked(&job) {
+            return;
+        }
         self.changed_at = now;
         if change == Change::Begin {
             self.marked.insert(job, History::Read);
@@ -116,5 +143,34 @@ impl Waits {
     pub fn recent_overlaps(&self, now: Timestamp) -> Vec<OverlappedRun> {
         let is_recent = |overlap: &&OverlappedRun| now.duration_since(overlap.next_started_at) < OVERLAP_REPORT_TIME;
         self.overlaps.iter().filter(is_recent).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::job_runs::test_data::job;
+
+    #[test]
+    fn a_job_may_start_soon_if_it_or_its_root_is_almost_due_or_an_ancestor_is_running() {
+        let at = |time: &str| format!("2026-06-01T{time}Z").parse::<Timestamp>().unwrap();
+        let table = [
+            ("0 0 9 * * *", "08:57:00", "", [false, false]),
+            ("0 0 9 * * *", "08:58:30", "", [true, true]),
+            ("0 0 9 * * *", "09:00:01", "", [true, true]),
+            ("0 0 9 * * *", "09:01:00", "", [false, false]),
+            ("0 0 9 * * *", "09:01:00", "job", [false, true]),
+            ("@every 1h", "08:57:00", "", [false, false]),
+            ("@every 1h", "09:30:00", "", [true, true]),
+            ("@manually", "09:00:00", "", [false, false]),
+            ("unknown", "07:00:00", "", [true, true]),
+        ];
+        for (schedule, now, running, expected) in table {
+            let root = Job { timezone: "UTC".into(), next: Some(at("09:00:00")), ..job(schedule) };
+            let child = Job { name: "child".into(), parent_job: root.name.clone(), ..job("") };
+            let jobs = Jobs::new(vec![root.clone(), child.clone()], at(now));
+            let answers = [&root, &child].map(|job| may_start_soon(job, &jobs, |name| name == running, at(now)));
+            assert_eq!(answers, expected, "{schedule} at {now}");
+        }
     }
 }

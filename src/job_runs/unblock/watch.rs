@@ -5,7 +5,7 @@
 //! A `forbid` job must not start while an earlier run may be alive. dkron sees to that itself, as long as it lists the run
 //! as busy or stores it as unfinished. It *overlooks* a retry whose dispatching server is gone, because that is stored
 //! with the end of the attempt before it, and a run that it has [given up](crate::dkron::types::GivenUp). Only for those
-//! does the job *wait*, disabled by a mark. A disabled job loses its retries, and its `@every` period restarts.
+//! does the job *wait*, which takes a [mark](super::waits) that disables it.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ impl NextRun {
     }
 }
 
-/// Whether the job has to be disabled because of a run.
+/// Whether the job has to wait for a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
     NotNeeded,
@@ -181,9 +181,15 @@ impl WatchedRun {
         self.is_blocking && self.wait == Wait::NotNeeded && is_needed
     }
 
-    /// Whether the job has to be disabled because of this run.
+    /// Whether the job has to wait for this run.
     pub fn is_waited_for(&self) -> bool {
         self.is_blocking && self.wait == Wait::Needed
+    }
+
+    /// Whether the run's node is expected to send a result, after which a job with so many `retries` may get another.
+    pub fn may_be_retried(&self, retries: u32) -> bool {
+        let is_lost = self.stuck.as_ref().is_some_and(|stuck| stuck.stage != StuckStage::Recent);
+        self.execution.attempt <= retries && self.execution.given_up.is_none() && !is_lost
     }
 
     /// Whether dkron can begin to overlook the run at any moment, so that the next search would come too late.

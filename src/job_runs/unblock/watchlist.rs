@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::scan::{self, Priority};
-use super::waits::{Change, Waits};
+use super::waits::{self, Waits};
 use super::watch::{NextRun, Wait, WatchedRun};
 use crate::dkron::types::{Execution, Job, Member};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Unfinished;
 use crate::job_runs::long_runs::{self, LongRun};
-use crate::job_runs::overview::response::{BlockedJob, OverlappedRun};
+use crate::job_runs::overview::response::{AwaitedRun, BlockedJob, OverlappedRun};
 use crate::job_runs::schedule::is_one_off;
 
 /// A job's descendants beyond this number are ignored.
@@ -65,7 +65,7 @@ pub fn needs_dispatched(jobs: &Jobs) -> bool {
 
 /// Whether a search looks at the job at all.
 pub fn is_searched(job: &Job) -> bool {
-    !job.disabled || job.awaits_result()
+    !job.disabled || job.awaits_result() || job.can_be_blocked()
 }
 
 /// When the job was first dispatched after `run`.
@@ -287,9 +287,25 @@ impl Watchlist {
         self.runs.retain(|_, runs| !runs.is_empty());
     }
 
-    pub fn wait_changes(&self) -> BTreeMap<String, Change> {
-        let waited_for = self.runs.values().flatten().filter(|run| run.is_waited_for());
-        self.waits.changes(&waited_for.map(|run| &*run.execution.job_name).collect::<BTreeSet<_>>())
+    fn waited_for(&self) -> impl Iterator<Item = &WatchedRun> {
+        self.runs.values().flatten().filter(|run| run.is_waited_for())
+    }
+
+    pub fn awaited_runs(&self) -> Vec<AwaitedRun> {
+        self.waited_for().map(|run| AwaitedRun::new(&run.execution)).collect()
+    }
+
+    /// The jobs that must have the [mark](waits) now. `dispatched` are the executions in `/v1/busy`.
+    pub fn jobs_to_mark(&self, jobs: &Jobs, dispatched: &[Execution], now: Timestamp) -> BTreeSet<&str> {
+        let is_running = |job: &str| self.runs.contains_key(job) || dispatched.iter().any(|run| run.job_name == job);
+        let mut names = BTreeSet::new();
+        for run in self.waited_for() {
+            let Some(job) = jobs.get(&run.execution.job_name) else { continue };
+            if !run.may_be_retried(job.retries) || waits::may_start_soon(job, jobs, is_running, now) {
+                names.insert(&*run.execution.job_name);
+            }
+        }
+        names
     }
 
     pub fn record_lost(&mut self, execution: &Execution) {

@@ -1,6 +1,5 @@
-//! `dkron-ha jobs run` and `dkron-ha jobs unblock`: the operator's decisions about one job.
+//! `dkron-ha jobs run JOB`: starts one run of a job.
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -11,36 +10,25 @@ use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::leader::Leader;
 use super::missed;
-use super::request::{POLL_INTERVAL, Posted, annotate, wait_until_checked};
+use super::request::{POLL_INTERVAL, Posted, wait_until_checked};
 use crate::cli::cluster::api_client::{self, PodProxy};
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::terminal::text_wrap::printable;
-use crate::common::diagnostics::{JOB_BLOCKED, JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
+use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
 use crate::common::job_error::JobError;
-use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::names::{annotation, injected};
-use crate::common::text::count_of;
-use crate::dkron::types::{Execution, Job, Work};
-use crate::dkron::{Dkron, Written, if_found};
-use crate::job_backup::pause::{self, Mark};
-use crate::job_backup::restore::Target as _;
+use crate::dkron::types::{Execution, Job};
+use crate::dkron::{Dkron, if_found};
+use crate::job_backup::pause::Mark;
 use crate::job_runs::activity::{Activity, Overlap};
-use crate::job_runs::earlier_runs::{ForbidJob, Obstacle};
-use crate::job_runs::overview::response::{JobsStatus, SchedulerState, UnblockRequest};
+use crate::job_runs::overview::response::JobsStatus;
 use crate::job_runs::requests::Action;
 
 /// How long to wait for a run to start. dkron tries an unreachable node for 47 s.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long to wait for the sidecar to close the executions.
-const UNBLOCK_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// How long to wait for the sidecar to record a start in the list of missed runs.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(40);
-
-const FORCE_ADVICE: &str = "pass --force if you know that the run has ended";
 
 pub struct Start {
     pub message: String,
@@ -136,120 +124,12 @@ async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> a
     }
 }
 
-/// Closes the unfinished executions of a job, ends its wait for an earlier run, and returns a message.
-///
-/// The CLI cannot reach dkron's gRPC port, so it annotates the leader's pod, whose sidecar then makes the call.
-pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<String> {
-    let pod = api_client::find_leader_pod(client, set).await?;
-    let leader = PodProxy::to_dkron(client, &pod);
-    let dkron = Dkron(&leader);
-    let job = read_job(client, &dkron, name).await?;
-    let stored = dkron.executions_with_causes(name).await?;
-    if let Some(execution) = dkron.dispatched_executions().await?.iter().find(|execution| execution.job_name == name) {
-        let status = fetch_jobs_status(client, &pod).await.unwrap_or_default();
-        let cause = status.blocked.iter().find(|blocked| blocked.job == name).map_or_else(
-            || format!("wait for it, or see `dkron-ha status -n {}` in two minutes", client.default_namespace()),
-            |blocked| printable(&blocked.detail),
-        );
-        let detail = format!(
-            "a server is still busy with {}, so closing it would not unblock {name}; {cause}",
-            describe(execution)
-        );
-        bail!(JobError::new(RUN_IN_PROGRESS, detail));
-    }
-    if Mark::of(&job) == Some(Mark::AwaitingRun) {
-        return end_wait_of_restored_job(client, &pod, &job, force).await;
-    }
-    let unfinished = stored.iter().filter(|execution| execution.ended_at().is_none()).count();
-    if unfinished == 0 && !job.awaits_result() {
-        return Ok(format!("{name} has no unfinished execution"));
-    }
-    let status = if force {
-        fetch_jobs_status(client, &pod).await.unwrap_or_default()
-    } else {
-        ensure_not_running(require_status(client, &pod).await?, name)?
-    };
-
-    let request = UnblockRequest { job: name.into(), executions: select_executions(&job, &stored, &status) };
-    annotate(client, pod.metadata.name(), annotation::UNBLOCK_REQUEST, Some(serde_json::to_string(&request)?)).await?;
-    let is_closed = async {
-        while read_unfinished(&dkron, name).await?.iter().any(|other| request.executions.contains(&other.id())) {
-            sleep(POLL_INTERVAL).await;
-        }
-        while job.awaits_result() && dkron.job(name).await?.awaits_result() {
-            sleep(POLL_INTERVAL).await;
-        }
-        anyhow::Ok(())
-    };
-    let result = timeout(UNBLOCK_TIMEOUT, is_closed).await;
-    // A request that stays behind is harmless, so a failure to remove it does not fail the command.
-    let _ = annotate(client, pod.metadata.name(), annotation::UNBLOCK_REQUEST, None).await;
-    let logs = format!(
-        "kubectl logs -n {} {} -c {}",
-        client.default_namespace(),
-        pod.metadata.name(),
-        injected::SIDECAR_CONTAINER
-    );
-    result
-        .map_err(|_| JobError::new(JOB_BLOCKED, format!("the sidecar did not close the execution; run `{logs}`")))??;
-    Ok(match unfinished {
-        0 => format!("unblocked {name}: it no longer waits for a run that dkron has recorded as failed"),
-        count => format!("unblocked {name}: recorded {} as failed", count_of(count, "unfinished execution")),
-    })
-}
-
-/// The IDs of the executions that may keep the job from starting. One that the sidecar names may have been erased.
-fn select_executions(job: &Job, stored: &[Execution], status: &JobsStatus) -> Vec<String> {
-    let mut ids = BTreeSet::new();
-    let latest = stored.iter().filter(|run| run.has_started()).map(|run| run.group).max();
-    for run in stored {
-        let is_waited_for = job.awaits_result() && run.lacks_result() && Some(run.group) == latest;
-        if run.ended_at().is_none() || is_waited_for {
-            ids.insert(run.id());
-        }
-    }
-    for blocked in status.blocked.iter().filter(|blocked| *blocked.job == *job.name) {
-        ids.insert(Execution::id_of(blocked.started_at, &blocked.node));
-    }
-    ids.into_iter().collect()
-}
-
-/// A run of a lost cluster has no execution to close, so this removes the job's mark itself.
-async fn end_wait_of_restored_job(client: &Client, pod: &Pod, job: &Job, force: bool) -> anyhow::Result<String> {
-    let (leader, name) = (Leader::new(client, pod), &*job.name);
-    let forbid_job = ForbidJob { name, is_shell: job.work() == Work::Shell };
-    if !force && let Some(Obstacle::Running { node }) = leader.find_earlier_runs(&[forbid_job]).await.get(name) {
-        let detail = format!("{name}: a run is still active on {}; {FORCE_ADVICE}", printable(node));
-        bail!(JobError::new(RUN_IN_PROGRESS, detail));
-    }
-    let current = Dkron(&leader).job_json(name).await?;
-    if let Some(current) = current.filter(|current| pause::find_mark(current) == Some(Mark::AwaitingRun)) {
-        let enabled = pause::set_mark(&current, None, job.is_paused())?;
-        if let Written::Rejected { reason } = Dkron(&leader).write_job(enabled).await? {
-            bail!("dkron has refused to enable {name}: {}", printable(&reason));
-        }
-    }
-    Ok(format!("unblocked {name}: it no longer waits for a run from before the restore"))
-}
-
-/// Fails if the leader's sidecar sees the job running, or has not reported it as blocked.
-fn ensure_not_running(status: JobsStatus, name: &str) -> anyhow::Result<JobsStatus> {
-    let problem = if status.running.iter().any(|job| job == name) {
-        "a run is still active in its container"
-    } else if status.scheduler == SchedulerState::Stopped || status.blocked.iter().all(|job| job.job != name) {
-        "it has not been reported as blocked, so its run may be healthy; try again in a minute"
-    } else {
-        return Ok(status);
-    };
-    bail!(JobError::new(RUN_IN_PROGRESS, format!("{name}: {problem}; {FORCE_ADVICE}")))
-}
-
-async fn require_status(client: &Client, pod: &Pod) -> Result<JobsStatus, JobError> {
+pub(super) async fn require_status(client: &Client, pod: &Pod) -> Result<JobsStatus, JobError> {
     let advice = "only it can tell whether the job is running; pass --force if you know that it is not";
     fetch_jobs_status(client, pod).await.map_err(|error| JobError::new(RUNS_NOT_CHECKED, format!("{error}; {advice}")))
 }
 
-async fn read_job(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
+pub(super) async fn read_job(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
     let list = format!("dkron-ha jobs list -n {}", client.default_namespace());
     let not_found = || JobError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `{list}`"));
     // dkron allows no other characters in a name. Checking them also keeps `..` out of the URL.
@@ -258,10 +138,6 @@ async fn read_job(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str) 
     if_found(dkron.job(name).await)?.ok_or_else(|| not_found().into())
 }
 
-async fn read_unfinished(dkron: &Dkron<'_, PodProxy<'_>>, job: &str) -> anyhow::Result<Vec<Execution>> {
-    Ok(dkron.executions(job).await?.into_iter().filter(|execution| execution.ended_at().is_none()).collect())
-}
-
-fn describe(execution: &Execution) -> String {
+pub(super) fn describe(execution: &Execution) -> String {
     format!("the run that started on {} at {:.0}", printable(&execution.node_name), execution.started_at)
 }

@@ -13,6 +13,7 @@ mod request;
 mod restore;
 mod run;
 mod run_missed;
+mod unblock;
 mod wait;
 
 use std::io::{self, Write as _};
@@ -221,7 +222,7 @@ impl Jobs {
             }
             JobsCommand::Unblock { job, set, force } => {
                 let unblock = async |client| {
-                    with_progress("Unblocking the job", control::unblock(&client, set.as_deref(), job, *force)).await
+                    with_progress("Unblocking the job", unblock::unblock(&client, set.as_deref(), job, *force)).await
                 };
                 writeln!(io::stdout(), "{}", self.cluster.with_client(unblock)?)?;
             }

@@ -30,6 +30,10 @@ pub fn format_jobs(
     let mut text = wrap(&format!("Scheduler: {scheduler}"), "");
     if status.scheduler != SchedulerState::Stopped {
         text += &format_running(status, dispatched, now);
+        if !status.awaited_runs.is_empty() {
+            let names = list_names(status.awaited_runs.iter().map(|run| &*run.job));
+            text += &wrap(&format!("Waiting: {names}, until an earlier run has ended"), "");
+        }
         let pauses = status.survey.iter().flat_map(|survey| &survey.pauses);
         text.extend(pauses.map(|paused| wrap(&format!("Paused: {paused}"), "")));
         text += &format_inactive(status, arguments);

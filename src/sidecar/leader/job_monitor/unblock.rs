@@ -36,6 +36,8 @@ pub struct Unblocker<'a> {
     context: &'a Context,
     budget: Budget,
     watchlist: Watchlist,
+    /// What `/v1/busy` listed in the last round of checks.
+    dispatched: Vec<Execution>,
     /// The last request from `dkron-ha jobs unblock` that was carried out.
     handled_request: Option<UnblockRequest>,
 }
@@ -46,6 +48,7 @@ impl<'a> Unblocker<'a> {
             context,
             budget: Budget::new(scan::BUDGET_SHARE, Timestamp::now()),
             watchlist: Watchlist::new(elected_by),
+            dispatched: Vec::new(),
             handled_request: None,
         }
     }
@@ -66,7 +69,9 @@ impl<'a> Unblocker<'a> {
             let mut result = list_error.borrow_and_update().clone().map_or(last_search.clone(), Err).and(result);
             if !matches!(result, Err(DkronError::UnknownFormat { .. })) {
                 result = result.and(self.follow_up().await);
-                result = result.and(self.change_waits().await);
+                if let Some(jobs) = latest_jobs.newer_than(Timestamp::MIN) {
+                    result = result.and(self.change_waits(&jobs).await);
+                }
             }
             let is_idle = self.watchlist.is_empty() && result.is_ok();
             self.report(result.err(), found).await;
@@ -140,9 +145,14 @@ impl<'a> Unblocker<'a> {
     }
 
     /// Disables the jobs that have to wait for a run, and enables those that no longer have to.
-    async fn change_waits(&mut self) -> Result<(), DkronError> {
+    async fn change_waits(&mut self, jobs: &Jobs) -> Result<(), DkronError> {
+        let mut needed = self.watchlist.jobs_to_mark(jobs, &self.dispatched, Timestamp::now());
+        // A plain leader would leave a marked job disabled for ever.
+        if self.context.snapshots.borrow().as_ref().is_some_and(|snapshot| snapshot.may_get_plain_leader) {
+            needed.clear();
+        }
         let mut result = Ok(());
-        for (job, change) in self.watchlist.wait_changes() {
+        for (job, change) in self.watchlist.waits.changes(&needed) {
             match self.change_wait(&job, change).await {
                 Ok(()) => self.watchlist.waits.record_change(job, change, Timestamp::now()),
                 Err(error) => result = Err(error),
@@ -159,12 +169,12 @@ impl<'a> Unblocker<'a> {
         };
         let failed =
             |cause: &str| DkronError::Failed(format!("failed to {action} the job {}: {cause}", list_names([job])));
-        // dkron would forward the write to the next leader, whose scheduler ignores what is saved before it starts.
-        self.context.confirm_leadership().await?;
         let Some(current) = self.context.dkron().job_json(job).await? else { return Ok(()) };
         let Some(changed) = pause::set_wait(&current, mark).map_err(|_| failed("it has an unexpected format"))? else {
             return Ok(());
         };
+        // dkron would forward the write to the next leader, whose scheduler ignores what is saved before it starts.
+        self.context.confirm_leadership().await?;
         if self.context.dkron().write_job(changed).await? != Written::Accepted {
             return Err(failed("dkron has rejected it"));
         }
@@ -200,6 +210,7 @@ impl<'a> Unblocker<'a> {
                 self.watchlist.keep(run);
             }
         }
+        self.dispatched = check.dispatched;
         if !unblocked.is_empty() {
             let proofs = unblocked.keys().copied().collect::<Vec<_>>().join(", or ");
             let jobs = unblocked.values().flatten().map(String::as_str);
@@ -342,6 +353,7 @@ impl<'a> Unblocker<'a> {
         let unfinished = self.watchlist.summarize(&blocked);
         self.context.show(|status| {
             status.blocked.clone_from(&blocked);
+            status.awaited_runs = self.watchlist.awaited_runs();
             status.overlaps = self.watchlist.waits.recent_overlaps(Timestamp::now());
             status.running = unfinished.running.iter().cloned().collect();
             status.blocked_error = error.as_ref().map(DkronError::to_monitoring_error);

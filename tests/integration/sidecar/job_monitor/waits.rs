@@ -76,6 +76,38 @@ async fn a_job_waits_for_its_retry_under_every_leader_and_whatever_a_client_save
 }
 
 #[tokio::test]
+async fn a_job_whose_run_may_be_retried_is_only_disabled_while_it_may_start_soon() {
+    let fixture = with_a_live_retry().await;
+    fixture.dkron().job("bill").other_fields.insert("retries".into(), json!(2));
+    fixture.wait_until_disabled(false).await;
+    fixture.wait_for_status(|status| status.awaited_runs.len() == 1).await;
+    fixture.dkron().job("bill").other_fields.insert("schedule".into(), json!("@every 1m"));
+    fixture.wait_until_disabled(true).await;
+}
+
+#[tokio::test]
+async fn a_paused_job_begins_to_wait_before_it_is_resumed() {
+    let fixture = with_a_live_retry().await;
+    fixture.dkron().scheduler = Scheduler::Stopped;
+    fixture.wait_for_status(|status| status.count.is_none()).await;
+    let pause = json!({"since": hours_ago(1), "until": hours_ago(-1)}).to_string();
+    fixture.dkron().job("bill").metadata =
+        serde_json::from_value(json!({"dkron-ha.io/pause": pause})).expect("metadata");
+    fixture.dkron().scheduler = Scheduler::Started;
+    let has_mark = || json!(fixture.dkron().job("bill").metadata)["dkron-ha.io/restore"] == "awaiting-result";
+    wait_until("the mark", has_mark).await;
+    assert_eq!(json!(fixture.dkron().job("bill").metadata)["dkron-ha.io/pause"], pause);
+}
+
+#[tokio::test]
+async fn no_mark_is_left_for_a_plain_leader() {
+    let fixture = with_a_live_retry().await;
+    let labels = json!({"dkron-ha.io/inject": "false"});
+    fixture.kubernetes.update(|state| state.stateful_set["metadata"]["labels"] = labels);
+    fixture.wait_until_disabled(false).await;
+}
+
+#[tokio::test]
 async fn a_proof_ends_the_wait_even_if_the_execution_cannot_be_closed() {
     let fixture = with_a_live_retry().await;
     fixture.dkron().processes = Some(json!([]));

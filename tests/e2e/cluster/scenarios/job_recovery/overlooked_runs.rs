@@ -1,6 +1,8 @@
 //! Tests runs of a `forbid` job that dkron no longer counts, although they are alive. The job must wait for them.
 
 use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use test_support::pod_client;
 use test_support::report::Row;
 use test_support::wait::{wait_until, wait_until_with};
 use test_support::workload::jobs::{Job, Schedule, Tag};
@@ -54,6 +56,31 @@ pub fn retry_outlives_its_leader(cluster: &Cluster) -> Result<()> {
         .check(retry_ended.is_some_and(|end| end <= next.started), "the next run overlapped the retry")
         .check(executions(&servers, JOB)?.iter().any(|run| run.success), "the retry's success is not recorded")
         .check(events(&servers, "JobBlocked")?.is_empty(), "a healthy run was reported as blocking")
+        .finish()
+}
+
+/// The leader crashes during the second attempt of a daily job, which fails. dkron only retries an enabled job.
+pub fn failed_retry_is_retried(cluster: &Cluster) -> Result<()> {
+    let servers = start_tagged_servers(cluster)?;
+    start_agents(&servers, 1)?;
+    let workload = servers.start_workload(Vec::new())?;
+    let job = Job::new(JOB, Schedule::At(unix_time().as_secs() + 8), 0, &Tag::agent());
+    let mut job = job.definition(workload.ledger().address);
+    job["retries"] = json!(2);
+    job["executor_config"]["command"] =
+        json!("mkdir /tmp/first && exit 1; mkdir /tmp/second && sleep 90 && exit 1; true");
+    pod_client::jobs::send(servers.leader_address()?, &job)?;
+    wait_until("the retry", STARTUP_TIMEOUT, || Ok((executions(&servers, JOB)?.len() == 2).then_some(())))?;
+    Crash::Process.cause(&servers, &servers.leader()?)?;
+    wait_until_with("the wait", STARTUP_TIMEOUT, SLOW_POLL_INTERVAL, || {
+        Ok(run_cli(&servers, &["status"])?.stdout.contains("Waiting: bill").then_some(()))
+    })?;
+    expect_cli_error(&servers, &["jobs", "run", JOB], "DKHA-603")?;
+    wait_until_with("the third attempt's success", seconds(150), SLOW_POLL_INTERVAL, || {
+        Ok(executions(&servers, JOB)?.iter().any(|run| run.success).then_some(()))
+    })?;
+    Row::new(cluster, "the leader crashes during a retry of a daily `forbid` job that fails", "dkron retries it again")
+        .check(events(&servers, "JobWaiting")?.is_empty(), "the job was disabled")
         .finish()
 }
 

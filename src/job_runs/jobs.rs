@@ -82,14 +82,10 @@ impl Jobs {
         found
     }
 
-    /// The job's parent, that job's parent, and so on.
-    pub fn ancestors(&self, name: &str) -> impl Iterator<Item = &Job> {
-        successors(self.get(name), |job| self.get(&job.parent_job)).skip(1).take(MAX_DEPTH)
-    }
-
     /// The ancestors whose run leads to a run of the job. A disabled job starts no children.
     pub fn starters_of(&self, name: &str) -> Vec<&str> {
-        self.ancestors(name).take_while(|job| !job.disabled && *job.name != *name).map(|job| &*job.name).collect()
+        let lineage = successors(self.get(name), |job| self.get(&job.parent_job)).skip(1).take(MAX_DEPTH);
+        lineage.take_while(|job| !job.disabled && *job.name != *name).map(|job| &*job.name).collect()
     }
 
     pub fn descends_from(&self, name: &str, ancestor: &str) -> bool {

@@ -243,7 +243,7 @@ async fn list_peers(pods: &Api<Pod>, peers: Option<&PeerSelector>) -> kube::Resu
 fn may_get_plain_leader(Objects { pods, set, .. }: &Objects) -> bool {
     let Some(set) = set else { return false };
     let is_plain_server =
-        |pod: &Pod| pod.metadata.owning_set() == Some(set.metadata.name()) && pod.metadata.server_of().is_none();
+        |pod: &Pod| pod.metadata.owning_set() == Some(set.metadata.name()) && !pod.metadata.is_injected();
     set.metadata.has_opted_out()
         || set.template_metadata().is_some_and(ObjectMeta::has_opted_out)
         || pods.iter().any(is_plain_server)

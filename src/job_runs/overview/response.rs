@@ -84,6 +84,10 @@ pub struct OtherBackup {
 }
 
 impl JobsStatus {
+    pub fn awaits_run_of(&self, job: &str) -> bool {
+        self.awaited_runs.iter().any(|run| run.job == job)
+    }
+
     /// The CLI's view of what the sidecar has found. It lacks the lost results.
     pub fn unfinished(&self) -> Unfinished {
         let blocked = self.blocked.iter().map(|blocked| blocked.job.clone()).collect();

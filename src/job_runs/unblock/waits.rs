@@ -3,8 +3,8 @@
 //! The mark is stored in dkron, so a wait outlasts a change of leader. The next leader finds the run in the job's
 //! executions, and removes no mark before it has read them.
 //!
-//! The mark disables the job, and dkron does not retry a run of a disabled job. So a job whose run may still be retried
-//! only has the mark while it [may start soon](may_start_soon).
+//! The mark disables the job, and dkron only retries a disabled job if it is a child. So any other job whose run may still
+//! be retried only has the mark while it [may start soon](may_start_soon).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ use crate::job_runs::Jobs;
 use crate::job_runs::overview::response::OverlappedRun;
 use crate::job_runs::report::DISPATCH_DELAY;
 use crate::job_runs::schedule::Schedule;
+use crate::job_runs::zones::Zones;
 
 /// How long before a due time the mark has to be there. That is enough for a change of leader.
 const LEAD_TIME: SignedDuration = SignedDuration::from_mins(2);
@@ -50,17 +51,17 @@ pub enum Change {
     AskAllNodes,
 }
 
-/// Whether dkron may start `job` before the sidecar could react. `is_running` is asked about its ancestors.
-pub fn may_start_soon(job: &Job, jobs: &Jobs, is_running: impl Fn(&str) -> bool, now: Timestamp) -> bool {
-    let ancestors: Vec<_> = jobs.ancestors(&job.name).collect();
-    // A pause can end at any time.
-    if job.is_paused() || ancestors.iter().any(|ancestor| is_running(&ancestor.name)) {
+/// Whether dkron may start `job` before the sidecar could react.
+pub fn may_start_soon(job: &Job, zones: &Zones, now: Timestamp) -> bool {
+    // A parent or a pause can end at any time.
+    if !job.parent_job.is_empty() || job.is_paused() {
         return true;
     }
-    let root = ancestors.last().copied().unwrap_or(job);
-    match Schedule::of(root, &jobs.zones) {
-        Ok(Schedule::Every(_)) => root.next.is_none_or(|due| due <= now + LEAD_TIME),
-        Ok(schedule) => schedule.next_after(now - DISPATCH_DELAY).is_some_and(|due| due <= now + LEAD_TIME),
+    // The mark stays until dkron has skipped the run.
+    let since = if job.awaits_result() { now - DISPATCH_DELAY } else { now };
+    match Schedule::of(job, zones) {
+        Ok(Schedule::Every(_)) => job.next.is_none_or(|due| due <= now + LEAD_TIME),
+        Ok(schedule) => schedule.next_after(since).is_some_and(|due| due <= now + LEAD_TIME),
         Err(_) => true,
     }
 }
@@ -152,25 +153,26 @@ mod tests {
     use crate::job_runs::test_data::job;
 
     #[test]
-    fn a_job_may_start_soon_if_it_or_its_root_is_almost_due_or_an_ancestor_is_running() {
+    fn a_job_may_start_soon_if_it_is_almost_due_or_is_a_child() {
         let at = |time: &str| format!("2026-06-01T{time}Z").parse::<Timestamp>().unwrap();
+        let daily = job("0 0 9 * * *");
+        let marked = r#"{"schedule": "0 0 9 * * *", "metadata": {"dkron-ha.io/restore": "awaiting-result"}}"#;
+        let marked = Job::from_definition(marked).unwrap();
+        let hourly = Job { next: Some(at("09:00:00")), ..job("@every 1h") };
         let table = [
-            ("0 0 9 * * *", "08:57:00", "", [false, false]),
-            ("0 0 9 * * *", "08:58:30", "", [true, true]),
-            ("0 0 9 * * *", "09:00:01", "", [true, true]),
-            ("0 0 9 * * *", "09:01:00", "", [false, false]),
-            ("0 0 9 * * *", "09:01:00", "job", [false, true]),
-            ("@every 1h", "08:57:00", "", [false, false]),
-            ("@every 1h", "09:30:00", "", [true, true]),
-            ("@manually", "09:00:00", "", [false, false]),
-            ("unknown", "07:00:00", "", [true, true]),
+            (&daily, "08:57:00", false),
+            (&daily, "08:58:30", true),
+            (&daily, "09:00:01", false),
+            (&marked, "09:00:01", true),
+            (&marked, "09:00:05", false),
+            (&hourly, "08:57:00", false),
+            (&hourly, "09:30:00", true),
+            (&job("@manually"), "09:00:00", false),
+            (&job("unknown"), "07:00:00", true),
+            (&Job { parent_job: "parent".into(), ..job("") }, "07:00:00", true),
         ];
-        for (schedule, now, running, expected) in table {
-            let root = Job { timezone: "UTC".into(), next: Some(at("09:00:00")), ..job(schedule) };
-            let child = Job { name: "child".into(), parent_job: root.name.clone(), ..job("") };
-            let jobs = Jobs::new(vec![root.clone(), child.clone()], at(now));
-            let answers = [&root, &child].map(|job| may_start_soon(job, &jobs, |name| name == running, at(now)));
-            assert_eq!(answers, expected, "{schedule} at {now}");
+        for (job, now, expected) in table {
+            assert_eq!(may_start_soon(job, &Zones::UTC, at(now)), expected, "{job:?} at {now}");
         }
     }
 }

@@ -295,13 +295,12 @@ impl Watchlist {
         self.waited_for().map(|run| AwaitedRun::new(&run.execution)).collect()
     }
 
-    /// The jobs that must have the [mark](waits) now. `dispatched` are the executions in `/v1/busy`.
-    pub fn jobs_to_mark(&self, jobs: &Jobs, dispatched: &[Execution], now: Timestamp) -> BTreeSet<&str> {
-        let is_running = |job: &str| self.runs.contains_key(job) || dispatched.iter().any(|run| run.job_name == job);
+    /// The jobs that must have the [mark](waits) now.
+    pub fn jobs_to_mark(&self, jobs: &Jobs, now: Timestamp) -> BTreeSet<&str> {
         let mut names = BTreeSet::new();
         for run in self.waited_for() {
             let Some(job) = jobs.get(&run.execution.job_name) else { continue };
-            if !run.may_be_retried(job.retries) || waits::may_start_soon(job, jobs, is_running, now) {
+            if !run.may_be_retried(job.retries) || waits::may_start_soon(job, &jobs.zones, now) {
                 names.insert(&*run.execution.job_name);
             }
         }

@@ -71,7 +71,8 @@ pub fn server_pod(name: &str, ip: &str, leader_label: bool) -> Value {
         "metadata": {
             "name": name, "namespace": "jobs", "uid": format!("uid of {name}"), "resourceVersion": "1",
             "labels": {
-                "app": "dkron", "dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": leader_label.to_string()
+                "app": "dkron", "dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": leader_label.to_string(),
+                "dkron-ha.io/injected": "true"
             },
             "ownerReferences": [{
                 "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "uid": "set-1", "controller": true

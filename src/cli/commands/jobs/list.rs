@@ -113,12 +113,13 @@ impl List {
         for job in jobs.all() {
             let nodes = counter.count(job);
             let own_state = JobState::of(job, jobs, nodes > 0, jobs.read_at);
+            let is_waiting = Mark::of(job) == Some(Mark::AwaitingResult) || observed.status.awaits_run_of(&job.name);
             let state = match (unfinished.blocked.contains(&*job.name), activity.is_running(&job.name)) {
                 _ if Mark::of(job).is_some_and(Mark::is_held) => JobState::Held,
                 _ if Mark::of(job) == Some(Mark::AwaitingRun) => JobState::Waiting,
                 (true, _) => JobState::Blocked,
                 _ if too_long.contains(&*job.name) => JobState::TooLong,
-                _ if Mark::of(job) == Some(Mark::AwaitingResult) && !job.is_paused() => JobState::Waiting,
+                _ if is_waiting && !job.is_paused() => JobState::Waiting,
                 (false, true) => own_state.min(JobState::Running),
                 (false, false) if undelivered.contains(&*job.name) => own_state.min(JobState::Undelivered),
                 (false, false) if never_run.contains(&*job.name) => own_state.min(JobState::NeverRuns),

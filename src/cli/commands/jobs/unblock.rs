@@ -31,6 +31,9 @@ const FORCE_ADVICE: &str = "pass --force if you know that the run has ended";
 /// How long to wait for the sidecar to close the executions.
 const UNBLOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// All requests share one annotation, so a command that runs at the same time can overwrite this one's.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Closes the unfinished executions of a job, ends its wait for an earlier run, and returns a message.
 ///
 /// The CLI cannot reach dkron's gRPC port, so it annotates the leader's pod, whose sidecar then makes the call.
@@ -40,8 +43,8 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
     let dkron = Dkron(&leader);
     let job = read_job(client, &dkron, name).await?;
     let stored = dkron.executions_with_causes(name).await?;
+    let status = fetch_jobs_status(client, &pod).await.unwrap_or_default();
     if let Some(execution) = dkron.dispatched_executions().await?.iter().find(|execution| execution.job_name == name) {
-        let status = fetch_jobs_status(client, &pod).await.unwrap_or_default();
         let cause = status.blocked.iter().find(|blocked| blocked.job == name).map_or_else(
             || format!("wait for it, or see `dkron-ha status -n {}` in two minutes", client.default_namespace()),
             |blocked| printable(&blocked.detail),
@@ -54,7 +57,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
     }
     match Mark::of(&job) {
         Some(Mark::AwaitingRun) => return remove_mark(client, &pod, &job, Mark::AwaitingRun, force).await,
-        Some(Mark::AwaitingResult) if pod.metadata.server_of().is_none() => {
+        Some(Mark::AwaitingResult) if !pod.metadata.is_injected() => {
             let has_result = select_executions(&job, &stored, &JobsStatus::default()).is_empty();
             let detail =
                 format!("{name}: its earlier run has no result, and the leader is not injected; {FORCE_ADVICE}");
@@ -64,18 +67,14 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
         _ => {}
     }
     let unfinished = stored.iter().filter(|execution| execution.ended_at().is_none()).count();
-    if unfinished == 0 && !job.awaits_result() {
+    if unfinished == 0 && !job.awaits_result() && !status.awaits_run_of(name) {
         return Ok(format!("{name} has no unfinished execution"));
     }
-    let status = if force {
-        fetch_jobs_status(client, &pod).await.unwrap_or_default()
-    } else {
-        ensure_not_running(require_status(client, &pod).await?, name)?
-    };
+    let status = if force { status } else { ensure_not_running(require_status(client, &pod).await?, name)? };
 
     ask_sidecar(client, &pod, &job, select_executions(&job, &stored, &status)).await?;
     Ok(match unfinished {
-        0 => format!("unblocked {name}: it no longer waits for a run that dkron has recorded as failed"),
+        0 => format!("unblocked {name}: it no longer waits for an earlier run"),
         count => format!("unblocked {name}: recorded {} as failed", count_of(count, "unfinished execution")),
     })
 }
@@ -85,7 +84,13 @@ async fn ask_sidecar(client: &Client, pod: &Pod, job: &Job, executions: Vec<Stri
     let leader = PodProxy::to_dkron(client, pod);
     let (dkron, name) = (Dkron(&leader), &*job.name);
     let request = UnblockRequest { job: name.into(), executions };
-    annotate(client, pod.metadata.name(), annotation::UNBLOCK_REQUEST, Some(serde_json::to_string(&request)?)).await?;
+    let keep_asking = async {
+        let text = serde_json::to_string(&request)?;
+        loop {
+            annotate(client, pod.metadata.name(), annotation::UNBLOCK_REQUEST, Some(text.clone())).await?;
+            sleep(REQUEST_INTERVAL).await;
+        }
+    };
     let is_closed = async {
         while read_unfinished(&dkron, name).await?.iter().any(|other| request.executions.contains(&other.id())) {
             sleep(POLL_INTERVAL).await;
@@ -93,9 +98,15 @@ async fn ask_sidecar(client: &Client, pod: &Pod, job: &Job, executions: Vec<Stri
         while job.awaits_result() && dkron.job(name).await?.awaits_result() {
             sleep(POLL_INTERVAL).await;
         }
+        while fetch_jobs_status(client, pod).await.is_ok_and(|status| status.awaits_run_of(name)) {
+            sleep(POLL_INTERVAL).await;
+        }
         anyhow::Ok(())
     };
-    let result = timeout(UNBLOCK_TIMEOUT, is_closed).await;
+    let result = tokio::select! {
+        failure = keep_asking => Ok(failure),
+        result = timeout(UNBLOCK_TIMEOUT, is_closed) => result,
+    };
     // A request that stays behind is harmless, so a failure to remove it does not fail the command.
     let _ = annotate(client, pod.metadata.name(), annotation::UNBLOCK_REQUEST, None).await;
     let logs = format!(

@@ -17,7 +17,7 @@ use super::{POLL_INTERVAL, quiet_moment};
 use crate::cli::cluster::api_client::{PodProxy, dry_run_create};
 use crate::cli::commands::check::admission::{check_pod_dry_run, sample_pod};
 use crate::cli::commands::uninject::policies::INJECTED_LABELS;
-use crate::cli::commands::uninject::{check_live_agents, check_live_policies};
+use crate::cli::commands::uninject::{check_live_agents, check_live_policies, find_waiting_jobs};
 use crate::cli::offline::pods_for_workload;
 use crate::common::config::settings::Settings;
 use crate::common::k8s::metadata::MetadataExt;
@@ -26,7 +26,6 @@ use crate::common::names::{annotation, label, object};
 use crate::common::text::list_names;
 use crate::dkron::Dkron;
 use crate::injection::{Decision, Engine, Kind, KnownCluster, NoClusters};
-use crate::job_backup::pause::Mark;
 use crate::job_backup::source::JobSource;
 use crate::job_backup::store::{self, Version};
 
@@ -116,7 +115,9 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
         objections.push("a rollout is unfinished, so the new pods would also get another template".into());
     }
     if *direction == Direction::Out {
-        objections.extend(find_waiting_jobs(client, observed).await?);
+        if let Some(leader) = observed.leader() {
+            objections.extend(find_waiting_jobs(client, leader).await?);
+        }
         objections.extend(find_missing_settings(client, observed).await?);
         objections.extend(check_live_policies(client, INJECTED_LABELS).await);
         objections.extend(check_live_agents(client, &json!(set), Some(KnownCluster::of(set)), INJECTED_LABELS).await);
@@ -156,17 +157,6 @@ async fn find_jobs_only_in_backup(client: &Client, observed: &Observed) -> anyho
         list_names(saved.iter().filter(|job| !job.ephemeral).map(|job| &*job.name).filter(|job| !live.contains(*job)));
     let fix = format!("`dkron-ha jobs export -n {namespace} {name} --copy=latest` prints them");
     Ok((!missing.is_empty()).then(|| format!("the backup would be deleted, but only it has the jobs {missing}; {fix}")))
-}
-
-/// Only the sidecar enables a job again that waits for an earlier run.
-async fn find_waiting_jobs(client: &Client, observed: &Observed) -> anyhow::Result<Option<String>> {
-    let Some(leader) = observed.leader() else { return Ok(None) };
-    let jobs = Dkron(&PodProxy::to_dkron(client, leader)).jobs().await?;
-    let waiting =
-        list_names(jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_waiting)).map(|job| &*job.name));
-    let fix = "wait, or end the wait with `dkron-ha jobs unblock`";
-    Ok((!waiting.is_empty())
-        .then(|| format!("these jobs wait for an earlier run, and would stay disabled: {waiting}; {fix}")))
 }
 
 /// What plain servers need in order to form a cluster, now and after their next restart.

@@ -6,8 +6,9 @@ mod rollback;
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use clap::{ArgGroup, Args};
 use hyper::Method;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -15,9 +16,10 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::cli::cluster::api_client::collections::{Collection, Collections};
-use crate::cli::cluster::api_client::{self, list_in};
+use crate::cli::cluster::api_client::{self, PodProxy, list_in};
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::observe_health;
 use crate::cli::exit::Exit;
@@ -25,10 +27,15 @@ use crate::cli::input::read_documents;
 use crate::common::k8s::manifest;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{annotation, label};
+use crate::common::text::list_names;
 use crate::controller::injected_sets::awaits_restart;
 use crate::controller::observed::servers_of;
+use crate::dkron::Dkron;
 use crate::injection::KnownCluster;
 use crate::injection::uninject::{has_join_configuration, uninject, uninject_live};
+use crate::job_backup::pause::Mark;
+
+const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Remove dkron-ha from manifest files or from a live StatefulSet
 ///
@@ -48,7 +55,7 @@ pub struct Uninject {
     /// Print the StatefulSet as the API server would store it, without changing it
     #[arg(long, conflicts_with = "filename")]
     dry_run: bool,
-    /// Proceed even if the StatefulSet has no join setting, for example because that is in a configuration file
+    /// Proceed even if a job is waiting, or the StatefulSet has no join setting, for example because that is in a file
     #[arg(long, conflicts_with = "filename")]
     force: bool,
     #[command(flatten)]
@@ -115,6 +122,7 @@ impl Uninject {
         );
         let original = set.clone();
         let mut warnings = uninject_live(&mut set, servers_of(&marked));
+        warnings.extend(self.check_waiting_jobs(client, name, pods.as_deref().unwrap_or_default()).await?);
         let is_template_plain =
             !was_rolled && original["spec"]["template"]["metadata"]["labels"][label::INJECTED].is_null();
         let has_only_label = is_template_plain && pods.as_ref().is_some_and(|pods| awaits_restart(&marked, pods));
@@ -147,6 +155,17 @@ impl Uninject {
         json_patch::merge(&mut stored, &json!({"metadata": {"managedFields": null}, "status": null}));
         Ok(UninjectOutput { stdout: manifest::to_yaml(&stored.to_string())?, warnings })
     }
+
+    /// Returns a warning, unless it fails. A cluster whose leader does not answer can still opt out.
+    async fn check_waiting_jobs(&self, client: &Client, set: &str, pods: &[Pod]) -> anyhow::Result<Option<String>> {
+        let is_leader = |pod: &&Pod| pod.metadata.server_of() == Some(set) && pod.metadata.is_leader();
+        let Some(leader) = pods.iter().find(is_leader) else { return Ok(None) };
+        match timeout(JOB_LIST_TIMEOUT, find_waiting_jobs(client, leader)).await {
+            Ok(Ok(Some(objection))) if !self.force && !self.dry_run => bail!("{objection}, or use --force"),
+            Ok(Ok(objection)) => Ok(objection),
+            _ => Ok(Some("the jobs could not be listed; one that waits for an earlier run would stay disabled".into())),
+        }
+    }
 }
 
 /// Changes the StatefulSet at `path` from `original` to `set`, and returns it as the API server stores it.
@@ -178,6 +197,16 @@ async fn read_template_before_opt_in(
     let revision = api_client::get(client, &revision_path).await.ok()?;
     // A dry run fills in the defaults that the revision has.
     rollback::equivalent_template(&patch(client, path, original, set, true).await.ok()?, &revision)
+}
+
+/// Returns an objection if jobs are disabled until an earlier run has ended, because only the sidecar enables them again.
+pub(super) async fn find_waiting_jobs(client: &Client, leader: &Pod) -> anyhow::Result<Option<String>> {
+    let jobs = Dkron(&PodProxy::to_dkron(client, leader)).jobs().await?;
+    let waiting =
+        list_names(jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_waiting)).map(|job| &*job.name));
+    let fix = "wait, or end the wait with `dkron-ha jobs unblock`";
+    Ok((!waiting.is_empty())
+        .then(|| format!("these jobs wait for an earlier run, and would stay disabled: {waiting}; {fix}")))
 }
 
 /// Returns warnings about the network policies of the namespace. A user who may not list them can still opt out.

@@ -36,8 +36,6 @@ pub struct Unblocker<'a> {
     context: &'a Context,
     budget: Budget,
     watchlist: Watchlist,
-    /// What `/v1/busy` listed in the last round of checks.
-    dispatched: Vec<Execution>,
     /// The last request from `dkron-ha jobs unblock` that was carried out.
     handled_request: Option<UnblockRequest>,
 }
@@ -48,7 +46,6 @@ impl<'a> Unblocker<'a> {
             context,
             budget: Budget::new(scan::BUDGET_SHARE, Timestamp::now()),
             watchlist: Watchlist::new(elected_by),
-            dispatched: Vec::new(),
             handled_request: None,
         }
     }
@@ -146,7 +143,7 @@ impl<'a> Unblocker<'a> {
 
     /// Disables the jobs that have to wait for a run, and enables those that no longer have to.
     async fn change_waits(&mut self, jobs: &Jobs) -> Result<(), DkronError> {
-        let mut needed = self.watchlist.jobs_to_mark(jobs, &self.dispatched, Timestamp::now());
+        let mut needed = self.watchlist.jobs_to_mark(jobs, Timestamp::now());
         // A plain leader would leave a marked job disabled for ever.
         if self.context.snapshots.borrow().as_ref().is_some_and(|snapshot| snapshot.may_get_plain_leader) {
             needed.clear();
@@ -169,12 +166,12 @@ impl<'a> Unblocker<'a> {
         };
         let failed =
             |cause: &str| DkronError::Failed(format!("failed to {action} the job {}: {cause}", list_names([job])));
+        // dkron would forward the write to the next leader, whose scheduler ignores what is saved before it starts.
+        self.context.confirm_leadership().await?;
         let Some(current) = self.context.dkron().job_json(job).await? else { return Ok(()) };
         let Some(changed) = pause::set_wait(&current, mark).map_err(|_| failed("it has an unexpected format"))? else {
             return Ok(());
         };
-        // dkron would forward the write to the next leader, whose scheduler ignores what is saved before it starts.
-        self.context.confirm_leadership().await?;
         if self.context.dkron().write_job(changed).await? != Written::Accepted {
             return Err(failed("dkron has rejected it"));
         }
@@ -210,7 +207,6 @@ impl<'a> Unblocker<'a> {
                 self.watchlist.keep(run);
             }
         }
-        self.dispatched = check.dispatched;
         if !unblocked.is_empty() {
             let proofs = unblocked.keys().copied().collect::<Vec<_>>().join(", or ");
             let jobs = unblocked.values().flatten().map(String::as_str);

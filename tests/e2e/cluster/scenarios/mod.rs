@@ -62,6 +62,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, agent_deployments::idle).timed(),
     scenario!(Release, Shared, job_recovery::overlooked_runs::retry_outlives_its_leader),
     scenario!(Release, Shared, job_recovery::overlooked_runs::failed_retry_is_retried),
+    scenario!(Release, Shared, job_recovery::overlooked_runs::unblocked_and_uninjected),
     scenario!(Release, Shared, dkron_releases::rollout_beside_a_stopping_agent),
     scenario!(Release, Shared, dkron_releases::agent_stops_after_its_dispatcher),
     scenario!(Release, Shared, dkron_releases::lost_http_result),

@@ -10,7 +10,7 @@ use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
 use crate::report::RowExt as _;
-use crate::scenarios::job_runs::{start_agents, start_tagged_servers};
+use crate::scenarios::job_runs::{AGENTS_MANIFEST, EXAMPLE_MANIFEST, start_agents, start_tagged_servers};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 
@@ -81,6 +81,44 @@ pub fn failed_retry_is_retried(cluster: &Cluster) -> Result<()> {
     })?;
     Row::new(cluster, "the leader crashes during a retry of a daily `forbid` job that fails", "dkron retries it again")
         .check(events(&servers, "JobWaiting")?.is_empty(), "the job was disabled")
+        .finish()
+}
+
+/// The only server restarts during the last retries of three jobs. Two are unblocked at once, and the cluster is then
+/// uninjected while the third waits.
+pub fn unblocked_and_uninjected(cluster: &Cluster) -> Result<()> {
+    let manifest = EXAMPLE_MANIFEST
+        .replace("replicas: 3", "replicas: 1")
+        .replace("--bootstrap-expect=3", "--bootstrap-expect=1, --retry-join=dkron");
+    let servers = Servers::apply(cluster, "waits", &manifest)?;
+    servers.wait_until_healthy(1, STARTUP_TIMEOUT)?;
+    servers.apply_more(&AGENTS_MANIFEST.replace("replicas: 2", "replicas: 1"))?;
+    servers.wait_for_members(2, STARTUP_TIMEOUT)?;
+    let (names, due) = (["first", "second", JOB], Schedule::At(unix_time().as_secs() + 8));
+    let mut jobs = names.map(|name| Job::new(name, due, 600, &Tag::agent()));
+    for job in &mut jobs {
+        job.needs_retry = true;
+    }
+    let workload = servers.start_workload(jobs.into())?;
+    wait_until("the retries", STARTUP_TIMEOUT, || Ok(names.iter().all(|job| workload.starts(job) == 1).then_some(())))?;
+    sleep_until(unix_time() + seconds(2))?;
+    Crash::Process.cause(&servers, &servers.leader()?)?;
+    for name in names {
+        wait_for_event(&servers, "JobWaiting", name)?;
+    }
+
+    let unblock = |job| run_cli(&servers, &["jobs", "unblock", "--force", job])?.ok();
+    std::thread::scope(|scope| {
+        let other = scope.spawn(|| unblock("first"));
+        unblock("second").and(other.join().expect("no panic"))
+    })?;
+    expect_cli_error(&servers, &["uninject", "dkron"], "would stay disabled: bill;")?;
+    run_cli(&servers, &["uninject", "dkron", "--force"])?.ok()?;
+    servers.run_kubectl(&["rollout", "status", "statefulset/dkron", "--timeout=120s"])?;
+    wait_until_with("`jobs unblock`", STARTUP_TIMEOUT, SLOW_POLL_INTERVAL, || Ok(unblock(JOB).ok()))?;
+    let list = JobList::read(&servers)?;
+    Row::new(cluster, "a cluster with waiting jobs is uninjected", "that needs --force, and no job stays disabled")
+        .check(names.iter().all(|job| !matches!(list.state(job), Some("waiting" | "disabled"))), "a job is disabled")
         .finish()
 }
 

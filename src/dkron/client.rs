@@ -34,6 +34,9 @@ const MAX_REASON_BYTES: usize = 300;
 /// A part of the answer to a job that is over the size limit.
 pub const TOO_LARGE: &str = "larger than max";
 
+/// Part of dkron's answer to a save after `POST /v1/pause`.
+const SUBMISSIONS_PAUSED: &str = "submissions are currently paused";
+
 const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// Sends requests to dkron's HTTP API. The sidecar connects directly, and the CLI through the API server's pod proxy.
@@ -104,6 +107,9 @@ impl<T: DkronTransport> Dkron<'_, T> {
             StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => Ok(Written::Rejected { reason }),
             // dkron passes the job to its leader by gRPC, and answers 500 if the message is too large.
             _ if reason.contains(TOO_LARGE) => Ok(Written::Rejected { reason }),
+            _ if reason.contains(SUBMISSIONS_PAUSED) => {
+                Err(DkronError::Failed("dkron saves no job until it gets POST /v1/unpause".into()))
+            }
             status => Err(DkronError::Status { request: format!("POST {JOBS_PATH}"), status }),
         }
     }

@@ -37,6 +37,9 @@ use crate::job_backup::pause::Mark;
 
 const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
+const UNCHECKED_WAITS: &str = "no leader has listed the jobs; after the rollout, run `dkron-ha jobs list`, and \
+    `dkron-ha jobs unblock` for each job that is waiting, because plain dkron leaves those disabled";
+
 /// Remove dkron-ha from manifest files or from a live StatefulSet
 ///
 /// Removes what was injected and restores what was replaced. Prints a warning to stderr for each original value that is
@@ -158,12 +161,13 @@ impl Uninject {
 
     /// Returns a warning, unless it fails. A cluster whose leader does not answer can still opt out.
     async fn check_waiting_jobs(&self, client: &Client, set: &str, pods: &[Pod]) -> anyhow::Result<Option<String>> {
-        let is_leader = |pod: &&Pod| pod.metadata.server_of() == Some(set) && pod.metadata.is_leader();
-        let Some(leader) = pods.iter().find(is_leader) else { return Ok(None) };
-        match timeout(JOB_LIST_TIMEOUT, find_waiting_jobs(client, leader)).await {
+        let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(set));
+        // Without a leader, a follower's copy of the jobs has to do.
+        let Some(server) = servers.max_by_key(|pod| pod.metadata.is_leader()) else { return Ok(None) };
+        match timeout(JOB_LIST_TIMEOUT, find_waiting_jobs(client, server)).await {
             Ok(Ok(Some(objection))) if !self.force && !self.dry_run => bail!("{objection}, or use --force"),
-            Ok(Ok(objection)) => Ok(objection),
-            _ => Ok(Some("the jobs could not be listed; one that waits for an earlier run would stay disabled".into())),
+            Ok(Ok(objection)) if objection.is_some() || server.metadata.is_leader() => Ok(objection),
+            _ => Ok(Some(UNCHECKED_WAITS.into())),
         }
     }
 }
@@ -200,8 +204,8 @@ async fn read_template_before_opt_in(
 }
 
 /// Returns an objection if jobs are disabled until an earlier run has ended, because only the sidecar enables them again.
-pub(super) async fn find_waiting_jobs(client: &Client, leader: &Pod) -> anyhow::Result<Option<String>> {
-    let jobs = Dkron(&PodProxy::to_dkron(client, leader)).jobs().await?;
+pub(super) async fn find_waiting_jobs(client: &Client, server: &Pod) -> anyhow::Result<Option<String>> {
+    let jobs = Dkron(&PodProxy::to_dkron(client, server)).jobs().await?;
     let waiting =
         list_names(jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_waiting)).map(|job| &*job.name));
     let fix = "wait, or end the wait with `dkron-ha jobs unblock`";

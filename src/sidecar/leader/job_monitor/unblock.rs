@@ -172,7 +172,8 @@ impl<'a> Unblocker<'a> {
         let Some(changed) = pause::set_wait(&current, mark).map_err(|_| failed("it has an unexpected format"))? else {
             return Ok(());
         };
-        if self.context.dkron().write_job(changed).await? != Written::Accepted {
+        let written = self.context.dkron().write_job(changed).await.map_err(|error| failed(&error.to_string()))?;
+        if written != Written::Accepted {
             return Err(failed("dkron has rejected it"));
         }
         tracing::info!(job, ?change, "changed the job's wait for an earlier run");

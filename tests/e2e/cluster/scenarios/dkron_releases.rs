@@ -176,7 +176,7 @@ pub fn catch_up_on_a_new_agent(cluster: &Cluster) -> Result<()> {
     sleep_until(seconds(due - 5))?;
     let leader = servers.leader()?;
     let wrapper = servers.find_process(&leader.name, "ha-init\0run")?;
-    sleep_until(seconds(due) - seconds(1) / 2)?;
+    sleep_until(seconds(due - 1) + seconds(1) / 2)?;
     send_signal(&wrapper, Signal::SIGKILL)?;
     servers.delete(&leader, &["--force", "--grace-period=0"])?;
     let outcomes = wait_until_with("the audit's verdict", seconds(240), seconds(3), || {

@@ -3,6 +3,7 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde::Serialize;
 
+use super::analysis::labels::inject_label;
 use super::analysis::workload::Workload;
 use super::container::find_dkron::Hints;
 use super::json::Pointer;
@@ -24,11 +25,11 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Returns `None` unless the pod or pod template runs dkron.
+    /// Returns `None` unless the pod or pod template runs dkron, or has the label that says so.
     pub fn of(pod: &impl Serialize) -> Option<Self> {
         let json = serde_json::to_string(pod).ok()?;
         let pod: Object<'_> = serde_json::from_str(&json).ok()?;
-        let hints = Hints { is_opted_in: false, is_long_running: true };
+        let hints = Hints { is_opted_in: inject_label(&pod.metadata.labels) == Some(true), is_long_running: true };
         let Workload { container, role, storage, http_port, .. } =
             Workload::analyze(&pod, Pointer::root(), &Options::builtin(), hints).continue_value()?;
         Some(Self {
@@ -45,5 +46,22 @@ impl Profile {
     /// For the template of a StatefulSet, which counts as one of servers unless it shows otherwise.
     pub fn of_servers(set: &StatefulSet) -> Option<Self> {
         Self::of(&set.spec.as_ref()?.template).filter(|profile| profile.role != Some(Role::Agent))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_inject_label_identifies_a_dkron_that_nothing_else_shows() {
+        let container = json!({"name": "main", "image": "example.com/scheduler:1", "command": ["/bin/start"]});
+        let is_dkron = |labels| {
+            Profile::of(&json!({"metadata": {"labels": labels}, "spec": {"containers": [container]}})).is_some()
+        };
+        assert!(is_dkron(json!({"dkron-ha.io/inject": "true"})));
+        assert!(!is_dkron(json!({})));
     }
 }

@@ -154,6 +154,7 @@ const KUBERNETES_CLIENTS: &[&str] = &[
     "cli::cluster::api_client",
     "cli::commands::check::fetch",
     "cli::commands::check::production",
+    "cli::cluster::leader_pod",
     "cli::cluster::observe_health",
     "cli::cluster::http_proxy::client",
     "cli::commands::jobs",

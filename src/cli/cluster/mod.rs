@@ -3,4 +3,5 @@
 pub mod api_client;
 mod http_proxy;
 pub mod kubeconfig;
+pub mod leader_pod;
 pub mod observe_health;

@@ -79,6 +79,7 @@ impl State {
         let json = match (method.as_str(), path.rsplit('/').next().unwrap_or_default()) {
             (_, "version") => json!({"major": "1", "minor": "34", "gitVersion": "v1.34.0"}),
             (_, "pods") => json!({"metadata": {}, "items": [{"metadata": {"name": "dkron-0", "labels": labels}}]}),
+            (_, "statefulsets") => json!({"metadata": {}, "items": []}),
             ("PATCH", "dkron-0") => {
                 let patch: Value = serde_json::from_slice(body).expect("a patch");
                 let request =

@@ -34,6 +34,7 @@ fn answer(path: &str, Case { version, has_later_run, has_sidecar, .. }: Case) ->
         _ if has_sidecar && path.ends_with(JOBS_STATUS) => json!({}),
         "version" => json!({"major": "1", "minor": "34", "gitVersion": "v1.34.0"}),
         "pods" => json!({"metadata": {}, "items": [{"metadata": {"name": "dkron-0", "labels": labels}}]}),
+        "statefulsets" => json!({"metadata": {}, "items": []}),
         "bill" => json!({
             "name": "bill", "schedule": "@daily", "timezone": "", "concurrency": "forbid", "executor": "shell", "retries": 0,
             "disabled": false, "ephemeral": false, "parent_job": "", "dependent_jobs": null, "tags": null, "metadata": null,

@@ -23,7 +23,7 @@ use crate::controller::api_resource;
 use crate::dkron;
 
 pub use list::{ByNamespace, list, list_by_namespace, list_in};
-pub use pod_proxy::{POD_TIMEOUT, PodProxy, cluster_of, find_leader_pod, list_servers};
+pub use pod_proxy::{POD_TIMEOUT, PodProxy, cluster_of, list_servers};
 pub use response::{ApiError, ApiResult, optional_object, parse_items};
 
 /// The timeout of a request to the API server. It is longer than the API server's own timeout for admission webhooks.

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
 use axum::body::{Body, to_bytes};
-use futures_util::future::join_all;
 use hyper::{Method, Response, StatusCode};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
@@ -13,7 +11,6 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::timeout;
 
 use crate::cli::cluster::api_client::{ApiError, ApiResult, list_in};
-use crate::common::config::options::Role;
 use crate::common::diagnostics::API_ON_LOOPBACK;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
@@ -99,39 +96,6 @@ impl<'a> PodProxy<'a> {
         let cause = status.message.map_or_else(|| String::from_utf8_lossy(&body), Into::into);
         DkronError::Failed(format!("dkron on {} is unavailable: {}", self.pod, excerpt(&cause, MAX_ERROR_BYTES)))
     }
-}
-
-/// Returns the leader of `cluster`, or of the only cluster in the namespace. Injected servers come first, and one that is
-/// not injected is only found if none of those has the leader label.
-///
-/// # Errors
-/// Fails if the cluster cannot be found, or has no leader.
-pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::Result<Pod> {
-    let namespace = client.default_namespace();
-    let description = format!("running dkron cluster in namespace {namespace}");
-    let select =
-        |pods: &[Pod]| super::select_cluster(cluster, &pods.iter().filter_map(cluster_of).collect(), &description);
-    let mut pods = list_servers(client).await?;
-    if let Ok(cluster) = select(&pods)
-        && let Some(index) = pods.iter().position(|pod| cluster_of(pod) == Some(&cluster) && pod.metadata.is_leader())
-    {
-        return Ok(pods.swap_remove(index));
-    }
-    let others: Vec<Pod> = list_in(client, namespace, &format!("!{}", label::SERVER_OF)).await?;
-    let is_server = |pod: &Pod| {
-        pod.metadata.owning_set().is_some() && Profile::of(pod).is_some_and(|it| it.role != Some(Role::Agent))
-    };
-    pods.extend(others.into_iter().filter(is_server));
-    anyhow::ensure!(!pods.is_empty(), "found no {description}; run `dkron-ha status -n {namespace}` to see why");
-    let cluster = select(&pods)?;
-    pods.retain(|pod| cluster_of(pod) == Some(&cluster) && !pod.metadata.is_injected());
-    let answers = join_all(pods.iter().map(async |pod| PodProxy::to_dkron(client, pod).is_leader().await)).await;
-    pods.into_iter().zip(answers).find_map(|(pod, leads)| leads.then_some(pod)).with_context(|| {
-        format!(
-            "cluster {cluster} has no leader, or its pod lacks the leader label; \
-             run `dkron-ha status -n {namespace} {cluster}` to see why"
-        )
-    })
 }
 
 /// The cluster of a server, whether or not that is injected.

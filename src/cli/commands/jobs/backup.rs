@@ -8,8 +8,9 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Client;
 use tokio::time::sleep;
 
-use crate::cli::cluster::api_client::{self, PodProxy, find_leader_pod};
+use crate::cli::cluster::api_client::{self, PodProxy};
 use crate::cli::cluster::kubeconfig::ClusterFlags;
+use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::job_error::JobError;
 use crate::common::k8s::manifest;

@@ -10,7 +10,8 @@ use k8s_openapi::jiff::tz::TimeZone;
 use kube::Client;
 use serde::Serialize;
 
-use crate::cli::cluster::api_client::{PodProxy, find_leader_pod};
+use crate::cli::cluster::api_client::PodProxy;
+use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::{annotation, path};

@@ -8,7 +8,8 @@ use kube::Client;
 use tokio::time::sleep;
 
 use super::request::POLL_INTERVAL;
-use crate::cli::cluster::api_client::{PodProxy, find_leader_pod};
+use crate::cli::cluster::api_client::PodProxy;
+use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::exit::Exit;
 use crate::cli::terminal::text_wrap::printable;

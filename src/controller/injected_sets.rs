@@ -45,6 +45,12 @@ pub fn awaits_restart(set: &StatefulSet, pods: &[Pod]) -> bool {
     })
 }
 
+/// Whether a StatefulSet has more pods than injected ones, ready or not. `pods` are the injected ones.
+pub fn has_plain_pods(set: &StatefulSet, pods: &[Pod]) -> bool {
+    let injected = pods.iter().filter(|pod| is_injected_member(pod, set.metadata.name())).count();
+    set.status.as_ref().is_some_and(|status| usize::try_from(status.replicas).is_ok_and(|all| all > injected))
+}
+
 fn is_injected_member(pod: &Pod, set: &str) -> bool {
     pod.metadata.is_injected() && pod.metadata.owning_set() == Some(set)
 }

@@ -18,7 +18,7 @@ use crate::common::k8s::metadata::MetadataExt;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{EXCLUDED_NAMESPACES, join_service, label, object};
 use crate::controller::cluster::{Cluster, find_clusters};
-use crate::controller::injected_sets::{awaits_restart, explain_uninjected};
+use crate::controller::injected_sets::{explain_uninjected, has_plain_pods};
 use crate::controller::observed::{ObservedState, find_by_name};
 use crate::controller::services;
 use crate::injection::{Engine, Kind, NoClusters, Profile, Warning};
@@ -240,8 +240,8 @@ impl NamespaceSnapshot<'_> {
             Some(Fault::new(diagnostics::STATEFUL_SET_NOT_INJECTED, problem, fix))
         };
         let pods = self.injected_pods.as_ref()?;
-        let has_plain_pods = |set: &&StatefulSet| !set.metadata.is_injected() || awaits_restart(set, pods);
-        let sets = self.stateful_sets.as_ref()?.iter().filter(has_plain_pods).filter_map(fault);
+        let is_plain = |set: &&StatefulSet| !set.metadata.is_injected() || has_plain_pods(set, pods);
+        let sets = self.stateful_sets.as_ref()?.iter().filter(is_plain).filter_map(fault);
         let misplaced_servers = |workload: &Value| {
             let verdict = engine.decide_creation(Kind::OtherWorkload, self.name, &workload.to_string())?;
             // These settings do not prevent injection. The wrappers report them if they do harm.
@@ -281,25 +281,52 @@ fn orphan_faults(pods: &[Pod], clusters: &[Cluster]) -> Vec<Fault> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::cli::cluster::api_client::parse_items;
+    use crate::cli::cluster::observe_health::mark_injected;
     use crate::cli::commands::check::Grade;
 
-    #[test]
-    fn names_the_kinds_that_could_not_be_listed_and_keeps_the_outcome() {
-        let error = ApiError { status: 403, message: "forbidden".into() };
-        let snapshot = NamespaceSnapshot {
+    fn forbidden() -> ApiError {
+        ApiError { status: 403, message: "forbidden".into() }
+    }
+
+    fn empty_namespace() -> NamespaceSnapshot<'static> {
+        NamespaceSnapshot {
             name: "billing",
             install_namespace: "dkron-ha",
             stateful_sets: Ok(Vec::new()),
             other_workloads: Vec::new(),
-            unlisted_kinds: ["CronJob", "Job"].map(|kind| UnlistedKind { kind, error: error.clone() }).into(),
+            unlisted_kinds: Vec::new(),
             injected_pods: Ok(Vec::new()),
             service_accounts: Ok(Vec::new()),
             role_bindings: Ok(Vec::new()),
             services: Ok(Vec::new()),
             network_policies: Ok(Vec::new()),
-            namespace_object: Err(error),
-        };
+            namespace_object: Err(forbidden()),
+        }
+    }
+
+    #[test]
+    fn a_stateful_set_with_plain_pods_is_not_injected_whether_they_are_ready_or_not() {
+        let container = json!({"name": "dkron", "image": "dkron/dkron:4.2.1", "args": ["agent", "--server"]});
+        for (pods, ready, updated, expected) in [(3, 3, 3, 1), (3, 0, 3, 1), (3, 3, 0, 1), (0, 0, 0, 0)] {
+            let mut sets = parse_items(&[json!({
+                "metadata": {"name": "dkron"},
+                "spec": {"selector": {}, "template": {"spec": {"containers": [container]}}},
+                "status": {"replicas": pods, "readyReplicas": ready, "updatedReplicas": updated},
+            })]);
+            mark_injected(&mut sets, &[], true);
+            let snapshot = NamespaceSnapshot { stateful_sets: Ok(sets), ..empty_namespace() };
+            assert_eq!(snapshot.check_sets_are_injected().unwrap().len(), expected, "{pods} {ready} {updated}");
+        }
+    }
+
+    #[test]
+    fn names_the_kinds_that_could_not_be_listed_and_keeps_the_outcome() {
+        let unlisted_kinds = ["CronJob", "Job"].map(|kind| UnlistedKind { kind, error: forbidden() }).into();
+        let snapshot = NamespaceSnapshot { unlisted_kinds, ..empty_namespace() };
         let result = snapshot.run_checks().into_iter().find(|result| !result.warnings.is_empty()).unwrap();
         assert!(result.to_string().contains("DKHA-503: CronJobs, Jobs could not be listed"), "{result}");
         assert_eq!(result.outcome, Grade::Ok);

@@ -13,11 +13,12 @@
 //! | [`sidecar`] | in each server pod | labels the leader, relays Kubernetes state, and backs up and monitors the jobs |
 //! | [`cli`] | everywhere | the command line of `dkron-ha`, including `check`, `status` and `demo` |
 //!
-//! They build on eight libraries.
+//! They build on nine libraries.
 //!
 //! | library | job |
 //! | --- | --- |
 //! | [`injection`] | decides what to add to a Pod or StatefulSet, and how to undo it |
+//! | [`clusters`] | which dkron clusters a namespace has, and whether they are injected |
 //! | [`pki`] | the webhook's certificates and its built-in CA |
 //! | [`health`] | what is wrong with a cluster, for `status`, `check`, the alerts and Events |
 //! | [`job_backup`] | the format of the job backup, and when to write or restore it |
@@ -41,6 +42,8 @@ pub mod wrapper;
 
 #[cfg(feature = "webhook")]
 pub mod cli;
+#[cfg(feature = "webhook")]
+pub mod clusters;
 #[cfg(feature = "webhook")]
 pub mod controller;
 #[cfg(feature = "webhook")]

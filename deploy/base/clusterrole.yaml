@@ -143,3 +143,12 @@ rules:
   - dkron-ha-token
   verbs:
   - delete
+- apiGroups:
+  - coordination.k8s.io
+  resources:
+  - leases
+  resourceNames:
+  - dkron-ha-scheduler
+  verbs:
+  - list
+  - patch

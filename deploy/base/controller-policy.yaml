@@ -79,6 +79,17 @@ spec:
       - CREATE
       scope: Namespaced
     - apiGroups:
+      - coordination.k8s.io
+      apiVersions:
+      - "*"
+      resources:
+      - leases
+      resourceNames:
+      - dkron-ha-scheduler
+      operations:
+      - UPDATE
+      scope: Namespaced
+    - apiGroups:
       - admissionregistration.k8s.io
       apiVersions:
       - "*"
@@ -187,8 +198,15 @@ spec:
     message: dkron-ha may only write Events that name it as their reportingController
     reason: Forbidden
   - expression: >-
-      variables.resource != 'leases' || object.metadata.name == 'dkron-ha' || !variables.isDkronHa
+      variables.resource != 'leases' || oldObject != null || object.metadata.name == 'dkron-ha' || !variables.isDkronHa
     message: dkron-ha may only create the Lease dkron-ha
+    reason: Forbidden
+  - expression: >-
+      variables.resource != 'leases' || oldObject == null || (variables.keepsLabelsAndOwners && object.?spec == oldObject.?spec &&
+      [variables.annotations, variables.oldAnnotations].all(m, m.all(k, variables.annotations[?k] == variables.oldAnnotations[?k] ||
+      (k.startsWith('outdated-backup.dkron-ha.io/') && variables.annotations[?k].orValue('') == 'plain-dkron') ||
+      (k.startsWith('scheduler.dkron-ha.io/') && !(k in variables.annotations))))) || !variables.isDkronHa
+    message: dkron-ha may only mark a backup as out of date on this Lease, and remove a heartbeat
     reason: Forbidden
   - expression: >-
       variables.resource != 'mutatingwebhookconfigurations' || (variables.keepsLabelsAndOwners &&

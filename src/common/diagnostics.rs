@@ -81,6 +81,7 @@ codes! {
     SERVER_WITHOUT_WRAPPER = 13, "the server pod was not injected and would start without the wrapper";
     INVALID_LABEL = 14, "a dkron-ha.io label is invalid and would have no effect";
     ROLLOUT_LOSES_JOBS = 15, "this rollout would lose every job";
+    LABEL_IN_USE = 16, "the namespace needs its label until its dkron has opted out";
 
     EXPECT_BELOW_REPLICAS = 101, "--bootstrap-expect is below the replica count, so the replica count is used";
     PROBE_KEPT = 102, "a probe was left unchanged and may fail while dkron waits for its peers";

@@ -37,6 +37,8 @@ pub mod label {
     pub const SERVER_OF: &str = "dkron-ha.io/server-of";
     /// The name that a StatefulSet has given its pod. Unlike the owner reference, this label survives a restore.
     pub const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+    /// The revision of the StatefulSet's template from which Kubernetes has created a pod.
+    pub const REVISION: &str = "controller-revision-hash";
     /// `"true"` on the pod of the current Raft leader. The sidecar maintains this label.
     pub const LEADER: &str = "dkron-ha.io/leader";
     /// The standard Kubernetes label. Its value is [`object::CONTROLLER`](super::object::CONTROLLER) on every object
@@ -59,6 +61,8 @@ pub mod annotation {
     pub const ROLLOUT: &str = "dkron-ha.io/rollout";
     /// The progress of a leader-last rollout, as JSON. The controller writes it on the StatefulSet.
     pub const ROLLOUT_STATUS: &str = "dkron-ha.io/rollout-status";
+    /// On a StatefulSet whose pods `opt-out` is replacing: the `updateStrategy`, as JSON, that it gets back afterwards.
+    pub const HELD_STRATEGY: &str = "stamp.dkron-ha.io/update-strategy";
     /// The headless Service that provides the servers' DNS names.
     pub const SERVICE: &str = "dkron-ha.io/service";
     /// The number of servers at the first bootstrap. Set by the user, or on the pod template by 0.8.0 and earlier.
@@ -85,6 +89,8 @@ pub mod annotation {
     pub const HEARTBEAT_PREFIX: &str = "scheduler.dkron-ha.io/";
     /// Like [`HEARTBEAT_PREFIX`], for the ID of a cluster that could not update its job backup. It is otherwise empty.
     pub const OUTDATED_BACKUP_PREFIX: &str = "outdated-backup.dkron-ha.io/";
+    /// The value that the controller writes in place of such an ID, once plain dkron may lead the cluster.
+    pub const OUTDATED_BY_PLAIN_DKRON: &str = "plain-dkron";
     /// The version of the default options that a server pod template was first injected with. dkron-ha's first release
     /// did not write this annotation. An injected workload that lacks it therefore keeps that release's default, which
     /// is to have no job backup.
@@ -354,6 +360,8 @@ pub mod object {
     pub const TOKEN_KEY: &str = "token";
     /// The `ClusterRole`s that the controller binds in workload namespaces. Each binding has the name of its role.
     pub const BOUND_ROLES: [&str; 3] = [SERVER_ACCOUNT, AGENT_ACCOUNT, JOB_BACKUP_SECRET];
+    /// The field manager of `opt-out`. The webhook is not asked when it removes a namespace's label.
+    pub const OPT_OUT_MANAGER: &str = "dkron-ha-opt-out";
     /// The Lease in a workload namespace that records when each dkron cluster's scheduler was last seen running.
     pub const SCHEDULER_LEASE: &str = "dkron-ha-scheduler";
     /// The ConfigMap in a workload namespace that lists each dkron cluster's missed runs.

@@ -4,10 +4,9 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
-use kube::api::{
-    ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams, Preconditions,
-};
+use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client, Resource};
 use serde_json::{Value, json};
@@ -17,6 +16,7 @@ use super::plan::{Plan, PlannedEvent, RolloutStatusUpdate};
 use super::queue::Reconciled;
 use super::rollout::Replacement;
 use crate::common::k8s::event_limiter::EventLimiter;
+use crate::common::k8s::request::api_resource;
 use crate::common::mutex::lock;
 use crate::common::names::{annotation, object};
 
@@ -39,7 +39,12 @@ impl Executor {
 
     /// Attempts every write of the plan, even after one has failed. The outcome names one failure.
     pub async fn execute(&self, namespace: &str, plan: &Plan) -> Reconciled {
-        let mut result = Ok(());
+        let is_marked = match &plan.lease_patch {
+            Some(patch) => self.patch_lease(namespace, patch).await,
+            None => Ok(true),
+        };
+        let mut is_plan_outdated = is_marked == Ok(false);
+        let mut result = is_marked.map(drop);
         for patch in &plan.release {
             result = result.and(self.release(namespace, patch).await);
         }
@@ -61,7 +66,6 @@ impl Executor {
         for update in &plan.status_updates {
             result = result.and(self.update_rollout_status(namespace, update).await);
         }
-        let mut is_plan_outdated = false;
         for replacement in &plan.replacements {
             let deleted = self.replace_pod(namespace, replacement).await;
             is_plan_outdated |= deleted == Ok(false);
@@ -76,6 +80,16 @@ impl Executor {
             }
         }
         Reconciled { requeue_soon: plan.requeue_soon || is_plan_outdated, failure: result.and(secret_result).err() }
+    }
+
+    /// Returns false, and changes nothing, if the Lease has changed since it was read.
+    async fn patch_lease(&self, namespace: &str, patch: &Value) -> Result<bool, Failure> {
+        let leases = Api::<Lease>::namespaced(self.client.clone(), namespace);
+        match leases.patch_metadata(object::SCHEDULER_LEASE, &PatchParams::default(), &Patch::Merge(patch)).await {
+            Ok(_) => Ok(true),
+            Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => Ok(false),
+            Err(error) => Err(Failure::new("mark the job backup of a plain cluster as out of date".into(), &error)),
+        }
     }
 
     async fn apply(&self, namespace: &str, desired: &Value) -> Result<(), Failure> {
@@ -229,12 +243,4 @@ fn failed_to(verb: &str, object: &Value, error: &kube::Error) -> Failure {
 
 fn object_name(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
-}
-
-/// Derives the API resource of a JSON object from its `apiVersion` and `kind`.
-pub fn api_resource(object: &Value) -> ApiResource {
-    let api_version = object["apiVersion"].as_str().unwrap_or_default();
-    let kind = object["kind"].as_str().unwrap_or_default();
-    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind))
 }

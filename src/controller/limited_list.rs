@@ -1,14 +1,16 @@
 //! Lists objects for one reconcile, and limits the memory of those that it keeps. The controller shares its process
 //! with the webhook, so without that limit one namespace could stop admission for all others.
 
-use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::{Metadata, NamespaceResourceScope};
 use kube::api::ListParams;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
 use super::failure::Failure;
-use super::observed::{find_by_name, has_managed_label};
+use super::observed::has_managed_label;
 use crate::common::k8s::list::{self, MAX_OBJECT_BYTES, Measured};
+use crate::common::k8s::metadata::find_by_name;
 
 /// The limit for all objects that one reconcile keeps. An object that was too large to be parsed completely exceeds it
 /// alone, so no plan is made from an incomplete one.
@@ -47,7 +49,10 @@ impl<'a> Reader<'a> {
     /// Reads the object `name`, unless `objects` has it already, and adds it if it exists.
     pub async fn add_if_missing<K>(&mut self, objects: &mut Vec<K>, name: &str) -> Result<(), ReadError>
     where
-        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned,
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+            + Metadata<Ty = ObjectMeta>
+            + Clone
+            + DeserializeOwned,
     {
         if find_by_name(objects, name).is_none() {
             objects.extend(self.list(&named(name), |_| true).await?);

@@ -25,20 +25,19 @@
 //! | `lease` | elects the replica that runs the controller | yes |
 //! | [`token_renewal`] | keeps the sidecars' token valid, in every replica and even with `--controller=never` | yes |
 //! | `observed` | the observed state of a namespace | no |
-//! | [`cluster`] | finds the dkron clusters in a namespace | no |
+//! | [`cluster`] | ties objects and Events to a cluster | no |
 //! | [`outage`] | which clusters have no running server | no |
 //! | `earlier_role_bindings` | the roles that pods of earlier releases still need | no |
-//! | [`services`] | a cluster's Services, and checks of a user's own headless Service | no |
+//! | [`services`] | a cluster's Services | no |
 //! | [`disruption_budget`] | a cluster's PodDisruptionBudget | no |
 //! | `takeover` | hands a Service or a budget over to the user who has applied it | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
-//! | [`injected_sets`] | which StatefulSets are injected, and why the others are not | no |
+//! | `plain_leader` | marks the job backup as out of date once plain dkron may lead | no |
 
 pub mod cluster;
 pub mod diff;
 pub mod disruption_budget;
-pub mod injected_sets;
 pub mod observed;
 pub mod outage;
 pub mod plan;
@@ -52,6 +51,7 @@ mod failure;
 mod lease;
 mod limited_list;
 mod metrics;
+mod plain_leader;
 mod queue;
 mod read;
 mod run;
@@ -60,6 +60,5 @@ mod takeover;
 mod test_data;
 mod watches;
 
-pub use act::api_resource;
 pub use metrics::Metrics;
 pub use run::{ControllerConfig, run};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::RoleBinding;
@@ -10,8 +11,9 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
 
 use super::takeover::is_taken_over;
+use crate::clusters::{self, Cluster, DkronSet, NamespaceObjects};
+use crate::common::config::options::Options;
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{label, object};
 
 /// The objects of one namespace, as one reconcile has read them. It has only those that a decision depends on, so a new
@@ -21,18 +23,19 @@ pub struct ObservedState {
     pub namespace: String,
     /// Whether the namespace has the label `dkron-ha.io/injection=enabled`.
     pub opted_in: bool,
-    /// The StatefulSets whose pods the webhook injects, [with the labels](super::injected_sets::mark) that say so.
+    /// The installation's options.
+    pub defaults: Options,
+    /// The StatefulSets that run dkron, or that use a Service or a ServiceAccount that the controller manages.
     pub sets: Vec<StatefulSet>,
-    /// The other StatefulSets that run dkron, or that use a Service or a ServiceAccount that the controller manages.
-    pub other_sets: Vec<StatefulSet>,
     /// The dkron StatefulSets that are not injected. Empty unless the namespace has the label
     /// `dkron-ha.io/injection=enabled`.
     pub uninjected_sets: Vec<UninjectedSet>,
     /// The pods, injected or not, of each StatefulSet that uses leader-last rollouts, keyed by the StatefulSet's UID.
     /// The pods are read before `sets`, so no pod has a newer revision than its StatefulSet in `sets`.
     pub leader_last_pods: BTreeMap<String, Vec<Pod>>,
-    /// The injected pods, except those in a terminal phase. Of the agents, it has one example
-    /// for each StatefulSet, one for each account that `earlier_grants` has to know about, and one of all the rest.
+    /// The injected pods, except those in a terminal phase. Of the agents, it has one example for each StatefulSet, one for
+    /// each account that `earlier_role_bindings` has to know about, and one of all the rest. It also has one plain server of
+    /// each StatefulSet that has any.
     pub pods: Vec<Pod>,
     /// The managed Services, and those of users that have the name of one that a cluster needs.
     pub services: Vec<Service>,
@@ -44,6 +47,8 @@ pub struct ObservedState {
     pub service_accounts: Vec<ServiceAccount>,
     /// The Secret `dkron-ha-token`, if it exists. It is the only one that the controller may read.
     pub secrets: Vec<Secret>,
+    /// The Lease `dkron-ha-scheduler`, if it exists and a cluster may have a plain leader.
+    pub leases: Vec<Lease>,
     /// When the objects were read.
     pub now: Timestamp,
 }
@@ -57,24 +62,31 @@ pub struct UninjectedSet {
 }
 
 impl ObservedState {
-    /// Whether the namespace has injected pods, or an injected StatefulSet that may create some.
-    pub fn has_injected_workloads(&self) -> bool {
-        !self.sets.is_empty() || !self.pods.is_empty()
+    pub fn objects(&self) -> NamespaceObjects<'_> {
+        NamespaceObjects { is_opted_in: self.opted_in, sets: &self.sets, pods: &self.pods }
     }
 
-    /// Whether the namespace has a sidecar, or a StatefulSet that may create one.
-    pub fn has_servers(&self) -> bool {
-        self.sets.iter().any(|set| servers_of(set).is_some())
-            || self.pods.iter().any(|pod| pod.metadata.server_of().is_some())
+    /// All clusters, including plain ones.
+    pub fn clusters(&self) -> Vec<Cluster<'_>> {
+        clusters::find(self.objects(), &self.defaults)
+    }
+
+    /// The clusters that need Services and a budget.
+    pub fn managed_clusters(&self) -> Vec<Cluster<'_>> {
+        self.clusters().into_iter().filter(Cluster::is_managed).collect()
+    }
+
+    /// Whether the namespace has injected pods, or an injected StatefulSet that may create some.
+    pub fn has_injected_workloads(&self) -> bool {
+        let is_injected = |set| DkronSet::of(set, self.objects(), &self.defaults).is_some_and(DkronSet::is_injected);
+        self.pods.iter().any(|pod| pod.metadata.is_injected()) || self.sets.iter().any(is_injected)
     }
 
     pub fn needs_backup_secret(&self) -> bool {
-        self.pods.iter().any(|pod| pod.metadata.server_of().is_some() && pod.metadata.has_job_backup())
+        self.pods.iter().any(|pod| {
+            pod.metadata.is_injected() && pod.metadata.server_of().is_some() && pod.metadata.has_job_backup()
+        })
     }
-}
-
-pub fn find_by_name<'a, K: Resource>(objects: &'a [K], name: &str) -> Option<&'a K> {
-    objects.iter().find(|object| object.meta().name.as_deref() == Some(name))
 }
 
 /// Whether an object has the controller's `app.kubernetes.io/managed-by` label.
@@ -90,9 +102,4 @@ pub fn is_managed(resource: &impl Resource<DynamicType = ()>) -> bool {
 /// The ServiceAccount that a StatefulSet's pod template names.
 pub fn template_account(set: &StatefulSet) -> Option<&str> {
     set.spec.as_ref()?.template.spec.as_ref()?.service_account_name.as_deref()
-}
-
-/// The cluster whose servers a StatefulSet runs, according to the labels of its pod template.
-pub fn servers_of(set: &StatefulSet) -> Option<&str> {
-    set.template_metadata()?.server_of()
 }

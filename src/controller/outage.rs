@@ -3,9 +3,10 @@
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::cluster::{Cluster, find_clusters, servers};
-use super::observed::{ObservedState, find_by_name};
+use super::cluster::event_target;
+use super::observed::ObservedState;
 use super::plan::PlannedEvent;
+use crate::clusters::Cluster;
 use crate::common::diagnostics::NO_SCHEDULER;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::{Obstacle, PodExt as _};
@@ -41,9 +42,9 @@ pub struct Outage {
 
 /// Returns the state of each cluster that is not being deleted. `previous` is the result of the last reconcile.
 pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<ClusterState> {
-    let state_of = |Cluster { name, event_target, .. }| {
-        let set = find_by_name(&observed.sets, &name);
-        let pods = || servers(observed, &name);
+    let state_of = |cluster: &Cluster<'_>| {
+        let (name, set) = (cluster.name, cluster.set().map(|set| set.object));
+        let pods = || cluster.injected_servers();
         // Pods that are not injected, as during an opt-in, only show in the StatefulSet's status.
         let has_ready_pod = set.and_then(|set| set.status.as_ref()?.ready_replicas).is_some_and(|count| count > 0);
         let servers = match set {
@@ -62,12 +63,12 @@ pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<C
                         observed.namespace
                     ),
                 };
-                Availability::Down(Box::new(Outage { since, cause, event_target }))
+                Availability::Down(Box::new(Outage { since, cause, event_target: event_target(cluster) }))
             }
         };
-        Some(ClusterState { name: name.clone(), servers })
+        Some(ClusterState { name: name.into(), servers })
     };
-    find_clusters(observed).into_iter().filter_map(state_of).collect()
+    observed.managed_clusters().iter().filter_map(state_of).collect()
 }
 
 fn runs_dkron(pod: &Pod) -> bool {
@@ -99,11 +100,11 @@ mod tests {
 
     use super::*;
     use crate::common::names::{env, label};
-    use crate::controller::test_data::timestamp;
+    use crate::controller::test_data::{server_spec, timestamp};
 
     fn pod(status: &Value) -> Pod {
         let container = json!({"name": "dkron", "env": [{"name": env::ROLE, "value": "server"}]});
-        let metadata = json!({"name": "cron-0", "labels": {(label::SERVER_OF): "cron"}});
+        let metadata = json!({"name": "cron-0", "labels": {(label::INJECTED): "true", (label::SERVER_OF): "cron"}});
         from_value(json!({"metadata": metadata, "spec": {"containers": [container]}, "status": status})).unwrap()
     }
 
@@ -115,7 +116,7 @@ mod tests {
 
     /// A namespace with a StatefulSet of three servers, unless `patch` changes that.
     fn namespace(patch: &Value, pods: Vec<Pod>) -> ObservedState {
-        let template = json!({"metadata": {"labels": {(label::SERVER_OF): "cron"}}});
+        let template = json!({"metadata": {"labels": {(label::INJECTED): "true", (label::SERVER_OF): "cron"}}, "spec": server_spec()});
         let mut set =
             json!({"metadata": {"name": "cron"}, "spec": {"replicas": 3, "selector": {}, "template": template}});
         json_patch::merge(&mut set, patch);

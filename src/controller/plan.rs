@@ -2,6 +2,7 @@
 
 mod rollouts;
 
+use k8s_openapi::Metadata;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::SignedDuration;
@@ -9,15 +10,18 @@ use kube::Resource;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::cluster::{Cluster, find_clusters, servers, services_used_by};
+use super::cluster::{event_target, services_used_by};
 use super::diff::is_up_to_date;
-use super::observed::{ObservedState, UninjectedSet, find_by_name, is_managed, template_account};
+use super::observed::{ObservedState, UninjectedSet, is_managed, template_account};
 use super::rollout::Replacement;
-use super::{disruption_budget, earlier_role_bindings, services, takeover};
+use super::{disruption_budget, earlier_role_bindings, plain_leader, services, takeover};
+use crate::clusters::services::{find_other_owner, find_problems};
+use crate::clusters::{Cluster, DkronSet, NextPods, PlainReason};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::selector::budget_selects;
 use crate::common::names::{label, object};
 use crate::install;
 
@@ -28,6 +32,8 @@ const RESTORE_TIME: SignedDuration = SignedDuration::from_mins(10);
 /// The changes that one reconcile makes. They are executed in the order of the fields.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
+    /// A merge patch that marks job backups as out of date on the scheduler's Lease.
+    pub lease_patch: Option<Value>,
     /// Merge patches that hand objects over to the users who have applied them.
     pub release: Vec<Value>,
     /// The desired state of objects that are missing or out of date, for server-side apply.
@@ -85,21 +91,23 @@ impl PlannedEvent {
 /// The objects that the controller manages are deleted once the namespace has neither the label
 /// `dkron-ha.io/injection=enabled` nor any injected workloads, unless a remaining StatefulSet still uses them.
 pub fn plan(observed: &ObservedState) -> Plan {
-    let mut plan = Plan::default();
+    let mut clusters = observed.clusters();
+    let lease_patch = observed.leases.first().and_then(|lease| plain_leader::lease_patch(lease, &clusters));
+    let mut plan = Plan { lease_patch, ..Plan::default() };
     plan.release.extend(observed.services.iter().filter_map(takeover::release_service));
     plan.release.extend(observed.budgets.iter().filter_map(takeover::release));
     if !observed.opted_in && !observed.has_injected_workloads() {
         plan.clean_up(observed);
         return plan;
     }
-    plan.ensure_accounts(observed);
-    let clusters = find_clusters(observed);
+    plan.ensure_accounts(observed, clusters.iter().any(Cluster::is_injected));
+    clusters.retain(Cluster::is_managed);
     for cluster in &clusters {
         plan.ensure_cluster_objects(observed, cluster, &clusters);
     }
     plan.backup_secret = observed.needs_backup_secret().then(|| install::jobs_secret(&observed.namespace));
-    for set in &observed.sets {
-        plan.advance_rollout(observed, set);
+    for set in clusters.iter().filter_map(Cluster::set).filter(|set| set.next_pods.are_injected()) {
+        plan.advance_rollout(observed, set.object);
     }
     for UninjectedSet { set, reason } in &observed.uninjected_sets {
         plan.events.push(PlannedEvent::warning(set.object_ref(&()), "NotInjected", reason.clone()));
@@ -112,7 +120,7 @@ impl Plan {
     /// controller. `existing` lists the namespace's objects of the same kind as `desired`.
     ///
     /// If the object does not exist yet, returns its kind and name for the `Created` Event.
-    fn ensure<K: Resource<DynamicType = ()> + Serialize>(
+    fn ensure<K: Resource<DynamicType = ()> + Metadata<Ty = ObjectMeta> + Serialize>(
         &mut self,
         existing: &[K],
         mut desired: Value,
@@ -142,7 +150,7 @@ impl Plan {
     /// Plans to delete the managed objects of a namespace that no longer uses dkron-ha. After `dkron-ha uninject`, the
     /// servers still join each other through the headless Service, and may still run as a managed ServiceAccount.
     fn clean_up(&mut self, observed: &ObservedState) {
-        let sets = || observed.other_sets.iter();
+        let sets = || observed.sets.iter();
         let is_service_used = |name: &str| sets().flat_map(services_used_by).any(|used| used == name);
         // Each managed `RoleBinding` for a ServiceAccount has the name of that account.
         let is_account_used = |name: &str| sets().any(|set| template_account(set) == Some(name));
@@ -164,7 +172,7 @@ impl Plan {
 
     /// Plans the objects that `dkron-ha manifests --for-namespace` prints, except the job backup. The token only exists
     /// while a sidecar needs it.
-    fn ensure_accounts(&mut self, observed: &ObservedState) {
+    fn ensure_accounts(&mut self, observed: &ObservedState, has_sidecars: bool) {
         let namespace = &observed.namespace;
         for name in object::ACCOUNTS {
             self.ensure(&observed.service_accounts, install::service_account(name, namespace));
@@ -175,7 +183,7 @@ impl Plan {
         }
         let retired = find_by_name(&observed.role_bindings, earlier_role_bindings::RETIRED_BINDING);
         self.superseded.extend(retired.filter(|binding| is_managed(*binding)).map(to_json));
-        if observed.has_servers() {
+        if has_sidecars {
             self.ensure(&observed.secrets, install::token_secret(namespace));
         } else {
             self.delete_managed(&observed.secrets);
@@ -184,7 +192,7 @@ impl Plan {
 
     /// Plans a cluster's Services and PodDisruptionBudget, and one Event that lists those of them that did not exist
     /// before.
-    fn ensure_cluster_objects(&mut self, observed: &ObservedState, cluster: &Cluster, clusters: &[Cluster]) {
+    fn ensure_cluster_objects(&mut self, observed: &ObservedState, cluster: &Cluster<'_>, clusters: &[Cluster<'_>]) {
         let mut created = Vec::new();
         let [headless_name, leader_name, join_name] = cluster.service_names();
         if self.claim_service(observed, &headless_name, cluster, clusters) {
@@ -197,59 +205,67 @@ impl Plan {
             created.extend(self.ensure(&observed.services, services::join_service(&observed.namespace, cluster)));
         }
         created.extend(self.ensure_budget(observed, cluster));
-        if cluster.is_opting_out {
+        if cluster.set().is_some_and(|set| set.next_pods == NextPods::Plain(PlainReason::NamespaceNotOptedIn)) {
             let note = format!(
                 "the namespace has lost the label {}, so the next pods will be plain dkron, which needs its own join \
-                 settings and Service; put the label back, or run dkron-ha uninject {}",
+                 settings and Service; put the label back, or run dkron-ha opt-out {}",
                 label::INJECTION,
                 cluster.name
             );
-            self.events.push(PlannedEvent::warning(cluster.event_target.clone(), "NotInjected", note));
+            self.events.push(PlannedEvent::warning(event_target(cluster), "NotInjected", note));
         }
         if !created.is_empty() {
             let note = format!("created {}", created.join(", "));
-            self.events.push(PlannedEvent::normal(cluster.event_target.clone(), "Created", note));
+            self.events.push(PlannedEvent::normal(event_target(cluster), "Created", note));
         }
     }
 
     /// Returns whether the Service `name` is this cluster's, and plans a warning if it is not.
-    fn claim_service(&mut self, observed: &ObservedState, name: &str, cluster: &Cluster, clusters: &[Cluster]) -> bool {
-        let Some(owner) = services::find_other_owner(name, cluster, clusters, &observed.services) else { return true };
+    fn claim_service(
+        &mut self,
+        observed: &ObservedState,
+        name: &str,
+        cluster: &Cluster<'_>,
+        clusters: &[Cluster<'_>],
+    ) -> bool {
+        let Some(owner) = find_other_owner(name, cluster, clusters, &observed.services) else { return true };
         let detail = format!("the Service {name} belongs to the cluster {}; each cluster needs its own", owner.name);
         let note = JobError::new(diagnostics::SERVICE_SHARED, detail).to_string();
-        let warning = PlannedEvent::warning(cluster.event_target.clone(), "ServiceShared", note);
-        self.events.push(PlannedEvent { related: Some(owner.event_target.clone()), ..warning });
+        let warning = PlannedEvent::warning(event_target(cluster), "ServiceShared", note);
+        self.events.push(PlannedEvent { related: Some(event_target(owner)), ..warning });
         false
     }
 
     /// Plans to apply the cluster's headless Service. If a user has created a Service with that name, it is never
     /// changed. If the user's Service cannot give the servers DNS names, that only causes a warning Event, because the
     /// wrappers can also find each other by IP address.
-    fn ensure_headless_service(&mut self, observed: &ObservedState, cluster: &Cluster) -> Option<String> {
-        let existing = find_by_name(&observed.services, &cluster.service_name);
+    fn ensure_headless_service(&mut self, observed: &ObservedState, cluster: &Cluster<'_>) -> Option<String> {
+        let existing = find_by_name(&observed.services, cluster.service_name());
         let Some(user_service) = existing.filter(|service| !is_managed(*service)) else {
             return self.ensure(&observed.services, services::headless_service(&observed.namespace, cluster));
         };
-        let problems = services::find_problems(user_service, cluster).join("; ");
+        let problems = find_problems(user_service, cluster).join("; ");
         if !problems.is_empty() {
-            let note = format!("Service {} cannot give the servers their DNS names: {problems}", cluster.service_name);
-            self.events.push(PlannedEvent::warning(cluster.event_target.clone(), "ServiceCannotWork", note));
+            let note =
+                format!("Service {} cannot give the servers their DNS names: {problems}", cluster.service_name());
+            self.events.push(PlannedEvent::warning(event_target(cluster), "ServiceCannotWork", note));
         }
         None
     }
 
     /// Plans a cluster's PodDisruptionBudget. If another budget selects the same pods, the controller's budget is
     /// deleted instead, because Kubernetes refuses to evict a pod that two budgets select.
-    fn ensure_budget(&mut self, observed: &ObservedState, cluster: &Cluster) -> Option<String> {
+    fn ensure_budget(&mut self, observed: &ObservedState, cluster: &Cluster<'_>) -> Option<String> {
         let managed =
             |name: &str| find_by_name(&observed.budgets, name).filter(|budget| disruption_budget::is_deletable(budget));
-        let (current, with_old_name) = (managed(&disruption_budget::name(&cluster.name)), managed(&cluster.name));
+        let (current, with_old_name) = (managed(&disruption_budget::name(cluster.name)), managed(cluster.name));
         let mut others = observed.budgets.iter().filter(|budget| ![current, with_old_name].contains(&Some(*budget)));
         // A budget counts the ready pods that it selects. It would block evictions for good if the other servers are not
         // meant to be ready, or are not injected. The StatefulSet's status lags, so it alone does not remove a budget.
-        if others.any(|other| disruption_budget::selects(other, &cluster.pod_labels))
-            || servers(observed, &cluster.name).any(Pod::is_ready_only_as_leader)
-            || (cluster.has_plain_pods && (current.is_none() || cluster.is_opting_out))
+        let is_mixed = |set: DkronSet<'_>| set.has_plain_pods() && (current.is_none() || !set.next_pods.are_injected());
+        if others.any(|other| budget_selects(other, &cluster.pod_labels()))
+            || cluster.injected_servers().any(Pod::is_ready_only_as_leader)
+            || cluster.set().is_some_and(is_mixed)
         {
             self.delete.extend(current.into_iter().chain(with_old_name).map(to_json));
             return None;

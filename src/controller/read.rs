@@ -13,14 +13,17 @@ use kube::api::ListParams;
 use kube::core::Selector;
 use kube::{Client, ResourceExt as _};
 
-use super::cluster::{find_clusters, services_used_by};
+use super::cluster::services_used_by;
 use super::limited_list::{ReadError, Reader};
-use super::observed::{ObservedState, UninjectedSet, find_by_name, has_managed_label, template_account};
-use super::rollout::is_leader_last;
-use super::{disruption_budget, earlier_role_bindings, injected_sets};
+use super::observed::{ObservedState, UninjectedSet, has_managed_label, template_account};
+use super::plain_leader::may_have_plain_leader;
+use super::{disruption_budget, earlier_role_bindings};
+use crate::clusters::rollout::is_leader_last;
+use crate::clusters::{Cluster, DkronSet};
 use crate::common::config::options::Options;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::selector::budget_selects;
 use crate::common::names::{label, object};
 
 /// Reads the objects of a namespace that the controller needs in order to plan its changes.
@@ -38,16 +41,25 @@ pub async fn observe(
     let mut observed = ObservedState {
         namespace: namespace.to_owned(),
         opted_in,
+        defaults: defaults.clone(),
         services: reader.list(&managed, |_| true).await?,
         service_accounts: reader.list(&managed, |_| true).await?,
         role_bindings: reader.list(&managed, |_| true).await?,
         ..ObservedState::default()
     };
     read_pods(reader, &mut observed).await?;
-    read_sets(reader, &mut observed, defaults, explain).await?;
-    read_rollouts(reader, &mut observed, defaults).await?;
+    read_sets(reader, &mut observed, &explain).await?;
+    read_rollouts(reader, &mut observed).await?;
+    if !observed.leader_last_pods.is_empty() {
+        // Read the StatefulSets a second time, now that their pods have been read. Otherwise a pod could have a newer
+        // revision than our copy of its StatefulSet, and would look outdated.
+        read_sets(reader, &mut observed, &explain).await?;
+        let uids: Vec<_> = leader_last_sets(&observed).iter().filter_map(|set| set.uid()).collect();
+        observed.leader_last_pods.retain(|uid, _| uids.contains(uid));
+    }
     read_cluster_objects(reader, &mut observed).await?;
     read_accounts(reader, &mut observed).await?;
+    read_plain_clusters(reader, &mut observed).await?;
     Ok(ObservedState { now: Timestamp::now(), ..observed })
 }
 
@@ -65,82 +77,93 @@ async fn read_pods(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Res
 async fn read_sets(
     reader: &mut Reader<'_>,
     observed: &mut ObservedState,
-    defaults: &Options,
     explain: impl Fn(&StatefulSet) -> Option<String>,
 ) -> Result<(), ReadError> {
-    let mut reasons = BTreeMap::new();
+    let mut uninjected = Vec::new();
     let is_needed = |set: &mut StatefulSet| {
-        injected_sets::mark(set, &observed.pods, observed.opted_in, defaults);
-        if set.metadata.is_injected() {
+        let dkron_set = DkronSet::of(set, observed.objects(), &observed.defaults);
+        if observed.opted_in
+            && !dkron_set.is_some_and(DkronSet::is_injected)
+            && let Some(reason) = explain(set)
+        {
+            uninjected.push(UninjectedSet { set: set.clone(), reason });
             return true;
         }
-        if let Some(reason) = observed.opted_in.then(|| explain(set)).flatten() {
-            reasons.insert(set.name_any(), reason);
-            return true;
-        }
-        services_used_by(set).any(|name| find_by_name(&observed.services, &name).is_some())
+        dkron_set.is_some()
+            || set.metadata.is_injected()
+            || services_used_by(set).any(|name| find_by_name(&observed.services, &name).is_some())
             || template_account(set).is_some_and(|name| find_by_name(&observed.service_accounts, name).is_some())
     };
-    let sets = reader.list(&ListParams::default(), is_needed).await?;
-    (observed.sets, observed.other_sets) = sets.into_iter().partition(|set| set.metadata.is_injected());
-    for set in &observed.other_sets {
-        let reason = reasons.remove(set.metadata.name());
-        observed.uninjected_sets.extend(reason.map(|reason| UninjectedSet { set: set.clone(), reason }));
+    observed.sets = reader.list(&ListParams::default(), is_needed).await?;
+    observed.uninjected_sets = uninjected;
+    Ok(())
+}
+
+/// The StatefulSets whose pods the controller replaces. It leaves those alone that `opt-out` is working on.
+fn leader_last_sets(observed: &ObservedState) -> Vec<&StatefulSet> {
+    let clusters = observed.managed_clusters();
+    let injected = clusters.iter().filter_map(Cluster::set).filter(|set| set.next_pods.are_injected());
+    injected
+        .map(|set| set.object)
+        .filter(|set| is_leader_last(set, observed.defaults.rollout))
+        .filter(|set| !set.metadata.is_rollout_held())
+        .collect()
+}
+
+/// Reads the pods of each StatefulSet that uses leader-last rollouts.
+async fn read_rollouts(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
+    let mut pods = BTreeMap::new();
+    for set in leader_last_sets(observed) {
+        pods.insert(set.uid().unwrap_or_default(), read_members(reader, set, |_| true).await?);
+    }
+    observed.leader_last_pods = pods;
+    Ok(())
+}
+
+/// Reads what shows whether a plain server may lead a cluster, and whether its backup has been marked for that.
+async fn read_plain_clusters(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
+    let mut plain_servers = Vec::new();
+    for set in observed.clusters().iter().filter_map(Cluster::set).filter(|set| set.has_plain_pods()) {
+        let mut is_first = true;
+        let is_needed = |pod: &Pod| !pod.metadata.is_injected() && std::mem::take(&mut is_first);
+        plain_servers.extend(read_members(reader, set.object, is_needed).await?);
+    }
+    observed.pods.extend(plain_servers);
+    if observed.clusters().iter().any(may_have_plain_leader) {
+        reader.add_if_missing(&mut observed.leases, object::SCHEDULER_LEASE).await?;
     }
     Ok(())
 }
 
-/// Reads the pods of each StatefulSet that uses leader-last rollouts.
-///
-/// This uses the StatefulSet's own selector, because pods that were created before the namespace was opted in have no
-/// dkron-ha labels.
-async fn read_rollouts(
+/// Uses the StatefulSet's own selector, because a plain pod has none of dkron-ha's labels.
+async fn read_members(
     reader: &mut Reader<'_>,
-    observed: &mut ObservedState,
-    defaults: &Options,
-) -> Result<(), ReadError> {
-    for set in observed.sets.iter().filter(|set| is_leader_last(set, defaults.rollout)) {
-        let selector = set.spec.as_ref().and_then(|spec| Selector::try_from(spec.selector.clone()).ok());
-        if let (Some(selector), Some(uid)) = (selector, &set.metadata.uid) {
-            let is_member = |pod: &mut Pod| !pod.has_finished() && is_owned_by(pod, uid);
-            let pods = reader.list(&ListParams::default().labels_from(&selector), is_member).await?;
-            observed.leader_last_pods.insert(uid.clone(), pods);
-        }
-    }
-    if !observed.leader_last_pods.is_empty() {
-        // Read the StatefulSets a second time, now that their pods have been read. Otherwise a pod could have a newer
-        // revision than our copy of its StatefulSet, and would look outdated.
-        let is_injected = |set: &mut StatefulSet| {
-            injected_sets::mark(set, &observed.pods, observed.opted_in, defaults);
-            set.metadata.is_injected()
-        };
-        let sets = reader.list(&ListParams::default(), is_injected).await?;
-        observed.leader_last_pods.retain(|uid, _| {
-            sets.iter().any(|set| set.metadata.uid.as_ref() == Some(uid) && is_leader_last(set, defaults.rollout))
-        });
-        observed.sets = sets;
-    }
-    Ok(())
+    set: &StatefulSet,
+    mut is_needed: impl FnMut(&Pod) -> bool,
+) -> Result<Vec<Pod>, ReadError> {
+    let selector = set.spec.as_ref().and_then(|spec| Selector::try_from(spec.selector.clone()).ok());
+    let (Some(selector), Some(uid)) = (selector, &set.metadata.uid) else { return Ok(Vec::new()) };
+    let is_member = |pod: &mut Pod| !pod.has_finished() && is_owned_by(pod, uid) && is_needed(pod);
+    reader.list(&ListParams::default().labels_from(&selector), is_member).await
 }
 
 /// Reads the Services and `PodDisruptionBudget`s that have the name of one of ours, or that select a cluster's pods.
 async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
-    let clusters = find_clusters(observed);
-    for cluster in &clusters {
-        for name in cluster.service_names() {
-            reader.add_if_missing::<Service>(&mut observed.services, &name).await?;
-        }
+    let names: Vec<_> = observed.managed_clusters().iter().flat_map(Cluster::service_names).collect();
+    for name in names {
+        reader.add_if_missing::<Service>(&mut observed.services, &name).await?;
     }
+    let clusters = observed.managed_clusters();
     let mut covered = BTreeSet::new();
     let is_needed = |other: &mut PodDisruptionBudget| {
         if has_managed_label(other) {
             return true;
         }
         let covered_before = covered.len();
-        let selected = clusters.iter().filter(|cluster| disruption_budget::selects(other, &cluster.pod_labels));
-        covered.extend(selected.map(|cluster| &cluster.name));
+        let selected = clusters.iter().filter(|cluster| budget_selects(other, &cluster.pod_labels()));
+        covered.extend(selected.map(|cluster| cluster.name));
         covered.len() > covered_before
-            || clusters.iter().any(|cluster| disruption_budget::name(&cluster.name) == other.metadata.name())
+            || clusters.iter().any(|cluster| disruption_budget::name(cluster.name) == other.metadata.name())
     };
     observed.budgets = reader.list(&ListParams::default(), is_needed).await?;
     Ok(())

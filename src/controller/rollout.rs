@@ -13,20 +13,14 @@ mod server;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use serde::{Deserialize, Serialize};
 
 use self::server::ServerPod;
-use super::observed::servers_of;
-use crate::common::config::options::RolloutMode;
+use crate::clusters::rollout::{ReportedStatus, STEP_DONE};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
-use crate::common::names::annotation;
 
 /// After being unready for this long, a server is not expected to recover by itself.
 pub const STUCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
-
-/// The value of the field `step` in the annotation `dkron-ha.io/rollout-status` once a rollout has finished.
-const STEP_DONE: &str = "done";
 
 /// The progress of a StatefulSet's rollout, and its next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,20 +60,6 @@ pub struct Replacement {
     pub resource_version: String,
     /// Whether the pod has the label `dkron-ha.io/leader=true`.
     pub is_leader: bool,
-}
-
-/// Whether this StatefulSet uses leader-last rollouts, in which dkron-ha's controller replaces the pods.
-///
-/// The pods must be dkron servers, and the rollout mode must be `leader-last`. The mode comes from the pod template's
-/// annotation `dkron-ha.io/rollout`, or else from `default_rollout`. The webhook must also have set the update strategy
-/// to `OnDelete`, or Kubernetes would replace the pods too.
-pub fn is_leader_last(set: &StatefulSet, default_rollout: Option<RolloutMode>) -> bool {
-    let wants_leader_last = match set.template_metadata().and_then(|template| template.annotation(annotation::ROLLOUT))
-    {
-        Some(value) => value == "leader-last",
-        None => default_rollout == Some(RolloutMode::LeaderLast),
-    };
-    servers_of(set).is_some() && wants_leader_last && set.is_on_delete()
 }
 
 /// Works out the state of a StatefulSet's rollout. `pods` must include its uninjected pods.
@@ -316,28 +296,6 @@ impl RolloutState {
         let (revision, step, note) = (self.revision.clone(), step.into(), note.into());
         let status = ReportedStatus { revision, step, updated: self.updated, servers: self.replicas, note };
         serde_json::to_string(&status).unwrap_or_default()
-    }
-}
-
-/// The annotation `dkron-ha.io/rollout-status`.
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default)]
-pub struct ReportedStatus {
-    revision: String,
-    step: String,
-    updated: usize,
-    servers: usize,
-    pub note: String,
-}
-
-impl ReportedStatus {
-    /// A damaged annotation counts as the report of an unfinished rollout.
-    pub fn parse(annotation: &str) -> Self {
-        serde_json::from_str(annotation).unwrap_or_default()
-    }
-
-    pub fn is_done(&self) -> bool {
-        self.step == STEP_DONE
     }
 }
 

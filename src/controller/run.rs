@@ -15,7 +15,6 @@ use tracing::{Instrument as _, Span, error_span};
 
 use super::act::Executor;
 use super::failure::Failure;
-use super::injected_sets::explain_uninjected;
 use super::limited_list::ReadError;
 use super::metrics::Metrics;
 use super::observed::ObservedState;
@@ -24,6 +23,7 @@ use super::plan::{PlannedEvent, plan};
 use super::queue::{Backlog, HealthChange, Reconciled};
 use super::watches::{ActiveNamespace, Watches};
 use super::{lease, read};
+use crate::clusters::explain_uninjected;
 use crate::common::config::settings::Settings;
 use crate::common::job_error::JobError;
 use crate::common::mutex::lock;

@@ -22,6 +22,10 @@ pub fn seconds_ago(seconds: i64) -> String {
     timestamp(NOW - seconds).to_string()
 }
 
+pub fn server_spec() -> Value {
+    json!({ "containers": [{ "name": "dkron", "image": "dkron/dkron:4.2.1", "args": ["agent", "--server"] }] })
+}
+
 /// The leader-last StatefulSet `dkron`, whose target revision is `new`.
 pub fn stateful_set(replicas: i32) -> StatefulSet {
     let template = json!({

@@ -21,6 +21,7 @@ use super::queue::{Priority, Queue};
 use crate::common::clock;
 use crate::common::k8s::cache::Cache;
 use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::k8s::watch::watch_forever;
 use crate::common::mutex::lock;
 use crate::common::names::{EXCLUDED_NAMESPACES, label, object};
@@ -122,10 +123,12 @@ impl Watches {
         }
     }
 
-    /// Only the StatefulSets that earlier releases have injected have a label that a watch could select.
-    fn on_set_event(&self, event: &Event<PartialObjectMeta<StatefulSet>>) {
+    /// No label selects the StatefulSets that run dkron. The others can change their status many times a second, and each
+    /// reconcile reads all of them, so they only count when they are deleted.
+    fn on_set_event(&self, event: &Event<StatefulSet>) {
         let (Event::InitApply(set) | Event::Apply(set) | Event::Delete(set)) = event else { return };
-        if set.metadata.is_injected() || self.namespace_to_reconcile(set.metadata.namespace()).is_some() {
+        let matters = set.mentions_dkron() || matches!(event, Event::Delete(_));
+        if set.metadata.is_injected() || (matters && self.namespace_to_reconcile(set.metadata.namespace()).is_some()) {
             self.on_object_event(event);
         }
     }

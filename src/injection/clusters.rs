@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::common::config::options::Role;
@@ -29,6 +30,12 @@ pub trait ClusterLookup: Send + Sync {
     /// Whether the StatefulSet is known to have a ready pod, and no injected one.
     fn is_running_plain(&self, _namespace: &str, _set: &str) -> bool {
         false
+    }
+
+    /// Returns the workloads that only the label of `namespace` keeps injected, as `kubectl` names them. Returns `None` while
+    /// the list of StatefulSets has not arrived.
+    fn find_dependents_of_label(&self, _namespace: &str) -> Option<BTreeSet<String>> {
+        Some(BTreeSet::new())
     }
 
     /// Whether `namespace` is known to lack the label that opts it in.
@@ -79,18 +86,63 @@ pub struct SetMember<'a> {
 
 /// What the pods of a StatefulSet, and the agents in its namespace, need to know about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "these are independent observations")]
 pub struct KnownSet {
+    pub name: String,
     pub(super) uid: String,
     pub created_at: Option<Timestamp>,
     pub ordinals: Range<u32>,
     pub has_ready_pod: bool,
-    /// The role with which its pods are injected. `None` if they are not.
+    pub(super) is_terminating: bool,
+    /// Whether the StatefulSet itself has the label `dkron-ha.io/inject=false`, which applies to all its revisions.
+    pub(super) has_opted_out: bool,
+    /// Whether 0.8.0 or an earlier release has labelled its template as injected.
+    pub(super) has_injected_template: bool,
+    /// The revision of the newest template, unless the status is out of date.
+    pub(super) newest_revision: Option<String>,
+    /// The revision from before the rollout, which the pods below a `partition` get.
+    pub(super) current_revision: Option<String>,
+    /// The role with which the pods of the newest template are injected. `None` if they are not.
     pub role: Option<Role>,
-    /// The cluster whose servers it runs.
-    pub cluster: Option<KnownCluster>,
+    /// The cluster that it forms if its pods are servers. `None` if it does not mention dkron.
+    pub(super) cluster: Option<Box<KnownCluster>>,
+}
+
+/// An injected pod that has not finished.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownPod {
+    /// Its controller, or else the pod itself, as `kubectl` names it.
+    pub(super) workload: String,
+    pub(super) set: Option<String>,
+    pub server_of: Option<String>,
+    pub(super) is_terminating: bool,
+}
+
+impl KnownPod {
+    /// Returns `None` for a pod that its user has labelled to opt out, or that ends by itself.
+    pub fn of(pod: &ObjectMeta) -> Option<Self> {
+        let workload = match pod.controller() {
+            _ if pod.has_opted_out() => return None,
+            Some(owner) if owner.kind == "Job" => return None,
+            Some(owner) => format!("{}/{}", owner.kind.to_lowercase(), owner.name),
+            None => format!("pod/{}", pod.name()),
+        };
+        let (set, server_of) = (pod.owning_set().map(Into::into), pod.server_of().map(Into::into));
+        Some(Self { workload, set, server_of, is_terminating: pod.is_terminating() })
+    }
 }
 
 impl KnownSet {
+    pub fn may_form_cluster(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    /// The cluster that agents can join. It lasts as long as one of `pods` is its server, whatever the newest template says.
+    pub fn joinable_cluster(self, pods: &[KnownPod]) -> Option<KnownCluster> {
+        let has_server = || pods.iter().any(|pod| pod.server_of.as_ref() == Some(&self.name));
+        if self.role == Some(Role::Server) || has_server() { self.cluster.map(|cluster| *cluster) } else { None }
+    }
+
     /// Whether this StatefulSet would create the pod. If not, the watch has yet to deliver its latest version.
     pub fn has_member(&self, pod: &SetMember<'_>) -> bool {
         pod.set_uid.is_none_or(|uid| uid == self.uid && pod.ordinal.is_none_or(|it| self.ordinals.contains(&it)))

@@ -85,7 +85,7 @@ fn is_injected_as_server(workload: &Workload<'_>, request: &Request<'_>) -> bool
     let metadata = &request.object.metadata;
     let role = workload.role.value;
     match request.kind {
-        Kind::OtherWorkload => false,
+        Kind::OtherWorkload | Kind::Namespace => false,
         Kind::StatefulSet => role != Some(Role::Agent),
         Kind::Pod => {
             pod::is_injected_as_server(metadata, &Owner::from_metadata(metadata), role, workload.container.is_wrapped)

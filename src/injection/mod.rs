@@ -14,8 +14,10 @@ mod clusters;
 mod container;
 mod edit;
 mod explain;
+mod injectable;
 mod injected_template;
 pub mod json;
+mod namespace;
 mod object;
 mod other_workload;
 mod pod;
@@ -30,7 +32,10 @@ use std::ops::ControlFlow::{Break, Continue};
 
 pub use agent::AgentJoin;
 pub use analysis::identity::set_of_ownerless_pod;
-pub use clusters::{ClusterLookup, KnownCluster, KnownClusters, KnownSet, NoClusters, SetMember};
+pub use clusters::{
+    ClusterLookup, KnownCluster, KnownClusters, KnownPod, KnownSet, NoClusters, SetMember, server_labels,
+};
+pub use namespace::find_dependents_of_label;
 pub use object::{MAX_CONTAINERS, Object};
 pub use pod::exemption;
 pub use profile::Profile;
@@ -52,6 +57,8 @@ pub enum Kind {
     StatefulSet,
     /// An `apps/v1` Deployment or DaemonSet, which can only get a warning.
     OtherWorkload,
+    /// A `v1` Namespace, whose update can only be refused.
+    Namespace,
 }
 
 /// The parts of an admission request that injection needs.
@@ -107,6 +114,7 @@ impl Engine {
             Kind::Pod => pod::decide(self, request),
             Kind::StatefulSet => stateful_set::decide(self, request),
             Kind::OtherWorkload => return other_workload::decide(self, request),
+            Kind::Namespace => return namespace::decide(self, request),
         };
         match flow {
             Continue(verdict) | Break(verdict) => verdict,

@@ -43,9 +43,8 @@ impl Profile {
         })
     }
 
-    /// For the template of a StatefulSet, which counts as one of servers unless it shows otherwise.
-    pub fn of_servers(set: &StatefulSet) -> Option<Self> {
-        Self::of(&set.spec.as_ref()?.template).filter(|profile| profile.role != Some(Role::Agent))
+    pub fn of_template(set: &StatefulSet) -> Option<Self> {
+        Self::of(&set.spec.as_ref()?.template)
     }
 }
 

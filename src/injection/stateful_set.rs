@@ -11,11 +11,10 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use super::analysis::annotations::Annotations;
 use super::analysis::labels::{self, inject_label};
 use super::analysis::workload::Workload;
-use super::analysis::{discovery, identity, join_targets};
+use super::analysis::{discovery, join_targets};
 use super::container::command::Invocation;
-use super::container::entry_point;
 use super::container::find_dkron::Hints;
-use super::edit::{Edit, is_same_json, volumes};
+use super::edit::{Edit, is_same_json};
 use super::object::{ManagedFields, Metadata, Object, UpdateStrategy};
 use super::verdict::{Decision, Flow, OrReject, Rejection, Verdict, Warning};
 use super::warnings::RoleDetails;
@@ -23,7 +22,7 @@ use super::{Engine, KnownCluster, KnownClusters, KnownSet, Request, injected_tem
 use crate::common::config::options::{Options, Role, RolloutMode, Storage};
 use crate::common::diagnostics;
 use crate::common::dkron_args::OwnNames;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::metadata::MetadataExt;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{annotation, label};
 use crate::injection::json::{List, Pointer};
@@ -74,15 +73,8 @@ impl<'a> Template<'a> {
             let own_names = OwnNames { set: name, service: service.as_deref().unwrap_or(name), namespace, labels };
             join_warning = join_targets::check(&workload, &own_names)?;
         }
-        if !container.is_wrapped {
-            entry_point::resolve(container, &workload.options).or_reject()?;
-            volumes::check_conflicts(&template.spec, &template_path().key("spec"), container).or_reject()?;
-        }
         let role = injected_template::role(&workload, injected).or(workload.role.value).unwrap_or(Role::Server);
-        if role == Role::Server {
-            identity::validate_server_name(name).or_reject()?;
-            workload.size_sources(defaults, None).or_reject()?;
-        }
+        workload.check_injectable(name, role, defaults).or_reject()?;
         Continue(Self { workload, role, join_warning })
     }
 }
@@ -95,16 +87,21 @@ impl KnownSet {
             let injected = object.spec.template.as_deref().filter(|template| template.metadata.is_injected());
             Some(Template::examine(&object, set.metadata.namespace(), defaults, injected).continue_value()?.role)
         });
-        let cluster = (role == Some(Role::Server)).then(|| KnownCluster::of(set));
-        let created_at = set.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        let has_ready_pod = set.status.as_ref().is_some_and(|status| status.ready_replicas > Some(0));
+        let status = set.status.as_ref();
+        let is_observed = status.is_some_and(|status| status.observed_generation >= set.metadata.generation);
         Self {
+            name: set.metadata.name().to_owned(),
             uid: set.metadata.uid.clone().unwrap_or_default(),
-            created_at,
+            created_at: set.metadata.creation_timestamp.as_ref().map(|time| time.0),
             ordinals: set.ordinals(),
-            has_ready_pod,
+            has_ready_pod: status.is_some_and(|status| status.ready_replicas > Some(0)),
+            is_terminating: set.metadata.is_terminating(),
+            has_opted_out: set.metadata.has_opted_out(),
+            has_injected_template: set.template_metadata().is_some_and(MetadataExt::is_injected),
+            newest_revision: set.update_revision().filter(|_| is_observed).map(Into::into),
+            current_revision: status.and_then(|status| status.current_revision.clone()),
             role,
-            cluster,
+            cluster: (role.is_some() || set.mentions_dkron()).then(|| Box::new(KnownCluster::of(set))),
         }
     }
 }
@@ -169,7 +166,7 @@ impl SetAdmission<'_, '_> {
         }
         if was_injected || workload.object.metadata.is_injected() {
             if engine.clusters.has_opted_out(request.namespace) {
-                let text = "the namespace is not opted in, but this StatefulSet stays injected; to opt out, use dkron-ha uninject";
+                let text = "the namespace is not opted in, but this StatefulSet stays injected; to opt out, use dkron-ha opt-out";
                 warnings.push(Warning::new(diagnostics::STILL_INJECTED, text));
             }
         } else if template.role == Role::Server {

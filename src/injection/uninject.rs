@@ -80,25 +80,10 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
     warnings.into_iter().map(|warning| format!("{title}: {warning}")).collect()
 }
 
-/// Reverts the injection of a StatefulSet that exists in a cluster, and returns warnings.
-///
-/// Unlike [`uninject`], this keeps the immutable fields, and labels the template so that its pods are not injected.
-/// `cluster` is the cluster whose servers it runs.
+/// Reverts the injection of a StatefulSet that exists in a cluster, and labels its template so that its pods are not
+/// injected. Returns warnings. `cluster` is the cluster whose servers it runs.
 pub fn uninject_live(set: &mut Value, cluster: Option<&str>) -> Vec<String> {
-    let injected_spec = set["spec"].clone();
-    // Remove the `OnDelete` update strategy of leader-last rollouts, or nothing would replace the pods. This needs a
-    // separate step, because `dkron-ha.io/status` does not list the change of strategy if leader-last rollouts were
-    // enabled after the first injection.
-    if injected_spec["template"]["metadata"]["annotations"][annotation::ROLLOUT] == "leader-last"
-        || set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].is_string()
-    {
-        set_or_remove(set, &["spec", UPDATE_STRATEGY], None);
-    }
-    let mut warnings = uninject(set);
-    set_or_remove(set, &["metadata", "annotations", annotation::ROLLOUT_STATUS], None);
-    if set["spec"][UPDATE_STRATEGY]["type"] == "OnDelete" {
-        warnings.push("updateStrategy is still OnDelete, so you must delete its pods yourself to update them".into());
-    }
+    let mut warnings = restore_live(set);
     if let Some(cluster) = cluster {
         // The pods need the label `dkron-ha.io/server-of`, because agents and the headless Service still select the servers by
         // it.
@@ -107,6 +92,30 @@ pub fn uninject_live(set: &mut Value, cluster: Option<&str>) -> Vec<String> {
             "the leader will no longer be labelled, so the Service {cluster}-leader will have no endpoints"
         ));
     }
+    set_or_remove(set, &["spec", "template", "metadata", "labels", label::INJECT], Some("false".into()));
+    warnings
+}
+
+/// Whether the StatefulSet asks for leader-last rollouts, or has had one.
+pub fn uses_leader_last(set: &Value) -> bool {
+    set["spec"]["template"]["metadata"]["annotations"][annotation::ROLLOUT] == "leader-last"
+        || set["metadata"]["annotations"][annotation::ROLLOUT_STATUS].is_string()
+}
+
+/// Like [`uninject`], but keeps the fields that cannot change in a cluster.
+pub fn restore_live(set: &mut Value) -> Vec<String> {
+    let injected_spec = set["spec"].clone();
+    // Remove the `OnDelete` update strategy of leader-last rollouts, or nothing would replace the pods. This needs a
+    // separate step, because `dkron-ha.io/status` does not list the change of strategy if leader-last rollouts were
+    // enabled after the first injection.
+    if uses_leader_last(set) {
+        set_or_remove(set, &["spec", UPDATE_STRATEGY], None);
+    }
+    let mut warnings = uninject(set);
+    set_or_remove(set, &["metadata", "annotations", annotation::ROLLOUT_STATUS], None);
+    if set["spec"][UPDATE_STRATEGY]["type"] == "OnDelete" {
+        warnings.push("updateStrategy is still OnDelete, so you must delete its pods yourself to update them".into());
+    }
     for field in [POD_MANAGEMENT_POLICY, SERVICE_NAME] {
         let stored = &injected_spec[field];
         if set["spec"][field] != *stored {
@@ -114,7 +123,6 @@ pub fn uninject_live(set: &mut Value, cluster: Option<&str>) -> Vec<String> {
             set_or_remove(set, &["spec", field], Some(stored.clone()));
         }
     }
-    set_or_remove(set, &["spec", "template", "metadata", "labels", label::INJECT], Some("false".into()));
     warnings
 }
 

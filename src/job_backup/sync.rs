@@ -6,7 +6,7 @@
 //!
 //! A leader that cannot make the backup match its jobs marks it as out of date, and a later restore then
 //! [enables no job](super::restore_proof). That mark is on the scheduler's Lease, because the Secret may be the very thing that
-//! is full or cannot be written.
+//! is full or cannot be written. The controller sets the same mark when plain dkron may lead the cluster.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -24,6 +24,7 @@ use super::restore_proof::{self, Doubt, Proof, Surroundings};
 use super::source::JobSource;
 use super::store::{self, BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Restore, Retained};
 use crate::common::job_error::JobError;
+use crate::common::names::annotation;
 use crate::job_runs::overview::response::OtherBackup;
 
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.
@@ -195,7 +196,9 @@ impl Synchronizer {
             return Ok(SyncOutcome::Resumed { backup: latest, enabled, one_off: still_disabled(one_off, &listed) });
         }
 
-        let has_lost_jobs = surroundings.is_backup_outdated && jobs.names.is_empty();
+        // Whether plain dkron had any job is unknown.
+        let was_plain = marked_by.as_ref().is_ok_and(|by| by.as_deref() == Some(annotation::OUTDATED_BY_PLAIN_DKRON));
+        let has_lost_jobs = surroundings.is_backup_outdated && !was_plain && jobs.names.is_empty();
         let has_new_leader = !self.has_synced;
         let live = LiveCluster { id, bootstrapped, has_new_leader, predecessor_stopped_by, surroundings, jobs };
         let outcome = match backup.reconcile(&live, env.now())? {

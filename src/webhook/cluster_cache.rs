@@ -1,8 +1,9 @@
-//! An in-memory list of the StatefulSets, the opted-in namespaces and the injected servers, kept up to date by watches.
+//! An in-memory list of the StatefulSets, the opted-in namespaces and the injected pods, kept up to date by watches.
 //!
 //! Admission requests look them up here, so a lookup never calls the API server. Memory use grows with the number
 //! of those, not with the number of other pods or namespaces.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,9 +18,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::config::options::Options;
 use crate::common::k8s::cache::Cache;
-use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::label;
-use crate::injection::{ClusterLookup, KnownClusters, KnownSet, SetMember};
+use crate::injection::{ClusterLookup, KnownClusters, KnownPod, KnownSet, SetMember, find_dependents_of_label};
 
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -35,8 +35,8 @@ pub struct ClusterCache {
     sets: Cache<KnownSet>,
     /// It never syncs unless [`Self::with_namespaces`] is called.
     opted_in: Cache<()>,
-    /// The cluster of each injected server. The same holds for it.
-    servers: Cache<String>,
+    /// The same holds for it.
+    pods: Cache<KnownPod>,
     waiting: Arc<Semaphore>,
 }
 
@@ -45,7 +45,7 @@ impl ClusterCache {
         Self {
             sets,
             opted_in: Cache::default(),
-            servers: Cache::default(),
+            pods: Cache::default(),
             waiting: Arc::new(Semaphore::new(MAX_WAITING_REQUESTS)),
         }
     }
@@ -72,14 +72,16 @@ impl ClusterCache {
         Self::new(sets)
     }
 
-    /// Also watches the opted-in namespaces and the injected servers, which only an installation with the controller may do.
+    /// Also watches the opted-in namespaces and the injected pods, which only an installation with the controller may do.
     #[must_use]
     pub fn with_namespaces(self, client: Client) -> Self {
         let selection = ListParams::default().labels(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
-        let servers = ListParams::default().labels(&format!("{},{}", label::INJECTED, label::SERVER_OF));
-        let cluster_of = |pod: &PartialObjectMeta<Pod>| pod.metadata.server_of().map(str::to_owned);
+        let injected = format!("{}=true", label::INJECTED);
+        let pods = ListParams::default().labels(&injected).fields("status.phase!=Succeeded,status.phase!=Failed");
         Self {
-            servers: Cache::spawn(Api::all(client.clone()), servers, cluster_of),
+            pods: Cache::spawn(Api::<PartialObjectMeta<Pod>>::all(client.clone()), pods, |pod| {
+                KnownPod::of(&pod.metadata)
+            }),
             opted_in: Cache::spawn(Api::<PartialObjectMeta<Namespace>>::all(client), selection, |_| Some(())),
             ..self
         }
@@ -91,7 +93,9 @@ impl ClusterLookup for ClusterCache {
         if !self.sets.has_synced() {
             return KnownClusters::NotSynced;
         }
-        KnownClusters::select(self.sets.list(namespace).into_iter().filter_map(|set| set.cluster), name)
+        let servers = self.pods.list_matching(namespace, |pod| pod.server_of.is_some());
+        let sets = self.sets.list_matching(namespace, KnownSet::may_form_cluster);
+        KnownClusters::select(sets.into_iter().filter_map(|set| set.joinable_cluster(&servers)), name)
     }
 
     fn find_set(&self, namespace: &str, pod: &SetMember<'_>) -> Option<KnownSet> {
@@ -109,9 +113,18 @@ impl ClusterLookup for ClusterCache {
     }
 
     fn is_running_plain(&self, namespace: &str, set: &str) -> bool {
-        self.servers.has_synced()
+        self.pods.has_synced()
             && self.sets.get(namespace, set).is_some_and(|set| set.has_ready_pod)
-            && self.servers.list(namespace).iter().all(|cluster| cluster != set)
+            && self.pods.list_matching(namespace, |pod| pod.server_of.as_deref() == Some(set)).is_empty()
+    }
+
+    fn find_dependents_of_label(&self, namespace: &str) -> Option<BTreeSet<String>> {
+        let mut sets = self.sets.list(namespace);
+        // Without the pods, nothing shows that those of a StatefulSet are plain.
+        for set in &mut sets {
+            set.has_ready_pod &= self.pods.has_synced();
+        }
+        self.sets.has_synced().then(|| find_dependents_of_label(&sets, &self.pods.list(namespace)))
     }
 
     fn has_opted_out(&self, namespace: &str) -> bool {
@@ -124,7 +137,7 @@ mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use k8s_openapi::jiff::Timestamp;
     use kube::runtime::watcher::Event;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::common::config::settings::Settings;
@@ -175,10 +188,12 @@ mod tests {
             old.status.get_or_insert_default().ready_replicas = Some(ready);
             record(&cache, &Event::InitApply(old.clone()));
             record(&cache, &Event::InitDone);
-            let pod: Pod =
-                serde_json::from_value(json!({"metadata": {"name": "a-0", "namespace": "billing"}})).unwrap();
+            let pod: Pod = serde_json::from_value(
+                json!({"metadata": {"name": "a-0", "namespace": "billing", "labels": {label::SERVER_OF: "a"}}}),
+            )
+            .unwrap();
             for event in [Event::InitApply(pod), Event::InitDone] {
-                cache.servers.apply(&event, |_| is_injected.then(|| "a".into()));
+                cache.pods.apply(&event, |pod| KnownPod::of(&pod.metadata).filter(|_| is_injected));
             }
             let json = serde_json::to_string(&old).unwrap();
             let object = &serde_json::from_str(&json).unwrap();
@@ -214,6 +229,47 @@ mod tests {
         };
         assert!(admit_agent(3).contains("b-join.billing.svc"), "{}", admit_agent(3));
         assert!(admit_agent(2).contains("several dkron clusters"));
+    }
+
+    /// Admits a pod of the StatefulSet `a`, whose status has the revisions `old` and `new`.
+    fn admit(set_patch: &Value, revision: &str, pod_patch: &Value) -> &'static str {
+        let cache = ClusterCache::new(Cache::default());
+        let mut stored = json!(set("a", true));
+        let owner =
+            json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "a", "uid": "new", "controller": true});
+        let metadata = json!({"name": "a-0", "labels": {label::REVISION: revision}, "ownerReferences": [owner]});
+        let mut pod = json!({"metadata": metadata, "spec": stored["spec"]["template"]["spec"]});
+        stored["status"] = json!({"replicas": 1, "currentRevision": "old", "updateRevision": "new"});
+        json_patch::merge(&mut stored, set_patch);
+        json_patch::merge(&mut pod, pod_patch);
+        record(&cache, &Event::InitApply(serde_json::from_value(stored).unwrap()));
+        record(&cache, &Event::InitDone);
+        let engine = Engine::new(Settings::default(), Box::new(cache));
+        match engine.decide_creation(Kind::Pod, "billing", &pod.to_string()).unwrap().decision {
+            Decision::Patch(_) => "injected",
+            Decision::Skip(_) => "plain",
+            Decision::Reject(_) | Decision::Retry => "refused",
+        }
+    }
+
+    #[test]
+    fn a_pod_is_judged_by_its_own_revision() {
+        let (nothing, opted_out) = (json!({}), json!({"metadata": {"labels": {label::INJECT: "false"}}}));
+        let mistake = json!({"spec": {"volumes": [{"name": "dkron-ha", "emptyDir": {}}]}});
+        let template = |patch: &Value| json!({"spec": {"template": patch}});
+        for (set, revision, pod, expected) in [
+            (&template(&opted_out), "old", &nothing, "injected"),
+            (&template(&opted_out), "newer than the status", &nothing, "injected"),
+            (&template(&mistake), "old", &nothing, "injected"),
+            (&template(&mistake), "new", &mistake, "plain"),
+            (&nothing, "old", &mistake, "plain"),
+            (&opted_out, "old", &nothing, "plain"),
+            // Another webhook has added the mistake, and a plain server would not find the others.
+            (&nothing, "new", &mistake, "refused"),
+            (&nothing, "newer than the status", &mistake, "refused"),
+        ] {
+            assert_eq!(admit(set, revision, pod), expected, "{set} {revision} {pod}");
+        }
     }
 
     #[test]

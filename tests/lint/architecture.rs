@@ -16,13 +16,14 @@ struct Part {
 }
 
 /// All top-level modules of the crate. Each may only use modules that come later in this list.
-const PARTS: [Part; 13] = [
+const PARTS: [Part; 14] = [
     Part {
         name: "cli",
         may_use: &[
             "webhook",
             "controller",
             "sidecar",
+            "clusters",
             "injection",
             "pki",
             "health",
@@ -32,10 +33,11 @@ const PARTS: [Part; 13] = [
             "install",
         ],
     },
-    Part { name: "controller", may_use: &["injection", "install"] },
+    Part { name: "controller", may_use: &["clusters", "injection", "install"] },
     Part { name: "webhook", may_use: &["injection", "pki"] },
     Part { name: "sidecar", may_use: &["health", "job_runs", "job_backup", "dkron"] },
     Part { name: "wrapper", may_use: &[] },
+    Part { name: "clusters", may_use: &["injection"] },
     Part { name: "injection", may_use: &[] },
     Part { name: "pki", may_use: &[] },
     Part { name: "health", may_use: &["job_runs", "dkron"] },
@@ -84,9 +86,12 @@ const PURE: &[&str] = &[
 
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
+    "cli::cluster::select",
+    "clusters",
     "common::json_array",
     "controller::earlier_role_bindings",
     "controller::outage",
+    "controller::plain_leader",
     "controller::queue",
     "dkron::types",
     "health",
@@ -167,6 +172,7 @@ const KUBERNETES_CLIENTS: &[&str] = &[
     "common::k8s::leader_service",
     "common::k8s::list",
     "common::k8s::request",
+    "common::k8s::selector",
     "common::k8s::watch",
     "controller",
     "pki::ca",
@@ -229,6 +235,15 @@ fn what_the_commands_share_uses_no_command() {
     assert_no_reference(
         |module| is_in(module, &["cli"]) && module != "crate::cli" && !is_in(module, &["cli::commands"]),
         |path| is_in(path, &["cli::commands"]),
+    );
+}
+
+/// What a command has to know about a cluster is in `clusters`.
+#[test]
+fn only_serve_uses_the_controller() {
+    assert_no_reference(
+        |module| is_in(module, &["cli"]) && !is_in(module, &["cli::commands::serve"]),
+        |path| is_in(path, &["controller"]),
     );
 }
 

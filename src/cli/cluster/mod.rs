@@ -5,3 +5,4 @@ mod http_proxy;
 pub mod kubeconfig;
 pub mod leader_pod;
 pub mod observe_health;
+pub mod select;

@@ -1,13 +1,12 @@
 //! Observes a dkron cluster through the API server, for the [findings](crate::health) that `status` and `check` show.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, ResourceExt};
 use serde_json::Value;
@@ -15,18 +14,17 @@ use tokio::time::timeout;
 
 use super::api_client::{ApiError, POD_TIMEOUT, PodProxy, get, list_in};
 use crate::cli::offline::MAX_PODS;
-use crate::common::config::options::Options;
+use crate::clusters;
+use crate::clusters::services::find_other_owner;
 use crate::common::k8s::leader_service;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::selector::budget_selects;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{path, port};
-use crate::controller::cluster::find_clusters;
-use crate::controller::observed::{ObservedState, find_by_name};
-use crate::controller::services::find_other_owner;
-use crate::controller::{disruption_budget, injected_sets};
 use crate::dkron::Dkron;
 use crate::health::{self, Cluster, JobsReport, PlainServer, PodSummary, Replicas, SharedService, Wrappers};
+use crate::injection::Profile;
 use crate::job_runs::overview::response::JobsStatus;
 
 /// How long to wait before observing a cluster once more, if it [may be changing](Cluster::may_be_changing).
@@ -34,29 +32,6 @@ pub const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// How much of a failing job's output is shown.
 const LAST_ERROR_BYTES: usize = 200;
-
-/// Returns the name of the cluster if a pod or pod template is labelled as a dkron server and has not opted out.
-pub fn cluster_of_server(pod: &ObjectMeta) -> Option<&str> {
-    pod.server_of().filter(|_| !pod.has_opted_out())
-}
-
-/// Returns the names of the dkron clusters that the StatefulSets and pods of a namespace mention.
-///
-/// These are not the clusters that the controller [creates objects for](crate::controller::cluster::find_clusters).
-/// A user must also see servers whose StatefulSet is gone, and need not see those that have opted out.
-pub fn cluster_names<'a>(sets: &'a [StatefulSet], pods: &'a [Pod]) -> BTreeSet<&'a str> {
-    let templates = sets.iter().filter_map(StatefulSet::template_metadata);
-    templates.chain(pods.iter().map(|pod| &pod.metadata)).filter_map(cluster_of_server).collect()
-}
-
-/// [Labels](injected_sets::mark) the injected ones among the StatefulSets of one namespace. The CLI does not know the
-/// installation's options, which matter only for a StatefulSet without pods.
-pub fn mark_injected(sets: &mut [StatefulSet], pods: &[Pod], is_opted_in: bool) {
-    let defaults = Options::builtin();
-    for set in sets {
-        injected_sets::mark(set, pods, is_opted_in, &defaults);
-    }
-}
 
 /// For a user who may not read the namespace, it counts as opted in.
 pub async fn may_be_opted_in(client: &Client, namespace: &str) -> bool {
@@ -79,31 +54,32 @@ pub async fn if_answered<V, E>(request: impl Future<Output = Result<V, E>>) -> O
     timeout(POD_TIMEOUT, request).await.ok()?.ok()
 }
 
-/// Observes the cluster `name`, given the objects of its namespace.
+/// Observes `target`, given the clusters, the pods and the budgets of its namespace.
 pub async fn observe(
     client: &Client,
     namespace: &str,
-    name: &str,
-    sets: &[StatefulSet],
+    target: &clusters::Cluster<'_>,
+    clusters: &[clusters::Cluster<'_>],
     pods: &[Pod],
     budgets: &[PodDisruptionBudget],
 ) -> Cluster {
+    let (name, set) = (target.name, target.set().map(|set| set.object));
     let summaries: Vec<_> = pods.iter().filter_map(PodSummary::new).collect();
     let wrappers = ProxiedWrappers { client, namespace };
     let is_running = summaries.iter().any(|pod| pod.running_since.is_some());
     let mut cluster = Cluster {
         namespace: namespace.into(),
         name: name.into(),
-        replicas: find_by_name(sets, name).map(Replicas::of),
+        replicas: set.map(Replicas::of),
         leader_endpoints: if is_running { leader_service::read_endpoints(client, namespace, name).await } else { None },
         servers: health::observe_servers(&wrappers, name, &summaries).await,
-        shared_service: find_shared_service(client, namespace, name, sets).await,
+        shared_service: find_shared_service(client, namespace, target, clusters).await,
         overlapping_budgets: find_overlapping_budgets(budgets, name, pods).unwrap_or_default(),
         ..Cluster::default()
     };
     let knows_leader =
         cluster.servers.iter().flat_map(|server| &server.state).any(|it| it.leads || it.leader.is_some());
-    if let Some(set) = find_by_name(sets, name).filter(|_| !knows_leader) {
+    if let Some(set) = set.filter(|_| !knows_leader) {
         cluster.plain_servers = observe_plain_servers(client, set, &cluster).await;
     }
     let leaders: Vec<_> = cluster.leaders().map(|server| server.pod.name.clone()).collect();
@@ -123,16 +99,12 @@ pub async fn observe(
     Cluster { now: Timestamp::now(), ..cluster }
 }
 
-/// Asks dkron itself on the StatefulSet's pods that are not injected. If the first container has a port named `http`,
-/// that is taken for dkron's.
+/// Asks dkron itself on the StatefulSet's pods that are not injected.
 async fn observe_plain_servers(client: &Client, set: &StatefulSet, cluster: &Cluster) -> Vec<PlainServer> {
     if usize::try_from(Replicas::of(set).existing).unwrap_or(0) <= cluster.servers.len() {
         return Vec::new();
     }
-    let containers = set.spec.iter().flat_map(|spec| &spec.template.spec).filter_map(|spec| spec.containers.first());
-    let named =
-        containers.flat_map(|container| container.ports.iter().flatten()).find(|it| it.name.as_deref() == Some("http"));
-    let port = named.and_then(|it| it.container_port.try_into().ok()).unwrap_or(port::DKRON_HTTP);
+    let port = Profile::of_template(set).map_or(port::DKRON_HTTP, |profile| profile.http_port);
     let ask = async |name: String| {
         let leads = match PodProxy::to_port(client, &cluster.namespace, &name, port).get::<Value>("/v1/isleader").await
         {
@@ -152,11 +124,7 @@ fn find_overlapping_budgets(budgets: &[PodDisruptionBudget], name: &str, pods: &
     // Kubernetes evicts a pod that is not running without asking any budget.
     let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name) && pod.is_running());
     let selecting = |pod: &Pod| {
-        budgets
-            .iter()
-            .filter(|it| disruption_budget::selects(it, pod.labels()))
-            .map(ResourceExt::name_any)
-            .collect::<Vec<_>>()
+        budgets.iter().filter(|it| budget_selects(it, pod.labels())).map(ResourceExt::name_any).collect::<Vec<_>>()
     };
     servers.map(selecting).find(|names| names.len() > 1)
 }
@@ -164,17 +132,16 @@ fn find_overlapping_budgets(budgets: &[PodDisruptionBudget], name: &str, pods: &
 async fn find_shared_service(
     client: &Client,
     namespace: &str,
-    name: &str,
-    sets: &[StatefulSet],
+    cluster: &clusters::Cluster<'_>,
+    clusters: &[clusters::Cluster<'_>],
 ) -> Option<SharedService> {
-    let clusters = find_clusters(&ObservedState { sets: sets.to_vec(), ..ObservedState::default() });
-    let cluster = clusters.iter().find(|cluster| cluster.name == name)?;
-    let name = cluster.service_name.clone();
-    clusters.iter().find(|other| other.service_name == name && other.name != cluster.name)?;
+    let clusters: Vec<_> = clusters.iter().filter(|other| other.is_managed()).cloned().collect();
+    let name = cluster.is_managed().then(|| cluster.service_name().to_owned())?;
+    clusters.iter().find(|other| other.service_name() == name && other.name != cluster.name)?;
     // If the Service cannot be read, the clusters' ages decide.
     let service = if_answered(Api::namespaced(client.clone(), namespace).get(&name)).await;
     let owner = find_other_owner(&name, cluster, &clusters, service.as_slice())?;
-    Some(SharedService { name, owner: owner.name.clone() })
+    Some(SharedService { name, owner: owner.name.into() })
 }
 
 /// Asks the sidecar in the leader's pod whether jobs are running.
@@ -209,34 +176,5 @@ impl Wrappers for ProxiedWrappers<'_> {
         let port = pod.wrapper_port.ok_or("its wrapper does not listen")?;
         let body = PodProxy::to_port(self.client, self.namespace, &pod.name, port).get::<Value>(path).await;
         body.map(|body| body.to_string()).map_err(|error| error.message)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::cli::cluster::api_client::parse_items;
-    use crate::common::names::label;
-
-    #[test]
-    fn shows_other_clusters_than_those_that_the_controller_creates_objects_for() {
-        let labels = |cluster, inject| json!({label::SERVER_OF: cluster, label::INJECT: inject});
-        let set =
-            |name, labels| json!({"metadata": {"name": name}, "spec": {"template": {"metadata": {"labels": labels}}}});
-        let pod = |labels, owners| json!({"metadata": {"labels": labels, "ownerReferences": owners}});
-        let sets = parse_items(&[
-            set("usual", labels("usual", "true")),
-            set("opted-out", labels("opted-out", "false")),
-            set("copy", labels("original", "true")),
-        ]);
-        let pods = parse_items(&[
-            pod(labels("bare", "true"), json!([])),
-            pod(labels("deleted", "true"), json!([{"kind": "StatefulSet", "name": "deleted"}])),
-        ]);
-        assert_eq!(Vec::from_iter(cluster_names(&sets, &pods)), ["bare", "deleted", "original", "usual"]);
-        let managed = find_clusters(&ObservedState { sets, pods, ..ObservedState::default() });
-        assert_eq!(managed.iter().map(|cluster| &cluster.name).collect::<Vec<_>>(), ["bare", "opted-out", "usual"]);
     }
 }

@@ -49,7 +49,7 @@ impl ClusterLookup for SharedClusters {
     fn lookup(&self, namespace: &str, name: Option<&str>) -> KnownClusters {
         let sets = self.sets.read().unwrap_or_else(PoisonError::into_inner);
         let in_namespace = sets.iter().filter(|((set_namespace, _), _)| set_namespace == namespace);
-        KnownClusters::select(in_namespace.filter_map(|(_, set)| set.cluster.clone()), name)
+        KnownClusters::select(in_namespace.filter_map(|(_, set)| set.clone().joinable_cluster(&[])), name)
     }
 
     fn find_set(&self, namespace: &str, pod: &SetMember<'_>) -> Option<KnownSet> {

@@ -91,9 +91,15 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
 
     /// Returns the summaries of all objects in `namespace`.
     pub fn list(&self, namespace: &str) -> Vec<V> {
+        self.list_matching(namespace, |_| true)
+    }
+
+    /// Like [`Self::list`], but copies only the summaries that are wanted.
+    pub fn list_matching(&self, namespace: &str, is_wanted: impl Fn(&V) -> bool) -> Vec<V> {
         let first = Key { namespace: namespace.into(), name: String::new() };
         let contents = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let from_first = contents.current.iter().flat_map(|current| current.range(&first..));
-        from_first.take_while(|(key, _)| key.namespace == namespace).map(|(_, value)| value.clone()).collect()
+        let values = from_first.take_while(|(key, _)| key.namespace == namespace).map(|(_, value)| value);
+        values.filter(|value| is_wanted(value)).cloned().collect()
     }
 }

@@ -1,12 +1,14 @@
 //! Reads the metadata of any object or pod template, and the labels and annotations that dkron-ha puts there.
 
+use k8s_openapi::Metadata;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
 use crate::common::config::options::JobBackupMode;
 use crate::common::names::{annotation, label};
 
-/// The label with the revision of the StatefulSet's template from which a pod was created.
-const REVISION: &str = "controller-revision-hash";
+pub fn find_by_name<'a, K: Metadata<Ty = ObjectMeta>>(objects: &'a [K], name: &str) -> Option<&'a K> {
+    objects.iter().find(|object| object.metadata().name.as_deref() == Some(name))
+}
 
 pub trait MetadataExt {
     /// An object that was read from the API server always has a name.
@@ -64,8 +66,13 @@ pub trait MetadataExt {
         self.annotation(annotation::JOB_BACKUP) == Some(JobBackupMode::Secret.text())
     }
 
+    /// Whether `opt-out` has set the StatefulSet's update strategy to `OnDelete`, and has yet to put the real one back.
+    fn is_rollout_held(&self) -> bool {
+        self.annotation(annotation::HELD_STRATEGY).is_some()
+    }
+
     fn revision(&self) -> Option<&str> {
-        self.label(REVISION)
+        self.label(label::REVISION)
     }
 }
 

@@ -1,5 +1,5 @@
 //! Helpers for Kubernetes: caches, errors, repeated Events, lists, manifest files,
-//! resource quantities, timeouts, tokens and watches. `metadata`, `pod` and `stateful_set` read the facts that several
+//! resource quantities, selectors, timeouts, tokens and watches. `metadata`, `pod` and `stateful_set` read the facts that several
 //! components need from those objects.
 
 pub mod cache;
@@ -12,6 +12,7 @@ pub mod metadata;
 pub mod pod;
 pub mod quantity;
 pub mod request;
+pub mod selector;
 pub mod stateful_set;
 pub mod token;
 pub mod watch;

@@ -6,7 +6,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::metadata::MetadataExt as _;
-use crate::common::names::annotation;
+use crate::common::names::{annotation, label};
 
 pub trait StatefulSetExt {
     fn template_metadata(&self) -> Option<&ObjectMeta>;
@@ -22,6 +22,9 @@ pub trait StatefulSetExt {
 
     /// Whether Kubernetes leaves the pods as they are when the template changes.
     fn is_on_delete(&self) -> bool;
+
+    /// A quick test that nearly all other StatefulSets fail. The API server sends none that fails it to the webhook.
+    fn mentions_dkron(&self) -> bool;
 }
 
 impl StatefulSetExt for StatefulSet {
@@ -47,5 +50,13 @@ impl StatefulSetExt for StatefulSet {
 
     fn is_on_delete(&self) -> bool {
         self.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.type_.as_deref()) == Some("OnDelete")
+    }
+
+    fn mentions_dkron(&self) -> bool {
+        let labels =
+            [self.metadata.label(label::INJECT), self.template_metadata().and_then(|it| it.label(label::INJECT))];
+        let containers = self.spec.iter().flat_map(|spec| &spec.template.spec).flat_map(|pod| &pod.containers);
+        let mut words = containers.flat_map(|it| it.image.iter().chain(it.command.iter().chain(&it.args).flatten()));
+        labels.contains(&Some("true")) || words.any(|word| word.contains("dkron"))
     }
 }

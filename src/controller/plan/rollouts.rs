@@ -85,7 +85,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::controller::plan::plan;
     use crate::controller::test_data::{NOW, from_json, leader, ready_for, server, timestamp, unready_for};
 
     /// A namespace in which the StatefulSet `dkron` is rolling out revision `b`. Its two servers have the given
@@ -106,6 +105,12 @@ mod tests {
             now: timestamp(NOW),
             ..ObservedState::default()
         }
+    }
+
+    fn plan(observed: &ObservedState) -> Plan {
+        let mut plan = Plan::default();
+        plan.advance_rollout(observed, &observed.sets[0]);
+        plan
     }
 
     fn status(step: &str, updated: usize, note: &str) -> String {

@@ -1,13 +1,14 @@
 //! Tests of the changes that the controller plans for a namespace. Rollouts have their own tests.
 
 mod at_rest;
+mod plain_leader;
 
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::*;
-use crate::controller::test_data::from_json;
+use crate::controller::test_data::{from_json, server_spec};
 
 fn empty_namespace(opted_in: bool) -> ObservedState {
     ObservedState { namespace: "billing".into(), opted_in, ..ObservedState::default() }
@@ -17,7 +18,7 @@ fn empty_namespace(opted_in: bool) -> ObservedState {
 fn namespace_with_servers() -> ObservedState {
     let labels =
         json!({ "app": "x", (label::INJECTED): "true", (label::CLUSTER): "dkron", (label::SERVER_OF): "dkron" });
-    let spec = json!({ "serviceAccountName": object::SERVER_ACCOUNT, "containers": [] });
+    let spec = json!({ "serviceAccountName": object::SERVER_ACCOUNT, "containers": server_spec()["containers"] });
     let set = json!({
         "metadata": { "name": "dkron", "namespace": "billing", "uid": "u-1" },
         "spec": {
@@ -30,7 +31,7 @@ fn namespace_with_servers() -> ObservedState {
 /// A server pod without an owner, in the cluster `solo`.
 fn bare_server(account: &str) -> Value {
     json!({
-        "metadata": { "name": "solo-0", "namespace": "billing", "labels": { (label::SERVER_OF): "solo" } },
+        "metadata": { "name": "solo-0", "namespace": "billing", "labels": { (label::INJECTED): "true", (label::SERVER_OF): "solo" } },
         "spec": { "containers": [], "serviceAccountName": account },
     })
 }
@@ -308,15 +309,15 @@ fn deletes_the_token_when_the_last_server_is_gone() {
 
 /// Three ready servers of an unchanged template, of which one is injected.
 fn namespace_with_mixed_servers(opted_in: bool) -> ObservedState {
-    let labels = json!({ "app": "x", (label::CLUSTER): "dkron", (label::SERVER_OF): "dkron" });
+    let template = json!({ "metadata": { "labels": { "app": "x" } }, "spec": server_spec() });
     let set = json!({
         "metadata": { "name": "dkron", "namespace": "billing", "uid": "u-1" },
-        "spec": { "selector": { "matchLabels": { "app": "x" } }, "template": { "metadata": { "labels": labels } } },
+        "spec": { "selector": { "matchLabels": { "app": "x" } }, "template": template },
         "status": { "replicas": 3, "readyReplicas": 3, "updatedReplicas": 3 },
     });
     let owner =
         json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "dkron", "uid": "u-1", "controller": true });
-    let pod = json!({ "metadata": { "labels": { (label::SERVER_OF): "dkron" }, "ownerReferences": [owner] } });
+    let pod = json!({ "metadata": { "labels": { (label::INJECTED): "true", (label::SERVER_OF): "dkron" }, "ownerReferences": [owner] } });
     ObservedState { sets: vec![from_json(set)], pods: vec![from_json(pod)], ..empty_namespace(opted_in) }
 }
 
@@ -335,7 +336,7 @@ fn warns_and_removes_the_budget_once_the_namespace_has_lost_its_label() {
     observed.budgets.push(managed_object("dkron.dkron-ha", &json!({})));
     let plan = plan(&observed);
     assert!(deleted(&plan).contains(&"PodDisruptionBudget/dkron.dkron-ha".into()));
-    assert!(plan.events.iter().any(|event| event.is_warning && event.note.contains("dkron-ha uninject dkron")));
+    assert!(plan.events.iter().any(|event| event.is_warning && event.note.contains("dkron-ha opt-out dkron")));
 }
 
 #[test]
@@ -392,7 +393,7 @@ fn keeps_what_an_uninjected_stateful_set_still_uses() {
     let spec = json!({ "serviceName": "peers", "selector": {}, "template": template });
     let accounts = [object::AGENT_ACCOUNT, object::SERVER_ACCOUNT];
     let observed = ObservedState {
-        other_sets: vec![user_object("dkron", &spec)],
+        sets: vec![user_object("dkron", &spec)],
         services: managed(&["peers", "dkron-leader", "dkron-join"]),
         role_bindings: managed(&accounts),
         service_accounts: managed(&accounts),
@@ -452,7 +453,8 @@ fn a_shared_service_stays_with_its_cluster_and_the_other_gets_a_warning() {
     let mut observed = namespace_with_servers();
     let objects = plan(&observed).apply;
     store(&mut observed, objects);
-    let copy = to_json(&observed.sets[0]).to_string().replace(r#""dkron""#, r#""blue""#);
+    let copy =
+        to_json(&observed.sets[0]).to_string().replace(r#""name":"dkron","namespace""#, r#""name":"blue","namespace""#);
     observed.sets.push(serde_json::from_str(&copy).unwrap());
     let plan = plan(&observed);
     assert_eq!(applied(&plan), ["Service/blue-leader", "Service/blue-join", "PodDisruptionBudget/blue.dkron-ha"]);

@@ -12,6 +12,7 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::common::names::annotation;
 use crate::common::names::label;
 use crate::controller::test_data::{from_json, server, timestamp};
 

@@ -3,6 +3,9 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::clusters::rollout::is_leader_last;
+use crate::common::config::options::RolloutMode;
+use crate::common::names::annotation;
 use crate::common::names::label;
 use crate::controller::test_data::*;
 

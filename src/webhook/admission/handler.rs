@@ -123,6 +123,7 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
         ("", "v1", "Pod") => Some(Kind::Pod),
         ("apps", "v1", "StatefulSet") => Some(Kind::StatefulSet),
         ("apps", "v1", "Deployment" | "DaemonSet") => Some(Kind::OtherWorkload),
+        ("", "v1", "Namespace") => Some(Kind::Namespace),
         _ => None,
     };
     let operation = match &*request.operation {
@@ -133,7 +134,8 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
     let labels = |outcome, code| metric_labels(kind, operation, outcome, code);
     // Pods are only injected on CREATE, because their spec cannot change afterwards.
     let kind = match (kind, operation) {
-        (Some(kind), "CREATE") | (Some(kind @ (Kind::StatefulSet | Kind::OtherWorkload)), "UPDATE")
+        (Some(kind), "CREATE")
+        | (Some(kind @ (Kind::StatefulSet | Kind::OtherWorkload | Kind::Namespace)), "UPDATE")
             if request.sub_resource.is_empty() =>
         {
             kind
@@ -179,7 +181,7 @@ fn metric_labels(
     let kind = match kind {
         Some(Kind::Pod) => "Pod",
         Some(Kind::StatefulSet) => "StatefulSet",
-        Some(Kind::OtherWorkload) | None => "other",
+        Some(Kind::OtherWorkload | Kind::Namespace) | None => "other",
     };
     ReviewLabels { kind, operation, outcome, code }
 }

@@ -6,7 +6,15 @@ use serde_json::{Value, json};
 
 use crate::{default_options, list_at, only_object_of_kind, options_with_cert_files};
 
+/// The webhook that keeps a namespace from losing its label.
+const NAMESPACES_WEBHOOK: &str = "namespaces.dkron-ha.io";
+
+/// The webhooks for pods and workloads.
 pub fn webhooks(options: &InstallOptions) -> Vec<Value> {
+    all_webhooks(options).into_iter().filter(|webhook| webhook["name"] != NAMESPACES_WEBHOOK).collect()
+}
+
+fn all_webhooks(options: &InstallOptions) -> Vec<Value> {
     only_object_of_kind(options, "MutatingWebhookConfiguration")["webhooks"].as_array().expect("a list").clone()
 }
 
@@ -32,7 +40,7 @@ const DEFAULTED_FIELDS: [&str; 10] = [
 
 #[test]
 fn every_field_with_a_server_side_default_is_explicit() {
-    for webhook in webhooks(&default_options()) {
+    for webhook in all_webhooks(&default_options()) {
         for field in DEFAULTED_FIELDS {
             assert!(webhook.pointer(field).is_some(), "{} does not set {field}", webhook["name"]);
         }
@@ -43,7 +51,8 @@ fn every_field_with_a_server_side_default_is_explicit() {
         assert_eq!(webhook["matchPolicy"], "Equivalent");
         assert_eq!(webhook["sideEffects"], "None");
         assert_eq!(webhook["timeoutSeconds"], 3);
-        assert_eq!(webhook["reinvocationPolicy"], if only_warns { "Never" } else { "IfNeeded" });
+        let never_patches = only_warns || webhook["name"] == NAMESPACES_WEBHOOK;
+        assert_eq!(webhook["reinvocationPolicy"], if never_patches { "Never" } else { "IfNeeded" });
         assert_eq!(webhook["clientConfig"]["service"]["path"], path::MUTATE);
         assert_eq!(
             webhook["clientConfig"]["service"]["name"],
@@ -54,7 +63,7 @@ fn every_field_with_a_server_side_default_is_explicit() {
 
 #[test]
 fn webhooks_have_unique_names_in_the_dkron_ha_domain() {
-    let names: Vec<_> = webhooks(&default_options()).iter().map(|webhook| webhook["name"].clone()).collect();
+    let names: Vec<_> = all_webhooks(&default_options()).iter().map(|webhook| webhook["name"].clone()).collect();
     assert_eq!(
         names,
         [
@@ -64,6 +73,7 @@ fn webhooks_have_unique_names_in_the_dkron_ha_domain() {
             "statefulsets.injected.dkron-ha.io",
             WARNING_ONLY_WEBHOOK,
             WORKLOADS_WEBHOOK,
+            NAMESPACES_WEBHOOK,
         ]
     );
 }
@@ -160,7 +170,7 @@ fn ca_bundle_is_the_base64_of_the_ca_and_is_omitted_without_one() {
     let ca_pem = "-----BEGIN CERTIFICATE-----\n".to_owned();
     let pem = PemFiles { ca: ca_pem, chain: "chain".into(), key: "key".into() };
     let options = InstallOptions { certificates: Certificates::Files(Some(pem)), ..default_options() };
-    for webhook in webhooks(&options) {
+    for webhook in all_webhooks(&options) {
         assert_eq!(webhook["clientConfig"]["caBundle"], "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCg==");
     }
 }

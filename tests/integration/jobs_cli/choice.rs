@@ -6,7 +6,7 @@ use axum::Router;
 use axum::http::{StatusCode, Uri};
 use serde_json::{Value, json};
 
-use crate::cluster::Api;
+use crate::cluster::{Api, Cluster, file_of};
 
 #[derive(Clone, Copy, Debug)]
 struct Set {
@@ -83,4 +83,15 @@ async fn the_choice_is_the_same_whichever_clusters_are_running() {
         assert!(choice.contains(expected), "{sets:?}: {choice}");
     }
     assert_eq!(choose(vec![stopped(cron), legacy], &["legacy"]).await, "legacy-0");
+}
+
+#[tokio::test]
+async fn a_command_that_writes_names_its_cluster() {
+    let cluster = Cluster::with_jobs(&json!([])).await;
+    let job = &file_of(&["bill"]);
+    for command in ["apply -f -", "restore --missing -f -", "run bill", "dismiss --all", "resume --all", "run --missed"]
+    {
+        let output = cluster.run(&command.split(' ').collect::<Vec<_>>(), job).await;
+        assert!(output.stderr.starts_with("Cluster: default/dkron\n"), "{command}: {output:?}");
+    }
 }

@@ -29,7 +29,8 @@ fn answer(path: &str, Case { version, has_later_run, has_sidecar, .. }: Case) ->
                "started_at": started_at, "finished_at": finished_at})
     };
     let runs = [run(1, "0001-01-01T00:00:00Z"), run(2, "2026-06-01T09:00:03Z")];
-    let labels = json!({"dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": "true"});
+    let labels =
+        json!({"dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": "true", "dkron-ha.io/injected": "true"});
     Some(match path.rsplit('/').next()? {
         _ if has_sidecar && path.ends_with(JOBS_STATUS) => json!({}),
         "version" => json!({"major": "1", "minor": "34", "gitVersion": "v1.34.0"}),

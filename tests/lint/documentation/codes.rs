@@ -82,6 +82,10 @@ impl ClusterLookup for OptedOut {
         true
     }
 
+    fn find_dependents_of_label(&self, _: &str) -> Option<BTreeSet<String>> {
+        Some(["statefulset/dkron".into()].into())
+    }
+
     fn has_opted_out(&self, _: &str) -> bool {
         true
     }
@@ -116,7 +120,9 @@ fn messages_without_an_example() -> BTreeSet<String> {
         set["spec"]["replicas"] = json!(1);
         set
     };
+    let namespace = |label| json!({"kind": "Namespace", "metadata": {"labels": {"dkron-ha.io/injection": label}}});
     let objects = [
+        (namespace("disabled"), namespace("enabled")),
         (single("new"), single("old")),
         (set("image", "", servers), injected),
         (set("image", "long", oversized), Value::Null),
@@ -126,7 +132,7 @@ fn messages_without_an_example() -> BTreeSet<String> {
     ];
     let engine = Engine::new(Settings::default(), Box::new(OptedOut));
     let responses = objects.into_iter().map(|(object, old)| {
-        let (group, kind) = if object["kind"] == "Pod" { ("", "Pod") } else { ("apps", "StatefulSet") };
+        let (group, kind) = (if object["kind"] == "StatefulSet" { "apps" } else { "" }, &object["kind"]);
         let request = json!({"uid": "u", "namespace": "billing", "operation": if old.is_null() { "CREATE" } else { "UPDATE" },
             "kind": {"group": group, "version": "v1", "kind": kind}, "object": object, "oldObject": old});
         let review = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request});

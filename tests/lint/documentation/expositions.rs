@@ -22,11 +22,12 @@ use serde_json::json;
 pub fn webhook() -> String {
     let mut registry = server::new_registry();
     let set = |name: &str, replicas: u32| {
-        let template = json!({"metadata": {"labels": {"dkron-ha.io/server-of": name}}});
+        let template =
+            json!({"spec": {"containers": [{"name": "dkron", "image": "dkron/dkron", "args": ["agent", "--server"]}]}});
         json!({"metadata": {"name": name}, "spec": {"replicas": replicas, "selector": {}, "template": template}})
     };
     let sets = serde_json::from_value(json!([set("down", 3), set("off", 0)])).expect("StatefulSets");
-    let clusters = outage::find_states(&ObservedState { sets, ..ObservedState::default() }, &[]);
+    let clusters = outage::find_states(&ObservedState { sets, opted_in: true, ..ObservedState::default() }, &[]);
     dkron_ha::controller::Metrics::register(&mut registry).update_clusters("billing", &[], &clusters);
     let metrics = server::Metrics::new(registry);
     metrics.record_review(

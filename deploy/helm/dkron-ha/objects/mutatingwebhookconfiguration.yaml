@@ -383,3 +383,55 @@ webhooks:
   sideEffects: None
   reinvocationPolicy: Never
   timeoutSeconds: 3
+# This webhook receives the update with which a namespace loses its label, and refuses it while dkron depends on that.
+# It is not asked about `dkron-ha opt-out`, or about a namespace that is being deleted. Its failurePolicy is Fail, because a
+# GitOps tool repeats a refused update until it gets through.
+- name: namespaces.dkron-ha.io
+  admissionReviewVersions:
+  - v1
+  clientConfig:
+    service:
+      name: dkron-ha
+      namespace: dkron-ha
+      path: /mutate
+      port: 443
+  rules:
+  - apiGroups:
+    - ""
+    apiVersions:
+    - v1
+    resources:
+    - namespaces
+    operations:
+    - UPDATE
+    scope: Cluster
+  namespaceSelector:
+    matchExpressions:
+    - key: dkron-ha.io/injection
+      operator: NotIn
+      values:
+      - enabled
+    - key: kubernetes.io/metadata.name
+      operator: NotIn
+      values:
+      - kube-system
+      - kube-public
+      - kube-node-lease
+      - dkron-ha
+  # An object selector also matches the object as it was before the update.
+  objectSelector:
+    matchExpressions:
+    - key: dkron-ha.io/injection
+      operator: In
+      values:
+      - enabled
+  matchPolicy: Equivalent
+  matchConditions:
+  - name: dkron-ha.io/not-being-deleted
+    expression: "!has(oldObject.metadata.deletionTimestamp)"
+  - name: dkron-ha.io/not-an-opt-out
+    expression: request.?options.?fieldManager.orValue('') != 'dkron-ha-opt-out'
+  failurePolicy: Fail
+  sideEffects: None
+  reinvocationPolicy: Never
+  timeoutSeconds: 3

@@ -7,10 +7,8 @@ mod list;
 mod pod_proxy;
 mod response;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::bail;
 use hyper::header::CONTENT_TYPE;
 use hyper::{Method, Request};
 use kube::api::DynamicObject;
@@ -18,41 +16,15 @@ use kube::{Client, Resource as _};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::common::k8s::request::within;
-use crate::controller::api_resource;
+use crate::common::k8s::request::{api_resource, within};
 use crate::dkron;
 
 pub use list::{ByNamespace, list, list_by_namespace, list_in};
-pub use pod_proxy::{POD_TIMEOUT, PodProxy, cluster_of, list_servers};
+pub use pod_proxy::{POD_TIMEOUT, PodProxy, list_servers};
 pub use response::{ApiError, ApiResult, optional_object, parse_items};
 
 /// The timeout of a request to the API server. It is longer than the API server's own timeout for admission webhooks.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Returns the name from a kubectl-style argument: `dkron` for both `statefulset/dkron` and `dkron`.
-pub fn strip_kind_prefix(argument: &str) -> &str {
-    argument.rsplit_once('/').map_or(argument, |(_, name)| name)
-}
-
-/// Selects the `requested` dkron cluster from `available`, or the only available one if none was requested.
-/// `description` is a noun phrase for error messages, such as "dkron cluster in namespace billing".
-///
-/// # Errors
-/// Fails if there is no match or the choice is ambiguous. The message lists the available clusters.
-pub fn select_cluster(
-    requested: Option<&str>,
-    available: &BTreeSet<&str>,
-    description: &str,
-) -> anyhow::Result<String> {
-    let names = available.iter().copied().collect::<Vec<_>>().join(", ");
-    match (requested.map(strip_kind_prefix), available.first()) {
-        (_, None) => bail!("found no {description}"),
-        (Some(name), _) if available.contains(name) => Ok(name.to_owned()),
-        (Some(name), _) => bail!("no {description} is named {name}; available: {names}"),
-        (None, Some(only)) if available.len() == 1 => Ok((*only).to_owned()),
-        (None, _) => bail!("found more than one {description}; specify one of: {names}"),
-    }
-}
 
 /// Sends a GET request.
 ///

@@ -98,11 +98,6 @@ impl<'a> PodProxy<'a> {
     }
 }
 
-/// The cluster of a server, whether or not that is injected.
-pub fn cluster_of(server: &Pod) -> Option<&str> {
-    server.metadata.server_of().or(server.metadata.owning_set())
-}
-
 /// Lists the server pods in the client's namespace.
 ///
 /// # Errors

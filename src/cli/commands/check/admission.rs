@@ -11,10 +11,8 @@ use crate::cli::offline::{is_finished_or_derived, pods_for_workload};
 use crate::common::config::options::Options;
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::names::{annotation, label};
-use crate::controller::observed::find_by_name;
-use crate::injection::uninject::is_injected;
 use crate::injection::{Engine, NoClusters};
 
 pub struct TestPod {
@@ -32,11 +30,10 @@ pub fn test_pods(snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<TestPo
         let pods = pods_for_workload(workload).into_iter().map(|pod| TestPod::new(pod, workload, existing_pods));
         pods.min_by_key(|pod| pod.exists).filter(|pod| pod.manifest["metadata"]["labels"][label::INJECT] != "false")
     };
-    // Outside an opted-in namespace, only a template that an earlier release has injected still reaches the webhook.
-    let marked = snapshot.stateful_sets.as_deref().ok().filter(|_| snapshot.may_be_opted_in()).unwrap_or_default();
+    let dkron_sets = snapshot.dkron_sets();
     let gets_injected_pods = |set: &&Value| {
-        let typed = set["metadata"]["name"].as_str().and_then(|name| find_by_name(marked, name));
-        is_injected(set) || typed.is_some_and(|set| set.metadata.is_injected())
+        let found = dkron_sets.iter().find(|it| set["metadata"]["name"] == it.object.metadata.name());
+        found.is_some_and(|set| set.is_injected() && set.next_pods.are_injected())
     };
     let mut pods: Vec<_> = sets.iter().filter(gets_injected_pods).filter_map(next_pod).collect();
     if pods.is_empty() && snapshot.may_run_dkron() {

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use hyper::Method;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
-use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReviewStatus};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -25,17 +25,19 @@ use crate::cli::cluster::api_client::{
     self, ApiError, ApiResult, PodProxy, collection_path, dry_run_create, get, list, list_in, parse_items, send,
 };
 use crate::cli::cluster::observe_health::{self, SETTLE_TIME};
+use crate::cli::cluster::select::find_clusters;
 use crate::cli::commands::check::installation::{
     AccessReview, FIX_INSTALL_AS_ADMIN, FIX_REINSTALL, InstalledObject, Lookup, Replica,
 };
 use crate::cli::commands::check::monitoring::{self, Monitors};
 use crate::cli::commands::check::namespace::{NamespaceSnapshot, UnlistedKind};
 use crate::cli::commands::check::{CheckResult, Grade, Topic, admission, cluster, installation, production};
+use crate::clusters::NamespaceObjects;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::request::api_resource;
 use crate::common::names::object::{INSTALLATION, JOB_BACKUP_SECRET};
 use crate::common::names::{label, path};
-use crate::controller::api_resource;
 use crate::health::{self, Cluster};
 use crate::install;
 
@@ -265,7 +267,7 @@ async fn check_namespace(
             Err(error) => unlisted_kinds.push(UnlistedKind { kind: collection.kind, error }),
         }
     }
-    let mut snapshot = NamespaceSnapshot {
+    let snapshot = NamespaceSnapshot {
         name,
         install_namespace,
         stateful_sets: untyped_sets.as_deref().map(parse_items).map_err(ApiError::clone),
@@ -278,8 +280,6 @@ async fn check_namespace(
         network_policies,
         namespace_object,
     };
-    let is_opted_in = snapshot.may_be_opted_in();
-    mark_injected(&mut snapshot.stateful_sets, &snapshot.injected_pods, is_opted_in);
     let mut results = snapshot.run_checks();
     let sets = untyped_sets.unwrap_or_default();
     let (clusters, pods, secret) = join!(
@@ -292,24 +292,23 @@ async fn check_namespace(
     results
 }
 
-fn mark_injected(sets: &mut ApiResult<Vec<StatefulSet>>, pods: &ApiResult<Vec<Pod>>, is_opted_in: bool) {
-    let sets = sets.as_deref_mut().unwrap_or_default();
-    observe_health::mark_injected(sets, pods.as_deref().unwrap_or_default(), is_opted_in);
-}
-
 async fn check_clusters(
     client: &Client,
     snapshot: &NamespaceSnapshot<'_>,
     budgets: &[PodDisruptionBudget],
 ) -> Vec<CheckResult> {
     let name = snapshot.name;
-    let mut clusters = observe_clusters(client, budgets, name, &snapshot.stateful_sets, &snapshot.injected_pods).await;
+    // If the pods cannot be listed, other checks report that.
+    let Ok(pods) = &snapshot.injected_pods else { return Vec::new() };
+    let sets = snapshot.stateful_sets.as_deref().unwrap_or_default();
+    let objects = NamespaceObjects { is_opted_in: snapshot.may_be_opted_in(), sets, pods };
+    let mut clusters = observe_clusters(client, budgets, name, objects).await;
     if clusters.iter().any(Cluster::may_be_changing) {
         tokio::time::sleep(SETTLE_TIME).await;
-        let mut sets = list_in(client, name, "").await;
-        let pods = list_in(client, name, label::INJECTED).await;
-        mark_injected(&mut sets, &pods, snapshot.may_be_opted_in());
-        clusters = observe_clusters(client, budgets, name, &sets, &pods).await;
+        let sets = &list_in(client, name, "").await.unwrap_or_default();
+        if let Ok(pods) = &list_in(client, name, label::INJECTED).await {
+            clusters = observe_clusters(client, budgets, name, NamespaceObjects { sets, pods, ..objects }).await;
+        }
     }
     clusters.iter().map(|observed| cluster::check_cluster(name, &observed.name, &health::findings(observed))).collect()
 }
@@ -338,18 +337,16 @@ async fn explain_missing_secret(client: &Client, namespace: &str) -> Option<Chec
     Some(CheckResult::of_namespace(namespace, "the job backup's Secret can be created", failure, Ok(vec![fault])))
 }
 
-/// Observes the dkron clusters of a namespace. If its pods cannot be listed, other checks report that.
+/// Observes the injected clusters of a namespace.
 async fn observe_clusters(
     client: &Client,
     budgets: &[PodDisruptionBudget],
     namespace: &str,
-    sets: &ApiResult<Vec<StatefulSet>>,
-    pods: &ApiResult<Vec<Pod>>,
+    objects: NamespaceObjects<'_>,
 ) -> Vec<Cluster> {
-    let Ok(pods) = pods else { return Vec::new() };
-    let sets = sets.as_deref().unwrap_or_default();
-    let observe = |name| observe_health::observe(client, namespace, name, sets, pods, budgets);
-    join_all(observe_health::cluster_names(sets, pods).into_iter().map(observe)).await
+    let clusters = find_clusters(objects);
+    let observe = |cluster| observe_health::observe(client, namespace, cluster, &clusters, objects.pods, budgets);
+    join_all(clusters.iter().filter(|cluster| cluster.is_injected()).map(observe)).await
 }
 
 /// Returns the objects that an installation with this webhook Deployment must have. Without a Deployment, the
@@ -360,7 +357,14 @@ fn required_objects(install_namespace: &str, deployment: Option<&Deployment>) ->
 }
 
 /// Asks the API server whether `user` has a permission. `None` stands for the user who runs this command.
-async fn review_access(client: &Client, user: Option<&str>, permission: ResourceAttributes) -> ApiResult<AccessReview> {
+///
+/// # Errors
+/// Fails if the API server does not answer.
+pub async fn review_access(
+    client: &Client,
+    user: Option<&str>,
+    permission: ResourceAttributes,
+) -> ApiResult<AccessReview> {
     #[derive(Deserialize)]
     struct Response {
         status: SubjectAccessReviewStatus,

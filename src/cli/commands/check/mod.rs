@@ -7,7 +7,7 @@
 pub(super) mod admission;
 mod cluster;
 pub mod command;
-mod fetch;
+pub(super) mod fetch;
 pub mod installation;
 mod monitoring;
 pub mod namespace;

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{CheckResult, Fault};
 use crate::common::diagnostics::MONITORING_NOT_SELECTED;
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::controller::cluster::selects;
+use crate::common::k8s::selector::selects;
 
 /// An object of the Prometheus Operator.
 #[derive(Deserialize)]

@@ -1,8 +1,6 @@
 //! Checks of a namespace that runs dkron: whether the objects that dkron pods need exist. Does no I/O.
 #![allow(clippy::missing_errors_doc, reason = "every error is the failed API request that prevented the check")]
 
-use std::collections::BTreeSet;
-
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -12,16 +10,14 @@ use serde_json::Value;
 use super::wrapper_port::Network;
 use super::{CheckResult, Fault, Findings};
 use crate::cli::cluster::api_client::{ApiError, ApiResult, optional_object};
+use crate::cli::cluster::select::{find_clusters, find_dkron_sets};
+use crate::clusters::{Cluster, DkronSet, NamespaceObjects, Owner, explain_plain_pods, explain_uninjected, services};
+use crate::common::config::options::Role;
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics;
-use crate::common::k8s::metadata::MetadataExt;
-use crate::common::k8s::stateful_set::StatefulSetExt as _;
+use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::names::{EXCLUDED_NAMESPACES, join_service, label, object};
-use crate::controller::cluster::{Cluster, find_clusters};
-use crate::controller::injected_sets::{explain_uninjected, has_plain_pods};
-use crate::controller::observed::{ObservedState, find_by_name};
-use crate::controller::services;
-use crate::injection::{Engine, Kind, NoClusters, Profile, Warning};
+use crate::injection::{Engine, Kind, NoClusters, Warning};
 
 /// The API server's responses for one namespace and the objects in it.
 #[derive(Debug)]
@@ -58,37 +54,40 @@ impl NamespaceSnapshot<'_> {
         let mut results =
             vec![result("namespace is opted in to injection", "namespace is not opted in", self.check_opt_in())];
         if self.may_run_dkron() {
-            let observed = self.observed_state();
-            let with_observed = |check: fn(&Self, &ObservedState) -> Findings| check(self, observed.as_ref()?);
+            let clusters = self.objects().map(find_clusters);
+            let with_clusters = |check: fn(&Self, &[Cluster<'_>]) -> Findings| check(self, clusters.as_ref()?);
+            let opted_out = self.opted_out();
             results.extend([
                 result(
                     "ServiceAccounts and RoleBindings exist",
                     "a ServiceAccount or RoleBinding is missing",
-                    with_observed(|it, _| it.check_service_accounts()),
+                    with_clusters(|it, _| it.check_service_accounts()),
                 ),
                 result(
                     "Services exist and give the servers DNS names",
                     "a Service is missing or misconfigured",
-                    with_observed(Self::check_services),
+                    with_clusters(Self::check_services),
                 ),
                 result(
                     "NetworkPolicies and meshes allow the wrapper's port",
                     "the wrapper's port is blocked between the servers",
-                    with_observed(|it, observed| it.check_network(observed, Network::faults)),
+                    with_clusters(|it, clusters| it.check_network(clusters, Network::faults)),
                 )
                 .with_warnings(
-                    with_observed(|it, observed| it.check_network(observed, Network::agent_faults)).unwrap_or_default(),
+                    with_clusters(|it, clusters| it.check_network(clusters, Network::agent_faults)).unwrap_or_default(),
                 ),
                 result(
-                    if self.opted_out().next().is_some() {
-                        "the dkron StatefulSets that have not opted out are injected"
-                    } else {
+                    if opted_out.is_empty() {
                         "all dkron StatefulSets and servers are injected"
+                    } else {
+                        "the dkron StatefulSets that have not opted out are injected"
                     },
                     "a dkron StatefulSet or server is not injected",
                     self.check_sets_are_injected(),
                 )
-                .with_warnings(self.opted_out().chain(describe_unlisted(self.name, &self.unlisted_kinds)).collect()),
+                .with_warnings(
+                    opted_out.into_iter().chain(describe_unlisted(self.name, &self.unlisted_kinds)).collect(),
+                ),
             ]);
         }
         results
@@ -97,7 +96,9 @@ impl NamespaceSnapshot<'_> {
     /// Whether dkron may be running in the namespace. True if the namespace is opted in to injection, if its Namespace
     /// object could not be read, or if it contains injected workloads.
     pub fn may_run_dkron(&self) -> bool {
-        self.may_be_opted_in() || self.observed_state().is_ok_and(|observed| observed.has_injected_workloads())
+        self.may_be_opted_in()
+            || self.injected_pods.as_ref().is_ok_and(|pods| !pods.is_empty())
+            || self.dkron_sets().into_iter().any(DkronSet::is_injected)
     }
 
     pub fn may_be_opted_in(&self) -> bool {
@@ -105,7 +106,10 @@ impl NamespaceSnapshot<'_> {
     }
 
     pub fn needs_backup_secret(&self) -> bool {
-        self.observed_state().is_ok_and(|observed| observed.needs_backup_secret())
+        self.injected_pods
+            .iter()
+            .flatten()
+            .any(|pod| pod.metadata.server_of().is_some() && pod.metadata.has_job_backup())
     }
 
     fn check_opt_in(&self) -> Findings {
@@ -126,13 +130,17 @@ impl NamespaceSnapshot<'_> {
         Ok(fault(&problem, &format!("kubectl label --overwrite namespace {name} {opt_in_label}")))
     }
 
-    /// Returns the injected StatefulSets and pods in the form that the controller uses, so that the checks can reuse
-    /// the controller's logic.
-    fn observed_state(&self) -> ApiResult<ObservedState> {
-        Ok(ObservedState {
-            sets: self.stateful_sets.as_ref()?.iter().filter(|set| set.metadata.is_injected()).cloned().collect(),
-            pods: self.injected_pods.clone()?,
-            ..ObservedState::default()
+    fn objects(&self) -> ApiResult<NamespaceObjects<'_>> {
+        let (sets, pods) = (self.stateful_sets.as_ref()?, self.injected_pods.as_ref()?);
+        Ok(NamespaceObjects { is_opted_in: self.may_be_opted_in(), sets, pods })
+    }
+
+    /// A list that cannot be read counts as empty here. Other checks report that.
+    pub fn dkron_sets(&self) -> Vec<DkronSet<'_>> {
+        find_dkron_sets(NamespaceObjects {
+            is_opted_in: self.may_be_opted_in(),
+            sets: self.stateful_sets.as_deref().unwrap_or_default(),
+            pods: self.injected_pods.as_deref().unwrap_or_default(),
         })
     }
 
@@ -165,9 +173,9 @@ impl NamespaceSnapshot<'_> {
     }
 
     /// Checks that each dkron cluster has its three Services, and that a user's own ones can do their work.
-    fn check_services(&self, observed: &ObservedState) -> Findings {
-        let clusters = find_clusters(observed);
-        let mut faults = orphan_faults(&observed.pods, &clusters);
+    fn check_services(&self, clusters: &[Cluster<'_>]) -> Findings {
+        let mut faults: Vec<_> = clusters.iter().filter_map(find_orphan_fault).collect();
+        let clusters: Vec<_> = clusters.iter().filter(|cluster| cluster.is_managed()).cloned().collect();
         for cluster in &clusters {
             for name in &cluster.service_names() {
                 let existing = self.services.as_ref()?;
@@ -187,9 +195,9 @@ impl NamespaceSnapshot<'_> {
                         let fault = |problem| {
                             Fault::new(diagnostics::SERVICE_MISCONFIGURED, format!("Service {name}: {problem}"), &fix)
                         };
-                        if *name == cluster.service_name {
+                        if *name == cluster.service_name() {
                             faults.extend(services::find_problems(service, cluster).into_iter().map(fault));
-                        } else if *name == join_service(&cluster.name) {
+                        } else if *name == join_service(cluster.name) {
                             faults.extend(services::find_join_problem(service, cluster).map(fault));
                         }
                     }
@@ -201,8 +209,8 @@ impl NamespaceSnapshot<'_> {
 
     fn check_network<'a>(
         &'a self,
-        observed: &'a ObservedState,
-        check: fn(&Network<'a>, &Cluster) -> Vec<Fault>,
+        clusters: &[Cluster<'_>],
+        check: fn(&Network<'a>, &Cluster<'_>) -> Vec<Fault>,
     ) -> Findings {
         let labels = optional_object(&self.namespace_object)?.and_then(|namespace| namespace.metadata.labels.clone());
         let network = Network {
@@ -210,38 +218,45 @@ impl NamespaceSnapshot<'_> {
             namespace_labels: labels.unwrap_or_default(),
             policies: self.network_policies.as_ref()?,
             services: self.services.as_ref()?,
-            pods: &observed.pods,
+            pods: self.injected_pods.as_ref()?,
         };
-        Ok(find_clusters(observed).iter().flat_map(|cluster| check(&network, cluster)).collect())
+        Ok(clusters
+            .iter()
+            .filter(|cluster| cluster.is_managed())
+            .flat_map(|cluster| check(&network, cluster))
+            .collect())
     }
 
-    fn opted_out(&self) -> impl Iterator<Item = Fault> {
-        let has_opted_out = |set: &&StatefulSet| {
-            (set.metadata.has_opted_out() || set.template_metadata().is_some_and(MetadataExt::has_opted_out))
-                && Profile::of_servers(set).is_some()
-        };
-        self.stateful_sets.iter().flatten().filter(has_opted_out).map(|set| {
-            let name = set.metadata.name();
-            let problem = format!("StatefulSet {name} has the label {}=false", label::INJECT);
-            Fault::new(
-                diagnostics::OPTED_OUT,
-                problem,
-                format!("if that is not intended: dkron-ha opt-in -n {} {name}", self.name),
-            )
-        })
+    fn opted_out(&self) -> Vec<Fault> {
+        let (mut faults, namespace) = (Vec::new(), self.name);
+        for set in self.dkron_sets() {
+            let name = set.object.metadata.name();
+            if set.object.metadata.is_rollout_held() {
+                let problem = format!("StatefulSet {name} has the strategy OnDelete until its opt-out has finished");
+                faults.push(Fault::new(diagnostics::OPTED_OUT, problem, "if that command has ended, repeat it"));
+            } else if set.role == Role::Server && set.has_opted_out() {
+                let problem = format!("StatefulSet {name} has the label {}=false", label::INJECT);
+                let fix = format!("if that is not intended: dkron-ha opt-in -n {namespace} {name}");
+                faults.push(Fault::new(diagnostics::OPTED_OUT, problem, fix));
+            }
+        }
+        faults
     }
 
     fn check_sets_are_injected(&self) -> Findings {
         let engine = Engine::new(Settings::default(), Box::new(NoClusters));
+        let (objects, dkron_sets) = (self.objects()?, self.dkron_sets());
         let fault = |set: &StatefulSet| {
-            let reason = explain_uninjected(&engine, self.name, set)?;
+            let reason = match dkron_sets.iter().find(|it| it.object.metadata.name == set.metadata.name) {
+                Some(it) if it.is_injected() && !it.has_plain_pods() => return None,
+                Some(it) if it.next_pods.are_injected() => explain_plain_pods(self.name, set),
+                _ => explain_uninjected(&engine, self.name, set)?,
+            };
             let problem = format!("StatefulSet {}: {reason}", set.metadata.name());
             let fix = format!("follow the message, or label the StatefulSet {}=false to opt it out", label::INJECT);
             Some(Fault::new(diagnostics::STATEFUL_SET_NOT_INJECTED, problem, fix))
         };
-        let pods = self.injected_pods.as_ref()?;
-        let is_plain = |set: &&StatefulSet| !set.metadata.is_injected() || has_plain_pods(set, pods);
-        let sets = self.stateful_sets.as_ref()?.iter().filter(is_plain).filter_map(fault);
+        let sets = objects.sets.iter().filter_map(fault);
         let misplaced_servers = |workload: &Value| {
             let verdict = engine.decide_creation(Kind::OtherWorkload, self.name, &workload.to_string())?;
             // These settings do not prevent injection. The wrappers report them if they do harm.
@@ -267,16 +282,12 @@ fn describe_unlisted(namespace: &str, unlisted: &[UnlistedKind]) -> Option<Fault
     Some(Fault::new(diagnostics::MISSING_PERMISSIONS, problem, fix))
 }
 
-/// Returns a fault for each cluster whose servers have lost their StatefulSet, as in a restore that stopped halfway.
-fn orphan_faults(pods: &[Pod], clusters: &[Cluster]) -> Vec<Fault> {
-    let ownerless = pods.iter().filter(|pod| pod.metadata.owner_references.is_none() && !pod.metadata.is_terminating());
-    let mut names: BTreeSet<_> = ownerless.filter_map(|pod| pod.metadata.server_of()).collect();
-    names.retain(|name| clusters.iter().all(|cluster| cluster.name != *name));
-    let fault = |name| {
-        let problem = format!("the servers of {name} have no StatefulSet, so nothing maintains their Services");
-        Fault::new(diagnostics::SERVICE_MISCONFIGURED, problem, "restore or apply the StatefulSet")
-    };
-    names.into_iter().map(fault).collect()
+/// Returns a fault if the servers have lost their StatefulSet, as in a restore that stopped halfway.
+fn find_orphan_fault(cluster: &Cluster<'_>) -> Option<Fault> {
+    let is_abandoned = |pod: &Pod| pod.metadata.owner_references.is_none() && !pod.metadata.is_terminating();
+    let problem = format!("the servers of {} have no StatefulSet, so nothing maintains their Services", cluster.name);
+    (matches!(cluster.owner, Owner::Orphaned) && cluster.injected_servers().any(is_abandoned))
+        .then(|| Fault::new(diagnostics::SERVICE_MISCONFIGURED, problem, "restore or apply the StatefulSet"))
 }
 
 #[cfg(test)]
@@ -285,7 +296,6 @@ mod tests {
 
     use super::*;
     use crate::cli::cluster::api_client::parse_items;
-    use crate::cli::cluster::observe_health::mark_injected;
     use crate::cli::commands::check::Grade;
 
     fn forbidden() -> ApiError {
@@ -312,12 +322,11 @@ mod tests {
     fn a_stateful_set_with_plain_pods_is_not_injected_whether_they_are_ready_or_not() {
         let container = json!({"name": "dkron", "image": "dkron/dkron:4.2.1", "args": ["agent", "--server"]});
         for (pods, ready, updated, expected) in [(3, 3, 3, 1), (3, 0, 3, 1), (3, 3, 0, 1), (0, 0, 0, 0)] {
-            let mut sets = parse_items(&[json!({
+            let sets = parse_items(&[json!({
                 "metadata": {"name": "dkron"},
                 "spec": {"selector": {}, "template": {"spec": {"containers": [container]}}},
                 "status": {"replicas": pods, "readyReplicas": ready, "updatedReplicas": updated},
             })]);
-            mark_injected(&mut sets, &[], true);
             let snapshot = NamespaceSnapshot { stateful_sets: Ok(sets), ..empty_namespace() };
             assert_eq!(snapshot.check_sets_are_injected().unwrap().len(), expected, "{pods} {ready} {updated}");
         }

@@ -15,8 +15,8 @@ use crate::common::config::options::Storage;
 use crate::common::diagnostics::NOT_FOR_PRODUCTION;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::selector::{budget_selects, selects};
 use crate::common::text::list_names;
-use crate::controller::{cluster, disruption_budget};
 use crate::injection::Profile;
 
 pub fn check_webhook(deployment: &Deployment) -> CheckResult {
@@ -59,7 +59,7 @@ fn find_faults(snapshot: &NamespaceSnapshot<'_>, budgets: &ApiResult<Vec<PodDisr
     for member in &members {
         let size = |cluster| members.iter().filter(|other| other.pod.metadata.server_of() == cluster).count();
         let is_guarded = policies.iter().any(|policy| member.is_guarded_by(policy));
-        let has_budget = budgets.iter().any(|it| disruption_budget::selects(it, member.pod.labels()));
+        let has_budget = budgets.iter().any(|it| budget_selects(it, member.pod.labels()));
         let (cluster, profile) = (member.pod.metadata.server_of(), &member.profile);
         let is_agent = cluster.is_none();
         let rules = [
@@ -99,7 +99,7 @@ impl Member<'_> {
     fn is_guarded_by(&self, policy: &NetworkPolicy) -> bool {
         policy.spec.as_ref().is_some_and(|spec| {
             let covers_ingress = spec.policy_types.iter().flatten().any(|kind| kind == "Ingress");
-            covers_ingress && cluster::selects(spec.pod_selector.as_ref(), self.pod.labels())
+            covers_ingress && selects(spec.pod_selector.as_ref(), self.pod.labels())
         })
     }
 

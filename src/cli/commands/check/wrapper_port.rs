@@ -6,12 +6,12 @@ use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyPeer, Network
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::Fault;
+use crate::clusters::Cluster;
 use crate::common::diagnostics::WRAPPER_PORT_BLOCKED;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::selector::{Labels, selects};
 use crate::common::names::env;
-use crate::controller::cluster::{Cluster, Labels, selects};
-use crate::controller::observed::find_by_name;
 
 /// The container that Istio adds to a pod.
 const ISTIO_PROXY: &str = "istio-proxy";
@@ -54,17 +54,20 @@ impl Target<'_> {
 }
 
 impl Network<'_> {
-    pub fn faults(&self, cluster: &Cluster) -> Vec<Fault> {
-        let target =
-            Target { labels: &cluster.pod_labels, pods: self.servers(cluster).collect(), route: "between the servers" };
+    pub fn faults(&self, cluster: &Cluster<'_>) -> Vec<Fault> {
+        let target = Target {
+            labels: &cluster.pod_labels(),
+            pods: cluster.injected_servers().collect(),
+            route: "between the servers",
+        };
         self.policy_faults(cluster, &target).chain(self.mesh_fault(cluster)).collect()
     }
 
     /// The leader's sidecar asks the agents' wrappers which runs have started. One blocked agent stands for all.
-    pub fn agent_faults(&self, cluster: &Cluster) -> Vec<Fault> {
+    pub fn agent_faults(&self, cluster: &Cluster<'_>) -> Vec<Fault> {
         let is_agent = |pod: &&Pod| {
             pod.metadata.server_of().is_none()
-                && pod.variable(env::CLUSTER) == Some(&cluster.name)
+                && pod.variable(env::CLUSTER) == Some(cluster.name)
                 && pod.variable(env::REPORT_RUNS) != Some("false")
         };
         let faults = |pod: &Pod| {
@@ -75,18 +78,19 @@ impl Network<'_> {
         self.pods.iter().filter(is_agent).map(faults).find(|faults| !faults.is_empty()).unwrap_or_default()
     }
 
-    fn policy_faults(&self, cluster: &Cluster, target: &Target<'_>) -> impl Iterator<Item = Fault> {
+    fn policy_faults(&self, cluster: &Cluster<'_>, target: &Target<'_>) -> impl Iterator<Item = Fault> {
         [PolicyDirection::Ingress, PolicyDirection::Egress]
             .into_iter()
             .filter_map(|direction| self.policy_fault(cluster, target, direction))
     }
 
     /// Policies add up: once any selects a pod, one of them must allow the port.
-    fn policy_fault(&self, cluster: &Cluster, target: &Target<'_>, direction: PolicyDirection) -> Option<Fault> {
-        let port = cluster.ports.wrapper;
+    fn policy_fault(&self, cluster: &Cluster<'_>, target: &Target<'_>, direction: PolicyDirection) -> Option<Fault> {
+        let port = cluster.ports().wrapper;
+        let servers = &cluster.pod_labels();
         let [selected, peer] = match direction {
-            PolicyDirection::Ingress => [target.labels, &cluster.pod_labels],
-            PolicyDirection::Egress => [&cluster.pod_labels, target.labels],
+            PolicyDirection::Ingress => [target.labels, servers],
+            PolicyDirection::Egress => [servers, target.labels],
         };
         let mut first_policy = None;
         for policy in self.policies {
@@ -125,21 +129,17 @@ impl Network<'_> {
     }
 
     /// Istio only uses mutual TLS between pods on the ports that their headless Service lists.
-    fn mesh_fault(&self, cluster: &Cluster) -> Option<Fault> {
-        self.servers(cluster).flat_map(Pod::all_containers).find(|container| container.name == ISTIO_PROXY)?;
-        let name = &cluster.service_name;
+    fn mesh_fault(&self, cluster: &Cluster<'_>) -> Option<Fault> {
+        cluster.injected_servers().flat_map(Pod::all_containers).find(|container| container.name == ISTIO_PROXY)?;
+        let name = cluster.service_name();
         let service = find_by_name(self.services, name)?;
-        let port = cluster.ports.wrapper;
+        let port = cluster.ports().wrapper;
         let mut listed = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
         listed.all(|listed| listed.port != i32::from(port)).then(|| {
             let problem = format!("the servers run in an Istio mesh, but Service {name} does not list port {port}");
             let fix = format!("kubectl -n {} edit service {name}  # add port {port} as tcp-wrapper", self.namespace);
             Fault::new(WRAPPER_PORT_BLOCKED, problem, fix)
         })
-    }
-
-    fn servers(&self, cluster: &Cluster) -> impl Iterator<Item = &Pod> {
-        self.pods.iter().filter(|pod| pod.metadata.server_of() == Some(&cluster.name))
     }
 }
 
@@ -168,27 +168,23 @@ mod tests {
     use serde_json::{Value, from_value, json};
 
     use super::*;
+    use crate::cli::cluster::select::find_clusters;
+    use crate::clusters::NamespaceObjects;
     use crate::common::names::label;
-    use crate::controller::cluster::find_clusters;
-    use crate::controller::observed::ObservedState;
 
     fn problems(policy_specs: &[Value], containers: &Value, service_port: u16) -> Vec<String> {
-        let metadata = json!({"name": "cron-0", "labels": {"app": "cron", label::SERVER_OF: "cron"}});
+        let metadata =
+            json!({"name": "cron-0", "labels": {"app": "cron", label::INJECTED: "true", label::SERVER_OF: "cron"}});
         let pods = vec![from_value(json!({"metadata": metadata, "spec": {"containers": containers}})).unwrap()];
         let policy = |spec| from_value(json!({"metadata": {"name": "p"}, "spec": spec})).unwrap();
         let policies: Vec<_> = policy_specs.iter().map(policy).collect();
         let service = json!({"metadata": {"name": "cron"}, "spec": {"ports": [{"port": service_port}]}});
         let services = [from_value(service).unwrap()];
-        let observed = ObservedState { pods, ..ObservedState::default() };
+        let objects = NamespaceObjects { is_opted_in: true, sets: &[], pods: &pods };
         let namespace_labels = Labels::new();
-        let network = Network {
-            namespace: "n",
-            namespace_labels,
-            policies: &policies,
-            services: &services,
-            pods: &observed.pods,
-        };
-        network.faults(&find_clusters(&observed)[0]).into_iter().map(|fault| fault.problem).collect()
+        let network =
+            Network { namespace: "n", namespace_labels, policies: &policies, services: &services, pods: &pods };
+        network.faults(&find_clusters(objects)[0]).into_iter().map(|fault| fault.problem).collect()
     }
 
     fn ingress(app: &str, rule: &Value) -> Value {

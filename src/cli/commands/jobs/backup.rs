@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use crate::cli::cluster::api_client::{self, PodProxy};
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::leader_pod::find_leader_pod;
+use crate::cli::cluster::select::select_name;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::job_error::JobError;
 use crate::common::k8s::manifest;
@@ -101,6 +102,6 @@ pub async fn read_backup(client: &Client, set: Option<&str>, version: Version) -
     let key_suffix = store::list_key("", version);
     let clusters = data.keys().filter_map(|key| key.strip_suffix(&key_suffix)).collect();
     let description = format!("cluster with that backup version in Secret {namespace}/{}", object::JOB_BACKUP_SECRET);
-    let cluster = api_client::select_cluster(set, &clusters, &description)?;
+    let cluster = select_name(set, &clusters, &description)?;
     Ok(data.remove(&store::list_key(&cluster, version)).unwrap_or_default().0)
 }

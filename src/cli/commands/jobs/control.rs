@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::missed;
 use super::request::{POLL_INTERVAL, Posted, wait_until_checked};
 use crate::cli::cluster::api_client::PodProxy;
-use crate::cli::cluster::leader_pod::find_leader_pod;
+use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
@@ -69,6 +69,7 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
 
 async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<Start> {
     let pod = find_leader_pod(client, set).await?;
+    announce_cluster(client, &pod)?;
     let leader = PodProxy::to_dkron(client, &pod);
     let dkron = Dkron(&leader);
     let job = read_job(client, &dkron, name).await?;

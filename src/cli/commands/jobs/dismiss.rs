@@ -6,11 +6,13 @@ use kube::Client;
 
 use super::request::{Posted, wait_until_checked};
 use super::run_missed::{ensure_answered, format_groups};
+use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::terminal::progress::with_progress;
 use crate::job_runs::requests::{Action, Selection};
 
 /// Dismisses the open misses of the jobs with these `names`, or of all jobs if there is no name.
 pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow::Result<()> {
+    announce_cluster(client, &find_leader_pod(client, set).await?)?;
     let audit = with_progress("Waiting for the check of the runs", wait_until_checked(client, set, None)).await?;
     let jobs = if names.is_empty() { Selection::All } else { Selection::Named(names.iter().cloned().collect()) };
     let mut answers = None;

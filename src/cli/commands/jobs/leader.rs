@@ -11,9 +11,11 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 
 use super::backup::{LeaderJobs, read_from_leader};
-use crate::cli::cluster::api_client::{self, PodProxy, list_in};
+use crate::cli::cluster::api_client::{PodProxy, list_in};
+use crate::cli::cluster::leader_pod::announce_cluster;
 use crate::cli::cluster::observe_health::ProxiedWrappers;
 use crate::cli::terminal::progress::with_progress;
+use crate::clusters::cluster_name;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::label;
@@ -46,6 +48,7 @@ pub async fn change_jobs<T>(
     change: impl AsyncFnOnce(&Writer<'_, Leader<'_>>, JobSource) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let LeaderJobs { pod, jobs } = read_from_leader(client, set).await?;
+    announce_cluster(client, &pod)?;
     let defers_to_sidecar = jobs.paused.values().any(|mark| mark.is_held() || *mark == Mark::AwaitingRun);
     let (dkron, progress) = (&Leader { defers_to_sidecar, ..Leader::new(client, &pod) }, &Progress::default());
     let writer = Writer { dkron, distance: Distance::Remote, progress };
@@ -92,7 +95,7 @@ pub struct Leader<'a> {
 
 impl<'a> Leader<'a> {
     pub fn new(client: &'a Client, pod: &Pod) -> Self {
-        let cluster = api_client::cluster_of(pod).unwrap_or_default().into();
+        let cluster = cluster_name(pod).unwrap_or_default().into();
         let has_volume = PodSummary::new(pod).is_some_and(|pod| !pod.persistent_mounts.is_empty());
         Self {
             client,

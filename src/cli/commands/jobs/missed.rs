@@ -11,7 +11,9 @@ use kube::Client;
 use serde::Serialize;
 
 use crate::cli::cluster::api_client;
+use crate::cli::cluster::select::{find_clusters, select_name};
 use crate::cli::terminal::text_wrap::{printable, wrap};
+use crate::clusters::NamespaceObjects;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
@@ -57,11 +59,12 @@ pub async fn read(client: &Client, set: Option<&str>, since: Option<SignedDurati
         response => response?,
     };
     let keys = stored.binary_data.unwrap_or_default();
-    // A cluster that has only just started has no key in the ConfigMap.
+    // A cluster that has only just started has no key in the ConfigMap, and one that is gone has nothing else.
     let pods = api_client::list_servers(client).await?;
-    let running = pods.iter().filter_map(|pod| pod.metadata.server_of());
+    let running = find_clusters(NamespaceObjects { is_opted_in: true, sets: &[], pods: &pods });
+    let running = running.iter().filter(|cluster| cluster.is_injected()).map(|cluster| cluster.name);
     let clusters = keys.keys().filter_map(|key| Stored::cluster_of(key)).chain(running).collect();
-    let cluster = api_client::select_cluster(set, &clusters, &format!("dkron cluster in namespace {namespace}"))?;
+    let cluster = select_name(set, &clusters, &format!("dkron cluster in namespace {namespace}"))?;
     let report = Stored::from_keys(keys, &cluster).decode();
     let report =
         report.with_context(|| format!("ConfigMap {name} is damaged; the leader will replace its contents"))?;

@@ -9,6 +9,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 
 use super::request::{Posted, wait_until_checked};
+use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::exit::Exit;
 use crate::cli::terminal::progress::with_progress;
 use crate::cli::terminal::text_wrap::{printable, wrap};
@@ -27,6 +28,7 @@ pub struct RunMissed<'a> {
 
 impl RunMissed<'_> {
     pub async fn run(&self, client: &Client) -> anyhow::Result<Exit> {
+        announce_cluster(client, &find_leader_pod(client, self.set).await?)?;
         let until = with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set, None))
             .await?
             .checked_until;

@@ -12,7 +12,7 @@ use super::control::{describe, read_job, require_status};
 use super::leader::Leader;
 use super::request::{POLL_INTERVAL, annotate};
 use crate::cli::cluster::api_client::PodProxy;
-use crate::cli::cluster::leader_pod::find_leader_pod;
+use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::diagnostics::{JOB_BLOCKED, RUN_IN_PROGRESS};
@@ -40,6 +40,7 @@ const REQUEST_INTERVAL: Duration = Duration::from_secs(2);
 /// The CLI cannot reach dkron's gRPC port, so it annotates the leader's pod, whose sidecar then makes the call.
 pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<String> {
     let pod = find_leader_pod(client, set).await?;
+    announce_cluster(client, &pod)?;
     let leader = PodProxy::to_dkron(client, &pod);
     let dkron = Dkron(&leader);
     let job = read_job(client, &dkron, name).await?;

@@ -1,6 +1,6 @@
 //! Reads the pods of a cluster, and asks dkron which of them are its members.
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
@@ -10,99 +10,160 @@ use serde::de::IgnoredAny;
 use tokio::time::timeout;
 
 use super::records::{self, Saved};
-use super::steps::{Direction, Node, Progress, Step};
+use super::steps::{Direction, Goal, Node, Progress, Step};
 use crate::cli::cluster::api_client::{self, POD_TIMEOUT, PodProxy, list_in};
+use crate::cli::cluster::select::{find_clusters, select};
+use crate::clusters::NamespaceObjects;
 use crate::common::config::options::{Role, Storage};
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
+use crate::common::names::label;
 use crate::dkron::Dkron;
 use crate::dkron::types::Member;
 use crate::injection::Profile;
 
+#[expect(clippy::struct_excessive_bools, reason = "these are independent observations")]
 pub struct Observed {
-    pub direction: Direction,
+    pub goal: Goal,
     pub set: StatefulSet,
+    /// The StatefulSets of those agents that the command replaces.
+    agent_sets: Vec<StatefulSet>,
     pub profile: Profile,
     pub is_opted_in: bool,
-    pub has_other_injected_servers: bool,
-    /// The servers and agents of the cluster. `nodes` has the same order.
+    pub are_next_pods_injected: bool,
+    /// Whether an opt-out has to leave the namespace opted in.
+    pub keeps_namespace_label: bool,
+    /// The servers and agents that the command replaces. `nodes` has the same order.
     pub pods: Vec<Pod>,
     pub nodes: Vec<Node>,
-    /// The namespace's other pods that run dkron. The command does not replace them.
+    /// Whether some of the cluster's agents stay injected, because the namespace stays opted in.
+    pub has_remaining_agents: bool,
+    /// The namespace's other pods that run dkron.
     pub bystanders: Vec<Pod>,
     pub saved: Option<Saved>,
 }
 
 impl Observed {
-    pub async fn read(client: &Client, set: Option<&str>, direction: Direction) -> anyhow::Result<Self> {
+    pub async fn read(client: &Client, set: Option<&str>, goal: Goal) -> anyhow::Result<Self> {
         let namespace = client.default_namespace();
         let path = format!("/api/v1/namespaces/{namespace}");
-        let (object, mut sets, pods) = tokio::try_join!(
+        let (object, sets, mut pods) = tokio::try_join!(
             api_client::get::<Namespace>(client, &path),
             list_in::<StatefulSet>(client, namespace, ""),
             list_in::<Pod>(client, namespace, ""),
         )?;
-        sets.retain(|set| Profile::of_servers(set).is_some());
-        let names = sets.iter().map(|set| set.metadata.name()).collect();
-        let name =
-            api_client::select_cluster(set, &names, &format!("StatefulSet of dkron servers in namespace {namespace}"))?;
-        let is_only_cluster = sets.len() == 1;
-        let set = sets.into_iter().find(|set| set.metadata.name() == name).context("the StatefulSet is gone")?;
+        pods.retain(|pod| !pod.has_finished());
+        let is_opted_in = object.metadata.is_opted_in();
+        let clusters = find_clusters(NamespaceObjects { is_opted_in, sets: &sets, pods: &pods });
+        let cluster = select(set, clusters.clone(), &format!("dkron cluster in namespace {namespace}"))?;
+        let name = cluster.name;
+        let Some(set) = cluster.set() else {
+            bail!(
+                "the cluster {name} has no StatefulSet that would create its pods again; replace them yourself, and give \
+                 them the label {}=false to opt out",
+                label::INJECT
+            );
+        };
+        let has_other_injected_cluster = clusters.iter().any(|other| other.name != name && other.is_injected());
+        let mut observed = Self {
+            goal,
+            set: set.object.clone(),
+            agent_sets: Vec::new(),
+            profile: Profile::of_template(set.object).context("the pod template does not run dkron")?,
+            is_opted_in,
+            are_next_pods_injected: set.next_pods.are_injected(),
+            keeps_namespace_label: goal == Goal::Uninject || (is_opted_in && has_other_injected_cluster),
+            pods: cluster.servers.iter().copied().cloned().collect(),
+            nodes: Vec::new(),
+            has_remaining_agents: false,
+            bystanders: Vec::new(),
+            saved: None,
+        };
+        let members = observed.ask_servers(client).await?;
+        for pod in pods.iter().filter(|pod| !pod.metadata.has_opted_out() && pod.metadata.owning_set() != Some(name)) {
+            let owner = pod.metadata.owning_set().and_then(|name| find_by_name(&sets, name));
+            observed.add_other_pod(pod, owner, &members, clusters.len() == 1);
+        }
+        observed.saved = records::read(client, name).await?;
+        Ok(observed)
+    }
 
-        let is_server = |pod: &Pod| pod.metadata.owning_set() == Some(&name);
-        let has_other_injected_servers =
-            pods.iter().any(|pod| pod.metadata.is_injected() && pod.metadata.server_of().is_some_and(|it| it != name));
-        let (mut pods, others): (Vec<_>, Vec<_>) =
-            pods.into_iter().filter(|pod| !pod.has_finished()).partition(is_server);
-        let answers = join_all(pods.iter().map(|pod| Answer::read(client, pod))).await;
-        let leader = pods.iter().zip(&answers).find(|(_, answer)| answer.leads);
+    /// Describes the servers, and returns the members that the leader knows.
+    async fn ask_servers(&mut self, client: &Client) -> anyhow::Result<Vec<Member>> {
+        let answers = join_all(self.pods.iter().map(|pod| Answer::read(client, pod))).await;
+        let leader = self.pods.iter().zip(&answers).find(|(_, answer)| answer.leads);
         let members = match leader {
             Some((pod, _)) => Dkron(&PodProxy::to_dkron(client, pod)).members().await?,
             None => Vec::new(),
         };
         let leaders_jobs = leader.and_then(|(_, answer)| answer.jobs);
         let describe = |(pod, answer): (&Pod, &Answer)| {
-            let node = describe(pod, &members);
-            let is_new = node.is_injected == (direction == Direction::In);
+            let node = describe(pod, Some(&self.set), &members);
+            let is_new = node.is_injected == (self.direction() == Direction::In);
             let follows = answer.jobs.is_some() && (!is_new || answer.jobs == leaders_jobs);
             Node { is_server: true, is_leader: answer.leads, is_healthy: node.is_healthy && follows, ..node }
         };
-        let mut nodes: Vec<_> = pods.iter().zip(&answers).map(describe).collect();
+        self.nodes = self.pods.iter().zip(&answers).map(describe).collect();
+        Ok(members)
+    }
 
-        let mut bystanders = Vec::new();
-        for pod in others.into_iter().filter(|pod| !pod.metadata.has_opted_out()) {
-            let Some(profile) = Profile::of(&pod) else { continue };
-            let node = self::describe(&pod, &members);
-            let is_recreated = pod.metadata.controller().is_some_and(|owner| owner.kind != "Job");
-            let is_agent =
-                profile.role == Some(Role::Agent) || (profile.role.is_none() && pod.metadata.owning_set().is_none());
-            // A plain agent that is no member before the opt-in belongs elsewhere, or cannot join.
-            let may_be_joining = is_only_cluster && (node.is_injected || direction == Direction::Out);
-            if is_agent && is_recreated && (node.member.is_some() || may_be_joining) {
-                nodes.push(node);
-                pods.push(pod);
-            } else {
-                bystanders.push(pod);
-            }
+    fn add_other_pod(&mut self, pod: &Pod, owner: Option<&StatefulSet>, members: &[Member], is_only_cluster: bool) {
+        let Some(profile) = Profile::of(pod) else { return };
+        let (node, is_in) = (describe(pod, owner, members), self.direction() == Direction::In);
+        let is_recreated = pod.metadata.controller().is_some_and(|owner| owner.kind != "Job");
+        let is_agent = profile.role == Some(Role::Agent) || (profile.role.is_none() && owner.is_none());
+        // A plain agent that is no member before the opt-in belongs elsewhere, or cannot join.
+        let may_be_joining = is_only_cluster && !self.set.ordinals().is_empty() && (node.is_injected || !is_in);
+        let is_own_agent = is_agent && is_recreated && (node.member.is_some() || may_be_joining);
+        // An interrupted opt-out has only labelled the StatefulSet that it still holds, so the opt-in undoes that.
+        if is_in && owner.is_some_and(|set| set.metadata.has_opted_out() && !set.metadata.is_rollout_held()) {
+            return;
         }
-        let (profile, saved) =
-            (Profile::of_servers(&set).context("the StatefulSet is gone")?, records::read(client, &name).await?);
-        let is_opted_in = object.metadata.is_opted_in();
-        Ok(Self { direction, set, profile, is_opted_in, has_other_injected_servers, pods, nodes, bystanders, saved })
+        if is_own_agent && (is_in || !self.keeps_namespace_label) {
+            let is_listed = |set: &&StatefulSet| find_by_name(&self.agent_sets, set.metadata.name()).is_some();
+            let new_set = owner.filter(|set| !is_listed(set)).cloned();
+            self.agent_sets.extend(new_set);
+            self.nodes.push(node);
+            self.pods.push(pod.clone());
+        } else {
+            self.has_remaining_agents |= is_own_agent && node.is_injected;
+            self.bystanders.push(pod.clone());
+        }
     }
 
     pub fn name(&self) -> &str {
         self.set.metadata.name()
     }
 
-    pub fn is_set_opted_out(&self) -> bool {
-        self.set.metadata.has_opted_out()
+    pub fn direction(&self) -> Direction {
+        self.goal.direction()
+    }
+
+    /// The StatefulSets of the servers and of the agents.
+    pub fn sets(&self) -> impl Iterator<Item = &StatefulSet> {
+        [&self.set].into_iter().chain(&self.agent_sets)
     }
 
     /// Whether the labels give new pods the wanted kind.
     pub fn has_labels(&self) -> bool {
-        (self.is_opted_in && !self.is_set_opted_out()) == (self.direction == Direction::In)
+        match self.direction() {
+            Direction::In => self.is_opted_in && !self.set.metadata.has_opted_out(),
+            Direction::Out => !self.are_next_pods_injected && (self.keeps_namespace_label || !self.is_opted_in),
+        }
+    }
+
+    /// Whether the user's own rollout has not reached every server.
+    pub fn has_unfinished_rollout(&self) -> bool {
+        let mut servers = self.pods.iter().filter(|pod| pod.metadata.owning_set() == Some(self.name()));
+        !self.set.metadata.is_rollout_held() && servers.any(|pod| pod.metadata.revision() != self.set.update_revision())
+    }
+
+    /// Whether a `partition` keeps some servers on an older template.
+    pub fn has_canary(&self) -> bool {
+        let rolling_update =
+            self.set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.rolling_update.as_ref());
+        rolling_update.is_some_and(|update| update.partition > Some(0)) && self.has_unfinished_rollout()
     }
 
     /// Whether the server's successor may start without the jobs.
@@ -120,15 +181,21 @@ impl Observed {
 
     pub fn progress(&self) -> Progress<'_> {
         let (replicas, pending) = (self.set.ordinals().len(), self.saved.as_ref().map(|saved| &saved.replacement));
-        Progress { direction: self.direction, nodes: &self.nodes, replicas, pending, now: Timestamp::now() }
+        Progress { direction: self.direction(), nodes: &self.nodes, replicas, pending, now: Timestamp::now() }
     }
 
     pub fn next_step(&self) -> Step {
-        self.progress().next_step()
+        // Until then, a deleted pod could come back from the previous template.
+        let is_unseen =
+            |set: &&StatefulSet| set.status.as_ref().and_then(|it| it.observed_generation) < set.metadata.generation;
+        match self.sets().find(is_unseen) {
+            Some(set) => Step::Wait(format!("Kubernetes has not seen the change to {} yet", set.metadata.name())),
+            None => self.progress().next_step(),
+        }
     }
 }
 
-fn describe(pod: &Pod, members: &[Member]) -> Node {
+fn describe(pod: &Pod, owner: Option<&StatefulSet>, members: &[Member]) -> Node {
     // A member whose pod was replaced stays alive for some seconds under the same name.
     let advertises_a_service = |member: &Member| pod.metadata.is_injected() && member.name == pod.metadata.name();
     let member =
@@ -140,6 +207,8 @@ fn describe(pod: &Pod, members: &[Member]) -> Node {
         member: member.map(|member| member.name.clone()),
         created_at: pod.creation_timestamp().map(|time| time.0).unwrap_or_default(),
         is_injected: pod.metadata.is_injected(),
+        is_outdated: owner
+            .is_some_and(|set| set.metadata.is_rollout_held() && pod.metadata.revision() != set.update_revision()),
         is_terminating: pod.metadata.is_terminating(),
         is_healthy: member.is_some() && is_ready,
         ..Node::default()

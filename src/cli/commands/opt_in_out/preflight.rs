@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
+use futures_util::future::join_all;
+use k8s_openapi::api::authorization::v1::ResourceAttributes;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Api, Client};
@@ -16,18 +18,21 @@ use super::steps::Direction;
 use super::{POLL_INTERVAL, quiet_moment};
 use crate::cli::cluster::api_client::{PodProxy, dry_run_create};
 use crate::cli::commands::check::admission::{check_pod_dry_run, sample_pod};
+use crate::cli::commands::check::fetch::review_access;
+use crate::cli::commands::uninject::dependents::{check_live_agents, check_live_policies, find_waiting_jobs};
 use crate::cli::commands::uninject::policies::INJECTED_LABELS;
-use crate::cli::commands::uninject::{check_live_agents, check_live_policies, find_waiting_jobs};
 use crate::cli::offline::pods_for_workload;
 use crate::common::config::settings::Settings;
 use crate::common::k8s::metadata::MetadataExt;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
-use crate::common::names::{annotation, label, object};
+use crate::common::names::{label, object};
 use crate::common::text::list_names;
 use crate::dkron::Dkron;
 use crate::injection::{Decision, Engine, Kind, KnownCluster, NoClusters};
 use crate::job_backup::source::JobSource;
 use crate::job_backup::store::{self, Version};
+
+pub const UNFINISHED_ROLLOUT: &str = "a rollout is unfinished, so the new pods would also get another template";
 
 const SOON: SignedDuration = SignedDuration::from_mins(10);
 
@@ -35,16 +40,7 @@ const SOON: SignedDuration = SignedDuration::from_mins(10);
 const LABEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<String> {
-    let (name, namespace, mut plan) = (observed.name(), client.default_namespace(), String::new());
-    let opt_in = format!("{}={}", label::INJECTION, label::INJECTION_ENABLED);
-    match observed.direction {
-        _ if observed.has_labels() => {}
-        Direction::In => writeln!(plan, "Label the namespace {namespace} with {opt_in}.")?,
-        Direction::Out if observed.has_other_injected_servers => {
-            writeln!(plan, "Label the StatefulSet {name} with {}=false.", label::INJECT)?;
-        }
-        Direction::Out => writeln!(plan, "Remove the label {opt_in} from the namespace {namespace}.")?,
-    }
+    let (name, direction, mut plan) = (observed.name(), observed.direction(), String::new());
     let queue: Vec<_> = observed
         .progress()
         .queue()
@@ -54,7 +50,7 @@ pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<St
     if !queue.is_empty() {
         writeln!(plan, "Replace these pods, one at a time and each at a quiet moment: {}.", queue.join(", "))?;
     }
-    if observed.direction == Direction::Out {
+    if direction == Direction::Out {
         writeln!(plan, "Delete the job backup and the list of missed runs. The Service {name}-leader stops working.")?;
     }
     if observed.may_lose_jobs() && !queue.is_empty() {
@@ -63,14 +59,14 @@ pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<St
             "The only server has no volume, so its jobs are saved and restored, and their history is lost."
         )?;
     }
-    let is_affected = |pod: &&Pod| pod.metadata.is_injected() != (observed.direction == Direction::In);
+    let is_affected = |pod: &&Pod| pod.metadata.is_injected() != (direction == Direction::In);
     let others = list_names(observed.bystanders.iter().filter(is_affected).map(|pod| pod.metadata.name()));
-    let changes_namespace = observed.direction == Direction::In || !observed.has_other_injected_servers;
+    let changes_namespace = direction == Direction::In || !observed.keeps_namespace_label;
     if changes_namespace && !others.is_empty() {
         writeln!(
             plan,
             "These pods are left running, but will be {} when they are next created: {others}.",
-            observed.direction.goal()
+            direction.kind_of_pod()
         )?;
     }
     if let Some(leader) = observed.leader() {
@@ -87,21 +83,14 @@ pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<St
 }
 
 pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Result<Vec<String>> {
-    let Observed { set, direction, .. } = observed;
-    let (name, namespace) = (observed.name(), client.default_namespace());
+    let (set, direction) = (&observed.set, observed.direction());
+    let namespace = client.default_namespace();
     let template = set.template_metadata();
-    // Changing the template would start a rollout, so even --force cannot help with these.
-    if *direction == Direction::In && template.is_some_and(MetadataExt::has_opted_out) {
+    // Changing the template would start a rollout, so even --force cannot help with this.
+    if direction == Direction::In && template.is_some_and(MetadataExt::has_opted_out) {
         bail!(
             "the pod template has the label {}=false; opt the namespace in and remove it, which starts an ordinary rollout",
             label::INJECT
-        );
-    }
-    if *direction == Direction::Out
-        && (set.metadata.is_injected() || set.metadata.annotation(annotation::ROLLOUT_STATUS).is_some())
-    {
-        bail!(
-            "dkron-ha has changed this StatefulSet itself; run `dkron-ha uninject -n {namespace} {name}`, and repeat this once its pods are plain"
         );
     }
     let mut objections = Vec::new();
@@ -109,12 +98,8 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
         objections.push("the cluster has no leader that answers, so its jobs cannot be saved".into());
     }
     objections.extend(find_jobs_only_in_backup(client, observed).await?);
-    let is_outdated =
-        |pod: &Pod| pod.metadata.owning_set() == Some(name) && pod.metadata.revision() != set.update_revision();
-    if observed.pods.iter().any(is_outdated) {
-        objections.push("a rollout is unfinished, so the new pods would also get another template".into());
-    }
-    if *direction == Direction::Out {
+    objections.extend(observed.has_unfinished_rollout().then(|| UNFINISHED_ROLLOUT.into()));
+    if direction == Direction::Out {
         if let Some(leader) = observed.leader() {
             objections.extend(find_waiting_jobs(client, leader).await?);
         }
@@ -185,8 +170,7 @@ async fn find_missing_settings(client: &Client, observed: &Observed) -> anyhow::
             format!("the servers need --bootstrap-expect={replicas} to form a cluster again"),
         ),
         (
-            observed.has_other_injected_servers
-                && observed.nodes.iter().any(|node| !node.is_server && node.is_injected),
+            observed.has_remaining_agents,
             format!(
                 "the namespace stays opted in for another cluster, so label the agents' pod template {}=false first",
                 label::INJECT
@@ -196,9 +180,24 @@ async fn find_missing_settings(client: &Client, observed: &Observed) -> anyhow::
     Ok(rules.into_iter().filter_map(|(is_broken, text)| is_broken.then_some(text)).collect())
 }
 
+/// Whether the user has the rights that replacing a pod takes.
+pub async fn may_replace_pods(client: &Client) -> bool {
+    let may = async |verb: &str, resource: &str| {
+        let permission = ResourceAttributes {
+            verb: Some(verb.into()),
+            resource: Some(resource.into()),
+            namespace: Some(client.default_namespace().into()),
+            ..ResourceAttributes::default()
+        };
+        review_access(client, None, permission).await.is_ok_and(|review| review.is_allowed)
+    };
+    let reviews = ["create", "delete"].into_iter().flat_map(|verb| [may(verb, "pods"), may(verb, "secrets")]);
+    !join_all(reviews).await.contains(&false)
+}
+
 /// Waits until a new server would be admitted, and be of the wanted kind.
 pub async fn wait_for_admission(client: &Client, observed: &Observed) -> anyhow::Result<()> {
-    let (began, wants_injection) = (Instant::now(), observed.direction == Direction::In);
+    let (began, wants_injection) = (Instant::now(), observed.direction() == Direction::In);
     let mut server = pods_for_workload(&json!(observed.set)).pop().context("the StatefulSet has no replica")?;
     server["metadata"]["ownerReferences"][0]["uid"] = json!(observed.set.metadata.uid);
     // Without its label, the sample pod only reaches the webhook through that of the namespace.
@@ -209,11 +208,11 @@ pub async fn wait_for_admission(client: &Client, observed: &Observed) -> anyhow:
         let (server, sample) = tokio::join!(dry_run(&server), dry_run(&sample));
         // The server's name is taken, so its dry run can only show a refusal.
         let refusal = server.err().filter(|error| error.status != 409 && !error.message.contains("exceeded quota"));
-        let follows_namespace = wants_injection || !observed.has_other_injected_servers;
+        let follows_namespace = wants_injection || !observed.keeps_namespace_label;
         let is_wrong_kind = follows_namespace && sample.is_ok_and(|pod| pod.metadata.is_injected() != wants_injection);
         let problem = match refusal {
             Some(error) => format!("a new server would be refused: {error}"),
-            None if is_wrong_kind => format!("a new pod would not be {}", observed.direction.goal()),
+            None if is_wrong_kind => format!("a new pod would not be {}", observed.direction().kind_of_pod()),
             None => return Ok(()),
         };
         anyhow::ensure!(began.elapsed() < LABEL_TIMEOUT, problem);

@@ -56,7 +56,7 @@ pub async fn begin(client: &Client, observed: &Observed, name: &str, patience: S
                 return Ok(false);
             };
             has_runs = is_busy;
-            if Observed::read(client, Some(observed.name()), observed.direction).await?.next_step()
+            if Observed::read(client, Some(observed.name()), observed.goal).await?.next_step()
                 != Step::Replace(name.into())
             {
                 return Ok(false);

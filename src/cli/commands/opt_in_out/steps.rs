@@ -8,6 +8,21 @@ const NAME_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
 /// An agent that has no successor after this time will not get one.
 const CREATION_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
+/// The command that is running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    OptIn,
+    OptOut,
+    /// An opt-out that leaves the namespace, the agents and the job backup alone.
+    Uninject,
+}
+
+impl Goal {
+    pub fn direction(self) -> Direction {
+        if self == Self::OptIn { Direction::In } else { Direction::Out }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     In,
@@ -15,7 +30,7 @@ pub enum Direction {
 }
 
 impl Direction {
-    pub fn goal(self) -> &'static str {
+    pub fn kind_of_pod(self) -> &'static str {
         if self == Self::In { "injected" } else { "plain dkron" }
     }
 }
@@ -32,6 +47,8 @@ pub struct Node {
     pub is_server: bool,
     pub is_leader: bool,
     pub is_injected: bool,
+    /// Whether Kubernetes would replace it as soon as the command lets the rollout go on.
+    pub is_outdated: bool,
     pub is_terminating: bool,
     /// Whether it is a live member. A server must also follow the leader, and have its jobs.
     pub is_healthy: bool,
@@ -62,7 +79,7 @@ pub struct Progress<'a> {
 
 impl<'a> Progress<'a> {
     fn is_due(&self, node: &Node) -> bool {
-        node.is_injected != (self.direction == Direction::In)
+        node.is_outdated || node.is_injected != (self.direction == Direction::In)
     }
 
     /// The pods that are still to be replaced: the followers, the leader, and then the agents. A plain agent never finds
@@ -84,7 +101,7 @@ impl<'a> Progress<'a> {
     /// Why the next pod would fare no better than the one that has just been replaced.
     pub fn find_setback(&self) -> Option<String> {
         let wrong = self.new_nodes().find(|node| self.is_due(node));
-        let wrong = wrong.map(|node| format!("the new pod {} is not {}", node.pod, self.direction.goal()));
+        let wrong = wrong.map(|node| format!("the new pod {} is not {}", node.pod, self.direction.kind_of_pod()));
         wrong.or_else(|| self.new_nodes().next().is_none().then(|| "the pod has no successor; see the Events".into()))
     }
 
@@ -128,7 +145,7 @@ mod tests {
     use super::*;
 
     /// Each word is a pod: `s` for a server or `a` for an agent, and then `L` for the leader, `+` for an injected pod, `n` for
-    /// a new one, `?` for an unhealthy one and `x` for a terminating one. `pending` is the position of the replaced pod.
+    /// a new one, `o` for an outdated one, `?` for an unhealthy one and `x` for a terminating one. `pending` is the position of the replaced pod.
     fn next(direction: Direction, pods: &str, pending: Option<usize>) -> Step {
         let at = |second| Timestamp::from_second(second).unwrap();
         let node = |(index, word): (usize, &str)| Node {
@@ -139,6 +156,7 @@ mod tests {
             is_server: word.contains('s'),
             is_leader: word.contains('L'),
             is_injected: word.contains('+'),
+            is_outdated: word.contains('o'),
             is_terminating: word.contains('x'),
             is_healthy: !word.contains('?'),
         };
@@ -158,6 +176,11 @@ mod tests {
             .map(|pods| next(Direction::In, pods, None));
         assert_eq!(steps, [replace(1), replace(0), replace(2), replace(3), Step::Done]);
         assert_eq!([next(Direction::In, "sL a", None), next(Direction::Out, "s+L a+", None)], [replace(1), replace(0)]);
+    }
+
+    #[test]
+    fn replaces_an_outdated_pod_although_it_is_of_the_wanted_kind() {
+        assert_eq!(["sL so s", "sLo s s"].map(|pods| next(Direction::Out, pods, None)), [replace(1), replace(0)]);
     }
 
     #[test]

@@ -9,19 +9,20 @@ use anyhow::{anyhow, ensure};
 use futures_util::future::{join, join3, try_join3};
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Client;
 
-use crate::cli::cluster::api_client::{PodProxy, list, list_by_namespace, list_in, select_cluster, strip_kind_prefix};
-use crate::cli::cluster::observe_health::{self, cluster_of_server, if_answered};
+use crate::cli::cluster::api_client::{PodProxy, list, list_by_namespace, list_in};
+use crate::cli::cluster::observe_health::{self, if_answered};
+use crate::cli::cluster::select::{find_clusters, select, strip_kind_prefix};
 use crate::cli::commands::status::restarts::{NamespaceDetails, Workloads};
 use crate::cli::commands::status::{ClusterStatus, ServerStatus, StatusReport};
 use crate::cli::offline::MAX_PODS;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::clusters::{Cluster, NamespaceObjects};
+use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::label;
-use crate::controller::observed::find_by_name;
 use crate::dkron::Dkron;
 use crate::health;
 use webhook::{fetch_restarts, fetch_webhook};
@@ -40,30 +41,54 @@ pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<StatusReport>
     let list_sets = list_by_namespace(client, "/apis/apps/v1/statefulsets", "", |_| true);
     let objects = Box::pin(try_join3(list_sets, list_pods(label::SERVER_OF), list_pods(&agents)));
     let (objects, opted_in) = join(objects, list::<Namespace>(client, "/api/v1/namespaces", &opted_in)).await;
-    let (mut sets, mut pods, agents) = objects?;
+    let (sets, mut pods, agents) = objects?;
     // A user who may not list namespaces sees only the StatefulSets that have pods.
     let opted_in: BTreeSet<_> = opted_in.iter().flatten().map(|namespace| namespace.metadata.name()).collect();
     for (namespace, agents) in agents {
         pods.entry(namespace).or_default().extend(agents);
     }
-    sets.retain(|namespace, sets| {
-        let pods = pods.get(namespace).map_or(&[][..], Vec::as_slice);
-        observe_health::mark_injected(sets, pods, opted_in.contains(&**namespace));
-        sets.retain(|set| set.metadata.is_injected());
-        !sets.is_empty()
+    let names = sets.keys().filter(|name| opted_in.contains(name.as_str()) || sets[*name].iter().any(is_labelled));
+    let names: BTreeSet<_> = names.chain(pods.keys()).collect();
+    let namespaces = names.into_iter().map(|namespace| {
+        let objects = NamespaceObjects {
+            is_opted_in: opted_in.contains(namespace.as_str()),
+            sets: sets.get(namespace).map_or(&[], Vec::as_slice),
+            pods: pods.get(namespace).map_or(&[], Vec::as_slice),
+        };
+        Shown::new(namespace, objects)
     });
-    let names: BTreeSet<_> = sets.keys().chain(pods.keys()).collect();
-    let namespaces = names.into_iter().map(|namespace| Workloads {
-        namespace,
-        only_cluster: None,
-        sets: sets.get(namespace).map_or(&[], Vec::as_slice),
-        pods: pods.get(namespace).map_or(&[], Vec::as_slice),
-        details: NamespaceDetails::default(),
-    });
-    let namespaces: Vec<_> = namespaces.collect();
-    let has_cluster = namespaces.iter().any(|workloads| !cluster_names(*workloads).is_empty());
-    ensure!(has_cluster, "found no injected dkron cluster in any namespace");
+    let namespaces: Vec<_> =
+        namespaces.filter(|it| !it.workloads.pods.is_empty() || it.clusters().next().is_some()).collect();
+    ensure!(
+        namespaces.iter().any(|it| it.clusters().next().is_some()),
+        "found no injected dkron cluster in any namespace"
+    );
     Ok(fetch_report(client, &namespaces).await)
+}
+
+/// The StatefulSets that 0.8.0 or an earlier release has injected stay so in any namespace.
+fn is_labelled(set: &StatefulSet) -> bool {
+    set.metadata.is_injected()
+}
+
+/// What to show of one namespace.
+struct Shown<'a> {
+    workloads: Workloads<'a>,
+    all_clusters: Vec<Cluster<'a>>,
+}
+
+impl<'a> Shown<'a> {
+    fn new(namespace: &'a str, objects: NamespaceObjects<'a>) -> Self {
+        let NamespaceObjects { sets, pods, .. } = objects;
+        let workloads = Workloads { namespace, only_cluster: None, sets, pods, details: NamespaceDetails::default() };
+        Self { workloads, all_clusters: find_clusters(objects) }
+    }
+
+    /// A plain cluster is only shown if the user has named it.
+    fn clusters(&self) -> impl Iterator<Item = &Cluster<'a>> {
+        let only_cluster = self.workloads.only_cluster;
+        self.all_clusters.iter().filter(move |it| only_cluster.map_or(it.is_injected(), |name| name == it.name))
+    }
 }
 
 /// Fetches the status of the `requested` dkron cluster, or of all clusters in the namespace.
@@ -78,43 +103,32 @@ pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow:
         observe_health::may_be_opted_in(client, namespace),
     ))
     .await;
-    let (sets, pods): (&mut [StatefulSet], &[Pod]) = (&mut sets?, &pods?);
-    observe_health::mark_injected(sets, pods, is_opted_in);
-    let workloads = Workloads { namespace, only_cluster: None, sets, pods, details: NamespaceDetails::default() };
-    let mut clusters = cluster_names(workloads);
-    let mut selected = None;
-    if requested.is_some() || clusters.is_empty() {
-        // A StatefulSet that was created before its namespace opted in has no injected pod, so it is not detected as
-        // a dkron cluster. The user can still request it by name.
-        clusters.extend(requested.map(strip_kind_prefix).filter(|name| find_by_name(sets, name).is_some()));
+    let (sets, pods) = (sets?, pods?);
+    let mut shown = Shown::new(namespace, NamespaceObjects { is_opted_in, sets: &sets, pods: &pods });
+    if requested.is_some() || shown.clusters().next().is_none() {
+        let mut candidates = shown.all_clusters.clone();
+        candidates.retain(|it| it.is_injected() || requested.map(strip_kind_prefix) == Some(it.name));
         let description = format!("injected dkron cluster in namespace {namespace}");
         let hint =
             |error| anyhow!("{error}; to find out why a workload is not injected, run `dkron-ha check -n {namespace}`");
-        selected = Some(select_cluster(requested, &clusters, &description).map_err(hint)?);
+        shown.workloads.only_cluster = Some(select(requested, candidates, &description).map_err(hint)?.name);
     }
-    Ok(fetch_report(client, &[Workloads { only_cluster: selected.as_deref(), ..workloads }]).await)
+    Ok(fetch_report(client, &[shown]).await)
 }
 
-/// Returns the names of the dkron clusters to show in one namespace.
-fn cluster_names(workloads: Workloads<'_>) -> BTreeSet<&str> {
-    if let Some(name) = workloads.only_cluster {
-        return BTreeSet::from([name]);
-    }
-    observe_health::cluster_names(workloads.sets, workloads.pods)
-}
-
-async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> StatusReport {
+async fn fetch_report(client: &Client, namespaces: &[Shown<'_>]) -> StatusReport {
     let clusters = async {
-        let budgets = namespaces.iter().map(|it| observe_health::read_budgets(client, it.namespace, it.pods));
+        let budgets =
+            namespaces.iter().map(|it| observe_health::read_budgets(client, it.workloads.namespace, it.workloads.pods));
         let budgets: Vec<_> = stream::iter(budgets).buffered(MAX_CONCURRENT_QUERIES).collect().await;
-        let clusters = namespaces.iter().zip(&budgets).flat_map(|(&workloads, budgets)| {
-            cluster_names(workloads).into_iter().map(move |name| fetch_cluster(client, workloads, budgets, name))
+        let clusters = namespaces.iter().zip(&budgets).flat_map(|(shown, budgets)| {
+            shown.clusters().map(move |cluster| fetch_cluster(client, shown, budgets, cluster))
         });
         stream::iter(clusters).buffered(MAX_CONCURRENT_QUERIES).collect().await
     };
     let restarts = async {
         let webhook = fetch_webhook(client).await;
-        let restarts = namespaces.iter().map(|&workloads| fetch_restarts(client, webhook.as_ref(), workloads));
+        let restarts = namespaces.iter().map(|shown| fetch_restarts(client, webhook.as_ref(), shown.workloads));
         stream::iter(restarts).buffered(MAX_CONCURRENT_QUERIES).collect().await
     };
     let (clusters, restarts) = join(clusters, restarts).await;
@@ -123,17 +137,17 @@ async fn fetch_report(client: &Client, namespaces: &[Workloads<'_>]) -> StatusRe
 
 async fn fetch_cluster(
     client: &Client,
-    workloads: Workloads<'_>,
+    shown: &Shown<'_>,
     budgets: &[PodDisruptionBudget],
-    name: &str,
+    cluster: &Cluster<'_>,
 ) -> ClusterStatus {
-    let Workloads { namespace, sets, pods, .. } = workloads;
-    let observed = observe_health::observe(client, namespace, name, sets, pods, budgets).await;
-    let set = find_by_name(sets, name);
+    let Workloads { namespace, pods, .. } = shown.workloads;
+    let observed = observe_health::observe(client, namespace, cluster, &shown.all_clusters, pods, budgets).await;
+    let (name, set) = (cluster.name, cluster.set().map(|set| set.object));
     let ordinals = set.map(StatefulSet::ordinals).unwrap_or_default();
     let desired = ordinals.take(MAX_PODS.into()).map(|ordinal| format!("{name}-{ordinal}"));
-    let existing = pods.iter().filter(|pod| cluster_of_server(&pod.metadata) == Some(name));
-    let mut names: Vec<_> = existing.map(|pod| pod.metadata.name().to_owned()).chain(desired).collect();
+    let mut names: Vec<_> =
+        cluster.injected_servers().map(|pod| pod.metadata.name().to_owned()).chain(desired).collect();
     // Sort by length first, so that `dkron-10` comes after `dkron-9`.
     names.sort_by_cached_key(|name| (name.len(), name.clone()));
     names.dedup();

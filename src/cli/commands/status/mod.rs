@@ -16,6 +16,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::cli::terminal::text_wrap::{COLUMNS, printable, wrap};
+use crate::clusters::rollout::ReportedStatus;
 use crate::common::dkron_release::Release;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::{Obstacle, PodExt as _};
@@ -25,7 +26,6 @@ use crate::common::protocol::runs::TrialRun;
 use crate::common::protocol::state::{Phase, WrapperState};
 use crate::common::text::Names;
 use crate::common::text::count_of;
-use crate::controller::rollout::ReportedStatus;
 use crate::dkron::types::{Execution, Member};
 use crate::health::{Cluster, Finding, JobsReport, Severity};
 use crate::job_runs::overview::response::JobsStatus;

@@ -13,11 +13,10 @@ use serde::Serialize;
 
 use super::webhook::{Webhook, WebhookState};
 use crate::cli::terminal::text_wrap::{printable, wrap};
-use crate::common::k8s::metadata::MetadataExt;
+use crate::common::k8s::metadata::{MetadataExt, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::{DOMAIN, env};
 use crate::common::text::{count_of, list_names};
-use crate::controller::observed::find_by_name;
 use method::{Owner, PodSet, Restart};
 
 /// The image that a new pod would get its wrapper from.

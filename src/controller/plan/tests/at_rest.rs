@@ -61,12 +61,12 @@ fn pick<'a>(random: &mut Rng, names: &[&'a str]) -> &'a str {
 fn random_workloads(random: &mut Rng) -> ObservedState {
     let mut observed = empty_namespace(random.bool());
     for name in CLUSTERS {
-        let labels = json!({ "app": name, (label::SERVER_OF): name, (label::LEADER): random.bool().to_string() });
+        let labels = json!({ "app": name, (label::INJECTED): "true", (label::SERVER_OF): name, (label::LEADER): random.bool().to_string() });
         let (service, created_at) = (pick(random, &SERVICES), format!("2026-01-0{}T00:00:00Z", random.u8(1..4)));
         let metadata = json!({ "name": name, "uid": name, "creationTimestamp": created_at, "labels": labels });
         let env = json!([{ "name": "DKRON_HA_DKRON_PORT", "value": random.u16(8080..8082).to_string() }]);
         let account = pick(random, &[object::SERVER_ACCOUNT, "own"]);
-        let pod = json!({ "subdomain": service, "serviceAccountName": account, "containers": [{ "name": "dkron", "env": env }] });
+        let pod = json!({ "subdomain": service, "serviceAccountName": account, "containers": [{ "name": "dkron", "image": "dkron/dkron", "args": ["agent", "--server"], "env": env }] });
         let set = json!({ "serviceName": service, "selector": {}, "template": { "metadata": { "labels": labels }, "spec": pod } });
         match random.u8(..4) {
             0 => observed.sets.push(from_json(json!({ "metadata": metadata, "spec": set }))),

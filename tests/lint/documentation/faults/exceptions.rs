@@ -18,7 +18,7 @@ pub enum Coverage {
 pub fn of_code(code: Code) -> Coverage {
     use Coverage::{Complete, NoAlert, NoFinding, OutsideAlert, ReportedAs};
     match code.number() {
-        1..=15 | 201 => NoFinding("the object is rejected, so it does not run; a missing server pod is DKHA-614"),
+        1..=16 | 201 => NoFinding("the object is rejected, so it does not run; a missing server pod is DKHA-614"),
         101..=118 | 120..=125 | 129 | 130 | 133 => {
             NoFinding("kubectl prints it about a manifest, and a fault that follows has its own code")
         }

@@ -6,9 +6,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Serialize;
 
 use crate::cli::commands::status::webhook::Webhook;
+use crate::clusters::rollout::is_leader_last;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
-use crate::controller::rollout::is_leader_last;
 
 /// What creates a pod again after it is deleted. The order is that of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,7 +92,8 @@ impl Method {
     }
 
     fn for_stateful_set(set: &StatefulSet, pods: &[&Pod], webhook: Option<&Webhook>) -> Self {
-        if set.is_on_delete() && !is_replaced_by_controller(set, webhook) {
+        let are_servers = pods.iter().any(|pod| pod.metadata.server_of().is_some());
+        if set.is_on_delete() && !(are_servers && is_replaced_by_controller(set, webhook)) {
             return Self::DeletePods;
         }
         let rolling_update = set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.rolling_update.as_ref());

@@ -37,12 +37,11 @@ fn owned_pod(name: &str, image: &str, kind: &str, owner: &str) -> Value {
 }
 
 fn server(name: &str, image: &str) -> Value {
-    owned_pod(name, image, "StatefulSet", "d")
+    merged(owned_pod(name, image, "StatefulSet", "d"), &json!({"metadata": {"labels": {label::SERVER_OF: "d"}}}))
 }
 
 fn set(spec: &Value) -> Value {
-    let template = json!({"metadata": {"labels": {label::SERVER_OF: "d"}}});
-    let spec = merged(json!({"selector": {}, "template": template}), spec);
+    let spec = merged(json!({"selector": {}, "template": {"metadata": {}}}), spec);
     json!({"metadata": {"name": "d"}, "spec": spec, "status": {"replicas": 3, "updateRevision": "r1"}})
 }
 

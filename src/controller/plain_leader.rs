@@ -1,0 +1,44 @@
+//! Marks the job backup of a cluster as out of date once plain dkron may lead it. Does no I/O.
+//!
+//! Plain dkron has no sidecar, so it changes jobs without updating the backup, and runs them without a heartbeat. Only the
+//! controller sees that, even if the cluster was stopped when it opted out. The next injected leader removes the mark as
+//! soon as it has made a backup.
+
+use k8s_openapi::api::coordination::v1::Lease;
+use serde_json::{Value, json};
+
+use crate::clusters::Cluster;
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::names::annotation;
+
+/// The StatefulSet's status does not count here. It lags, and a wrong mark would hold the jobs of a server that was only
+/// being replaced.
+pub fn may_have_plain_leader(cluster: &Cluster<'_>) -> bool {
+    if cluster.servers.is_empty() {
+        return cluster.set().is_some_and(|set| !set.next_pods.are_injected());
+    }
+    cluster.servers.iter().any(|pod| !pod.metadata.is_injected())
+        && !cluster.injected_servers().any(|pod| pod.metadata.is_leader())
+}
+
+/// Returns a merge patch for the scheduler's Lease, unless that needs no change.
+pub fn lease_patch(lease: &Lease, clusters: &[Cluster<'_>]) -> Option<Value> {
+    let mut changes = serde_json::Map::new();
+    for cluster in clusters.iter().filter(|cluster| may_have_plain_leader(cluster)) {
+        let heartbeat = format!("{}{}", annotation::HEARTBEAT_PREFIX, cluster.name);
+        let mark = format!("{}{}", annotation::OUTDATED_BACKUP_PREFIX, cluster.name);
+        // Without a heartbeat, the cluster was never injected, has been marked before, or has deleted its backup.
+        if lease.metadata.annotation(&heartbeat).is_none() {
+            continue;
+        }
+        if lease.metadata.annotation(&mark).is_none_or(str::is_empty) {
+            changes.insert(mark, annotation::OUTDATED_BY_PLAIN_DKRON.into());
+        }
+        // A later sidecar would take the time since the heartbeat for an outage, and catch up runs that have taken place.
+        if cluster.injected_servers().next().is_none() {
+            changes.insert(heartbeat, Value::Null);
+        }
+    }
+    let metadata = json!({ "resourceVersion": lease.metadata.resource_version, "annotations": changes });
+    (!changes.is_empty()).then(|| json!({ "metadata": metadata }))
+}

@@ -1,0 +1,51 @@
+//! Refuses to remove the label of a namespace whose dkron has not opted out.
+//!
+//! The API server only sends the pods of labelled namespaces to the webhook. Without the label, each pod would come back as
+//! plain dkron, which may have no way to find the others. A tool that applies a Namespace can drop the label unasked.
+
+use std::collections::BTreeSet;
+
+use super::json::Pointer;
+use super::verdict::{Decision, Rejection, Verdict};
+use super::{Engine, KnownPod, KnownSet, Object, Request};
+use crate::common::diagnostics;
+use crate::common::names::label;
+use crate::common::text::list_names;
+
+pub fn decide(engine: &Engine, request: &Request<'_>) -> Verdict {
+    let is_opted_in = |it: &Object<'_>| it.metadata.labels.get(label::INJECTION) == Some(label::INJECTION_ENABLED);
+    if is_opted_in(request.object) || !request.old_object.is_some_and(is_opted_in) {
+        return Verdict::skip();
+    }
+    let namespace = &*request.object.metadata.name;
+    let Some(dependents) = engine.clusters.find_dependents_of_label(namespace) else {
+        return Verdict::new(Decision::Retry, Vec::new());
+    };
+    if dependents.is_empty() {
+        return Verdict::skip();
+    }
+    Verdict::reject(Rejection {
+        code: diagnostics::LABEL_IN_USE,
+        path: Pointer::new("/metadata/labels").key(label::INJECTION),
+        problem: format!(
+            "without this label, {} would restart as plain dkron",
+            list_names(dependents.iter().map(|it| &**it))
+        ),
+        fix: format!("keep the label, or run `dkron-ha opt-out -n {namespace}`"),
+    })
+}
+
+/// Returns the workloads that only their namespace's label keeps injected. `sets` and `pods` are those of that namespace.
+pub fn find_dependents_of_label(sets: &[KnownSet], pods: &[KnownPod]) -> BTreeSet<String> {
+    let mut dependents = BTreeSet::new();
+    for set in sets.iter().filter(|set| !set.is_terminating && !set.has_opted_out && !set.has_injected_template) {
+        let has_injected_pod = pods.iter().any(|pod| pod.set.as_ref() == Some(&set.name));
+        // A StatefulSet that is stopped may have been injected. One that runs only plain pods has not opted in yet.
+        if has_injected_pod || (set.role.is_some() && !set.has_ready_pod) {
+            dependents.insert(format!("statefulset/{}", set.name));
+        }
+    }
+    let others = pods.iter().filter(|pod| pod.set.is_none() && !pod.is_terminating);
+    dependents.extend(others.map(|pod| pod.workload.clone()));
+    dependents
+}

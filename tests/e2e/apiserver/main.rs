@@ -14,6 +14,7 @@ mod counts;
 mod dedicated_cluster;
 mod default_install;
 mod fault_proxy;
+mod foreign_sets;
 mod helm;
 mod http;
 mod inspect;
@@ -75,7 +76,8 @@ fn run_suite() -> Result<ExitCode> {
     if !can_upgrade && !arguments.list {
         println!("SKIPPED: previous_release scenarios: they need helm, and the Git history");
     }
-    let benchmark = run.includes(&many_namespaces::SCENARIO).then(|| many_namespaces::trial(assets_dir.clone()));
+    let benchmarks = [many_namespaces::SCENARIO, foreign_sets::SCENARIO].into_iter().filter(|it| run.includes(it));
+    let benchmarks: Vec<_> = benchmarks.map(|it| many_namespaces::trial(it, assets_dir.clone())).collect();
     let suite = Arc::new(Suite::new(assets_dir));
     let trial = |&scenario: &Scenario| {
         let name = scenario.name;
@@ -86,7 +88,7 @@ fn run_suite() -> Result<ExitCode> {
                     || (name.starts_with("previous_release::") && !can_upgrade),
             )
     };
-    let trials = scenarios::ALL.iter().filter(|scenario| run.includes(scenario)).map(trial).chain(benchmark);
+    let trials = scenarios::ALL.iter().filter(|scenario| run.includes(scenario)).map(trial).chain(benchmarks);
     let conclusion = libtest_mimic::run(&arguments, shard.select(trials).collect());
     suite.finish()?;
     Ok(conclusion.exit_code())

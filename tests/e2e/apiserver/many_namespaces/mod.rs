@@ -14,7 +14,7 @@
 //! | `usage` | the peak number of open files |
 
 mod first_pod;
-mod objects;
+pub mod objects;
 mod populate;
 mod restart;
 mod resync;
@@ -50,10 +50,10 @@ const MAX_RESIDENT_KIB: u32 = 64 * 1024;
 const MAX_OPEN_FILES: usize = 100;
 const MAX_FIRST_POD_DELAY: Duration = Duration::from_secs(5);
 
-/// The benchmark, which is ignored unless `DKRON_HA_NAMESPACES` is set.
-pub fn trial(assets_dir: PathBuf) -> Trial {
-    Trial::test(SCENARIO.name, move || {
-        SCENARIO.run(|body| body(&assets_dir)).map_err(|error| Failed::from(format!("{error:#}")))
+/// A benchmark, which is ignored unless `DKRON_HA_NAMESPACES` is set.
+pub fn trial(scenario: Scenario<fn(&Path) -> Result<()>>, assets_dir: PathBuf) -> Trial {
+    Trial::test(scenario.name, move || {
+        scenario.run(|body| body(&assets_dir)).map_err(|error| Failed::from(format!("{error:#}")))
     })
     .with_ignored_flag(env::var_os(NAMESPACES_VARIABLE).is_none())
 }

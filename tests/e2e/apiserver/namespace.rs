@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::names::label::{INJECTION, INJECTION_ENABLED};
-use dkron_ha::common::names::object::{TOKEN_KEY, TOKEN_SECRET};
+use dkron_ha::common::names::object::{OPT_OUT_MANAGER, TOKEN_KEY, TOKEN_SECRET};
 use serde_json::{Value, json};
 use test_support::kubernetes::command::{self, Output};
 use test_support::kubernetes::kubectl::Kubectl;
@@ -94,9 +94,9 @@ impl Namespace {
         self.wait_until_opted_in()
     }
 
-    /// Removes the namespace's `dkron-ha.io/injection` label, and waits until new pods are no longer injected.
+    /// Removes the namespace's `dkron-ha.io/injection` label as `dkron-ha opt-out` does, and waits until new pods are plain.
     pub fn opt_out(&self) -> Result<()> {
-        self.run(&["label", "namespace", &self.name, &format!("{INJECTION}-")])?;
+        self.run(&["label", "namespace", &self.name, &format!("{INJECTION}-"), "--field-manager", OPT_OUT_MANAGER])?;
         self.wait_for_injection_state(false)
     }
 

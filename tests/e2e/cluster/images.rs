@@ -17,6 +17,9 @@ pub const DKRON: &str = "dkron/dkron:4.2.1";
 /// The name of the image that the suite builds from `DKRON_BIN_V4_1`, if that is set.
 pub const DKRON_4_1: &str = "dkron/dkron:4.1.2";
 
+/// Another name for [`DKRON`], from which the webhook cannot tell that it is dkron.
+pub const UNRECOGNISED: &str = "example.test/scheduler:1";
+
 /// The name of the simulated Dkron Pro image that the suite builds. It is the name of an official Dkron Pro image.
 pub const DKRON_PRO: &str = "registry.gitlab.com/distribworks/dkron-pro:4.2.1";
 
@@ -58,12 +61,14 @@ impl Images {
     pub fn build(assets: &Assets, directory: &Path) -> Result<Self> {
         let named = |path| Archive { path, import_as: None };
         let current_name = (!has_containerd_name(&assets.image)?).then_some(DKRON_HA);
+        let dkron = build_dkron(&assets.dkron, DKRON, directory)?;
         let archives = [
             // An earlier release can have the same name in its archive as the current one. The last import keeps it.
             assets.previous_release_image.clone().map(|path| Archive { path, import_as: Some(DKRON_HA_PREVIOUS) }),
             Some(Archive { path: assets.image.clone(), import_as: current_name }),
             Some(named(build_pause(directory)?)),
-            Some(named(build_dkron(&assets.dkron, DKRON, directory)?)),
+            Some(named(dkron.clone())),
+            Some(Archive { path: dkron, import_as: Some(UNRECOGNISED) }),
             assets.dkron_4_1.as_ref().map(|dkron| build_dkron(dkron, DKRON_4_1, directory)).transpose()?.map(named),
             Some(named(build_dkron_pro(assets, directory)?)),
         ];

@@ -2,7 +2,7 @@
 
 use dkron_ha::common::names::EXCLUDED_NAMESPACES;
 use dkron_ha::common::names::label::{INJECT, INJECTED, INJECTION, INJECTION_ENABLED, SERVER_OF};
-use dkron_ha::common::names::object::{INSTALLATION, SERVER_ACCOUNT};
+use dkron_ha::common::names::object::{INSTALLATION, OPT_OUT_MANAGER, SERVER_ACCOUNT};
 use serde_json::json;
 
 use super::fixture::{OPTED_IN, OPTED_OUT, UNLABELLED};
@@ -79,7 +79,9 @@ pub fn uninstall_and_opt_out(fixture: &Fixture) -> Vec<ApiRequest> {
     let namespaces = format!("{}/namespaces", api_root("v1"));
     for namespace in [OPTED_IN, OPTED_OUT, UNLABELLED, INSTALLATION, "kube-system"] {
         let path = format!("{namespaces}/{namespace}");
-        requests.push(merge_patch(&path, json!({"metadata": {"labels": {INJECTION: null}}})));
+        // The webhook is asked about this only if the namespace has the label, and the request is not from `opt-out`.
+        let query = if namespace == OPTED_IN { format!("?fieldManager={OPT_OUT_MANAGER}") } else { String::new() };
+        requests.push(merge_patch(&format!("{path}{query}"), json!({"metadata": {"labels": {INJECTION: null}}})));
         requests.push(merge_patch(&path, json!({"metadata": {"labels": {INJECTION: INJECTION_ENABLED}}})));
         requests.push(merge_patch(&path, json!({"metadata": {"annotations": {"dkron": "agent"}}})));
     }
@@ -91,4 +93,10 @@ pub fn uninstall_and_opt_out(fixture: &Fixture) -> Vec<ApiRequest> {
         requests.push(create(&namespaces, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})));
     }
     requests
+}
+
+/// A tool that syncs from Git would repeat this until it gets through.
+pub fn drop_label(_: &Fixture) -> Vec<ApiRequest> {
+    let path = format!("{}/namespaces/{OPTED_IN}", api_root("v1"));
+    vec![merge_patch(&path, json!({"metadata": {"labels": {INJECTION: null}}}))]
 }

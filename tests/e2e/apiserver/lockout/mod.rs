@@ -103,6 +103,7 @@ pub const WEBHOOK_DOWN_CLASSES: &[RequestClass] = &[
         "spec changes to dkron StatefulSets that are injected or in an opted-in namespace",
         existing::spec_updates,
     ),
+    rejected("removing a namespace's label without `opt-out`", kubernetes::drop_label),
     invalid("dkron pods and StatefulSets without containers", dkron::without_containers),
 ];
 

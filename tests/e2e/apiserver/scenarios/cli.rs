@@ -172,7 +172,7 @@ pub fn status_names_the_pods_that_need_a_restart(cluster: &Cluster) -> Result<()
     ensure!(output.stdout.contains("dkron-2") && !output.stdout.contains("a restart"), "{output}");
 
     // After the namespace has opted out, a restart would remove the agent's wrapper. The servers of 0.8.0 keep theirs.
-    namespace.run(&["label", "namespace", &namespace.name, "dkron-ha.io/injection-"])?;
+    namespace.opt_out()?;
     let output = run_cli(&namespace.kubectl, &["status"])?;
     ensure!(output.stdout.contains("1 pod needs a restart: dkron-1\n"), "{output}");
     Ok(())

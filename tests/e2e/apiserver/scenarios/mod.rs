@@ -3,6 +3,7 @@
 
 mod agent_workloads;
 mod agents;
+mod agreement;
 mod assigned_users;
 mod bare_pods;
 mod built_in_ca;
@@ -145,6 +146,9 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, metadata_updates::are_not_sent_to_the_webhook),
     scenario!(Default, assigned_users::injected_pods_and_webhook_pods_are_accepted),
     scenario!(Default, opt_in::existing_set_is_injected_with_its_next_pod),
+    scenario!(Default, agreement::every_part_finds_the_same_clusters),
+    scenario!(Default, opt_out::label_stays_while_dkron_depends_on_it),
+    scenario!(Default, opt_out::undoes_the_changes_to_the_spec),
     scenario!(Default, opt_out::next_pods_are_plain),
     scenario!(Default, opt_out::template_of_an_earlier_release_stays_injected),
     scenario!(Default, leaving::uninject_warns_about_policies_that_select_injected_labels),

@@ -1,13 +1,93 @@
 //! Checks what happens to an injected StatefulSet when its namespace loses the injection label.
 
 use anyhow::{Result, ensure};
-use dkron_ha::common::names::label::INJECT;
+use dkron_ha::common::names::label::{INJECT, INJECTION};
 use serde_json::json;
 use test_support::wait::wait_until;
 
-use super::samples::{SERVERS, servers_of_0_8_0, servers_with_name};
+use super::cli::run_cli;
+use super::samples::{SERVERS, agent_deployment, servers_of_0_8_0, servers_with_name};
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::{is_injected_pod, is_injected_set, is_untouched};
+use crate::namespace::Namespace;
+
+/// Each of kubectl's ways to drop the label is refused, until the servers and the agents have opted out or are gone.
+pub fn label_stays_while_dkron_depends_on_it(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.new_namespace("keeps-label", &[])?;
+    let manifest = |labels| {
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace.name, "labels": labels}})
+            .to_string()
+    };
+    let (labelled, unlabelled) = (manifest(json!({INJECTION: "enabled"})), manifest(json!({"team": "a"})));
+    namespace.kubectl.apply(&labelled, &["--server-side"])?.ok()?;
+    namespace.wait_until_opted_in()?;
+    wait_for_dependents(&namespace, "")?;
+    namespace.apply(SERVERS)?;
+    namespace.apply(&agent_deployment("{dkron-ha.io/cluster: dkron}"))?;
+    namespace.wait_for_pods("agents", 2)?;
+    wait_for_dependents(&namespace, "replicaset/agents statefulset/dkron")?;
+    let is_refused = |arguments: &[&str]| {
+        let error = namespace.kubectl.run(arguments, Some(&unlabelled))?.expect_failure()?;
+        ensure!(error.contains("DKHA-016") && error.contains("dkron-ha opt-out"), "{arguments:?}: {error}");
+        Ok(())
+    };
+    is_refused(&["apply", "--server-side", "-f-"])?;
+    is_refused(&["replace", "-f-"])?;
+    namespace.apply(&labelled)?;
+    is_refused(&["apply", "-f-"])?;
+    is_refused(&["label", "--overwrite", "namespace", &namespace.name, &format!("{INJECTION}=disabled")])?;
+    namespace.run(&["label", "namespace", &namespace.name, "team=a"])?;
+
+    namespace.run(&["scale", "statefulset/dkron", "deployment/agents", "--replicas=0"])?;
+    wait_for_dependents(&namespace, "statefulset/dkron")?;
+    namespace.run(&["label", "statefulset/dkron", &format!("{INJECT}=false")])?;
+    wait_for_dependents(&namespace, "")?;
+    namespace.run(&["label", "statefulset/dkron", &format!("{INJECT}-")])?;
+    wait_for_dependents(&namespace, "statefulset/dkron")?;
+
+    namespace.run(&["patch", "statefulset/dkron", "-p", r#"{"metadata": {"finalizers": ["example.com/hold"]}}"#])?;
+    namespace.run(&["delete", "namespace", &namespace.name, "--wait=false"])?;
+    namespace.apply(&unlabelled)?;
+    namespace
+        .run(&["patch", "statefulset/dkron", "--type=merge", "-p", r#"{"metadata": {"finalizers": null}}"#])
+        .map(drop)
+}
+
+/// Waits until the refusal names exactly the `expected` workloads, or there is no refusal if that is empty.
+fn wait_for_dependents(namespace: &Namespace, expected: &str) -> Result<()> {
+    wait_until(&format!("the label to be needed by {expected:?}"), CONTROLLER_TIMEOUT, || {
+        let unlabel = ["label", "namespace", &namespace.name, &format!("{INJECTION}-"), "--dry-run=server"];
+        let output = namespace.kubectl.run(&unlabel, None)?;
+        let named = ["replicaset/agents", "statefulset/dkron"].into_iter().filter(|name| output.stderr.contains(name));
+        let is_expected = named.eq(expected.split_whitespace()) && output.status.success() == expected.is_empty();
+        Ok(is_expected.then_some(()))
+    })
+}
+
+/// After `opt-out`, a StatefulSet of 0.8.0 and one with leader-last rollouts have the spec of one that was never injected.
+pub fn undoes_the_changes_to_the_spec(cluster: &Cluster) -> Result<()> {
+    let leader_last = SERVERS.replace(
+        "labels: {app: dkron}\n    spec:",
+        "labels: {app: dkron}\n      annotations: {dkron-ha.io/rollout: leader-last}\n    spec:",
+    );
+    for (manifest, stored) in [(SERVERS, &servers_of_0_8_0()?), (&*leader_last, &leader_last)] {
+        let [plain, injected] = [cluster.new_namespace("spec", &[])?, cluster.new_opted_in_namespace("spec")?];
+        plain.apply(&manifest.replace("  replicas: 3", "  replicas: 0\n  podManagementPolicy: Parallel"))?;
+        injected.apply(stored)?;
+        injected.run(&["scale", "statefulset/dkron", "--replicas=0"])?;
+        injected.wait_for_pods("dkron", 0)?;
+        let expected = plain.get("statefulset", "dkron")?["spec"].take();
+        ensure!(injected.get("statefulset", "dkron")?["spec"] != expected, "the webhook has not changed the spec");
+        run_cli(&injected.kubectl, &["opt-out", "--yes", "--force"])?.ok()?;
+        let set = injected.get("statefulset", "dkron")?;
+        let difference = json_patch::diff(&set["spec"], &expected);
+        ensure!(
+            difference.is_empty() && !set["metadata"]["annotations"].to_string().contains("stamp.dkron-ha.io/update"),
+            "{difference}: {set}"
+        );
+    }
+    Ok(())
+}
 
 /// Without the namespace's label, the next pods of a StatefulSet are as their template says.
 pub fn next_pods_are_plain(cluster: &Cluster) -> Result<()> {
@@ -31,9 +111,9 @@ pub fn template_of_an_earlier_release_stays_injected(cluster: &Cluster) -> Resul
     namespace.wait_for_pods("dkron", 3)?;
     namespace.opt_out()?;
 
-    wait_until("a warning that names uninject", CONTROLLER_TIMEOUT, || {
+    wait_until("a warning that names opt-out", CONTROLLER_TIMEOUT, || {
         let update = namespace.run(&["set", "env", "statefulset/dkron", "TZ=UTC", "--dry-run=server"])?;
-        Ok((update.stderr.contains("DKHA-129") && update.stderr.contains("dkron-ha uninject")).then_some(()))
+        Ok((update.stderr.contains("DKHA-129") && update.stderr.contains("dkron-ha opt-out")).then_some(()))
     })?;
 
     let (_, counts) = cluster.webhook().count_during(|| namespace.run(&["rollout", "restart", "statefulset/dkron"]))?;

@@ -75,7 +75,7 @@ pub fn service_accounts_have_only_the_documented_permissions(cluster: &Cluster) 
 
 /// The permissions that the webhook and the controller have in every namespace. The verbs for the webhook configuration
 /// are a parameter, because `patch` is granted only in installations that use the built-in CA.
-pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 15] {
+pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 16] {
     let manage = "list watch create patch delete";
     [
         on_all("statefulsets.apps", "list watch"),
@@ -91,6 +91,7 @@ pub fn webhook_cluster_rules(webhook_config_verbs: &'static str) -> [Rule; 15] {
         on_all("rolebindings.rbac.authorization.k8s.io", manage),
         on_named("clusterroles.rbac.authorization.k8s.io", &BOUND_ROLES, "bind"),
         on_all("secrets", "create"),
+        on_named("leases.coordination.k8s.io", &[SCHEDULER_LEASE], "list patch"),
         on_named("secrets", &[TOKEN_SECRET], "list watch patch delete"),
         on_all("events.events.k8s.io", "create patch"),
     ]

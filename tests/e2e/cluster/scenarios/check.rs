@@ -59,13 +59,15 @@ const CASES_WITH_WEBHOOK: &[Case] = &[
     Case {
         code: 506,
         message: "lacks the label",
-        cause: Some("kubectl label namespace $NS dkron-ha.io/injection-"),
+        cause: Some("kubectl label namespace $NS dkron-ha.io/injection- --field-manager=dkron-ha-opt-out"),
         repair: Repair::Suggested,
     },
     Case {
         code: 506,
         message: r#"is "true", not "enabled""#,
-        cause: Some("kubectl label --overwrite namespace $NS dkron-ha.io/injection=true"),
+        cause: Some(
+            "kubectl label --overwrite namespace $NS dkron-ha.io/injection=true --field-manager=dkron-ha-opt-out",
+        ),
         repair: Repair::Suggested,
     },
     Case {

@@ -35,6 +35,7 @@ mod rights;
 mod scale;
 mod shapes;
 mod sizing;
+mod staying_injected;
 mod stops;
 pub mod terraform;
 mod upgrade;
@@ -178,6 +179,17 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, opt_commands::one_server_with_a_volume),
     scenario!(Release, Shared, opt_commands::three_servers),
     scenario!(Release, Shared, opt_commands::three_servers_with_volumes),
+    scenario!(Release, Shared, opt_commands::leader_last),
+    scenario!(Release, Shared, opt_commands::template_of_0_8_0),
+    scenario!(Release, Shared, opt_commands::uninject_of_one_server),
+    scenario!(Release, Shared, opt_commands::uninject_is_killed),
+    scenario!(Release, Shared, opt_commands::found_only_by_its_label),
+    scenario!(Release, Shared, staying_injected::label_of_three_servers),
+    scenario!(Release, Shared, staying_injected::label_of_one_server),
+    scenario!(Release, Shared, staying_injected::canary_that_opts_out),
+    scenario!(Release, Shared, staying_injected::backup_after_a_plain_leader),
+    scenario!(Release, Shared, staying_injected::backup_after_an_opt_out_while_stopped),
+    scenario!(Release, Shared, staying_injected::jobs_command_beside_a_plain_cluster),
     scenario!(Extended, Shared, opt_commands::five_servers),
     scenario!(Extended, Shared, opt_commands::five_servers_with_volumes),
     scenario!(Extended, Shared, opt_commands::custom_chart),

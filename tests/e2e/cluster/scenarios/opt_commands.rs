@@ -4,18 +4,23 @@ use std::fs::{self, File};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use dkron_ha::common::k8s::manifest;
+use dkron_ha::common::names::label::{INJECT, REVISION};
+use test_support::earlier_injection::injected_by_0_8_0;
 use test_support::report::Row;
 use test_support::wait::{TimedOut, wait_until};
 use test_support::workload::jobs::{Job, Schedule, Tag};
 
 use crate::cluster::Cluster;
+use crate::images;
 use crate::report::RowExt as _;
 use crate::servers::{Server, Servers, job_names};
 
 use super::adoption::{
     CHART_MANIFEST, DATA_VOLUME, IDLE_JOB_COUNT, RUNNING_MANIFEST, create_idle_jobs, start_plain, wait_for_leader,
 };
-use super::seconds;
+use super::job_recovery::annotate_template;
+use super::{STARTUP_TIMEOUT, seconds};
 
 const AGENTS: &str = include_str!("../manifests/agents.yaml");
 
@@ -104,6 +109,63 @@ fn round_trip(cluster: &Cluster, case: Case) -> Result<()> {
     results.into_iter().collect()
 }
 
+pub fn leader_last(cluster: &Cluster) -> Result<()> {
+    let manifest = annotate_template(RUNNING_MANIFEST, "dkron-ha.io/rollout: leader-last")?;
+    leave(cluster, &manifest, "opt-out", THREE)
+}
+
+pub fn template_of_0_8_0(cluster: &Cluster) -> Result<()> {
+    let documents = manifest::read(RUNNING_MANIFEST.replace("OrderedReady", "Parallel").as_bytes())?;
+    let manifest = format!("{}\n---\n{}", documents[0].json, injected_by_0_8_0(&documents[1].json.parse()?));
+    leave(cluster, &manifest, "opt-out", Case { is_interrupted: true, ..THREE })
+}
+
+pub fn uninject_of_one_server(cluster: &Cluster) -> Result<()> {
+    let manifest = RUNNING_MANIFEST.replace("replicas: 3", "replicas: 1").replace("expect=3", "expect=1");
+    leave(cluster, &manifest, "uninject dkron", Case { servers: 1, ..THREE })
+}
+
+pub fn uninject_is_killed(cluster: &Cluster) -> Result<()> {
+    leave(cluster, RUNNING_MANIFEST, "uninject dkron", Case { is_interrupted: true, ..THREE })
+}
+
+/// Opts out a cluster whose StatefulSet has to be changed for that.
+fn leave(cluster: &Cluster, manifest: &str, command: &str, case: Case) -> Result<()> {
+    let servers = Servers::apply(cluster, "leaving", manifest)?;
+    servers.wait_until_healthy(case.servers, STARTUP_TIMEOUT)?;
+    create_idle_jobs(servers.leader_address()?)?;
+    let bill = Job::new("bill", Schedule::Every { period: 60, offset: 0 }, 2, &Tag::server());
+    let mut workload = servers.start_workload(vec![bill])?;
+    run_to_the_end(&servers, command, case)?;
+    let (pods, mut report) = (servers.list()?, workload.report()?);
+    let jobs = job_names(wait_for_leader(&servers, seconds(30))?)?.len();
+    // The history was only in the pod.
+    report.unrecorded.retain(|_| case.servers > 1);
+    let set = servers.kubectl.get_json("statefulset", &servers.namespace, "dkron")?;
+    let is_current = |pod: &Server| pod.pod["metadata"]["labels"][REVISION] == set["status"]["updateRevision"];
+    Row::new(cluster, &format!("{command} changes the StatefulSet: {case:?}"), "plain pods; no job and no run is lost")
+        .check(pods.iter().all(|pod| !pod.is_injected() && is_current(pod)), "a pod was not replaced")
+        .check(set["spec"]["updateStrategy"]["type"] == "RollingUpdate", "the next change would not be rolled out")
+        .check(jobs == IDLE_JOB_COUNT + workload.job_count(), "jobs were lost")
+        .no_run_lost(&report)
+        .finish()
+}
+
+/// Neither the image's name nor the command line shows that this is dkron.
+pub fn found_only_by_its_label(cluster: &Cluster) -> Result<()> {
+    let (head, _) = RUNNING_MANIFEST.split_once("        args:").context("the manifest has no args")?;
+    let manifest = format!(
+        "{head}        command: [sh, -c, 'exec $START']\n        env:\n        - {{name: START, value: dkron agent --server --bootstrap-expect=1}}\n"
+    );
+    let manifest = manifest.replace("labels: {app: dkron}", &format!("labels: {{app: dkron, {INJECT}: 'true'}}"));
+    let servers = start_plain(cluster, &manifest.replace(images::DKRON, images::UNRECOGNISED), 1)?;
+    create_idle_jobs(wait_for_leader(&servers, STARTUP_TIMEOUT)?)?;
+    run_to_the_end(&servers, "opt-in", THREE)?;
+    servers.wait_until_healthy(1, STARTUP_TIMEOUT)?;
+    ensure!(job_names(servers.leader_address()?)?.len() == IDLE_JOB_COUNT, "jobs were lost");
+    Ok(())
+}
+
 /// No moment is quiet here. The old leader schedules nothing while it waits for its runs, which take up to 8 s, and no run
 /// may be missed outside of that one gap.
 pub fn busy_cluster(cluster: &Cluster) -> Result<()> {
@@ -133,7 +195,8 @@ fn run_to_the_end(servers: &Servers<'_>, command: &str, case: Case) -> Result<St
     let path = servers.cluster.control_plane.state_dir.join(format!("{}.output", servers.namespace));
     let (log, mut random, started_at) = (File::create(&path)?, fastrand::Rng::with_seed(1), Instant::now());
     let mut cli = servers.kubectl.with_environment(&servers.cluster.assets.dkron_ha);
-    cli.args(command.split(' ')).args(["--yes", "-n", &servers.namespace]).stdout(log.try_clone()?).stderr(log);
+    cli.args(command.split(' ')).args(["-n", &servers.namespace]).stdout(log.try_clone()?).stderr(log);
+    cli.args(command.starts_with("opt-").then_some("--yes"));
     cli.args((case.is_chart && command == "opt-out").then_some("--force"));
     loop {
         let limit = if case.is_interrupted { Duration::from_millis(random.u64(50..6000)) } else { COMMAND_LIMIT };

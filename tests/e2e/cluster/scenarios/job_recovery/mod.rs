@@ -232,7 +232,7 @@ pub fn wait_for_heartbeat(servers: &Servers<'_>) -> Result<()> {
 }
 
 /// Waits until the job backup holds this many jobs.
-fn wait_for_backup(servers: &Servers<'_>, job_count: usize) -> Result<()> {
+pub fn wait_for_backup(servers: &Servers<'_>, job_count: usize) -> Result<()> {
     wait_until("a backup of all jobs", seconds(100), || {
         thread::sleep(SLOW_POLL_INTERVAL);
         let backup = run_cli(servers, &["jobs", "export", "--copy"])?.json().unwrap_or_default();

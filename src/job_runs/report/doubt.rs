@@ -57,7 +57,9 @@ impl Doubt {
                 "it was due just before the servers stopped, and the latest executions were lost with the disks or by \
                  restoring them"
             }
-            Self::Restored => "the cluster's records come from a backup, and do not show what has run since",
+            Self::Restored => {
+                "the cluster's records come from a backup or from before an opt-out, and do not show what has run since"
+            }
             Self::HistoryErased => "the job's executions were erased, which may have included this run",
             Self::ErasedSince => {
                 "the run was lost, but the job's history has been erased since, so it may have been made up"

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::records::{self, Saved};
 use super::steps::{Direction, Goal, Node, Progress, Step};
 use crate::cli::cluster::api_client::{self, POD_TIMEOUT, PodProxy, list_in};
-use crate::cli::cluster::select::{find_clusters, select};
-use crate::clusters::NamespaceObjects;
+use crate::cli::cluster::select::{find_clusters, find_dkron_sets, select};
+use crate::clusters::{DkronSet, NamespaceObjects, NextPods};
 use crate::common::config::options::{Role, Storage};
 use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
@@ -39,6 +39,8 @@ pub struct Observed {
     pub nodes: Vec<Node>,
     /// Whether some of the cluster's agents stay injected, because the namespace stays opted in.
     pub has_remaining_agents: bool,
+    /// Whether an interrupted `opt-out` has left a StatefulSet of agents with the strategy `OnDelete`.
+    pub has_held_agents: bool,
     /// The namespace's other pods that run dkron.
     pub bystanders: Vec<Pod>,
     pub saved: Option<Saved>,
@@ -55,7 +57,8 @@ impl Observed {
         )?;
         pods.retain(|pod| !pod.has_finished());
         let is_opted_in = object.metadata.is_opted_in();
-        let clusters = find_clusters(NamespaceObjects { is_opted_in, sets: &sets, pods: &pods });
+        let namespace_objects = NamespaceObjects { is_opted_in, sets: &sets, pods: &pods };
+        let clusters = find_clusters(namespace_objects);
         let cluster = select(set, clusters.clone(), &format!("dkron cluster in namespace {namespace}"))?;
         let name = cluster.name;
         let Some(set) = cluster.set() else {
@@ -77,9 +80,11 @@ impl Observed {
             pods: cluster.servers.iter().copied().cloned().collect(),
             nodes: Vec::new(),
             has_remaining_agents: false,
+            has_held_agents: false,
             bystanders: Vec::new(),
             saved: None,
         };
+        observed.add_changed_agent_sets(&find_dkron_sets(namespace_objects));
         let members = observed.ask_servers(client).await?;
         for pod in pods.iter().filter(|pod| !pod.metadata.has_opted_out() && pod.metadata.owning_set() != Some(name)) {
             let owner = pod.metadata.owning_set().and_then(|name| find_by_name(&sets, name));
@@ -87,6 +92,19 @@ impl Observed {
         }
         observed.saved = records::read(client, name).await?;
         Ok(observed)
+    }
+
+    /// The spec of these has to be changed back, even if they have no pod just now.
+    fn add_changed_agent_sets(&mut self, sets: &[DkronSet<'_>]) {
+        let removes_label = self.goal == Goal::OptOut && !self.keeps_namespace_label;
+        for set in sets.iter().filter(|set| set.role == Role::Agent) {
+            let is_held = set.object.metadata.is_rollout_held();
+            self.has_held_agents |= is_held;
+            let has_old_template = set.next_pods == NextPods::InjectedByOldTemplate;
+            if (is_held && (removes_label || self.goal == Goal::OptIn)) || (has_old_template && removes_label) {
+                self.agent_sets.push(set.object.clone());
+            }
+        }
     }
 
     /// Describes the servers, and returns the members that the leader knows.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use futures_util::future::join_all;
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
@@ -88,6 +88,7 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
     let template = set.template_metadata();
     // Changing the template would start a rollout, so even --force cannot help with this.
     if direction == Direction::In && template.is_some_and(MetadataExt::has_opted_out) {
+        ensure!(!set.metadata.is_rollout_held(), "`dkron-ha uninject` was interrupted; repeat that command first");
         bail!(
             "the pod template has the label {}=false; opt the namespace in and remove it, which starts an ordinary rollout",
             label::INJECT
@@ -166,7 +167,7 @@ async fn find_missing_settings(client: &Client, observed: &Observed) -> anyhow::
             ),
         ),
         (
-            !profile.bootstrap_expect.is_some_and(|expect| replicas / 2 < expect && expect <= replicas),
+            replicas > 0 && !profile.bootstrap_expect.is_some_and(|expect| replicas / 2 < expect && expect <= replicas),
             format!("the servers need --bootstrap-expect={replicas} to form a cluster again"),
         ),
         (
@@ -215,7 +216,7 @@ pub async fn wait_for_admission(client: &Client, observed: &Observed) -> anyhow:
             None if is_wrong_kind => format!("a new pod would not be {}", observed.direction().kind_of_pod()),
             None => return Ok(()),
         };
-        anyhow::ensure!(began.elapsed() < LABEL_TIMEOUT, problem);
+        ensure!(began.elapsed() < LABEL_TIMEOUT, problem);
         sleep(POLL_INTERVAL).await;
     }
 }

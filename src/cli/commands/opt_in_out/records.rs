@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
@@ -50,7 +50,12 @@ pub async fn save(client: &Client, set: &StatefulSet, pod_uid: &str, jobs: Vec<u
     let mut secret = Secret { data: Some(data.into()), ..Secret::default() };
     secret.metadata.name = Some(secret_name(&set.name_any()));
     secret.owner_references_mut().extend(set.owner_ref(&()));
-    secrets(client).create(&PostParams::default(), &secret).await.context("cannot save the jobs in a Secret").map(drop)
+    match secrets(client).create(&PostParams::default(), &secret).await {
+        Err(kube::Error::Api(status)) if status.code == 409 => {
+            bail!("another command is replacing a pod of this cluster")
+        }
+        result => result.map(drop).context("cannot save the jobs in a Secret"),
+    }
 }
 
 pub async fn delete(client: &Client, set: &str) -> anyhow::Result<()> {

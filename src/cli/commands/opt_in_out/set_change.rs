@@ -1,7 +1,7 @@
 //! Changes the spec of a StatefulSet without letting Kubernetes replace its pods.
 //!
 //! A rollout of plain dkron can stall, so the update strategy is `OnDelete` while the command replaces the pods. An
-//! annotation keeps the real strategy, and lets any later `opt-in`, `opt-out` or `uninject` finish the work.
+//! annotation keeps the real strategy, and lets a later command finish the work.
 
 use anyhow::Context as _;
 use hyper::Method;

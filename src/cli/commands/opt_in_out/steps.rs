@@ -117,8 +117,12 @@ impl<'a> Progress<'a> {
             );
         }
         let has_leader = servers().any(|node| node.is_leader);
-        let is_stuck =
-            |node: &Node| !node.is_injected && has_leader && self.now.duration_since(node.created_at) > NAME_TIMEOUT;
+        // Only a new pod of the wanted kind is worth waiting for, unless it is plain dkron that has given up.
+        let is_stuck = |node: &Node| {
+            (self.is_due(node) || !node.is_injected)
+                && has_leader
+                && self.now.duration_since(node.created_at) > NAME_TIMEOUT
+        };
         match servers().filter(|node| !node.is_healthy).collect::<Vec<_>>()[..] {
             [] => {}
             // An interrupted command may have made this server leave.
@@ -196,6 +200,7 @@ mod tests {
             assert!(matches!(next(Direction::In, pods, pending), Step::Wait(_)), "{pods}");
         }
         assert_eq!(next(Direction::In, "s? sL s", None), replace(0), "the broken one goes first");
+        assert_eq!(next(Direction::Out, "s sL s+?", None), replace(2), "it has stalled the opt-in");
         assert!(matches!(next(Direction::In, "s?", None), Step::Wait(_)), "its jobs have not been saved");
     }
 

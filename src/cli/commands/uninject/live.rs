@@ -70,7 +70,8 @@ impl Uninject {
         };
 
         let mut warnings = self.check(client, set, objects.pods, observed.as_ref()).await?;
-        let extent = if change.is_held() {
+        // `kubectl rollout undo` removes the label of an interrupted command, but not its annotation.
+        let extent = if change.is_held() && set.has_opted_out() {
             Extent::Everything
         } else {
             undo_injection(client, &mut change, set, pods.as_deref(), &mut warnings).await
@@ -114,6 +115,8 @@ impl Uninject {
         );
         let (mut objections, mut warnings) = (Vec::new(), Vec::new());
         objections.extend(observed.is_some_and(Observed::has_canary).then(|| UNFINISHED_ROLLOUT.to_owned()));
+        let finish_opt_out = "an interrupted `dkron-ha opt-out` has changed the agents too; repeat that command";
+        objections.extend(observed.is_some_and(|it| it.has_held_agents).then(|| finish_opt_out.to_owned()));
         // Without a leader, a follower's copy of the jobs has to do. A cluster that does not answer can still opt out.
         let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name));
         let leader = observed.and_then(Observed::leader);

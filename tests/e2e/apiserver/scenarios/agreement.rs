@@ -14,12 +14,10 @@ use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::inspect::is_injected_pod;
 use crate::namespace::Namespace;
 
-const SEEDS: u64 = 12;
-
 /// No other word in a command's output may be one of these.
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
     Injected,
     /// Its pods are from before the opt-in.
@@ -48,17 +46,15 @@ const SHAPES: [Shape; 8] = [
 type Names = BTreeSet<&'static str>;
 
 pub fn every_part_finds_the_same_clusters(cluster: &Cluster) -> Result<()> {
-    let mut seen = BTreeSet::new();
-    for seed in 0..SEEDS {
+    for (seed, first) in (0..).zip([SHAPES; 2].concat()) {
         let random = &mut Rng::with_seed(seed);
-        let count = random.usize(1..=NAMES.len());
-        let shapes: BTreeMap<_, _> =
-            NAMES[..count].iter().map(|name| (*name, SHAPES[random.usize(..SHAPES.len())])).collect();
-        seen.extend(shapes.values().copied());
+        let mut shapes = BTreeMap::from([(NAMES[0], first)]);
+        for name in &NAMES[1..random.usize(1..=NAMES.len())] {
+            shapes.insert(name, SHAPES[random.usize(..SHAPES.len())]);
+        }
         let namespace = build(cluster, &shapes)?;
         compare(&namespace, &shapes).with_context(|| format!("seed {seed}: {shapes:?}"))?;
     }
-    ensure!(seen.len() == SHAPES.len(), "the seeds have only built {seen:?}");
     Ok(())
 }
 

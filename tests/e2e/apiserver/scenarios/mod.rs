@@ -149,6 +149,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, agreement::every_part_finds_the_same_clusters),
     scenario!(Default, opt_out::label_stays_while_dkron_depends_on_it),
     scenario!(Default, opt_out::undoes_the_changes_to_the_spec),
+    scenario!(Default, opt_out::uninject_labels_a_held_set_again),
     scenario!(Default, opt_out::next_pods_are_plain),
     scenario!(Default, opt_out::template_of_an_earlier_release_stays_injected),
     scenario!(Default, leaving::uninject_warns_about_policies_that_select_injected_labels),

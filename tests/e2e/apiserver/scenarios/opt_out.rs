@@ -1,8 +1,9 @@
 //! Checks what happens to an injected StatefulSet when its namespace loses the injection label.
 
 use anyhow::{Result, ensure};
-use dkron_ha::common::names::label::{INJECT, INJECTION};
-use serde_json::json;
+use dkron_ha::common::names::annotation::HELD_STRATEGY;
+use dkron_ha::common::names::label::{INJECT, INJECTED, INJECTION};
+use serde_json::{Value, json};
 use test_support::wait::wait_until;
 
 use super::cli::run_cli;
@@ -78,7 +79,11 @@ pub fn undoes_the_changes_to_the_spec(cluster: &Cluster) -> Result<()> {
         injected.wait_for_pods("dkron", 0)?;
         let expected = plain.get("statefulset", "dkron")?["spec"].take();
         ensure!(injected.get("statefulset", "dkron")?["spec"] != expected, "the webhook has not changed the spec");
+        injected.apply(&stopped_agents_of_0_8_0()?)?;
         run_cli(&injected.kubectl, &["opt-out", "--yes", "--force"])?.ok()?;
+        let agents = injected.get("statefulset", "workers")?["spec"].take();
+        let is_plain = agents["template"]["metadata"]["labels"][INJECTED].is_null();
+        ensure!(is_plain && agents["updateStrategy"]["type"] == "RollingUpdate", "the agents' spec is {agents}");
         let set = injected.get("statefulset", "dkron")?;
         let difference = json_patch::diff(&set["spec"], &expected);
         ensure!(
@@ -86,6 +91,31 @@ pub fn undoes_the_changes_to_the_spec(cluster: &Cluster) -> Result<()> {
             "{difference}: {set}"
         );
     }
+    Ok(())
+}
+
+fn stopped_agents_of_0_8_0() -> Result<String> {
+    let text = servers_of_0_8_0()?.replace(r#""--server","#, "").replace(r#""app":"dkron""#, r#""app":"workers""#);
+    let mut set: Value = text.parse()?;
+    let template = json!({"metadata": {"labels": {"dkron-ha.io/server-of": null, "dkron-ha.io/cluster": null}}});
+    json_patch::merge(
+        &mut set,
+        &json!({"metadata": {"name": "workers"}, "spec": {"replicas": 0, "template": template}}),
+    );
+    Ok(set.to_string())
+}
+
+/// `kubectl rollout undo` has taken the label off the template while `uninject` was interrupted.
+pub fn uninject_labels_a_held_set_again(cluster: &Cluster) -> Result<()> {
+    let namespace = cluster.new_opted_in_namespace("held")?;
+    namespace.apply(SERVERS)?;
+    let spec = json!({"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}});
+    let held = json!({"metadata": {"annotations": {HELD_STRATEGY: "{}"}}, "spec": spec});
+    namespace.run(&["patch", "statefulset/dkron", "-p", &held.to_string()])?;
+    run_cli(&namespace.kubectl, &["uninject", "dkron"])?.ok()?;
+    let spec = namespace.get("statefulset", "dkron")?["spec"].take();
+    let has_opted_out = spec["template"]["metadata"]["labels"][INJECT] == "false";
+    ensure!(has_opted_out && spec["updateStrategy"]["type"] == "RollingUpdate", "{spec}");
     Ok(())
 }
 

@@ -33,6 +33,7 @@ pub fn controller_writes_only_the_shapes_that_it_creates(shared: &Cluster) -> Re
     wait_until_refused(&fixture.controller, &ApiRequest::delete(foreign.path()))?;
     fixture.try_role_bindings()?;
     fixture.try_releases()?;
+    fixture.try_scheduler_lease()?;
     fixture.try_services()?;
     fixture.try_other_created_objects()?;
     fixture.try_webhook_configuration()?;
@@ -105,6 +106,18 @@ impl Fixture<'_> {
             ensure!(response.is_success() || response.status == 500, "{}: {}", object.path(), response.message());
             Ok(response.is_success().then_some(()))
         })
+    }
+
+    fn try_scheduler_lease(&self) -> Result<()> {
+        let annotations = |annotations| json!({"metadata": {"annotations": annotations}});
+        let [heartbeat, mark] = ["scheduler.dkron-ha.io/cron", "outdated-backup.dkron-ha.io/cron"];
+        let lease = ForeignObject::new("coordination.k8s.io", "leases", SHOP, "dkron-ha-scheduler")?;
+        self.store(&lease.clone().with(&annotations(json!({heartbeat: "{}", mark: "an-id"}))))?;
+        let patch = |patch| ApiRequest::merge_patch(lease.path(), patch);
+        self.allows(&patch(annotations(json!({heartbeat: null, mark: "plain-dkron"}))))?;
+        let others = [json!({heartbeat: "forged"}), json!({mark: ""}), json!({mark: null})].map(annotations);
+        let mut others = others.into_iter().chain([json!({"spec": {"holderIdentity": "x"}})]);
+        others.try_for_each(|other| self.refuses(&patch(other), "may only mark a backup"))
     }
 
     fn try_role_bindings(&self) -> Result<()> {

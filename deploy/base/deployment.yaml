@@ -65,6 +65,10 @@ spec:
         - /usr/local/bin/dkron-ha
         args:
         - serve
+        env:
+        # By default the allocator keeps freed memory for a second, which adds 8 MiB while a replica lists a large cluster.
+        - name: MIMALLOC_PURGE_DELAY
+          value: "10"
         ports:
         - name: webhook
           containerPort: 8443

@@ -26,7 +26,7 @@ const EVENT_ACTION: &str = "Reconciling";
 /// Makes all of a reconcile's writes to the API server.
 pub struct Executor {
     client: Client,
-    recorder: Recorder,
+    reporter: Reporter,
     limiter: Mutex<EventLimiter>,
 }
 
@@ -34,7 +34,7 @@ impl Executor {
     /// Creates an executor. `identity` identifies this replica, and becomes the `reportingInstance` of its Events.
     pub fn new(client: Client, identity: &str) -> Self {
         let reporter = Reporter { controller: object::CONTROLLER_REPORTER.into(), instance: Some(identity.into()) };
-        Self { recorder: Recorder::new(client.clone(), reporter), client, limiter: Mutex::default() }
+        Self { reporter, client, limiter: Mutex::default() }
     }
 
     /// Attempts every write of the plan, even after one has failed. The outcome names one failure.
@@ -216,7 +216,8 @@ impl Executor {
             action: EVENT_ACTION.into(),
             secondary: related.clone(),
         };
-        let result = self.recorder.publish(&event, regarding).await;
+        // A recorder keeps each Event for six minutes in order to count repetitions, which the limiter already prevents.
+        let result = Recorder::new(self.client.clone(), self.reporter.clone()).publish(&event, regarding).await;
         result.map_err(|error| Failure::new(format!("publish the Event {reason}"), &error))?;
         lock(&self.limiter).record_published(key, Instant::now());
         tracing::info!(

@@ -98,7 +98,7 @@ pub async fn run(client: Client) {
         loop {
             let now = Timestamp::now();
             let need = |secret: &TokenSecret| secret.need(&accounts.get(&secret.namespace, SERVER_ACCOUNT)?, now);
-            let mut due: Vec<_> = secrets.all().into_iter().filter(|secret| need(secret).is_some()).collect();
+            let mut due: Vec<_> = secrets.all_matching(|secret| need(secret).is_some());
             backoffs = due.iter().filter_map(|secret| backoffs.remove_entry(&secret.uid)).collect();
             due.retain(|secret| backoffs.get(&secret.uid).is_none_or(|backoff| backoff.until <= Instant::now()));
             if due.is_empty() {

@@ -83,10 +83,10 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).current.as_ref()?.get(&key).cloned()
     }
 
-    /// Returns the summaries of all objects.
-    pub fn all(&self) -> Vec<V> {
+    /// Returns the summaries that are wanted, from all namespaces.
+    pub fn all_matching(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<V> {
         let contents = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        contents.current.iter().flat_map(BTreeMap::values).cloned().collect()
+        contents.current.iter().flat_map(BTreeMap::values).filter(|value| is_wanted(value)).cloned().collect()
     }
 
     /// Returns the summaries of all objects in `namespace`.

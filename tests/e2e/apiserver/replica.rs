@@ -42,7 +42,8 @@ impl Replica {
             "--watch=always".to_owned(),
         ];
         arguments.extend(config.flags.iter().map(|&flag| flag.to_owned()));
-        let environment = [("KUBECONFIG", config.kubeconfig.as_os_str())];
+        // The second variable is from the Deployment.
+        let environment = [("KUBECONFIG", config.kubeconfig.as_os_str()), ("MIMALLOC_PURGE_DELAY", "10".as_ref())];
         let process = Process::start(config.name, config.program, &arguments, &environment, config.logs)?;
         Ok(Self { process, ports, log_file: config.logs.join(format!("{}.log", config.name)) })
     }

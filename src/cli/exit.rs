@@ -3,6 +3,8 @@
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use crate::common::k8s::error::describe;
+
 /// The result of a command that ran to completion. clap uses exit code 2 for usage errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
@@ -23,10 +25,24 @@ pub fn report(result: anyhow::Result<Exit>) -> ExitCode {
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             // If stderr cannot be written to, the exit code still reports the failure.
-            _ = writeln!(io::stderr(), "dkron-ha: {error:#}");
+            _ = writeln!(io::stderr(), "dkron-ha: {}", describe_error(&error));
             ExitCode::FAILURE
         }
     }
+}
+
+/// Returns the message of an error with its causes. The Kubernetes client's own messages end in a debug dump, so use this
+/// instead of anyhow's alternate format.
+pub fn describe_error(error: &anyhow::Error) -> String {
+    let mut parts = Vec::new();
+    for cause in error.chain() {
+        if let Some(error) = cause.downcast_ref::<kube::Error>() {
+            parts.push(describe(error));
+            break;
+        }
+        parts.push(cause.to_string());
+    }
+    parts.join(": ")
 }
 
 fn is_broken_pipe(error: &anyhow::Error) -> bool {

@@ -7,12 +7,14 @@
 //! | --- | --- |
 //! | `dkron_set` | whether the next pods of a StatefulSet are injected, judged as the webhook does |
 //! | `explain` | why they are not |
+//! | [`objects`] | the Services and the budget that a cluster needs |
 //! | `ports` | the ports on which the servers listen |
 //! | [`rollout`] | whether a StatefulSet uses leader-last rollouts, and how far one has come |
 //! | [`services`] | which cluster has a Service, and whether a user's own Service can do its work |
 
 mod dkron_set;
 mod explain;
+pub mod objects;
 mod ports;
 pub mod rollout;
 pub mod services;

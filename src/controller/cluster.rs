@@ -1,27 +1,13 @@
-//! Ties the controller's objects and Events to a dkron cluster. Does no I/O.
+//! Finds the object for a cluster's Events, and the Services that a StatefulSet uses. Does no I/O.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource as _;
-use serde_json::{Value, json};
 
 use crate::clusters::Cluster;
 use crate::common::k8s::metadata::MetadataExt;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
-use crate::common::names::{join_service, label};
-
-/// Returns the JSON skeleton of a Kubernetes object that belongs to a cluster. The caller adds the spec.
-///
-/// The object is garbage collected with the cluster's StatefulSet. That of bare pods has no owner, because it must outlive
-/// each single pod.
-pub fn new_object(cluster: &Cluster<'_>, api_version: &str, kind: &str, namespace: &str, name: &str) -> Value {
-    let labels = json!({ (label::CLUSTER): cluster.name });
-    let mut metadata = json!({ "name": name, "namespace": namespace, "labels": labels });
-    if let Some(owner) = cluster.set().and_then(|set| set.object.owner_ref(&())) {
-        metadata["ownerReferences"] = json!([owner]);
-    }
-    json!({ "apiVersion": api_version, "kind": kind, "metadata": metadata })
-}
+use crate::common::names::join_service;
 
 /// The object that a cluster's Events are attached to: the StatefulSet, or the first bare pod.
 pub fn event_target(cluster: &Cluster<'_>) -> ObjectReference {

@@ -25,11 +25,9 @@
 //! | `lease` | elects the replica that runs the controller | yes |
 //! | [`token_renewal`] | keeps the sidecars' token valid, in every replica and even with `--controller=never` | yes |
 //! | `observed` | the observed state of a namespace | no |
-//! | [`cluster`] | ties objects and Events to a cluster | no |
+//! | [`cluster`] | the object for a cluster's Events | no |
 //! | [`outage`] | which clusters have no running server | no |
 //! | `earlier_role_bindings` | the roles that pods of earlier releases still need | no |
-//! | [`services`] | a cluster's Services | no |
-//! | [`disruption_budget`] | a cluster's PodDisruptionBudget | no |
 //! | `takeover` | hands a Service or a budget over to the user who has applied it | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
@@ -37,12 +35,10 @@
 
 pub mod cluster;
 pub mod diff;
-pub mod disruption_budget;
 pub mod observed;
 pub mod outage;
 pub mod plan;
 pub mod rollout;
-pub mod services;
 pub mod token_renewal;
 
 mod act;

@@ -11,6 +11,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
 
 use super::takeover::is_taken_over;
+use crate::clusters::objects::budget_name;
 use crate::clusters::{self, Cluster, DkronSet, NamespaceObjects};
 use crate::common::config::options::Options;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -97,6 +98,12 @@ pub fn has_managed_label(resource: &impl Resource) -> bool {
 /// Whether the controller has created an object, and no user has taken it over.
 pub fn is_managed(resource: &impl Resource<DynamicType = ()>) -> bool {
     has_managed_label(resource) && !is_taken_over(resource)
+}
+
+/// Whether the controller may delete the budget. One with its name and its label stays its own even if a user has applied
+/// it, as with an export of the namespace.
+pub fn is_deletable_budget(budget: &PodDisruptionBudget) -> bool {
+    is_managed(budget) || (has_managed_label(budget) && budget.metadata.name().ends_with(&budget_name("")))
 }
 
 /// The ServiceAccount that a StatefulSet's pod template names.

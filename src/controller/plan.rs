@@ -12,11 +12,11 @@ use serde_json::Value;
 
 use super::cluster::{event_target, services_used_by};
 use super::diff::is_up_to_date;
-use super::observed::{ObservedState, UninjectedSet, is_managed, template_account};
+use super::observed::{ObservedState, UninjectedSet, is_deletable_budget, is_managed, template_account};
 use super::rollout::Replacement;
-use super::{disruption_budget, earlier_role_bindings, plain_leader, services, takeover};
+use super::{earlier_role_bindings, plain_leader, takeover};
 use crate::clusters::services::{find_other_owner, find_problems};
-use crate::clusters::{Cluster, DkronSet, NextPods, PlainReason};
+use crate::clusters::{Cluster, DkronSet, NextPods, PlainReason, objects};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
@@ -64,9 +64,6 @@ pub struct RolloutStatusUpdate {
 }
 
 /// A Kubernetes Event to publish.
-///
-/// A plan should have at most one Event for each combination of `reason`, `regarding` and `related`. If a second such
-/// Event follows soon after, the Event recorder counts it as a repetition of the first, even if its `note` differs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlannedEvent {
     pub regarding: ObjectReference,
@@ -161,8 +158,7 @@ impl Plan {
         };
         let services = observed.services.iter().filter(|service| !may_be_restored(&service.metadata));
         self.delete_managed(services.filter(|service| !is_service_used(service.metadata.name())));
-        self.delete
-            .extend(observed.budgets.iter().filter(|budget| disruption_budget::is_deletable(budget)).map(to_json));
+        self.delete.extend(observed.budgets.iter().filter(|budget| is_deletable_budget(budget)).map(to_json));
         self.delete_managed(&observed.secrets);
         // Delete the `RoleBinding`s and `ServiceAccount`s last, in case something still needs their permissions.
         self.delete_managed(observed.role_bindings.iter().filter(|binding| !is_account_used(binding.metadata.name())));
@@ -199,10 +195,10 @@ impl Plan {
             created.extend(self.ensure_headless_service(observed, cluster));
         }
         if leader_name != headless_name && self.claim_service(observed, &leader_name, cluster, clusters) {
-            created.extend(self.ensure(&observed.services, services::leader_service(&observed.namespace, cluster)));
+            created.extend(self.ensure(&observed.services, objects::leader_service(&observed.namespace, cluster)));
         }
         if join_name != headless_name && self.claim_service(observed, &join_name, cluster, clusters) {
-            created.extend(self.ensure(&observed.services, services::join_service(&observed.namespace, cluster)));
+            created.extend(self.ensure(&observed.services, objects::join_service(&observed.namespace, cluster)));
         }
         created.extend(self.ensure_budget(observed, cluster));
         if cluster.set().is_some_and(|set| set.next_pods == NextPods::Plain(PlainReason::NamespaceNotOptedIn)) {
@@ -242,7 +238,7 @@ impl Plan {
     fn ensure_headless_service(&mut self, observed: &ObservedState, cluster: &Cluster<'_>) -> Option<String> {
         let existing = find_by_name(&observed.services, cluster.service_name());
         let Some(user_service) = existing.filter(|service| !is_managed(*service)) else {
-            return self.ensure(&observed.services, services::headless_service(&observed.namespace, cluster));
+            return self.ensure(&observed.services, objects::headless_service(&observed.namespace, cluster));
         };
         let problems = find_problems(user_service, cluster).join("; ");
         if !problems.is_empty() {
@@ -256,9 +252,8 @@ impl Plan {
     /// Plans a cluster's PodDisruptionBudget. If another budget selects the same pods, the controller's budget is
     /// deleted instead, because Kubernetes refuses to evict a pod that two budgets select.
     fn ensure_budget(&mut self, observed: &ObservedState, cluster: &Cluster<'_>) -> Option<String> {
-        let managed =
-            |name: &str| find_by_name(&observed.budgets, name).filter(|budget| disruption_budget::is_deletable(budget));
-        let (current, with_old_name) = (managed(&disruption_budget::name(cluster.name)), managed(cluster.name));
+        let managed = |name: &str| find_by_name(&observed.budgets, name).filter(|budget| is_deletable_budget(budget));
+        let (current, with_old_name) = (managed(&objects::budget_name(cluster.name)), managed(cluster.name));
         let mut others = observed.budgets.iter().filter(|budget| ![current, with_old_name].contains(&Some(*budget)));
         // A budget counts the ready pods that it selects. It would block evictions for good if the other servers are not
         // meant to be ready, or are not injected. The StatefulSet's status lags, so it alone does not remove a budget.
@@ -270,7 +265,7 @@ impl Plan {
             self.delete.extend(current.into_iter().chain(with_old_name).map(to_json));
             return None;
         }
-        let created = self.ensure(&observed.budgets, disruption_budget::desired_budget(&observed.namespace, cluster));
+        let created = self.ensure(&observed.budgets, objects::budget(&observed.namespace, cluster));
         if created.is_some() {
             self.superseded.extend(with_old_name.map(to_json));
         } else {

@@ -14,12 +14,12 @@ use kube::core::Selector;
 use kube::{Client, ResourceExt as _};
 
 use super::cluster::services_used_by;
+use super::earlier_role_bindings;
 use super::limited_list::{ReadError, Reader};
 use super::observed::{ObservedState, UninjectedSet, has_managed_label, template_account};
 use super::plain_leader::may_have_plain_leader;
-use super::{disruption_budget, earlier_role_bindings};
 use crate::clusters::rollout::is_leader_last;
-use crate::clusters::{Cluster, DkronSet};
+use crate::clusters::{Cluster, DkronSet, objects};
 use crate::common::config::options::Options;
 use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
@@ -163,7 +163,7 @@ async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedSt
         let selected = clusters.iter().filter(|cluster| budget_selects(other, &cluster.pod_labels()));
         covered.extend(selected.map(|cluster| cluster.name));
         covered.len() > covered_before
-            || clusters.iter().any(|cluster| disruption_budget::name(cluster.name) == other.metadata.name())
+            || clusters.iter().any(|cluster| objects::budget_name(cluster.name) == other.metadata.name())
     };
     observed.budgets = reader.list(&ListParams::default(), is_needed).await?;
     Ok(())

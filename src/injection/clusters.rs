@@ -38,6 +38,10 @@ pub trait ClusterLookup: Send + Sync {
         Some(BTreeSet::new())
     }
 
+    /// Calls `visit` with the JSON of each running pod of `namespace` that mentions dkron and is not injected, as far as those
+    /// can be read.
+    fn visit_plain_pods(&self, _namespace: &str, _visit: &mut dyn FnMut(&str)) {}
+
     /// Whether `namespace` is known to lack the label that opts it in.
     fn has_opted_out(&self, _namespace: &str) -> bool {
         false

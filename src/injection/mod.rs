@@ -55,7 +55,7 @@ pub enum Kind {
     Pod,
     /// An `apps/v1` StatefulSet.
     StatefulSet,
-    /// An `apps/v1` Deployment or DaemonSet, which can only get a warning.
+    /// Another workload, which is only checked.
     OtherWorkload,
     /// A `v1` Namespace, whose update can only be refused.
     Namespace,

@@ -1,23 +1,57 @@
-//! Refuses to remove the label of a namespace whose dkron has not opted out.
+//! Refuses a change to a namespace's label that would break its dkron at the next restart.
 //!
 //! The API server only sends the pods of labelled namespaces to the webhook. Without the label, each pod would come back as
 //! plain dkron, which may have no way to find the others. A tool that applies a Namespace can drop the label unasked.
+//!
+//! With a new label, each pod would come back injected, and without its entry point if that is unknown.
 
 use std::collections::BTreeSet;
 
+use super::container::entry_point;
 use super::json::Pointer;
 use super::verdict::{Decision, Rejection, Verdict};
-use super::{Engine, KnownPod, KnownSet, Object, Request};
+use super::{Engine, Kind, KnownPod, KnownSet, Object, Request};
 use crate::common::diagnostics;
 use crate::common::names::label;
 use crate::common::text::list_names;
 
 pub fn decide(engine: &Engine, request: &Request<'_>) -> Verdict {
     let is_opted_in = |it: &Object<'_>| it.metadata.labels.get(label::INJECTION) == Some(label::INJECTION_ENABLED);
-    if is_opted_in(request.object) || !request.old_object.is_some_and(is_opted_in) {
+    let namespace = &*request.object.metadata.name;
+    match (request.old_object.map(is_opted_in), is_opted_in(request.object)) {
+        (Some(true), false) => check_opt_out(engine, namespace),
+        (Some(false), true) => check_opt_in(engine, namespace),
+        _ => Verdict::skip(),
+    }
+}
+
+fn check_opt_in(engine: &Engine, namespace: &str) -> Verdict {
+    let mut pods = BTreeSet::new();
+    engine.clusters.visit_plain_pods(namespace, &mut |json| {
+        let Ok(pod) = serde_json::from_str::<Object<'_>>(json) else { return };
+        let verdict =
+            engine.decide(&Request { kind: Kind::Pod, namespace, object: &pod, old_object: None, templates: None });
+        let is_refused =
+            matches!(verdict.decision, Decision::Reject(it) if it.code == diagnostics::UNKNOWN_ENTRY_POINT);
+        if is_refused || verdict.warnings.iter().any(|warning| warning.code == diagnostics::ENTRY_POINT_SKIPPED) {
+            pods.insert(pod.metadata.name.to_string());
+        }
+    });
+    if pods.is_empty() {
         return Verdict::skip();
     }
-    let namespace = &*request.object.metadata.name;
+    Verdict::reject(Rejection {
+        code: diagnostics::UNKNOWN_ENTRY_POINT,
+        path: Pointer::new("/metadata/labels").key(label::INJECTION),
+        problem: format!(
+            "cannot determine the entry point of the pods {}",
+            list_names(pods.iter().map(String::as_str))
+        ),
+        fix: entry_point::FIX.into(),
+    })
+}
+
+fn check_opt_out(engine: &Engine, namespace: &str) -> Verdict {
     let Some(dependents) = engine.clusters.find_dependents_of_label(namespace) else {
         return Verdict::new(Decision::Retry, Vec::new());
     };

@@ -65,6 +65,9 @@ objects! {
         pod_management_policy: Raw<'a> = "podManagementPolicy",
         service_name: Raw<'a> = "serviceName",
         update_strategy: Raw<'a> = "updateStrategy",
+
+        // A field of a CronJob.
+        job_template: Option<Box<Object<'a>>> = "jobTemplate",
     }
 
     PodOs { name: Text<'a> = "name", }

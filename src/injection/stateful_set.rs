@@ -13,6 +13,7 @@ use super::analysis::labels::{self, inject_label};
 use super::analysis::workload::Workload;
 use super::analysis::{discovery, join_targets};
 use super::container::command::Invocation;
+use super::container::entry_point;
 use super::container::find_dkron::Hints;
 use super::edit::{Edit, is_same_json};
 use super::object::{ManagedFields, Metadata, Object, UpdateStrategy};
@@ -153,6 +154,12 @@ impl SetAdmission<'_, '_> {
         }
         validate_set_annotations(&set.metadata).or_reject()?;
         workload.validate_resources().or_reject()?;
+        // The stored template of an earlier release differs from every manifest, so there only a new image counts as a change.
+        let old_template = request.old_object.and_then(|old| old.spec.template.as_deref()).filter(|_| was_injected);
+        let image = &*workload.container.spec.image;
+        if !old_template.is_some_and(|old| old.spec.containers.iter().any(|container| *container.image == *image)) {
+            entry_point::require_known(&workload.container, &workload.options).or_reject()?;
+        }
         let template_metadata = template_path().key("metadata");
         let service = request.old_object.unwrap_or(set).spec.service_name.non_empty_string();
         if let (Role::Server, Some(service), Some(annotated)) =

@@ -5,12 +5,12 @@
 use super::analysis::cluster_size::SizeSources;
 use super::analysis::workload::Workload;
 use super::container::probes::ProbeTarget;
-use super::container::{Container, dkron_pro, image, leave_hook, storage};
+use super::container::{dkron_pro, entry_point, leave_hook, storage};
 use super::verdict::Warning;
 use crate::common::config::options::{Role, Storage};
 use crate::common::config::settings::Ports;
 use crate::common::diagnostics;
-use crate::common::dkron_args::{AGENT_SUBCOMMAND, NO_PROXY_VARIABLES, PROXY_VARIABLES, flag, is_loopback_address};
+use crate::common::dkron_args::{NO_PROXY_VARIABLES, PROXY_VARIABLES, flag, is_loopback_address};
 use crate::common::names::MAX_ARG_BYTES;
 
 /// The role that a workload is injected with, and the facts that the warnings for that role depend on.
@@ -102,9 +102,9 @@ impl Workload<'_> {
             warnings.push(Warning::new(diagnostics::HOST_NETWORK, text));
         }
         warnings.extend(self.grace_period_warning());
-        if self.may_bypass_entry_point() {
-            let text = "the image's entry point, if any, is bypassed; \
-                        to keep it, set command or the annotation dkron-ha.io/command";
+        if entry_point::may_be_skipped(&self.container, &self.options) {
+            let text =
+                "the image's entry point is unknown; add `command: [ENTRYPOINT]`, or install with --dkron-mirrors";
             warnings.push(Warning::new(diagnostics::ENTRY_POINT_SKIPPED, text));
         }
         if self.role.value.is_none() {
@@ -129,15 +129,6 @@ impl Workload<'_> {
                 "the preStop hook runs, but does not make dkron leave the cluster; the wrapper does that afterwards";
             warnings.push(Warning::new(diagnostics::LEAVE_DISABLED, text));
         }
-    }
-
-    /// Whether injection may skip the entry point of a custom image. If the container only sets `args` that start with
-    /// `agent`, the wrapper runs dkron directly, so any setup that the image's entry point does would be lost.
-    fn may_bypass_entry_point(&self) -> bool {
-        let Container { command, args, spec, .. } = &self.container;
-        let has_explicit_command = !command.is_empty() || self.options.command.is_some();
-        let args_start_with_agent = args.first().is_some_and(|arg| arg == AGENT_SUBCOMMAND);
-        !has_explicit_command && args_start_with_agent && !image::is_official(&spec.image)
     }
 }
 

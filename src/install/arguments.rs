@@ -62,6 +62,7 @@ mod tests {
             service: Some("jobs-peers".into()),
             cluster_domain: Some("corp.example".into()),
             command: Some(vec!["/opt/a b/dkron".into(), "agent".into()]),
+            dkron_mirrors: Some("a.example/dkron,b.example/dkron".into()),
             storage: Some(Storage::Ephemeral),
             grace_seconds: Some(600),
             rollout: Some(RolloutMode::LeaderLast),

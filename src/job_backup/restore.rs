@@ -9,8 +9,6 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::jiff::Timestamp;
-
 use super::apply::{Applied, Writer};
 use super::definition::JobSummary;
 use super::list::{JobList, JobListBuilder};
@@ -138,7 +136,7 @@ pub async fn discard_held(writer: &Writer<'_, impl DkronTransport>, listed: &Job
     Ok(applied)
 }
 
-/// Restores the `wanted` jobs for `dkron-ha jobs restore`. `existing` are the cluster's jobs.
+/// Restores the `wanted` jobs for a command. `existing` are the cluster's jobs.
 ///
 /// # Errors
 /// Fails if a request fails. The error says how to continue.
@@ -146,7 +144,7 @@ pub async fn restore_manually(
     writer: &Writer<'_, impl Target>,
     wanted: &JobSource,
     existing: JobSource,
-    now: Timestamp,
+    origin: Origin,
 ) -> Result<ManualRestore, JobError> {
     let advise = |error: JobError, advice: &str| JobError::new(error.code, format!("{}; {advice}", error.detail));
     let is_last = |mark, _: &str| mark == Mark::ManualComplete;
@@ -156,7 +154,7 @@ pub async fn restore_manually(
         let names: BTreeSet<_> = wanted.jobs.iter().map(|job| &*job.name).collect();
         let is_paused = |mark, name: &str| mark == Mark::Manual && (is_resumed || names.contains(name));
         if !is_resumed {
-            let result = create(writer, wanted, &listed.jobs, Origin::File { now }, Mark::Manual).await?;
+            let result = create(writer, wanted, &listed.jobs, origin, Mark::Manual).await?;
             if result.applied.planned > 0 {
                 listed = list(writer.dkron).await?;
             }

@@ -1,6 +1,6 @@
 //! An in-memory list of the StatefulSets, the opted-in namespaces and the injected pods, kept up to date by watches.
 //!
-//! Admission requests look them up here, so a lookup never calls the API server. Memory use grows with the number
+//! Admission requests look them up here, so only the opt-in of a namespace calls the API server. Memory use grows with the number
 //! of those, not with the number of other pods or namespaces.
 
 use std::collections::BTreeSet;
@@ -11,13 +11,18 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
-use kube::{Api, Client};
+use kube::{Api, Client, Resource as _};
+use serde_json::value::RawValue;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
 use crate::common::config::options::Options;
 use crate::common::k8s::cache::Cache;
+use crate::common::k8s::error::describe;
+use crate::common::k8s::list;
+use crate::common::k8s::request::within;
 use crate::common::names::label;
 use crate::injection::{ClusterLookup, KnownClusters, KnownPod, KnownSet, SetMember, find_dependents_of_label};
 
@@ -27,11 +32,19 @@ const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// milliseconds of a change, so the request can arrive first.
 const SET_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The API server waits 3 s for the answer about a namespace.
+const POD_LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The field selector for pods that have not ended.
+const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
+
 /// More requests do not wait, so that pods with made-up owners cannot hold up others.
 const MAX_WAITING_REQUESTS: usize = 16;
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ClusterCache {
+    /// `None` unless the webhook may list pods.
+    client: Option<Client>,
     sets: Cache<KnownSet>,
     /// It never syncs unless [`Self::with_namespaces`] is called.
     opted_in: Cache<()>,
@@ -43,6 +56,7 @@ pub struct ClusterCache {
 impl ClusterCache {
     fn new(sets: Cache<KnownSet>) -> Self {
         Self {
+            client: None,
             sets,
             opted_in: Cache::default(),
             pods: Cache::default(),
@@ -77,8 +91,9 @@ impl ClusterCache {
     pub fn with_namespaces(self, client: Client) -> Self {
         let selection = ListParams::default().labels(&format!("{}={}", label::INJECTION, label::INJECTION_ENABLED));
         let injected = format!("{}=true", label::INJECTED);
-        let pods = ListParams::default().labels(&injected).fields("status.phase!=Succeeded,status.phase!=Failed");
+        let pods = ListParams::default().labels(&injected).fields(UNFINISHED);
         Self {
+            client: Some(client.clone()),
             pods: Cache::spawn(Api::<PartialObjectMeta<Pod>>::all(client.clone()), pods, |pod| {
                 KnownPod::of(&pod.metadata)
             }),
@@ -125,6 +140,25 @@ impl ClusterLookup for ClusterCache {
             set.has_ready_pod &= self.pods.has_synced();
         }
         self.sets.has_synced().then(|| find_dependents_of_label(&sets, &self.pods.list(namespace)))
+    }
+
+    fn visit_plain_pods(&self, namespace: &str, visit: &mut dyn FnMut(&str)) {
+        let (Some(client), Ok(_permit)) = (&self.client, self.waiting.try_acquire()) else { return };
+        let pods = kube::core::Request::new(Pod::url_path(&(), Some(namespace)));
+        let params = ListParams::default().labels(&format!("!{}", label::INJECTED)).fields(UNFINISHED);
+        let visit_if_dkron = |pod: &RawValue| {
+            if pod.get().contains("dkron") {
+                visit(pod.get());
+            }
+            kube::Result::<()>::Ok(())
+        };
+        let read = list::read_pages(client, |params| pods.list(params), params, POD_LIST_TIMEOUT, visit_if_dkron);
+        if let Err(error) = block_in_place(|| Handle::current().block_on(within(POD_LIST_TIMEOUT, read))) {
+            tracing::warn!(
+                error = describe(&error),
+                "failed to list the pods of a namespace that opts in; run dkron-ha check"
+            );
+        }
     }
 
     fn has_opted_out(&self, namespace: &str) -> bool {

@@ -8,6 +8,7 @@ use dkron_ha::common::job_error::JobError;
 use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_backup::apply::{Applied, Distance, Progress, Writer};
 use dkron_ha::job_backup::list;
+use dkron_ha::job_backup::plan::Origin;
 use dkron_ha::job_backup::restore::{self, Target};
 use dkron_ha::job_backup::source::JobSource;
 use dkron_ha::job_backup::store::{self, SecretData, Version};
@@ -160,7 +161,9 @@ async fn the_older_lists_can_be_restored_manually_after_an_automatic_restore() {
         let cluster = Cluster::new();
         let existing = restore::list(&cluster).await.expect("the cluster's jobs");
         let writer = Writer { dkron: &cluster, distance: Distance::Remote, progress: &Progress::default() };
-        let result = restore::restore_manually(&writer, &wanted, existing, cluster.now()).await.expect("a restore");
+        let result = restore::restore_manually(&writer, &wanted, existing, Origin::File { now: cluster.now() })
+            .await
+            .expect("a restore");
         assert_eq!(result.created.expect("a first pass").applied.count, 1);
         assert_eq!(cluster.jobs(), [job(name)]);
     }

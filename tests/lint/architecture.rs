@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::sync::LazyLock;
 
 use test_support::source::{self, Module, is_within};
@@ -86,7 +87,9 @@ const PURE: &[&str] = &[
 
 /// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
 const WITHOUT_IO: &[&str] = &[
+    "cli::cluster::pod_owner",
     "cli::cluster::select",
+    "cli::commands::opt_in_out::owners",
     "clusters",
     "common::json_array",
     "controller::earlier_role_bindings",
@@ -156,6 +159,7 @@ const NOT_IN_PID_1: &[&str] =
 /// The modules that may talk to the API server.
 const KUBERNETES_CLIENTS: &[&str] = &[
     "cli::commands::opt_in_out",
+    "cli::exit",
     "cli::cluster::api_client",
     "cli::commands::check::fetch",
     "cli::commands::check::production",
@@ -245,6 +249,15 @@ fn only_serve_uses_the_controller() {
         |module| is_in(module, &["cli"]) && !is_in(module, &["cli::commands::serve"]),
         |path| is_in(path, &["controller"]),
     );
+}
+
+/// Either format would show the debug dump that the errors of the Kubernetes client end in.
+#[test]
+fn commands_print_errors_only_through_describe_error() {
+    let search =
+        ["-rnE", r"\{[a-z_]*(error|cause|status)[a-z_]*:#?\??\}", "src/cli", "--include=*.rs", "--exclude=tests.rs"];
+    let found = Command::new("grep").args(search).current_dir(env!("CARGO_MANIFEST_DIR")).output().expect("grep");
+    assert_eq!(found.status.code(), Some(1), "{}", String::from_utf8_lossy(&found.stdout));
 }
 
 #[test]

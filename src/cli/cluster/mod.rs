@@ -5,4 +5,5 @@ mod http_proxy;
 pub mod kubeconfig;
 pub mod leader_pod;
 pub mod observe_health;
+pub mod pod_owner;
 pub mod select;

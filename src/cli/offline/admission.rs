@@ -150,6 +150,9 @@ pub fn build_request(json: &str, namespace: &str, uid: &str) -> Option<String> {
         ("apps/v1", "StatefulSet") => ("apps", "StatefulSet", "statefulsets"),
         ("apps/v1", "Deployment") => ("apps", "Deployment", "deployments"),
         ("apps/v1", "DaemonSet") => ("apps", "DaemonSet", "daemonsets"),
+        ("apps/v1", "ReplicaSet") => ("apps", "ReplicaSet", "replicasets"),
+        ("batch/v1", "CronJob") => ("batch", "CronJob", "cronjobs"),
+        ("batch/v1", "Job") => ("batch", "Job", "jobs"),
         _ => return None,
     };
     let request = json!({

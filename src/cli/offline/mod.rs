@@ -11,4 +11,4 @@ mod pods;
 pub use admission::{AdmissionOutcome, InvalidResponse};
 pub use apply::{AdmissionRecord, AppliedDocument, ApplyError, OfflineCluster, apply_documents};
 pub use clusters::SharedClusters;
-pub use pods::{MAX_PODS, is_finished_or_derived, pods_for_workload};
+pub use pods::{MAX_PODS, is_finished_or_derived, next_pod, pods_for_workload};

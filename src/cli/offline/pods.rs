@@ -28,6 +28,14 @@ pub fn pods_for_workload(workload: &Value) -> Vec<Value> {
     }
 }
 
+/// Returns one pod of a workload, or a bare pod itself. A workload that is scaled to 0 counts too, because an autoscaler may start it at any time.
+pub fn next_pod(mut object: Value) -> Option<Value> {
+    if let Some(replicas) = object.pointer_mut("/spec/replicas") {
+        *replicas = 1.into();
+    }
+    if object["kind"] == "Pod" { Some(object) } else { pods_for_workload(&object).pop() }
+}
+
 /// Whether the object creates no more pods, or is covered by the workload that has created it. A CronJob does not
 /// cover its unfinished Job, because only the Job shows that it lacks a pod.
 pub fn is_finished_or_derived(object: &Value) -> bool {

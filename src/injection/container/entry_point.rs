@@ -7,6 +7,9 @@ use crate::common::config::options::Options;
 use crate::common::diagnostics;
 use crate::injection::verdict::Rejection;
 
+pub const FIX: &str = "add the line `command: [ENTRYPOINT]` to the container, with the image's own entry point; if the image \
+    is an unchanged copy of dkron's, name its repository in the installation's --dkron-mirrors instead";
+
 /// The arguments that go between `dkron-ha-init run --` and the container's own `args`. If the value is `None`, the
 /// wrapper searches the container for the dkron binary.
 pub type EntryPoint<'a> = Sourced<Vec<&'a str>>;
@@ -33,11 +36,35 @@ pub fn resolve<'a>(container: &'a Container<'_>, options: &'a Options) -> Result
             let binary = image::known_binary_path(&container.spec.image);
             Ok(Sourced { value: binary.map(|binary| vec![binary]), source: Source::Image })
         }
-        _ => Err(Rejection {
-            code: diagnostics::UNKNOWN_ENTRY_POINT,
-            path: container.path.clone(),
-            problem: format!("cannot determine the entry point of image {:?}", &*container.spec.image),
-            fix: r#"set `command` or the annotation dkron-ha.io/command, for example to ["dkron","agent"]"#.into(),
-        }),
+        _ => Err(unknown(container)),
+    }
+}
+
+/// Whether the wrapper would run the container's `args` without an entry point that the image may have.
+pub fn may_be_skipped(container: &Container<'_>, options: &Options) -> bool {
+    container.command.is_empty()
+        && options.command.is_none()
+        && !image::is_official(&container.spec.image, options.dkron_mirrors.as_deref())
+}
+
+/// Like [`resolve`], but does not guess. This is for a workload that is being created, changed or opted in. The pods of one
+/// that exists must go on being created.
+///
+/// # Errors
+/// Fails if the entry point is unknown.
+pub fn require_known(container: &Container<'_>, options: &Options) -> Result<(), Rejection> {
+    if container.is_wrapped {
+        return Ok(());
+    }
+    resolve(container, options)?;
+    if may_be_skipped(container, options) { Err(unknown(container)) } else { Ok(()) }
+}
+
+fn unknown(container: &Container<'_>) -> Rejection {
+    Rejection {
+        code: diagnostics::UNKNOWN_ENTRY_POINT,
+        path: container.path.clone(),
+        problem: format!("cannot determine the entry point of image {:?}", &*container.spec.image),
+        fix: FIX.into(),
     }
 }

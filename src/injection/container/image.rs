@@ -36,10 +36,11 @@ pub fn name_contains_dkron(image: &str) -> bool {
 }
 
 /// Whether the image comes from the dkron project, and so has no entry point but dkron. A mirror's name does not show that,
-/// because a team can push its own build under the same name.
-pub fn is_official(image: &str) -> bool {
+/// because a team can push its own build under the same name, so `mirrors` has to declare it.
+pub fn is_official(image: &str, mirrors: Option<&str>) -> bool {
     let (repository, _) = split_reference(image);
-    repository == "registry.gitlab.com/distribworks/dkron-pro"
+    mirrors.is_some_and(|mirrors| mirrors.split(',').any(|mirror| split_reference(mirror).0 == repository))
+        || repository == "registry.gitlab.com/distribworks/dkron-pro"
         || OFFICIAL_REPOSITORIES.contains(&repository.strip_suffix("-pro").unwrap_or(repository))
 }
 

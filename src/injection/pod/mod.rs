@@ -88,6 +88,7 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     if owner == Owner::None {
         labels::validate(&metadata.labels, &Pointer::new("/metadata/labels")).or_reject()?;
         workload.validate_resources().or_reject()?;
+        entry_point::require_known(&workload.container, &workload.options).or_reject()?;
     }
     let is_reinjection = workload.container.is_wrapped && metadata.annotations.get(annotation::STATUS).is_some();
     if is_reinjection && let Some(role) = role::previously_injected(&workload.container) {

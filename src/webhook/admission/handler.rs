@@ -122,7 +122,9 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
     let kind = match (&*request.kind.group, &*request.kind.version, &*request.kind.kind) {
         ("", "v1", "Pod") => Some(Kind::Pod),
         ("apps", "v1", "StatefulSet") => Some(Kind::StatefulSet),
-        ("apps", "v1", "Deployment" | "DaemonSet") => Some(Kind::OtherWorkload),
+        ("apps", "v1", "Deployment" | "DaemonSet" | "ReplicaSet") | ("batch", "v1", "CronJob" | "Job") => {
+            Some(Kind::OtherWorkload)
+        }
         ("", "v1", "Namespace") => Some(Kind::Namespace),
         _ => None,
     };

@@ -39,15 +39,25 @@ fn a_readiness_probe_that_selects_the_leader_is_kept() {
 }
 
 #[test]
-fn only_an_official_image_is_assumed_to_have_no_entry_point_of_its_own() {
-    let warns = |image: &str, command: Value| {
+fn an_entry_point_that_may_be_skipped_is_refused() {
+    let is_refused = |image: &str, changes: Value| {
         let mut pod = dkron_pod("dkron-0", &["agent", "--server"]);
-        json_patch::merge(&mut pod["spec"]["containers"][0], &json!({"image": image, "command": command}));
-        inject_object(&pod).stderr.contains("DKHA-120")
+        pod["spec"]["containers"][0]["image"] = image.into();
+        json_patch::merge(
+            &mut pod["spec"]["containers"][0],
+            &changes["container"].as_object().cloned().unwrap_or_default().into(),
+        );
+        pod["metadata"]["annotations"] = changes["annotations"].clone();
+        inject_object(&pod).stderr.contains("DKHA-006")
     };
-    assert!(warns("registry.example/dkron/dkron:4.1.2", Value::Null));
-    assert!(!warns("registry.example/dkron/dkron:4.1.2", json!(["/entrypoint.sh"])));
-    assert!(!warns("docker.io/dkron/dkron:4.1.2", Value::Null));
+    let mirror = "registry.example:5000/dkron/dkron:4.1.2";
+    let declared = |repositories: &str| json!({"annotations": {"dkron-ha.io/dkron-mirrors": repositories}});
+    assert!(is_refused(mirror, json!({})));
+    assert!(is_refused(mirror, json!({"container": {"args": ["dkron", "agent", "--server"]}})));
+    assert!(is_refused(mirror, declared("registry.example:5000/dkron")));
+    assert!(!is_refused(mirror, declared("a.example/dkron, registry.example:5000/dkron/dkron")));
+    assert!(!is_refused(mirror, json!({"container": {"command": ["/entrypoint.sh"]}})));
+    assert!(!is_refused("docker.io/dkron/dkron:4.1.2", json!({})));
 }
 
 #[test]

@@ -9,9 +9,12 @@ use crate::{default_options, list_at, only_object_of_kind, options_with_cert_fil
 /// The webhook that keeps a namespace from losing its label.
 const NAMESPACES_WEBHOOK: &str = "namespaces.dkron-ha.io";
 
+/// The webhook that checks a namespace as it gets its label.
+const OPT_IN_WEBHOOK: &str = "opt-in.dkron-ha.io";
+
 /// The webhooks for pods and workloads.
 pub fn webhooks(options: &InstallOptions) -> Vec<Value> {
-    all_webhooks(options).into_iter().filter(|webhook| webhook["name"] != NAMESPACES_WEBHOOK).collect()
+    all_webhooks(options).into_iter().filter(|webhook| webhook["rules"][0]["scope"] == "Namespaced").collect()
 }
 
 fn all_webhooks(options: &InstallOptions) -> Vec<Value> {
@@ -21,7 +24,7 @@ fn all_webhooks(options: &InstallOptions) -> Vec<Value> {
 /// The webhook that only warns about images that have dkron in their name but are not recognised as dkron.
 const WARNING_ONLY_WEBHOOK: &str = "unrecognised.dkron-ha.io";
 
-/// The webhook that only warns about servers in a Deployment or DaemonSet.
+/// The webhook that checks the workloads that are not StatefulSets.
 const WORKLOADS_WEBHOOK: &str = "workloads.dkron-ha.io";
 
 /// Fields that the API server defaults. Omitting one would show up as drift between the manifest and the live object.
@@ -45,8 +48,9 @@ fn every_field_with_a_server_side_default_is_explicit() {
             assert!(webhook.pointer(field).is_some(), "{} does not set {field}", webhook["name"]);
         }
         assert_eq!(webhook["admissionReviewVersions"], json!(["v1"]));
-        // An outage of dkron-ha must not block workloads that would only have received a warning.
-        let only_warns = webhook["name"] == WARNING_ONLY_WEBHOOK || webhook["name"] == WORKLOADS_WEBHOOK;
+        // An outage of dkron-ha must not block workloads that it would not have changed.
+        let only_warns =
+            [WARNING_ONLY_WEBHOOK, WORKLOADS_WEBHOOK, OPT_IN_WEBHOOK].iter().any(|name| webhook["name"] == *name);
         assert_eq!(webhook["failurePolicy"], if only_warns { "Ignore" } else { "Fail" });
         assert_eq!(webhook["matchPolicy"], "Equivalent");
         assert_eq!(webhook["sideEffects"], "None");
@@ -74,6 +78,7 @@ fn webhooks_have_unique_names_in_the_dkron_ha_domain() {
             WARNING_ONLY_WEBHOOK,
             WORKLOADS_WEBHOOK,
             NAMESPACES_WEBHOOK,
+            OPT_IN_WEBHOOK,
         ]
     );
 }
@@ -82,7 +87,8 @@ fn webhooks_have_unique_names_in_the_dkron_ha_domain() {
 fn matches_only_pod_creation_and_stateful_set_creation_or_update() {
     for webhook in webhooks(&default_options()) {
         if webhook["name"] == WORKLOADS_WEBHOOK {
-            assert_eq!(webhook["rules"][0]["resources"], json!(["deployments", "daemonsets"]));
+            assert_eq!(webhook["rules"][0]["resources"], json!(["deployments", "daemonsets", "replicasets"]));
+            assert_eq!(webhook["rules"][1]["resources"], json!(["cronjobs", "jobs"]));
             continue;
         }
         let only_warns = webhook["name"] == WARNING_ONLY_WEBHOOK;

@@ -74,7 +74,7 @@ impl Cluster {
     async fn restore(&self, jobs: &Value) -> Created {
         let writer = Writer { dkron: self, distance: Distance::Remote, progress: &Progress::default() };
         let existing = restore::list(self).await.expect("a listing");
-        let result = restore::restore_manually(&writer, &file(jobs), existing, now()).await;
+        let result = restore::restore_manually(&writer, &file(jobs), existing, Origin::File { now: now() }).await;
         result.expect("a restore").created.expect("a first pass")
     }
 

@@ -120,6 +120,8 @@ fn messages_without_an_example() -> BTreeSet<String> {
         set["spec"]["replicas"] = json!(1);
         set
     };
+    let mut own_build = pod_of_set();
+    own_build["spec"]["containers"][0]["image"] = json!("registry.example/dkron:1");
     let namespace = |label| json!({"kind": "Namespace", "metadata": {"labels": {"dkron-ha.io/injection": label}}});
     let objects = [
         (namespace("disabled"), namespace("enabled")),
@@ -127,6 +129,7 @@ fn messages_without_an_example() -> BTreeSet<String> {
         (set("image", "", servers), injected),
         (set("image", "long", oversized), Value::Null),
         (pod_of_set(), Value::Null),
+        (own_build, Value::Null),
         (set("image", "", container(&["agent", "--server"])), Value::Null),
         (set("dkron-ha.io/initial-cluster-size", "3", sized), Value::Null),
     ];

@@ -323,8 +323,9 @@ webhooks:
   sideEffects: None
   reinvocationPolicy: Never
   timeoutSeconds: 3
-# This webhook receives the Deployments and DaemonSets that may run dkron servers, set a node name, or have other
-# containers. It changes nothing, and only returns warnings. Its failurePolicy is Ignore for the same reason.
+# This webhook receives the other workloads that may run dkron servers, set a node name, have other containers, or rely on the
+# entry point of an image that is not dkron's own. It changes nothing. It rejects an unknown entry point, and otherwise only
+# returns warnings. Its failurePolicy is Ignore for the same reason.
 - name: workloads.dkron-ha.io
   admissionReviewVersions:
   - v1
@@ -342,6 +343,18 @@ webhooks:
     resources:
     - deployments
     - daemonsets
+    - replicasets
+    operations:
+    - CREATE
+    - UPDATE
+    scope: Namespaced
+  - apiGroups:
+    - batch
+    apiVersions:
+    - v1
+    resources:
+    - cronjobs
+    - jobs
     operations:
     - CREATE
     - UPDATE
@@ -367,18 +380,24 @@ webhooks:
       - "false"
   matchPolicy: Equivalent
   matchConditions:
+  # An existing Deployment or CronJob must go on getting its pods.
+  - name: dkron-ha.io/not-derived
+    expression: "!(request.kind.kind in ['ReplicaSet', 'Job'] && has(object.metadata.ownerReferences))"
   - name: dkron-ha.io/template-changed
-    expression: request.operation == 'CREATE' || object.spec.template != oldObject.spec.template
+    expression: >-
+      request.operation == 'CREATE' ||
+      object.spec.?jobTemplate.spec.orValue(object.spec).template != oldObject.spec.?jobTemplate.spec.orValue(oldObject.spec).template
   - name: dkron-ha.io/may-run-dkron
     expression: >-
-      object.spec.template.?metadata.?labels[?'dkron-ha.io/inject'].orValue('') == 'true' || object.spec.template.spec.containers.exists(c,
-      ([c.?image.orValue('')] + c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('dkron')))
+      [object.spec.?jobTemplate.spec.orValue(object.spec).template].exists(t, t.?metadata.?labels[?'dkron-ha.io/inject'].orValue('') == 'true' ||
+      t.spec.containers.exists(c, ([c.?image.orValue('')] + c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('dkron'))))
   - name: dkron-ha.io/may-need-a-warning
     expression: >-
-      object.spec.template.?metadata.?annotations[?'dkron-ha.io/role'].orValue('') == 'server' || object.spec.template.spec.containers.exists(c,
-      (c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('--server') || word.contains('--node-name')) ||
-      c.?env.orValue([]).exists(v, v.name in ['DKRON_SERVER', 'DKRON_NODE_NAME'])) || size(object.spec.template.spec.containers) > 1 ||
-      object.spec.template.spec.?initContainers.orValue([]).exists(c, has(c.restartPolicy))
+      [object.spec.?jobTemplate.spec.orValue(object.spec).template].exists(t, t.?metadata.?annotations[?'dkron-ha.io/role'].orValue('') == 'server' ||
+      t.spec.containers.exists(c, (c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('--server') || word.contains('--node-name')) ||
+      c.?env.orValue([]).exists(v, v.name in ['DKRON_SERVER', 'DKRON_NODE_NAME']) ||
+      (!has(c.command) && !c.?image.orValue('').matches(r'^(docker\.io/)?dkron/dkron([:@]|$)'))) ||
+      size(t.spec.containers) > 1 || t.spec.?initContainers.orValue([]).exists(c, has(c.restartPolicy)))
   failurePolicy: Ignore
   sideEffects: None
   reinvocationPolicy: Never
@@ -432,6 +451,54 @@ webhooks:
   - name: dkron-ha.io/not-an-opt-out
     expression: request.?options.?fieldManager.orValue('') != 'dkron-ha-opt-out'
   failurePolicy: Fail
+  sideEffects: None
+  reinvocationPolicy: Never
+  timeoutSeconds: 3
+# This webhook receives the update with which a namespace gets its label, and refuses it if the entry point of a running dkron
+# pod is unknown. Its failurePolicy is Ignore, so that namespaces can be managed while dkron-ha is down.
+- name: opt-in.dkron-ha.io
+  admissionReviewVersions:
+  - v1
+  clientConfig:
+    service:
+      name: dkron-ha
+      namespace: dkron-ha
+      path: /mutate
+      port: 443
+  rules:
+  - apiGroups:
+    - ""
+    apiVersions:
+    - v1
+    resources:
+    - namespaces
+    operations:
+    - UPDATE
+    scope: Cluster
+  namespaceSelector:
+    matchExpressions:
+    - key: dkron-ha.io/injection
+      operator: In
+      values:
+      - enabled
+    - key: kubernetes.io/metadata.name
+      operator: NotIn
+      values:
+      - kube-system
+      - kube-public
+      - kube-node-lease
+      - dkron-ha
+  objectSelector:
+    matchExpressions:
+    - key: dkron-ha.io/injection
+      operator: NotIn
+      values:
+      - enabled
+  matchPolicy: Equivalent
+  matchConditions:
+  - name: dkron-ha.io/not-being-deleted
+    expression: "!has(oldObject.metadata.deletionTimestamp)"
+  failurePolicy: Ignore
   sideEffects: None
   reinvocationPolicy: Never
   timeoutSeconds: 3

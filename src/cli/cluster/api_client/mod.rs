@@ -9,7 +9,7 @@ mod response;
 
 use std::time::Duration;
 
-use hyper::header::CONTENT_TYPE;
+use hyper::header::{CONTENT_TYPE, WARNING};
 use hyper::{Method, Request};
 use kube::api::DynamicObject;
 use kube::{Client, Resource as _};
@@ -37,6 +37,32 @@ pub async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> ApiResult<
 /// Returns what the API server would store if `object` were created in `namespace`.
 pub async fn dry_run_create<T: DeserializeOwned>(client: &Client, namespace: &str, object: &Value) -> ApiResult<T> {
     send(client, Method::POST, &format!("{}?dryRun=All", collection_path(object, namespace)), object).await
+}
+
+/// The answer to a dry run.
+pub struct DryRun<T> {
+    pub result: ApiResult<T>,
+    /// What kubectl would print as warnings.
+    pub warnings: Vec<String>,
+}
+
+/// Like [`dry_run_create`].
+pub async fn dry_run_with_warnings<T: DeserializeOwned>(client: &Client, namespace: &str, object: &Value) -> DryRun<T> {
+    let (path, mut warnings) = (format!("{}?dryRun=All", collection_path(object, namespace)), Vec::new());
+    let send = async {
+        let request = build_request(Method::POST, &path, object.to_string().into()).map_err(kube::Error::HttpError)?;
+        let response = client.send(request.map(Into::into)).await?;
+        // The API server writes each as `299 - "TEXT"`, and escapes only quotes and backslashes.
+        let quoted = response.headers().get_all(WARNING).iter().filter_map(|it| it.as_bytes().strip_prefix(b"299 - "));
+        warnings.extend(quoted.filter_map(|text| serde_json::from_slice::<String>(text).ok()));
+        let (is_success, body) = (response.status().is_success(), response.into_body().collect_bytes().await?);
+        if is_success {
+            return serde_json::from_slice(&body).map_err(kube::Error::SerdeError);
+        }
+        Err(serde_json::from_slice(&body).map_or_else(kube::Error::SerdeError, kube::Error::Api))
+    };
+    let result = within(REQUEST_TIMEOUT, send).await.map_err(Into::into);
+    DryRun { result, warnings }
 }
 
 /// Returns the API path for objects of the same kind as `object`. An empty `namespace` means cluster scope.

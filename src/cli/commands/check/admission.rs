@@ -127,6 +127,15 @@ pub fn check_pod_dry_run(response: ApiResult<Pod>, pod_exists: bool) -> Findings
     }
 }
 
+/// The webhook knows the installation's mirrors, so its warning decides. Such a workload runs, but cannot be changed.
+pub fn find_skipped_entry_point(title: &str, warnings: &[String]) -> Vec<Fault> {
+    let code = diagnostics::ENTRY_POINT_SKIPPED;
+    let problem = format!("{title} runs without its image's own entry point, and a change to its workload is refused");
+    let fix = "add `command: [ENTRYPOINT]` to the container, or install dkron-ha with --dkron-mirrors";
+    let found = warnings.iter().find(|warning| warning.starts_with(&code.to_string()));
+    found.map(|_| Fault::new(code, problem, fix)).into_iter().collect()
+}
+
 /// Checks whether the API server can call the webhook, given its response to creating a dkron pod as a dry run. If the
 /// pod was rejected for another reason, returns an error, which makes the check's outcome unknown.
 pub fn check_webhook_responds(response: ApiResult<Pod>) -> Findings {

@@ -22,7 +22,8 @@ use tokio::join;
 
 use crate::cli::cluster::api_client::collections::{Collection, Collections};
 use crate::cli::cluster::api_client::{
-    self, ApiError, ApiResult, PodProxy, collection_path, dry_run_create, get, list, list_in, parse_items, send,
+    self, ApiError, ApiResult, DryRun, PodProxy, collection_path, dry_run_create, dry_run_with_warnings, get, list,
+    list_in, parse_items, send,
 };
 use crate::cli::cluster::observe_health::{self, SETTLE_TIME};
 use crate::cli::cluster::select::find_clusters;
@@ -316,12 +317,13 @@ async fn check_clusters(
 async fn check_admission(client: &Client, snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<CheckResult> {
     let name = snapshot.name;
     let check = async |admission::TestPod { title, manifest, exists }| {
+        let DryRun { result, warnings } = dry_run_with_warnings(client, name, &manifest).await;
         let result = CheckResult::new(
             format!("{name}: {title} passes the webhook, quotas and policies"),
             format!("{name}: {title} would be rejected or left uninjected"),
-            admission::check_pod_dry_run(dry_run_create(client, name, &manifest).await, exists),
+            admission::check_pod_dry_run(result, exists),
         );
-        result.in_namespace(name, ADMISSION_TOPIC)
+        result.with_warnings(admission::find_skipped_entry_point(&title, &warnings)).in_namespace(name, ADMISSION_TOPIC)
     };
     stream::iter(admission::test_pods(snapshot, sets)).map(check).buffered(MAX_CONCURRENT_PODS).collect().await
 }

@@ -15,6 +15,7 @@ use super::request::{POLL_INTERVAL, Posted, wait_until_checked};
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::cli::exit::describe_error;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
 use crate::common::job_error::JobError;
@@ -42,7 +43,8 @@ pub struct Start {
 pub async fn run(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<Start> {
     let mut start = start(client, set, name, force).await?;
     if let Err(error) = record(client, set, name, start.execution.as_ref().map(Execution::dispatched_at)).await {
-        start.message = format!("{}\nThe list of missed runs may not show this start: {error:#}", start.message);
+        start.message =
+            format!("{}\nThe list of missed runs may not show this start: {}", start.message, describe_error(&error));
     }
     Ok(start)
 }

@@ -16,6 +16,7 @@ use super::request::{POLL_INTERVAL, wait_until_checked};
 use super::{flag_place, missed, place};
 use crate::cli::cluster::api_client::ApiError;
 use crate::cli::cluster::leader_pod::find_leader_pod;
+use crate::cli::exit::describe_error;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS};
 use crate::common::job_error::JobError;
@@ -196,7 +197,7 @@ impl PauseTarget {
                 Err(error) if Timestamp::now() > deadline => {
                     bail!(JobError::new(
                         RUN_IN_PROGRESS,
-                        format!("{error:#}, and the time of --for is over; the jobs stay paused")
+                        format!("{}, and the time of --for is over; the jobs stay paused", describe_error(&error))
                     ));
                 }
                 result => was_idle = result.is_ok(),

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::cli::exit::describe_error;
 use crate::common::diagnostics::RUNS_NOT_CHECKED;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -86,7 +87,7 @@ impl<'a> Posted<'a> {
             _ = hangup.recv(), if !is_under_nohup => Err(anyhow!("the terminal was closed")),
         };
         self.withdraw().await;
-        result.map_err(|error| anyhow!("{error:#}; it is safe to repeat the command"))
+        result.map_err(|error| anyhow!("{}; it is safe to repeat the command", describe_error(&error)))
     }
 
     /// Makes sure that the leader has the request, and returns its reply if it has one yet.

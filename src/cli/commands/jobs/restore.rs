@@ -16,6 +16,7 @@ use crate::job_backup::check::check_keys;
 use crate::job_backup::definition::JobSummary;
 use crate::job_backup::file::{self, FileJob};
 use crate::job_backup::pause::Mark;
+use crate::job_backup::plan::Origin;
 use crate::job_backup::plan::Rejected;
 use crate::job_backup::restore::{self, Created, ManualRestore};
 
@@ -39,7 +40,9 @@ pub async fn from_files(
         };
         let detail = format!("found {} jobs; {advice}", existing.jobs.len());
         ensure!(allow_existing || existing.jobs.is_empty(), JobError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
-        let result = Box::pin(restore::restore_manually(writer, &wanted, existing, Timestamp::now())).await;
+        let result =
+            Box::pin(restore::restore_manually(writer, &wanted, existing, Origin::File { now: Timestamp::now() }))
+                .await;
         result.context("the restore was interrupted")
     })
     .await?;

@@ -30,7 +30,7 @@ impl Changes {
     pub async fn plan(client: &Client, observed: &Observed) -> anyhow::Result<Self> {
         let is_in = observed.direction() == Direction::In;
         let mut changes = Self::of_sets(client, observed.direction(), Vec::new());
-        changes.relabels_namespace = observed.is_opted_in != is_in && (is_in || !observed.keeps_namespace_label);
+        changes.relabels_namespace = observed.relabels_namespace();
         if is_in {
             for set in observed.sets().filter(|set| set.metadata.has_opted_out()) {
                 let mut change = SetChange::read(client, set.metadata.name()).await?;

@@ -8,20 +8,27 @@
 //! | --- | --- | --- |
 //! | `steps` | what to do next | no |
 //! | `quiet_moment` | when to replace a pod, and which runs that has cost | no |
+//! | `owners` | how the owner of an agent would have it replaced | no |
 //! | `observe` | reads the pods, and asks dkron about them | yes |
 //! | `preflight` | what speaks against beginning | yes |
+//! | `next_pods`, `needed_objects` | the dry runs of all that will have to be created | yes |
 //! | `changes` | the changes to labels and StatefulSets | yes |
 //! | `set_change` | changes one StatefulSet, and holds its rollout | yes |
 //! | `procedure` | makes the changes, and takes one step after the other | yes |
 //! | `replace` | replaces one pod, and compares the jobs afterwards | yes |
+//! | `removal` | evicts or deletes a pod, or restarts its owner | yes |
 //! | `records` | the Secret with the saved jobs, and the records of an earlier opt-in | yes |
 
 pub(super) mod changes;
+mod needed_objects;
+mod next_pods;
 pub(super) mod observe;
+mod owners;
 pub(super) mod preflight;
 pub(super) mod procedure;
 mod quiet_moment;
 mod records;
+mod removal;
 mod replace;
 pub(super) mod set_change;
 pub(super) mod steps;
@@ -72,15 +79,23 @@ impl OptInOut {
             let steps = Box::pin(preflight::describe(&client, &observed)).await?;
             let plan = format!("Cluster: {}/{}\n{changes}{steps}", client.default_namespace(), observed.name());
             io::stdout().write_all(plan.lines().map(|line| wrap(line, "")).collect::<String>().as_bytes())?;
-            let objections = Box::pin(preflight::find_objections(&client, &observed)).await?;
-            for (kind, texts) in [("Warning", &changes.warnings), ("Objection", &objections)] {
+            let (objections, pods, objects) = tokio::join!(
+                Box::pin(preflight::find_objections(&client, &observed)),
+                Box::pin(next_pods::prove(&client, &observed)),
+                Box::pin(needed_objects::find_objections(&client, &observed)),
+            );
+            let pods = pods?;
+            let objections = [objections?, pods.objections, objects].concat();
+            for (kind, texts) in
+                [("Warning", &[&changes.warnings[..], &pods.warnings].concat()), ("Objection", &objections)]
+            {
                 texts.iter().try_for_each(|text| write!(io::stderr(), "{}", wrap(&format!("{kind}: {text}"), "")))?;
             }
             let refusal = JobError::new(CANNOT_OPT, "nothing was changed; remove the objections, or pass --force");
             ensure!(objections.is_empty() || self.force, refusal);
+            // A refusal of the last change must not leave the first ones behind.
+            Box::pin(changes.apply(&client, observed.name(), true)).await?;
             if !self.dry_run {
-                // A refusal of the last change must not leave the first ones behind.
-                Box::pin(changes.apply(&client, observed.name(), true)).await?;
                 ensure!(self.yes || confirm()?, "nothing was changed");
                 self.procedure.carry_out(&client, &observed, &changes).await?;
             }

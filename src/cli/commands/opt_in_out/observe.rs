@@ -1,5 +1,7 @@
 //! Reads the pods of a cluster, and asks dkron which of them are its members.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, bail};
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -7,21 +9,26 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Client, ResourceExt as _};
 use serde::de::IgnoredAny;
+use serde_json::Value;
 use tokio::time::timeout;
 
+use super::owners::{Manner, Owners};
 use super::records::{self, Saved};
 use super::steps::{Direction, Goal, Node, Progress, Step};
 use crate::cli::cluster::api_client::{self, POD_TIMEOUT, PodProxy, list_in};
 use crate::cli::cluster::select::{find_clusters, find_dkron_sets, select};
-use crate::clusters::{DkronSet, NamespaceObjects, NextPods};
+use crate::clusters::{DkronSet, NamespaceObjects, NextPods, objects};
 use crate::common::config::options::{Role, Storage};
 use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::label;
 use crate::dkron::Dkron;
-use crate::dkron::types::Member;
+use crate::dkron::types::{Member, Tags};
 use crate::injection::Profile;
+
+/// The Serf tag that tells the members apart, whichever names and addresses they have.
+const RPC_ADDRESS: &str = "rpc_addr";
 
 #[expect(clippy::struct_excessive_bools, reason = "these are independent observations")]
 pub struct Observed {
@@ -43,6 +50,11 @@ pub struct Observed {
     pub has_held_agents: bool,
     /// The namespace's other pods that run dkron.
     pub bystanders: Vec<Pod>,
+    /// Why some agents are among the bystanders.
+    pub reasons_to_leave: BTreeSet<String>,
+    /// The Services and the budget that the cluster needs while it is injected.
+    pub cluster_objects: Vec<Value>,
+    cluster_names: Vec<String>,
     pub saved: Option<Saved>,
 }
 
@@ -50,9 +62,11 @@ impl Observed {
     pub async fn read(client: &Client, set: Option<&str>, goal: Goal) -> anyhow::Result<Self> {
         let namespace = client.default_namespace();
         let path = format!("/api/v1/namespaces/{namespace}");
-        let (object, sets, mut pods) = tokio::try_join!(
+        let (object, sets, deployments, daemon_sets, mut pods) = tokio::try_join!(
             api_client::get::<Namespace>(client, &path),
             list_in::<StatefulSet>(client, namespace, ""),
+            list_in(client, namespace, ""),
+            list_in(client, namespace, ""),
             list_in::<Pod>(client, namespace, ""),
         )?;
         pods.retain(|pod| !pod.has_finished());
@@ -82,15 +96,18 @@ impl Observed {
             has_remaining_agents: false,
             has_held_agents: false,
             bystanders: Vec::new(),
+            reasons_to_leave: BTreeSet::new(),
+            cluster_objects: objects::all(namespace, &cluster),
+            cluster_names: clusters.iter().map(|cluster| cluster.name.to_owned()).collect(),
             saved: None,
         };
         observed.add_changed_agent_sets(&find_dkron_sets(namespace_objects));
-        let members = observed.ask_servers(client).await?;
+        let (members, saved) = tokio::try_join!(observed.ask_servers(client), records::read(client, name))?;
+        observed.saved = saved;
+        let owners = Owners { sets: &sets, deployments: &deployments, daemon_sets: &daemon_sets };
         for pod in pods.iter().filter(|pod| !pod.metadata.has_opted_out() && pod.metadata.owning_set() != Some(name)) {
-            let owner = pod.metadata.owning_set().and_then(|name| find_by_name(&sets, name));
-            observed.add_other_pod(pod, owner, &members, clusters.len() == 1);
+            observed.add_other_pod(pod, owners, &members);
         }
-        observed.saved = records::read(client, name).await?;
         Ok(observed)
     }
 
@@ -117,7 +134,11 @@ impl Observed {
         };
         let leaders_jobs = leader.and_then(|(_, answer)| answer.jobs);
         let describe = |(pod, answer): (&Pod, &Answer)| {
-            let node = describe(pod, Some(&self.set), &members);
+            // A server may advertise the address of a Service, so it is asked who it is.
+            let is_member = |member: &&Member| {
+                answer.address.is_some() && member.tags.get(RPC_ADDRESS) == answer.address.as_deref()
+            };
+            let node = describe(pod, Some(&self.set), members.iter().filter(|it| it.is_alive()).find(is_member));
             let is_new = node.is_injected == (self.direction() == Direction::In);
             let follows = answer.jobs.is_some() && (!is_new || answer.jobs == leaders_jobs);
             Node { is_server: true, is_leader: answer.leads, is_healthy: node.is_healthy && follows, ..node }
@@ -126,9 +147,23 @@ impl Observed {
         Ok(members)
     }
 
-    fn add_other_pod(&mut self, pod: &Pod, owner: Option<&StatefulSet>, members: &[Member], is_only_cluster: bool) {
+    fn add_other_pod(&mut self, pod: &Pod, owners: Owners<'_>, members: &[Member]) {
         let Some(profile) = Profile::of(pod) else { return };
-        let (node, is_in) = (describe(pod, owner, members), self.direction() == Direction::In);
+        let owner = pod.metadata.owning_set().and_then(|name| find_by_name(owners.sets, name));
+        // A member whose pod was replaced stays alive for some seconds, and a StatefulSet gives the new pod the same name.
+        let is_named =
+            |member: &Member| member.name == pod.metadata.name() && (owner.is_none() || pod.metadata.is_injected());
+        let member = members.iter().find(|member| member.is_alive() && (member.addr == pod.ip() || is_named(member)));
+        let is_settled = |since| Timestamp::now().duration_since(since) >= owners.min_ready(pod);
+        let is_available = pod.is_ready() && pod.readiness_changed_at().is_none_or(is_settled);
+        let node = describe(pod, owner, member);
+        let node = Node {
+            manner: owners.manner(pod),
+            min_ready: owners.min_ready(pod),
+            is_healthy: node.is_healthy && is_available,
+            ..node
+        };
+        let (is_in, is_only_cluster) = (self.direction() == Direction::In, self.cluster_names.len() == 1);
         let is_recreated = pod.metadata.controller().is_some_and(|owner| owner.kind != "Job");
         let is_agent = profile.role == Some(Role::Agent) || (profile.role.is_none() && owner.is_none());
         // A plain agent that is no member before the opt-in belongs elsewhere, or cannot join.
@@ -138,7 +173,11 @@ impl Observed {
         if is_in && owner.is_some_and(|set| set.metadata.has_opted_out() && !set.metadata.is_rollout_held()) {
             return;
         }
-        if is_own_agent && (is_in || !self.keeps_namespace_label) {
+        let is_replaced = is_own_agent && (is_in || !self.keeps_namespace_label);
+        if is_replaced && let Manner::Leave(reason) = node.manner {
+            self.reasons_to_leave.extend((node.is_injected != is_in).then_some(reason));
+            self.bystanders.push(pod.clone());
+        } else if is_replaced {
             let is_listed = |set: &&StatefulSet| find_by_name(&self.agent_sets, set.metadata.name()).is_some();
             let new_set = owner.filter(|set| !is_listed(set)).cloned();
             self.agent_sets.extend(new_set);
@@ -161,6 +200,17 @@ impl Observed {
     /// The StatefulSets of the servers and of the agents.
     pub fn sets(&self) -> impl Iterator<Item = &StatefulSet> {
         [&self.set].into_iter().chain(&self.agent_sets)
+    }
+
+    pub fn is_cluster(&self, name: &str) -> bool {
+        self.cluster_names.iter().any(|cluster| cluster == name)
+    }
+
+    pub fn relabels_namespace(&self) -> bool {
+        match self.direction() {
+            Direction::In => !self.is_opted_in,
+            Direction::Out => self.is_opted_in && !self.keeps_namespace_label,
+        }
     }
 
     /// Whether the labels give new pods the wanted kind.
@@ -190,7 +240,11 @@ impl Observed {
     }
 
     pub fn has_only_plain_servers(&self) -> bool {
-        self.leader().is_some() && !self.nodes.iter().any(|node| node.is_server && node.is_injected)
+        self.leader().is_some() && !self.has_injected_server()
+    }
+
+    pub fn has_injected_server(&self) -> bool {
+        self.nodes.iter().any(|node| node.is_server && node.is_injected)
     }
 
     pub fn leader(&self) -> Option<&Pod> {
@@ -213,11 +267,7 @@ impl Observed {
     }
 }
 
-fn describe(pod: &Pod, owner: Option<&StatefulSet>, members: &[Member]) -> Node {
-    // A member whose pod was replaced stays alive for some seconds under the same name.
-    let advertises_a_service = |member: &Member| pod.metadata.is_injected() && member.name == pod.metadata.name();
-    let member =
-        members.iter().find(|member| member.is_alive() && (member.addr == pod.ip() || advertises_a_service(member)));
+fn describe(pod: &Pod, owner: Option<&StatefulSet>, member: Option<&Member>) -> Node {
     let is_ready = !pod.metadata.is_injected() || pod.is_ready() || pod.is_ready_only_as_leader();
     Node {
         pod: pod.name_any(),
@@ -240,15 +290,21 @@ struct Answer {
     leads: bool,
     /// The number of its jobs, if it knows a leader.
     jobs: Option<usize>,
+    /// The address at which the other members call it.
+    address: Option<String>,
 }
 
 impl Answer {
     async fn read(client: &Client, pod: &Pod) -> Self {
         let proxy = PodProxy::to_dkron(client, pod);
         let read = async {
-            proxy.get::<IgnoredAny>("/v1/leader").await.ok()?;
-            let leads = proxy.is_leader().await && Dkron(&proxy).is_scheduler_running().await.ok()? != Some(false);
-            Some(Self { leads, jobs: Dkron(&proxy).count_jobs().await.ok() })
+            let (dkron, (has_leader, is_leader)) =
+                (Dkron(&proxy), tokio::join!(proxy.get::<IgnoredAny>("/v1/leader"), proxy.is_leader()));
+            has_leader.ok()?;
+            let leads = is_leader && dkron.is_scheduler_running().await.ok()? != Some(false);
+            let (jobs, tags) = tokio::join!(dkron.count_jobs(), dkron.own_tags());
+            let address = tags.ok().and_then(|tags: Tags| tags.get(RPC_ADDRESS).map(str::to_owned));
+            Some(Self { leads, jobs: jobs.ok(), address })
         };
         timeout(2 * POD_TIMEOUT, read).await.ok().flatten().unwrap_or_default()
     }

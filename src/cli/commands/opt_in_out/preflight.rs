@@ -10,25 +10,26 @@ use k8s_openapi::api::authorization::v1::ResourceAttributes;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Api, Client};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::observe::Observed;
+use super::owners::Manner;
 use super::steps::Direction;
-use super::{POLL_INTERVAL, quiet_moment};
+use super::{POLL_INTERVAL, quiet_moment, removal};
 use crate::cli::cluster::api_client::{PodProxy, dry_run_create};
 use crate::cli::commands::check::admission::{check_pod_dry_run, sample_pod};
 use crate::cli::commands::check::fetch::review_access;
-use crate::cli::commands::uninject::dependents::{check_live_agents, check_live_policies, find_waiting_jobs};
+use crate::cli::commands::uninject::dependents::{check_live_agents, check_live_policies, find_disabled_jobs};
 use crate::cli::commands::uninject::policies::INJECTED_LABELS;
 use crate::cli::offline::pods_for_workload;
-use crate::common::config::settings::Settings;
 use crate::common::k8s::metadata::MetadataExt;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{label, object};
 use crate::common::text::list_names;
 use crate::dkron::Dkron;
-use crate::injection::{Decision, Engine, Kind, KnownCluster, NoClusters};
+use crate::injection::KnownCluster;
+use crate::injection::uninject::uses_leader_last;
 use crate::job_backup::source::JobSource;
 use crate::job_backup::store::{self, Version};
 
@@ -45,7 +46,10 @@ pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<St
         .progress()
         .queue()
         .into_iter()
-        .map(|node| node.pod.clone() + if node.is_leader { " (the leader)" } else { "" })
+        .map(|node| match &node.manner {
+            Manner::Restart(rollout) => format!("{} (in a rollout of {})", node.pod, rollout.name),
+            _ => node.pod.clone() + if node.is_leader { " (the leader)" } else { "" },
+        })
         .collect();
     if !queue.is_empty() {
         writeln!(plan, "Replace these pods, one at a time and each at a quiet moment: {}.", queue.join(", "))?;
@@ -68,6 +72,9 @@ pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<St
             "These pods are left running, but will be {} when they are next created: {others}.",
             direction.kind_of_pod()
         )?;
+    }
+    for reason in &observed.reasons_to_leave {
+        writeln!(plan, "Replace the other agents yourself: {reason}.")?;
     }
     if let Some(leader) = observed.leader() {
         let (proxy, now) = (PodProxy::to_dkron(client, leader), Timestamp::now());
@@ -98,35 +105,64 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
     if observed.saved.is_none() && observed.leader().is_none() {
         objections.push("the cluster has no leader that answers, so its jobs cannot be saved".into());
     }
-    objections.extend(find_jobs_only_in_backup(client, observed).await?);
+    let (only_in_backup, protections) =
+        tokio::join!(find_jobs_only_in_backup(client, observed), find_protections(client, observed));
+    objections.extend(only_in_backup?.into_iter().chain(protections));
     objections.extend(observed.has_unfinished_rollout().then(|| UNFINISHED_ROLLOUT.into()));
     if direction == Direction::Out {
         if let Some(leader) = observed.leader() {
-            objections.extend(find_waiting_jobs(client, leader).await?);
+            objections.extend(find_disabled_jobs(client, leader).await?);
         }
         objections.extend(find_missing_settings(client, observed).await?);
         objections.extend(check_live_policies(client, INJECTED_LABELS).await);
         objections.extend(check_live_agents(client, &json!(set), Some(KnownCluster::of(set)), INJECTED_LABELS).await);
         return Ok(objections);
     }
-    let mut opted_in = json!(set);
-    json_patch::merge(&mut opted_in, &json!({"metadata": {"labels": {label::INJECT: null}}}));
-    let verdict = Engine::new(Settings::default(), Box::new(NoClusters)).decide_creation(
-        Kind::StatefulSet,
-        namespace,
-        &opted_in.to_string(),
-    );
-    let verdict = verdict.context("the StatefulSet cannot be read")?;
-    match verdict.decision {
-        Decision::Patch(_) => {}
-        Decision::Reject(rejection) => objections.push(rejection.to_string()),
-        _ => objections
-            .push(verdict.warnings.first().map_or("its pods would not be injected".into(), ToString::to_string)),
+    if observed.progress().replicas == 1 && !observed.has_injected_server() {
+        let stranded = |reason| format!("a plain agent would not find the only server's successor, but {reason}");
+        objections.extend(observed.reasons_to_leave.iter().map(stranded));
     }
-    // The sample pod is about as large as the sidecar, so it also shows whether a quota has room for that.
-    let faults = check_pod_dry_run(dry_run_create(client, namespace, &sample_pod()).await, false)?;
+    let faults = check_pod_dry_run(dry_run_create(client, namespace, &sidecars_pod(observed)).await, false)?;
     objections.extend(faults.iter().map(|fault| format!("{}; see `dkron-ha check -n {namespace}`", fault.problem)));
     Ok(objections)
+}
+
+/// A pod that is about as large as the missing sidecars together. It shows whether a quota has room for those.
+fn sidecars_pod(observed: &Observed) -> Value {
+    let count = observed.nodes.iter().filter(|node| node.is_server && !node.is_injected).count();
+    let mut pod = sample_pod();
+    let first = pod["spec"]["containers"][0].clone();
+    let further = (1..count).map(|index| {
+        let mut container = first.clone();
+        json_patch::merge(&mut container, &json!({"name": format!("sidecar-{index}"), "args": ["version"]}));
+        container
+    });
+    pod["spec"]["containers"] = [first.clone()].into_iter().chain(further).collect();
+    pod
+}
+
+/// Finds the budgets and the strategies that do not let the pods be replaced now.
+pub async fn find_protections(client: &Client, observed: &Observed) -> Vec<String> {
+    // The pod that an interrupted command has replaced may still count against a budget.
+    if observed.saved.is_some() {
+        return Vec::new();
+    }
+    let (set, queue) = (&observed.set, observed.progress().queue());
+    let refusals =
+        join_all(queue.iter().filter(|node| node.is_healthy).map(|node| removal::find_refusal(client, node))).await;
+    let mut found: BTreeSet<_> = refusals.into_iter().flatten().collect();
+    for node in &queue {
+        if let Manner::Restart(rollout) = &node.manner
+            && rollout.is_in_progress
+        {
+            found.insert(format!("the rollout of {} is unfinished; wait for it", rollout.name));
+        }
+    }
+    let is_own_choice = set.is_on_delete() && !set.metadata.is_rollout_held() && !uses_leader_last(&json!(set));
+    if is_own_choice && queue.iter().any(|node| node.is_server) {
+        found.insert("the servers have the update strategy OnDelete, so only their owner should delete them".into());
+    }
+    found.into_iter().collect()
 }
 
 /// The command deletes the backup of plain servers. If those have lost their data, it is the only copy of the jobs.

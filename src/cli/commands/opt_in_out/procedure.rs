@@ -1,13 +1,15 @@
 //! Makes the changes, and replaces one pod after the other.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::SignedDuration;
 use kube::Client;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::changes::Changes;
 use super::observe::Observed;
@@ -15,8 +17,10 @@ use super::set_change::SetChange;
 use super::steps::{Goal, Step};
 use super::{POLL_INTERVAL, records, replace};
 use crate::cli::commands::jobs::parse_period;
-use crate::cli::terminal::text_wrap::wrap;
-use crate::common::k8s::metadata::MetadataExt as _;
+use crate::cli::exit::describe_error;
+use crate::cli::terminal::text_wrap::{printable, wrap};
+use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
+use crate::common::k8s::pod::{Obstacle, PodExt as _};
 use crate::common::text::count_of;
 
 /// How long one pod may take to be replaced. That covers a grace period of five minutes, and Serf's minute for a name.
@@ -41,39 +45,36 @@ impl Procedure {
             let generation = changes.apply(client, first.name(), false).await?.or(first.set.metadata.generation);
             self.replace_pods(client, first, generation).await
         };
-        Box::pin(run).await.map_err(|error| anyhow!("{error:#}; it is safe to repeat the command"))
+        Box::pin(run).await.map_err(|error| anyhow!("{}; it is safe to repeat the command", describe_error(&error)))
     }
 
     async fn replace_pods(&self, client: &Client, first: &Observed, generation: Option<i64>) -> anyhow::Result<()> {
-        let (mut progressed, mut lost, mut shown) = (Instant::now(), 0, String::new());
-        let mut has_replaced = false;
+        let limit = STEP_TIMEOUT.saturating_add(self.quiet_timeout.unsigned_abs());
+        let mut run = Run { client, generation, quiet_timeout: self.quiet_timeout, replaced: BTreeSet::new(), lost: 0 };
+        let (mut progressed, mut remaining, mut shown) = (Instant::now(), usize::MAX, String::new());
         loop {
-            let observed = Box::pin(Observed::read(client, Some(first.name()), first.goal)).await;
-            let is_undone = |it: &Observed| !it.has_labels() || it.set.metadata.generation != generation;
-            ensure!(!observed.as_ref().is_ok_and(is_undone), CHANGED_BY_OTHERS);
-            let reason = match observed.map(|observed| (observed.next_step(), observed)) {
-                Ok((Step::Done, observed)) => return finish(client, &observed, lost).await,
-                Ok((Step::Wait(reason), _)) => reason,
-                Ok((Step::Replace(pod), observed)) => {
-                    if Box::pin(replace::begin(client, &observed, &pod, self.quiet_timeout)).await? {
-                        (progressed, has_replaced) = (Instant::now(), true);
+            let step = async {
+                match Box::pin(Observed::read(client, Some(first.name()), first.goal)).await {
+                    Ok(observed) => {
+                        let count = observed.progress().queue().len();
+                        if count < remaining {
+                            (progressed, remaining) = (Instant::now(), count);
+                        }
+                        Box::pin(run.take_step(&observed)).await
                     }
-                    continue;
+                    Err(error) => Ok(Outcome::Wait(describe_error(&error))),
                 }
-                Ok((Step::Compare, observed)) => {
-                    lost += Box::pin(replace::finish(client, &observed)).await?;
-                    if let Some(setback) = observed.progress().find_setback().filter(|_| has_replaced) {
-                        bail!(setback);
-                    }
-                    continue;
-                }
-                Err(error) => format!("{error:#}"),
             };
-            ensure!(
-                progressed.elapsed() < STEP_TIMEOUT,
-                "gave up after {} minutes: {reason}",
-                STEP_TIMEOUT.as_secs() / 60
-            );
+            let outcome = timeout(limit, step).await.context("the API server or dkron has stopped answering")??;
+            let reason = match outcome {
+                Outcome::Finished => return Ok(()),
+                Outcome::Progressed => {
+                    progressed = Instant::now();
+                    continue;
+                }
+                Outcome::Wait(reason) => reason,
+            };
+            ensure!(progressed.elapsed() < limit, "gave up after {} minutes: {reason}", limit.as_secs() / 60);
             if reason != shown {
                 write!(io::stderr(), "{}", wrap(&format!("waiting: {reason}"), "  "))?;
                 shown = reason;
@@ -81,6 +82,64 @@ impl Procedure {
             sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+enum Outcome {
+    Progressed,
+    Wait(String),
+    Finished,
+}
+
+/// What one command has done so far.
+struct Run<'a> {
+    client: &'a Client,
+    /// That of the servers' StatefulSet, after the command's own changes.
+    generation: Option<i64>,
+    quiet_timeout: SignedDuration,
+    /// The names of the pods. None is replaced twice.
+    replaced: BTreeSet<String>,
+    lost: usize,
+}
+
+impl Run<'_> {
+    async fn take_step(&mut self, observed: &Observed) -> anyhow::Result<Outcome> {
+        ensure!(observed.has_labels() && observed.set.metadata.generation == self.generation, CHANGED_BY_OTHERS);
+        let (progress, has_replaced) = (observed.progress(), !self.replaced.is_empty());
+        match observed.next_step() {
+            Step::Done => finish(self.client, observed, self.lost).await.map(|()| Outcome::Finished),
+            Step::Wait(reason) => match progress.find_straggler().filter(|_| has_replaced) {
+                Some(node) => bail!(explain_straggler(observed, &node.pod)),
+                None => Ok(Outcome::Wait(reason)),
+            },
+            Step::Replace(pod) => {
+                ensure!(!self.replaced.contains(&pod), explain_straggler(observed, &pod));
+                if let Some(obstacle) =
+                    Box::pin(replace::begin(self.client, observed, &pod, self.quiet_timeout)).await?
+                {
+                    return Ok(Outcome::Wait(obstacle));
+                }
+                self.replaced.insert(pod);
+                Ok(Outcome::Progressed)
+            }
+            Step::Compare => {
+                self.lost += Box::pin(replace::finish(self.client, observed)).await?;
+                match progress.find_setback().filter(|_| has_replaced) {
+                    Some(setback) => bail!(setback),
+                    None => Ok(Outcome::Progressed),
+                }
+            }
+        }
+    }
+}
+
+fn explain_straggler(observed: &Observed, name: &str) -> String {
+    let pod = find_by_name(&observed.pods, name);
+    let cause = pod.and_then(|pod| pod.obstacles().find_map(Obstacle::describe_if_unusual));
+    let cause = cause.unwrap_or_else(|| {
+        let state = if pod.is_some_and(Pod::is_ready) { "its dkron has not joined" } else { "it is not ready" };
+        format!("{state}; see `kubectl -n {} logs {name}`", observed.set.metadata.namespace())
+    });
+    format!("the new pod {name} has not become a member, so no further pod was replaced: {}", printable(&cause))
 }
 
 async fn finish(client: &Client, observed: &Observed, lost: usize) -> anyhow::Result<()> {
@@ -97,5 +156,6 @@ async fn finish(client: &Client, observed: &Observed, lost: usize) -> anyhow::Re
     } else {
         format!("Lost: {}, as listed above.", count_of(lost, "run"))
     };
-    Ok(writeln!(io::stdout(), "Every pod of {} is {}. {runs}", observed.name(), observed.direction().kind_of_pod())?)
+    let pods = if observed.reasons_to_leave.is_empty() { "pod" } else { "server" };
+    Ok(writeln!(io::stdout(), "Every {pods} of {} is {}. {runs}", observed.name(), observed.direction().kind_of_pod())?)
 }

@@ -5,16 +5,15 @@ use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::api::{DeleteParams, Preconditions};
-use kube::{Api, Client};
+use kube::Client;
 use tokio::time::sleep;
 
 use super::observe::Observed;
+use super::owners::Manner;
 use super::quiet_moment::{self, Timetable};
 use super::steps::{Node, Step};
-use super::{POLL_INTERVAL, preflight, records};
+use super::{POLL_INTERVAL, preflight, records, removal};
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::commands::jobs::leader::{Leader, note, report_rejected, report_waiting};
 use crate::cli::terminal::progress::with_progress;
@@ -22,6 +21,8 @@ use crate::common::text::{count_of, list_names};
 use crate::dkron::types::Execution;
 use crate::dkron::{Dkron, if_found};
 use crate::job_backup::apply::{Distance, Progress, Writer};
+use crate::job_backup::one_off::Unobserved;
+use crate::job_backup::plan::Origin;
 use crate::job_backup::restore;
 use crate::job_backup::source::JobSource;
 use crate::job_runs::schedule::every_period;
@@ -41,57 +42,75 @@ const GRACE_SECONDS: u32 = 300;
 /// A run that was due has an execution after this time.
 const START_DELAY: Duration = Duration::from_secs(2);
 
-/// Deletes the pod. Returns `false` if the cluster has changed while it was waiting for a quiet moment.
-pub async fn begin(client: &Client, observed: &Observed, name: &str, patience: SignedDuration) -> anyhow::Result<bool> {
+/// Removes the pod, or starts the rollout of its owner. Returns the reason if that has to wait.
+pub async fn begin(
+    client: &Client,
+    observed: &Observed,
+    name: &str,
+    patience: SignedDuration,
+) -> anyhow::Result<Option<String>> {
+    const CHANGED: &str = "the cluster has changed during the wait for a quiet moment";
     let (pod, node) =
         observed.pods.iter().zip(&observed.nodes).find(|(_, node)| node.pod == name).context("the pod is gone")?;
     preflight::wait_for_admission(client, observed).await?;
     let mut has_runs = false;
     if observed.saved.is_none() {
         let leader = PodProxy::to_dkron(client, observed.leader().context("the cluster has no leader")?);
-        if node.is_healthy {
+        if node.member.is_some() && (node.is_healthy || !node.is_server) {
             let dkron = Dkron(&leader);
-            let wait = wait_until_quiet(&dkron, node, observed.progress().replicas, patience);
+            let wait = wait_until_quiet(&dkron, observed, node, patience);
             let Some(is_busy) = with_progress(format!("Waiting for a quiet moment on {name}"), wait).await? else {
-                return Ok(false);
+                return Ok(Some(CHANGED.into()));
             };
             has_runs = is_busy;
-            if Observed::read(client, Some(observed.name()), observed.goal).await?.next_step()
-                != Step::Replace(name.into())
-            {
-                return Ok(false);
+            let (now, refusal) = tokio::join!(
+                Box::pin(Observed::read(client, Some(observed.name()), observed.goal)),
+                removal::find_refusal(client, node)
+            );
+            if now?.next_step() != Step::Replace(name.into()) {
+                return Ok(Some(CHANGED.into()));
+            } else if refusal.is_some() {
+                return Ok(refusal);
             }
         }
         records::save(client, &observed.set, &node.uid, restore::read_jobs(&leader, usize::MAX).await?.compressed)
             .await?;
     }
+    if let Manner::Restart(rollout) = &node.manner {
+        writeln!(io::stdout(), "restarting {}/{}", rollout.resource.trim_end_matches('s'), rollout.name)?;
+        return removal::restart(client, rollout).await.map(|()| None);
+    }
     writeln!(io::stdout(), "replacing {name}{}", if node.is_leader { ", the leader" } else { "" })?;
-    if node.is_server && node.is_healthy && !node.is_injected {
+    let own_grace = pod.spec.as_ref().and_then(|spec| u32::try_from(spec.termination_grace_period_seconds?).ok());
+    let grace_seconds = own_grace.max(has_runs.then_some(GRACE_SECONDS));
+    if !node.is_server {
+        let refusal = removal::evict(client, node, grace_seconds).await?;
+        if refusal.is_some() {
+            records::delete(client, observed.name()).await?;
+        }
+        return Ok(refusal);
+    }
+    if node.is_healthy && !node.is_injected {
         // On SIGTERM, plain dkron exits before its leave is sent. dkron's answer says nothing about the result.
         _ = Dkron(&PodProxy::to_dkron(client, pod)).leave().await;
     }
-    let own_grace = pod.spec.as_ref().and_then(|spec| u32::try_from(spec.termination_grace_period_seconds?).ok());
-    let params = DeleteParams {
-        grace_period_seconds: own_grace.max(has_runs.then_some(GRACE_SECONDS)),
-        preconditions: Some(Preconditions { uid: Some(node.uid.clone()), resource_version: None }),
-        ..DeleteParams::default()
-    };
-    Api::<Pod>::default_namespaced(client.clone())
-        .delete(name, &params)
-        .await
-        .with_context(|| format!("cannot delete {name}"))?;
-    Ok(true)
+    // The budgets have agreed a moment ago. A server that has left must go, even if they would now refuse.
+    removal::delete(client, node, grace_seconds).await.map(|()| None)
 }
 
 /// Returns whether runs are still in progress, or `None` if the leader no longer answers. The leader's stop concerns every
 /// run, because it waits for them without a scheduler.
 async fn wait_until_quiet(
     dkron: &Dkron<'_, PodProxy<'_>>,
+    observed: &Observed,
     node: &Node,
-    replicas: usize,
     patience: SignedDuration,
 ) -> anyhow::Result<Option<bool>> {
-    let (began, needed) = (Timestamp::now(), if replicas == 1 { DISRUPTION_OF_ONLY_SERVER } else { DISRUPTION });
+    let goes_too =
+        |other: &&Node| other.pod == node.pod || (node.manner != Manner::Evict && other.manner == node.manner);
+    let members: Vec<_> = observed.nodes.iter().filter(goes_too).filter_map(|it| it.member.as_ref()).collect();
+    let (began, needed) =
+        (Timestamp::now(), if observed.progress().replicas == 1 { DISRUPTION_OF_ONLY_SERVER } else { DISRUPTION });
     let deadline = began.checked_add(patience)?;
     let jobs = dkron.jobs().await?;
     let timetable = Timetable::new(&jobs, began..deadline, needed);
@@ -106,7 +125,7 @@ async fn wait_until_quiet(
                 Err(_) if !dkron.0.is_leader().await => return Ok(None),
                 runs => runs.ok(),
             };
-            let concerns_node = |run: &Execution| node.is_leader || node.member.as_ref() == Some(&run.node_name);
+            let concerns_node = |run: &Execution| node.is_leader || members.contains(&&run.node_name);
             if let Some(runs) = &mut runs {
                 runs.retain(concerns_node);
                 if let Some(run) =
@@ -122,6 +141,11 @@ async fn wait_until_quiet(
                 if runs.is_empty() || (now >= deadline && runs.iter().all(is_awaited)) {
                     return Ok(Some(!runs.is_empty()));
                 }
+                ensure!(
+                    now.duration_since(deadline) < 3 * LONG_RUN,
+                    "{} is never without a run that a client has started; stop that client for a moment",
+                    node.pod
+                );
             }
         }
         sleep(POLL_INTERVAL).await;
@@ -132,18 +156,20 @@ async fn wait_until_quiet(
 pub async fn finish(client: &Client, observed: &Observed) -> anyhow::Result<usize> {
     let (Some(saved), Some(pod)) = (&observed.saved, observed.leader()) else { return Ok(0) };
     let (dkron, secret) = (&Leader::new(client, pod), records::secret_name(observed.name()));
-    let (before, after) = (JobSource::from_gzip(saved.jobs.clone(), usize::MAX)?, restore::list(dkron).await?);
+    let (mut before, after) = (JobSource::from_gzip(saved.jobs.clone(), usize::MAX)?, restore::list(dkron).await?);
     let is_successor = observed.nodes.iter().any(|node| node.is_server && node.created_at >= saved.replacement.since);
     if is_successor && observed.may_lose_jobs() {
         let writer = Writer { dkron, distance: Distance::Remote, progress: &Progress::default() };
-        let restored = Box::pin(restore::restore_manually(&writer, &before, after, Timestamp::now())).await?;
+        let unobserved = Unobserved { backed_up_at: saved.replacement.since, now: Timestamp::now(), outage: None };
+        let one_off = before.disable_one_off_jobs(unobserved);
+        let restored = Box::pin(restore::restore_manually(&writer, &before, after, Origin::Dkron)).await?;
         report_waiting(&restored.enabled)?;
         if let Some(created) = restored.created {
             report_rejected(&created.applied).with_context(|| format!("the jobs stay in the Secret {secret}"))?;
             writeln!(io::stdout(), "restored {}, without history", count_of(created.applied.count, "job"))?;
             note(
-                created.finished.iter().map(String::as_str),
-                "not restored, because its time has passed; check whether it ran",
+                one_off.iter().map(String::as_str),
+                "restored as disabled, because it may have run; check whether it has",
             )?;
         }
     } else {

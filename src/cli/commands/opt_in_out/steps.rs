@@ -2,8 +2,13 @@
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
+use super::owners::Manner;
+
 /// Plain dkron gives up if Serf still has its name under an old address, which it has for up to a minute.
 const NAME_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
+
+/// A new pod that is no member after this time has a problem.
+const JOIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
 
 /// An agent that has no successor after this time will not get one.
 const CREATION_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
@@ -44,6 +49,9 @@ pub struct Node {
     /// Its name in dkron, if it is a live member.
     pub member: Option<String>,
     pub created_at: Timestamp,
+    pub manner: Manner,
+    /// How long it must be ready in order to count as healthy.
+    pub min_ready: SignedDuration,
     pub is_server: bool,
     pub is_leader: bool,
     pub is_injected: bool,
@@ -105,10 +113,18 @@ impl<'a> Progress<'a> {
         wrong.or_else(|| self.new_nodes().next().is_none().then(|| "the pod has no successor; see the Events".into()))
     }
 
+    /// A new pod that has had its time, and is still no healthy member.
+    pub fn find_straggler(&self) -> Option<&'a Node> {
+        let is_late = |node: &Node| self.now.duration_since(node.created_at) > JOIN_TIMEOUT + node.min_ready;
+        self.new_nodes().find(|node| !node.is_healthy && is_late(node))
+    }
+
     pub fn next_step(&self) -> Step {
         let servers = || self.nodes.iter().filter(|node| node.is_server);
         let is_pending = |node: &Node| self.pending.is_some_and(|pending| pending.uid == node.uid);
-        if let Some(node) = self.nodes.iter().find(|node| node.is_terminating && (node.is_server || is_pending(node))) {
+        if let Some(node) =
+            self.nodes.iter().find(|node| node.is_terminating && (node.is_server || self.pending.is_some()))
+        {
             return Step::Wait(format!("{} is stopping", node.pod));
         }
         if servers().count() < self.replicas {
@@ -130,6 +146,13 @@ impl<'a> Progress<'a> {
             _ if !has_leader => return Step::Wait("the cluster has no leader with a scheduler".into()),
             [node, ..] => return Step::Wait(format!("{} has not joined, or has not caught up", node.pod)),
         }
+        for node in self.nodes.iter().filter(|_| self.pending.is_some()) {
+            if let Manner::Restart(rollout) = &node.manner
+                && rollout.is_in_progress
+            {
+                return Step::Wait(format!("the rollout of {} is in progress", rollout.name));
+            }
+        }
         let Some(pending) = self.pending else {
             let next = self.queue().into_iter().find(|node| !node.is_terminating);
             return next.map_or(Step::Done, |node| Step::Replace(node.pod.clone()));
@@ -147,15 +170,19 @@ impl<'a> Progress<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::commands::opt_in_out::owners::Rollout;
 
     /// Each word is a pod: `s` for a server or `a` for an agent, and then `L` for the leader, `+` for an injected pod, `n` for
-    /// a new one, `o` for an outdated one, `?` for an unhealthy one and `x` for a terminating one. `pending` is the position of the replaced pod.
+    /// a new one, `o` for an outdated one, `r` for one in a rollout, `?` for an unhealthy one and `x` for a terminating one. `pending` is the position of the replaced pod.
     fn next(direction: Direction, pods: &str, pending: Option<usize>) -> Step {
         let at = |second| Timestamp::from_second(second).unwrap();
+        let rollout = Rollout { resource: "deployments", name: "a".into(), is_in_progress: true };
         let node = |(index, word): (usize, &str)| Node {
             pod: index.to_string(),
             uid: if word.contains('n') { "new".into() } else { index.to_string() },
             member: None,
+            min_ready: SignedDuration::ZERO,
+            manner: if word.contains('r') { Manner::Restart(rollout.clone()) } else { Manner::Evict },
             created_at: at(if word.contains('n') { 990 } else { 0 }),
             is_server: word.contains('s'),
             is_leader: word.contains('L'),
@@ -185,6 +212,12 @@ mod tests {
     #[test]
     fn replaces_an_outdated_pod_although_it_is_of_the_wanted_kind() {
         assert_eq!(["sL so s", "sLo s s"].map(|pods| next(Direction::Out, pods, None)), [replace(1), replace(0)]);
+    }
+
+    #[test]
+    fn waits_for_the_whole_rollout_of_an_owner() {
+        assert!(matches!(next(Direction::In, "s+L ar a+nr", Some(1)), Step::Wait(_)));
+        assert!(matches!(next(Direction::In, "s+L ax a+n a+n", Some(9)), Step::Wait(_)));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::observe_health::SETTLE_TIME;
 use crate::cli::commands::status::fetch::{fetch_all_clusters, fetch_clusters};
 use crate::cli::commands::status::json;
-use crate::cli::exit::Exit;
+use crate::cli::exit::{Exit, describe_error};
 use crate::cli::terminal::output::OutputFormat;
 use crate::cli::terminal::progress::with_progress;
 
@@ -79,8 +79,8 @@ impl Status {
                 // Show errors and keep polling, because an outage is exactly when users watch.
                 output = match poll().await {
                     Ok((output, _)) => output,
-                    Err(error) if is_text => format!("{error:#}\n"),
-                    Err(error) => writeln!(io::stderr(), "{error:#}").map(|()| String::new())?,
+                    Err(error) if is_text => describe_error(&error) + "\n",
+                    Err(error) => writeln!(io::stderr(), "{}", describe_error(&error)).map(|()| String::new())?,
                 };
             }
         })

@@ -12,12 +12,13 @@ use k8s_openapi::api::core::v1::Pod;
 use serde::Serialize;
 
 use super::webhook::{Webhook, WebhookState};
+use crate::cli::cluster::pod_owner::Owner;
 use crate::cli::terminal::text_wrap::{printable, wrap};
 use crate::common::k8s::metadata::{MetadataExt, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::{DOMAIN, env};
 use crate::common::text::{count_of, list_names};
-use method::{Owner, PodSet, Restart};
+use method::{PodSet, Restart};
 
 /// The image that a new pod would get its wrapper from.
 #[derive(Clone, Copy, Debug)]

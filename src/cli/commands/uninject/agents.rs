@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::cli::cluster::api_client::ApiError;
-use crate::cli::offline::{is_finished_or_derived, pods_for_workload};
+use crate::cli::offline::{is_finished_or_derived, next_pod};
 use crate::common::config::settings::Settings;
 use crate::common::diagnostics::AGENTS_NEED_INJECTION;
 use crate::common::k8s::leader_service;
@@ -25,13 +25,13 @@ pub fn warnings(objects: &[Value], cluster: Option<&KnownCluster>, lost_labels: 
             || target.split(['.', ':']).next().is_some_and(is_leader_service)
     };
     let warning = |object: &Value| {
-        let named = &first_pod(object.clone())?["metadata"]["annotations"][annotation::CLUSTER];
+        let named = &next_pod(object.clone())?["metadata"]["annotations"][annotation::CLUSTER];
         if cluster.zip(named.as_str()).is_some_and(|(cluster, named)| cluster.name != named) {
             return None;
         }
         let mut plain = object.clone();
         uninject(&mut plain);
-        let problem = match engine.examine_agent(&first_pod(plain)?.to_string())? {
+        let problem = match engine.examine_agent(&next_pod(plain)?.to_string())? {
             AgentJoin::Injected => "has no join setting",
             AgentJoin::MaybeInjected => "has no join setting, unless a script, envFrom or a configuration file has one",
             AgentJoin::QueryWithoutAccount => "lists pods to find the servers, but has no ServiceAccount of its own",
@@ -50,14 +50,6 @@ pub fn warnings(objects: &[Value], cluster: Option<&KnownCluster>, lost_labels: 
         ))
     };
     objects.iter().filter(|object| !is_finished_or_derived(object)).filter_map(warning).collect()
-}
-
-/// A workload that is scaled to 0 counts too, because an autoscaler may start it at any time.
-fn first_pod(mut object: Value) -> Option<Value> {
-    if let Some(replicas) = object.pointer_mut("/spec/replicas") {
-        *replicas = 1.into();
-    }
-    if object["kind"] == "Pod" { Some(object) } else { pods_for_workload(&object).pop() }
 }
 
 pub fn unchecked_warning(error: &ApiError) -> String {

@@ -1,4 +1,4 @@
-//! Finds what would stop working in a live cluster without dkron-ha: waiting jobs, network policies and agents.
+//! Finds what would stop working in a live cluster without dkron-ha: disabled jobs, network policies and agents.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
@@ -9,17 +9,32 @@ use crate::cli::cluster::api_client::collections::{Collection, Collections};
 use crate::cli::cluster::api_client::{PodProxy, list_in};
 use crate::common::text::list_names;
 use crate::dkron::Dkron;
+use crate::dkron::types::Job;
 use crate::injection::KnownCluster;
 use crate::job_backup::pause::Mark;
 
-/// Returns an objection if jobs are disabled until an earlier run has ended, because only the sidecar enables them again.
-pub async fn find_waiting_jobs(client: &Client, server: &Pod) -> anyhow::Result<Option<String>> {
+/// Returns an objection if dkron-ha has disabled jobs. Without the sidecar, nothing would enable them or remind of them.
+pub async fn find_disabled_jobs(client: &Client, server: &Pod) -> anyhow::Result<Option<String>> {
     let jobs = Dkron(&PodProxy::to_dkron(client, server)).jobs().await?;
-    let waiting =
-        list_names(jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_waiting)).map(|job| &*job.name));
-    let fix = "wait, or end the wait with `dkron-ha jobs unblock`";
-    Ok((!waiting.is_empty())
-        .then(|| format!("these jobs wait for an earlier run, and would stay disabled: {waiting}; {fix}")))
+    let describe = |is_affected: fn(&Job) -> bool, state: &str, fix: &str| {
+        let names = list_names(jobs.iter().filter(|job| is_affected(job)).map(|job| &*job.name));
+        (!names.is_empty()).then(|| format!("these jobs {state}, and would stay disabled: {names}; {fix}"))
+    };
+    let found = [
+        describe(
+            |job| Mark::of(job).is_some_and(Mark::is_waiting),
+            "wait for an earlier run",
+            "wait, or end the wait with `dkron-ha jobs unblock`",
+        ),
+        describe(Job::is_paused, "are paused", "run `dkron-ha jobs resume`"),
+        describe(
+            |job| Mark::of(job) == Some(Mark::Held),
+            "are held",
+            "run `dkron-ha jobs restore --enable` or `--discard`",
+        ),
+    ];
+    let found: Vec<_> = found.into_iter().flatten().collect();
+    Ok((!found.is_empty()).then(|| found.join("; ")))
 }
 
 /// Returns warnings about the network policies of the namespace. A user who may not list them can still opt out.

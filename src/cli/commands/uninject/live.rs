@@ -12,14 +12,14 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::dependents::{check_live_agents, check_live_policies, find_waiting_jobs};
+use super::dependents::{check_live_agents, check_live_policies, find_disabled_jobs};
 use super::{Uninject, policies, print_warnings, rollback};
 use crate::cli::cluster::api_client::{self, list_in};
 use crate::cli::cluster::observe_health::may_be_opted_in;
 use crate::cli::cluster::select::find_dkron_sets;
 use crate::cli::commands::opt_in_out::changes::Changes;
 use crate::cli::commands::opt_in_out::observe::Observed;
-use crate::cli::commands::opt_in_out::preflight::{UNFINISHED_ROLLOUT, may_replace_pods};
+use crate::cli::commands::opt_in_out::preflight::{UNFINISHED_ROLLOUT, find_protections, may_replace_pods};
 use crate::cli::commands::opt_in_out::set_change::SetChange;
 use crate::cli::commands::opt_in_out::steps::{Direction, Goal};
 use crate::clusters::{DkronSet, NamespaceObjects};
@@ -35,7 +35,7 @@ const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(30);
 const UNCHECKED_WAITS: &str = "no leader has listed the jobs; after the rollout, run `dkron-ha jobs list`, and \
     `dkron-ha jobs unblock` for each job that is waiting, because plain dkron leaves those disabled";
 
-const ORDINARY_ROLLOUT: &str = "no leader answers, or you may not replace the pods, so that is left to Kubernetes; \
+const ORDINARY_ROLLOUT: &str = "no leader answers, or the pods may not be evicted, so replacing them is left to their StatefulSet; \
     see `dkron-ha uninject --help`";
 
 /// How much of the opt-in there is to undo.
@@ -121,7 +121,7 @@ impl Uninject {
         let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name));
         let leader = observed.and_then(Observed::leader);
         if let Some(server) = leader.or(servers.max_by_key(|pod| pod.metadata.is_leader())) {
-            match timeout(JOB_LIST_TIMEOUT, find_waiting_jobs(client, server)).await {
+            match timeout(JOB_LIST_TIMEOUT, find_disabled_jobs(client, server)).await {
                 Ok(Ok(Some(objection))) => objections.push(objection),
                 Ok(Ok(None)) if leader.is_some() || server.metadata.is_leader() => {}
                 _ => warnings.push(UNCHECKED_WAITS.into()),
@@ -137,7 +137,8 @@ impl Uninject {
 async fn observe_if_replaceable(client: &Client, name: &str) -> Option<Observed> {
     let (observed, is_allowed) =
         tokio::join!(Observed::read(client, Some(name), Goal::Uninject), may_replace_pods(client));
-    observed.ok().filter(|it| is_allowed && (it.leader().is_some() || it.saved.is_some()))
+    let observed = observed.ok().filter(|it| is_allowed && (it.leader().is_some() || it.saved.is_some()))?;
+    find_protections(client, &observed).await.is_empty().then_some(observed)
 }
 
 fn was_rolled(set: &StatefulSet) -> bool {

@@ -15,7 +15,7 @@ use crate::common::k8s::quantity;
 use crate::common::names::MAX_ARG_BYTES;
 use values::{
     OptionValue, parse_catch_up, parse_command, parse_domain, parse_grace_seconds, parse_image, parse_name,
-    parse_pull_policy, parse_quantity,
+    parse_pull_policy, parse_quantity, parse_repositories,
 };
 
 /// The definition of one option.
@@ -84,6 +84,9 @@ options! {
     command: Vec<String> = parse_command, "command",
         "a JSON list of strings, such as [\"/opt/dkron/dkron\",\"agent\"]",
         "the entry point of a custom dkron image; the container's args are appended to it";
+    dkron_mirrors: String = parse_repositories, "dkron-mirrors",
+        "image repositories with commas between them, such as registry.example/dkron/dkron",
+        "the repositories that hold unchanged copies of dkron's own images";
     storage: Storage = Storage::parse, "storage",
         "persistent | ephemeral",
         "whether dkron's data directory outlives the pod";

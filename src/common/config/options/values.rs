@@ -183,6 +183,11 @@ pub(super) fn parse_image(text: &str) -> Option<String> {
     (!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())).then(|| text.into())
 }
 
+pub(super) fn parse_repositories(text: &str) -> Option<String> {
+    let repositories: Option<Vec<_>> = text.split(',').map(|entry| parse_image(entry.trim())).collect();
+    Some(repositories?.join(","))
+}
+
 pub(super) fn parse_pull_policy(text: &str) -> Option<String> {
     ["Always", "IfNotPresent", "Never"].contains(&text).then(|| text.into())
 }

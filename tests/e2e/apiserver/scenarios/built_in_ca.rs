@@ -25,7 +25,7 @@ use crate::service::FakeService;
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 /// The number of webhooks in the webhook configuration.
-const WEBHOOK_COUNT: usize = 7;
+const WEBHOOK_COUNT: usize = 8;
 
 /// The body of a webhook replica's readiness response while the webhook configuration is missing.
 const MISSING_CONFIG_MESSAGE: &str = "the MutatingWebhookConfiguration does not exist; apply the dkron-ha manifests";

@@ -25,6 +25,7 @@ mod manifests;
 mod metadata_updates;
 mod normalize;
 mod opt_in;
+mod opt_in_proofs;
 mod opt_out;
 mod own_objects;
 mod permissions;
@@ -146,6 +147,10 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, metadata_updates::are_not_sent_to_the_webhook),
     scenario!(Default, assigned_users::injected_pods_and_webhook_pods_are_accepted),
     scenario!(Default, opt_in::existing_set_is_injected_with_its_next_pod),
+    scenario!(Default, opt_in_proofs::objects_to_workloads_without_a_pod),
+    scenario!(Default, opt_in_proofs::objects_to_a_quota_without_room_for_all_secrets),
+    scenario!(Default, opt_in_proofs::unknown_entry_point_is_refused_but_keeps_its_pods),
+    scenario!(Release, opt_in_proofs::corpus_is_objected_to_or_runs_as_before),
     scenario!(Default, agreement::every_part_finds_the_same_clusters),
     scenario!(Default, opt_out::label_stays_while_dkron_depends_on_it),
     scenario!(Default, opt_out::undoes_the_changes_to_the_spec),

@@ -20,6 +20,7 @@ mod neighbours;
 mod nodes;
 mod on_call;
 mod opt_commands;
+mod opt_with_owners;
 mod outage;
 mod plain;
 mod policies;
@@ -190,6 +191,10 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, staying_injected::backup_after_a_plain_leader),
     scenario!(Release, Shared, staying_injected::backup_after_an_opt_out_while_stopped),
     scenario!(Release, Shared, staying_injected::jobs_command_beside_a_plain_cluster),
+    scenario!(Release, Shared, opt_with_owners::application_stays_available),
+    scenario!(Release, Shared, opt_with_owners::daemon_set_is_replaced_as_its_owner_allows),
+    scenario!(Release, Shared, opt_with_owners::advertised_addresses),
+    scenario!(Release, Shared, opt_with_owners::link_and_pause_of_a_single_server),
     scenario!(Extended, Shared, opt_commands::five_servers),
     scenario!(Extended, Shared, opt_commands::five_servers_with_volumes),
     scenario!(Extended, Shared, opt_commands::custom_chart),

@@ -190,6 +190,11 @@ pub fn busy_cluster(cluster: &Cluster) -> Result<()> {
         .finish()
 }
 
+/// Runs the command once, and returns all that it has printed.
+pub fn run_until_done(servers: &Servers<'_>, command: &str) -> Result<String> {
+    run_to_the_end(servers, command, THREE)
+}
+
 /// Returns all that the command has printed.
 fn run_to_the_end(servers: &Servers<'_>, command: &str, case: Case) -> Result<String> {
     let path = servers.cluster.control_plane.state_dir.join(format!("{}.output", servers.namespace));

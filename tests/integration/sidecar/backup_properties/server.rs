@@ -11,6 +11,7 @@ use dkron_ha::common::job_error::JobError;
 use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_backup::apply::{Distance, Progress, Writer};
 use dkron_ha::job_backup::pause::Mark;
+use dkron_ha::job_backup::plan::Origin;
 use dkron_ha::job_backup::restore::{self, ManualRestore, Target};
 use dkron_ha::job_backup::source::JobSource;
 use dkron_ha::job_backup::store::Retained;
@@ -100,7 +101,7 @@ impl<'a> Server<'a> {
         let wanted = JobSource::from_json(file).expect("a valid job list");
         let Ok(existing) = restore::list(&self).await else { return };
         let writer = Writer { dkron: &self, distance: Distance::Remote, progress: &Progress::default() };
-        let result = restore::restore_manually(&writer, &wanted, existing, self.now()).await;
+        let result = restore::restore_manually(&writer, &wanted, existing, Origin::File { now: self.now() }).await;
         let mut world = lock(self.world);
         self.log(&mut world, &format!("ends: {:?}", result.as_ref().map_err(|error| &error.detail)));
         world

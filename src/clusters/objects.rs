@@ -1,13 +1,32 @@
-//! Builds the three Services of a dkron cluster. Does no I/O.
+//! Builds the three Services and the PodDisruptionBudget of a cluster.
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
-use super::cluster::new_object;
-use crate::clusters::{Cluster, ServerPorts};
+use super::{Cluster, ServerPorts};
 use crate::common::k8s::leader_service;
-use crate::common::names::{self, SERVICE_PORT_NAMES, label, port};
+use crate::common::k8s::pod::PodExt as _;
+use crate::common::names::{self, SERVICE_PORT_NAMES, env, label, port};
+
+pub fn all(namespace: &str, cluster: &Cluster<'_>) -> Vec<Value> {
+    [headless_service, leader_service, join_service, budget].iter().map(|build| build(namespace, cluster)).collect()
+}
+
+/// Returns the JSON skeleton of a Kubernetes object that belongs to a cluster. The caller adds the spec.
+///
+/// The object is garbage collected with the cluster's StatefulSet. That of bare pods has no owner, because it must outlive
+/// each single pod.
+fn new_object(cluster: &Cluster<'_>, api_version: &str, kind: &str, namespace: &str, name: &str) -> Value {
+    let labels = json!({ (label::CLUSTER): cluster.name });
+    let mut metadata = json!({ "name": name, "namespace": namespace, "labels": labels });
+    if let Some(uid) = cluster.set().and_then(|set| set.object.metadata.uid.as_ref()) {
+        let owner = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": cluster.name, "uid": uid });
+        metadata["ownerReferences"] = json!([owner]);
+    }
+    json!({ "apiVersion": api_version, "kind": kind, "metadata": metadata })
+}
 
 /// The headless Service that gives each server a DNS name. It includes servers that are not ready, because servers must
 /// find each other before they can become ready.
@@ -73,4 +92,34 @@ fn leader_ports(ports: ServerPorts) -> [Value; 2] {
 
 fn service_port(name: &str, port: u16, target_port: u16, protocol: &str) -> Value {
     json!({ "name": name, "port": port, "targetPort": target_port, "protocol": protocol })
+}
+
+/// The name of a cluster's budget. Up to 0.4.0 it was the cluster's own name, which a team would choose for theirs. No
+/// cluster's name has a dot, so this is never the old name of another cluster's budget.
+pub fn budget_name(cluster: &str) -> String {
+    format!("{cluster}.dkron-ha")
+}
+
+/// A PodDisruptionBudget that allows one server to be unavailable. A server that is not ready can always be evicted.
+pub fn budget(namespace: &str, cluster: &Cluster<'_>) -> Value {
+    let mut budget = new_object(cluster, "policy/v1", "PodDisruptionBudget", namespace, &budget_name(cluster.name));
+    budget["spec"] = json!({
+        "selector": { "matchLabels": { (label::SERVER_OF): cluster.name } },
+        "unhealthyPodEvictionPolicy": "AlwaysAllow",
+    });
+    if cluster.set().is_some() {
+        budget["spec"]["maxUnavailable"] = 1.into();
+    } else {
+        // For `maxUnavailable`, Kubernetes needs the replica count of the pods' owner, and bare pods have no owner.
+        let size = cluster.injected_servers().map(min_cluster_size).max().unwrap_or(1);
+        budget["spec"]["minAvailable"] = size.saturating_sub(1).into();
+    }
+    budget
+}
+
+/// The minimum cluster size that a bare pod implies: its `INITIAL_CLUSTER_SIZE`, or the ordinal in its name plus one,
+/// whichever is larger.
+fn min_cluster_size(pod: &Pod) -> u32 {
+    let initial_size = pod.variable(env::INITIAL_CLUSTER_SIZE).and_then(|size| size.parse().ok());
+    initial_size.max(pod.numbered_name().map(|name| name.ordinal.saturating_add(1))).unwrap_or(1)
 }

@@ -396,8 +396,8 @@ webhooks:
       [object.spec.?jobTemplate.spec.orValue(object.spec).template].exists(t, t.?metadata.?annotations[?'dkron-ha.io/role'].orValue('') == 'server' ||
       t.spec.containers.exists(c, (c.?command.orValue([]) + c.?args.orValue([])).exists(word, word.contains('--server') || word.contains('--node-name')) ||
       c.?env.orValue([]).exists(v, v.name in ['DKRON_SERVER', 'DKRON_NODE_NAME']) ||
-      (!has(c.command) && !c.?image.orValue('').matches(r'^(docker\.io/)?dkron/dkron([:@]|$)'))) ||
-      size(t.spec.containers) > 1 || t.spec.?initContainers.orValue([]).exists(c, has(c.restartPolicy)))
+      (!has(c.command) && has(c.args) && !c.?image.orValue('').matches(r'^(docker\.io/)?dkron/dkron([:@]|$)'))) ||
+      t.?metadata.?labels[?'dkron-ha.io/inject'].hasValue() || size(t.spec.containers) > 1 || t.spec.?initContainers.orValue([]).exists(c, has(c.restartPolicy)))
   failurePolicy: Ignore
   sideEffects: None
   reinvocationPolicy: Never

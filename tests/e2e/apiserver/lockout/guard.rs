@@ -25,7 +25,10 @@ const SERVER_COMMANDS: [(&[&str], &[&str]); 10] = [
 ];
 
 fn create_bare_pod(container: &Value) -> ApiRequest {
-    create(&collection_path("v1", OPTED_IN, "pods"), pod("bare-0", container))
+    let mut pod = pod("bare-0", container);
+    // Otherwise the webhook would refuse most of these images, for their unknown entry point.
+    pod["metadata"]["annotations"]["dkron-ha.io/dkron-mirrors"] = container["image"].clone();
+    create(&collection_path("v1", OPTED_IN, "pods"), pod)
 }
 
 pub fn agents(_: &Fixture) -> Vec<ApiRequest> {

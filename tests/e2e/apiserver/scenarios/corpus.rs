@@ -151,7 +151,8 @@ fn compare_outcomes(
     let exempted = from_inject.iter().filter(is_exempted).count() as u64;
     let patched_by_webhook =
         counts.matching(&[("outcome", "patched")]) + exempted.min(counts.matching(&[("outcome", "skipped")]));
-    let rejected_by_webhook = counts.matching(&[("outcome", "rejected")]);
+    let rejected_by_webhook: u64 =
+        ["Pod", "StatefulSet"].iter().map(|kind| counts.matching(&[("kind", kind), ("outcome", "rejected")])).sum();
     ensure!(
         patched_by_webhook == changed as u64 && rejected_by_webhook == rejected as u64,
         "inject changed {changed} objects and rejected {rejected}, but the webhook counted: {counts}"

@@ -10,6 +10,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::observe::Observed;
+use super::owners::Manner;
 use super::steps::Direction;
 use crate::cli::cluster::api_client::collections::{Collection, Collections};
 use crate::cli::cluster::api_client::{ApiError, dry_run_with_warnings};
@@ -75,6 +76,8 @@ struct Trial {
     set: Option<Value>,
     /// Whether its pods must end up injected, because the command is going to replace them.
     must_be_injected: bool,
+    /// Whether a quota must have room for this pod beside the existing ones.
+    surges: bool,
 }
 
 impl Trial {
@@ -83,6 +86,12 @@ impl Trial {
         let (kind, name) = (workload["kind"].as_str()?, workload["metadata"]["name"].as_str()?);
         let (title, is_set) = (format!("{}/{}", kind.to_lowercase(), list_names([name])), kind == "StatefulSet");
         let is_servers = is_set && name == observed.name();
+        let surges = observed.nodes.iter().any(|node| match &node.manner {
+            Manner::Restart(rollout) => {
+                rollout.surges && rollout.name == name && !rollout.is_in_progress && observed.progress().is_due(node)
+            }
+            _ => false,
+        });
         let mut workload = workload.clone();
         if observed.direction() == Direction::Out {
             uninject(&mut workload);
@@ -102,14 +111,14 @@ impl Trial {
         }
         if observed.direction() == Direction::Out {
             pod["metadata"]["labels"][label::INJECT] = "false".into();
-            return Some(Self { title, pod, set: None, must_be_injected: false });
+            return Some(Self { title, pod, set: None, must_be_injected: false, surges });
         }
         pod["metadata"]["labels"][label::INJECTED] = "true".into();
         if is_set && observed.is_cluster(name) {
             pod["metadata"]["labels"][label::SERVER_OF] = name.into();
             pod["metadata"]["annotations"][annotation::DEFAULTS_VERSION] = defaults_version::CURRENT.into();
         }
-        Some(Self { title, pod, set: is_set.then(|| as_new_set(workload)), must_be_injected: is_servers })
+        Some(Self { title, pod, set: is_set.then(|| as_new_set(workload)), must_be_injected: is_servers, surges })
     }
 
     async fn run(self, client: &Client) -> Report {
@@ -119,7 +128,7 @@ impl Trial {
             join_all(objects.map(|object| dry_run_with_warnings::<IgnoredAny>(client, namespace, object))).await;
         let mut report = Report::default();
         for answer in answers {
-            let refusal = answer.result.err().filter(|error| !is_harmless(error));
+            let refusal = answer.result.err().filter(|error| !self.is_harmless(error));
             report.objections.extend(refusal.map(|error| format!("{} would be refused: {error}", self.title)));
             let has_code = |text: &str, code| text.starts_with(&format!("{code}: "));
             for warning in answer.warnings.iter().filter(|text| !has_code(text, STILL_INJECTED)) {
@@ -137,11 +146,11 @@ impl Trial {
         }
         report
     }
-}
 
-/// The API server looks at the name last. A quota counts the workload's own pods, so the room in it is checked separately.
-fn is_harmless(error: &ApiError) -> bool {
-    error.status == 409 || error.message.contains("exceeded quota")
+    /// The API server looks at the name last. A quota also counts the pod that this one would replace.
+    fn is_harmless(&self, error: &ApiError) -> bool {
+        error.status == 409 || (!self.surges && error.message.contains("exceeded quota"))
+    }
 }
 
 fn as_new_set(mut set: Value) -> Value {

@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail};
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Client, ResourceExt as _};
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -19,6 +19,7 @@ use crate::cli::cluster::api_client::{self, POD_TIMEOUT, PodProxy, list_in};
 use crate::cli::cluster::select::{find_clusters, find_dkron_sets, select};
 use crate::clusters::{DkronSet, NamespaceObjects, NextPods, objects};
 use crate::common::config::options::{Role, Storage};
+use crate::common::dkron_args::AGENT_SUBCOMMAND;
 use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
@@ -160,6 +161,10 @@ impl Observed {
         let node = Node {
             manner: owners.manner(pod),
             min_ready: owners.min_ready(pod),
+            start_time: pod
+                .readiness_changed_at()
+                .map_or(SignedDuration::ZERO, |time| time.duration_since(node.created_at)),
+            is_owner_rolling: owners.is_rolling(pod),
             is_healthy: node.is_healthy && is_available,
             ..node
         };
@@ -168,6 +173,9 @@ impl Observed {
         let is_agent = profile.role == Some(Role::Agent) || (profile.role.is_none() && owner.is_none());
         // A plain agent that is no member before the opt-in belongs elsewhere, or cannot join.
         let may_be_joining = is_only_cluster && !self.set.ordinals().is_empty() && (node.is_injected || !is_in);
+        // A pod that only has dkron's image, such as a toolbox, never joins.
+        let is_successor = self.saved.as_ref().is_some_and(|saved| saved.replacement.since <= node.created_at);
+        let may_be_joining = may_be_joining && (is_successor || starts_dkron(pod));
         let is_own_agent = is_agent && is_recreated && (node.member.is_some() || may_be_joining);
         // An interrupted opt-out has only labelled the StatefulSet that it still holds, so the opt-in undoes that.
         if is_in && owner.is_some_and(|set| set.metadata.has_opted_out() && !set.metadata.is_rollout_held()) {
@@ -265,6 +273,13 @@ impl Observed {
             None => self.progress().next_step(),
         }
     }
+}
+
+/// Whether its manifest shows that the pod runs an agent, or its wrapper says that it has joined.
+fn starts_dkron(pod: &Pod) -> bool {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let mut words = containers.flat_map(|container| container.command.iter().chain(&container.args).flatten());
+    (pod.metadata.is_injected() && pod.is_ready()) || words.any(|word| word.contains(AGENT_SUBCOMMAND))
 }
 
 fn describe(pod: &Pod, owner: Option<&StatefulSet>, member: Option<&Member>) -> Node {

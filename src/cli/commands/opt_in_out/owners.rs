@@ -34,6 +34,10 @@ pub struct Rollout {
     pub resource: &'static str,
     pub name: String,
     pub is_in_progress: bool,
+    /// Whether a new pod exists beside an old one.
+    pub surges: bool,
+    /// Why Kubernetes cannot create its pods.
+    pub failure: Option<String>,
 }
 
 impl Owners<'_> {
@@ -47,6 +51,26 @@ impl Owners<'_> {
             _ => None,
         };
         manner.unwrap_or_default()
+    }
+
+    /// Whether the owner has begun to roll out another template, which may be broken.
+    pub fn is_rolling(self, pod: &Pod) -> bool {
+        let is_rolling = || match Owner::of(pod)? {
+            Owner::Deployment(name) => {
+                let status = find_by_name(self.deployments, name)?.status.as_ref()?;
+                Some(status.updated_replicas.unwrap_or(0) < status.replicas.unwrap_or(0))
+            }
+            Owner::DaemonSet(name) => {
+                let status = find_by_name(self.daemon_sets, name)?.status.as_ref()?;
+                Some(status.updated_number_scheduled.unwrap_or(0) < status.current_number_scheduled)
+            }
+            Owner::StatefulSet(name) => {
+                let set = find_by_name(self.sets, name)?;
+                Some(!set.metadata.is_rollout_held() && pod.metadata.revision() != set.update_revision())
+            }
+            Owner::None | Owner::Other { .. } => None,
+        };
+        is_rolling().unwrap_or(false)
     }
 
     /// How long the pod must have been ready before its owner counts it as available.
@@ -75,7 +99,10 @@ fn for_deployment(deployment: &Deployment) -> Option<Manner> {
     let status = deployment.status.clone().unwrap_or_default();
     let is_in_progress = status.observed_generation < deployment.metadata.generation
         || status.updated_replicas.unwrap_or(0) < replicas.max(status.replicas.unwrap_or(0));
-    Some(Manner::Restart(Rollout { resource: "deployments", name: name.into(), is_in_progress }))
+    let failure =
+        status.conditions.into_iter().flatten().find(|it| it.type_ == "ReplicaFailure").and_then(|it| it.message);
+    let surges = rolling_update.is_some();
+    Some(Manner::Restart(Rollout { resource: "deployments", name: name.into(), is_in_progress, surges, failure }))
 }
 
 fn for_daemon_set(set: &DaemonSet) -> Option<Manner> {
@@ -90,7 +117,13 @@ fn for_daemon_set(set: &DaemonSet) -> Option<Manner> {
     let status = set.status.clone().unwrap_or_default();
     let is_in_progress = status.observed_generation < set.metadata.generation
         || status.updated_number_scheduled.unwrap_or(0) < status.desired_number_scheduled;
-    Some(Manner::Restart(Rollout { resource: "daemonsets", name: name.into(), is_in_progress }))
+    Some(Manner::Restart(Rollout {
+        resource: "daemonsets",
+        name: name.into(),
+        is_in_progress,
+        surges: true,
+        failure: None,
+    }))
 }
 
 /// A percentage of `total` is rounded down.
@@ -125,6 +158,30 @@ mod tests {
             Manner::Evict => "evict",
             Manner::Restart(_) => "restart",
             Manner::Leave(_) => "leave",
+        }
+    }
+
+    #[test]
+    fn sees_an_unfinished_rollout_of_each_kind() {
+        for (kind, name) in [("ReplicaSet", "a-5f7"), ("DaemonSet", "a"), ("StatefulSet", "a")] {
+            let is_rolling = |updated: u32| {
+                let workload = json!([{"metadata": {"name": "a"}, "status": {
+                    "replicas": 2, "updatedReplicas": updated, "currentNumberScheduled": 2, "updatedNumberScheduled": updated,
+                    "updateRevision": if updated == 2 { "own" } else { "newer" },
+                }}]);
+                let owner =
+                    json!({"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": "1", "controller": true});
+                let labels = json!({"pod-template-hash": "5f7", "controller-revision-hash": "own"});
+                let owners = Owners {
+                    sets: &from_value::<Vec<_>>(workload.clone()).unwrap(),
+                    deployments: &from_value::<Vec<_>>(workload.clone()).unwrap(),
+                    daemon_sets: &from_value::<Vec<_>>(workload).unwrap(),
+                };
+                owners.is_rolling(
+                    &from_value(json!({"metadata": {"labels": labels, "ownerReferences": [owner]}})).unwrap(),
+                )
+            };
+            assert_eq!([1, 2].map(is_rolling), [true, false], "{kind}");
         }
     }
 

@@ -151,12 +151,9 @@ pub async fn find_protections(client: &Client, observed: &Observed) -> Vec<Strin
     let refusals =
         join_all(queue.iter().filter(|node| node.is_healthy).map(|node| removal::find_refusal(client, node))).await;
     let mut found: BTreeSet<_> = refusals.into_iter().flatten().collect();
-    for node in &queue {
-        if let Manner::Restart(rollout) = &node.manner
-            && rollout.is_in_progress
-        {
-            found.insert(format!("the rollout of {} is unfinished; wait for it", rollout.name));
-        }
+    let rolling = list_names(queue.iter().filter(|node| node.is_owner_rolling).map(|node| &*node.pod));
+    if !rolling.is_empty() {
+        found.insert(format!("a rollout has not reached {rolling}, so the successors would also get another template"));
     }
     let is_own_choice = set.is_on_delete() && !set.metadata.is_rollout_held() && !uses_leader_last(&json!(set));
     if is_own_choice && queue.iter().any(|node| node.is_server) {

@@ -107,9 +107,12 @@ impl Run<'_> {
         let (progress, has_replaced) = (observed.progress(), !self.replaced.is_empty());
         match observed.next_step() {
             Step::Done => finish(self.client, observed, self.lost).await.map(|()| Outcome::Finished),
-            Step::Wait(reason) => match progress.find_straggler().filter(|_| has_replaced) {
-                Some(node) => bail!(explain_straggler(observed, &node.pod)),
-                None => Ok(Outcome::Wait(reason)),
+            Step::Wait(reason) => match (progress.find_failed_rollout(), progress.find_straggler()) {
+                (Some(failure), _) => bail!(printable(&failure)),
+                (None, Some(node)) if has_replaced => bail!(explain_straggler(observed, &node.pod)),
+                // An earlier command has stopped for this agent, and the user has decided to go on.
+                (None, Some(node)) if !node.is_server && observed.leader().is_some() => self.compare(observed).await,
+                _ => Ok(Outcome::Wait(reason)),
             },
             Step::Replace(pod) => {
                 ensure!(!self.replaced.contains(&pod), explain_straggler(observed, &pod));
@@ -121,13 +124,15 @@ impl Run<'_> {
                 self.replaced.insert(pod);
                 Ok(Outcome::Progressed)
             }
-            Step::Compare => {
-                self.lost += Box::pin(replace::finish(self.client, observed)).await?;
-                match progress.find_setback().filter(|_| has_replaced) {
-                    Some(setback) => bail!(setback),
-                    None => Ok(Outcome::Progressed),
-                }
-            }
+            Step::Compare => self.compare(observed).await,
+        }
+    }
+
+    async fn compare(&mut self, observed: &Observed) -> anyhow::Result<Outcome> {
+        self.lost += Box::pin(replace::finish(self.client, observed)).await?;
+        match observed.progress().find_setback().filter(|_| !self.replaced.is_empty()) {
+            Some(setback) => bail!(setback),
+            None => Ok(Outcome::Progressed),
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::commands::jobs::leader::{Leader, note, report_rejected, report_waiting};
 use crate::cli::terminal::progress::with_progress;
 use crate::common::text::{count_of, list_names};
-use crate::dkron::types::Execution;
+use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
 use crate::job_backup::apply::{Distance, Progress, Writer};
 use crate::job_backup::one_off::Unobserved;
@@ -32,6 +32,9 @@ const DISRUPTION: SignedDuration = SignedDuration::from_secs(20);
 
 /// The same for an only server, whose successor has to start first.
 const DISRUPTION_OF_ONLY_SERVER: SignedDuration = SignedDuration::from_secs(45);
+
+/// A pod that became ready later than this after its creation has restarted since.
+const MAX_START_TIME: SignedDuration = SignedDuration::from_mins(2);
 
 /// A run that has lasted this long is not expected to end by itself soon.
 const LONG_RUN: SignedDuration = SignedDuration::from_secs(20);
@@ -108,9 +111,15 @@ async fn wait_until_quiet(
 ) -> anyhow::Result<Option<bool>> {
     let goes_too =
         |other: &&Node| other.pod == node.pod || (node.manner != Manner::Evict && other.manner == node.manner);
-    let members: Vec<_> = observed.nodes.iter().filter(goes_too).filter_map(|it| it.member.as_ref()).collect();
-    let (began, needed) =
-        (Timestamp::now(), if observed.progress().replicas == 1 { DISRUPTION_OF_ONLY_SERVER } else { DISRUPTION });
+    let leaving: Vec<_> = observed.nodes.iter().filter(goes_too).collect();
+    let members: Vec<_> = leaving.iter().filter_map(|it| it.member.as_ref()).collect();
+    let mut needed = if observed.progress().replicas == 1 { DISRUPTION_OF_ONLY_SERVER } else { DISRUPTION };
+    if node.manner != Manner::Evict {
+        // In a rollout, each old pod stops only once its successor is available.
+        needed +=
+            leaving.iter().map(|it| it.start_time.clamp(SignedDuration::ZERO, MAX_START_TIME) + it.min_ready).sum();
+    }
+    let began = Timestamp::now();
     let deadline = began.checked_add(patience)?;
     let jobs = dkron.jobs().await?;
     let timetable = Timetable::new(&jobs, began..deadline, needed);
@@ -183,8 +192,9 @@ pub async fn finish(client: &Client, observed: &Observed) -> anyhow::Result<usiz
         );
     }
     let (window, waited) = (saved.replacement.since..Timestamp::now(), Instant::now());
-    let mut lost = 0;
-    for job in Dkron(dkron).jobs().await?.iter().filter(|job| every_period(&job.schedule).is_none()) {
+    let jobs = Dkron(dkron).jobs().await?;
+    let mut lost = report_killed_runs(&Dkron(dkron), observed, &jobs, window.start).await?;
+    for job in jobs.iter().filter(|job| every_period(&job.schedule).is_none()) {
         if quiet_moment::due_times(job, window.clone()).is_empty() || before.jobs.iter().all(|old| old.name != job.name)
         {
             continue;
@@ -203,4 +213,29 @@ pub async fn finish(client: &Client, observed: &Observed) -> anyhow::Result<usiz
     }
     records::delete(client, observed.name()).await?;
     Ok(lost)
+}
+
+/// Names the runs that have failed since `since` on a node that is gone, and returns their number.
+async fn report_killed_runs(
+    dkron: &Dkron<'_, Leader<'_>>,
+    observed: &Observed,
+    jobs: &[Job],
+    since: Timestamp,
+) -> anyhow::Result<usize> {
+    let failing: Vec<_> = jobs.iter().filter(|job| job.last_error >= Some(since)).collect();
+    if failing.is_empty() || observed.nodes.iter().all(|node| node.manner == Manner::Evict) {
+        return Ok(0);
+    }
+    let (members, mut count) = (dkron.members().await?, 0);
+    for job in failing {
+        for run in dkron.executions_or_empty(&job.name).await? {
+            let is_node_gone = !members.iter().any(|member| member.is_alive() && member.name == run.node_name);
+            if !run.success && run.ended_at() >= Some(since) && is_node_gone {
+                let (job, node) = (list_names([&*job.name]), list_names([&*run.node_name]));
+                writeln!(io::stdout(), "lost: the run of {job} from {:.0} failed as {node} stopped", run.started_at)?;
+                count += 1;
+            }
+        }
+    }
+    Ok(count)
 }

@@ -36,7 +36,7 @@ impl SetChange {
     }
 
     pub fn hold_rollout(&mut self) {
-        if !self.is_held() {
+        if self.changed["metadata"]["annotations"][HELD_STRATEGY].is_null() {
             let strategy = self.changed["spec"].get("updateStrategy").map_or("{}".into(), Value::to_string);
             self.changed["metadata"]["annotations"][HELD_STRATEGY] = strategy.into();
         }

@@ -2,7 +2,7 @@
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::owners::Manner;
+use super::owners::{Manner, Rollout};
 
 /// Plain dkron gives up if Serf still has its name under an old address, which it has for up to a minute.
 const NAME_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
@@ -52,6 +52,10 @@ pub struct Node {
     pub manner: Manner,
     /// How long it must be ready in order to count as healthy.
     pub min_ready: SignedDuration,
+    /// How long it took from its creation until it was ready.
+    pub start_time: SignedDuration,
+    /// Whether its owner is rolling out another template.
+    pub is_owner_rolling: bool,
     pub is_server: bool,
     pub is_leader: bool,
     pub is_injected: bool,
@@ -86,7 +90,7 @@ pub struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    fn is_due(&self, node: &Node) -> bool {
+    pub fn is_due(&self, node: &Node) -> bool {
         node.is_outdated || node.is_injected != (self.direction == Direction::In)
     }
 
@@ -117,6 +121,16 @@ impl<'a> Progress<'a> {
     pub fn find_straggler(&self) -> Option<&'a Node> {
         let is_late = |node: &Node| self.now.duration_since(node.created_at) > JOIN_TIMEOUT + node.min_ready;
         self.new_nodes().find(|node| !node.is_healthy && is_late(node))
+    }
+
+    /// Why the rollout that the command has started cannot go on.
+    pub fn find_failed_rollout(&self) -> Option<String> {
+        self.nodes.iter().filter(|_| self.pending.is_some()).find_map(|node| match &node.manner {
+            Manner::Restart(Rollout { name, is_in_progress: true, failure: Some(cause), .. }) => {
+                Some(format!("the rollout of {name} cannot create its pod: {cause}"))
+            }
+            _ => None,
+        })
     }
 
     pub fn next_step(&self) -> Step {
@@ -157,6 +171,12 @@ impl<'a> Progress<'a> {
             let next = self.queue().into_iter().find(|node| !node.is_terminating);
             return next.map_or(Step::Done, |node| Step::Replace(node.pod.clone()));
         };
+        // The successor of an only server knows no agent until each has joined it again.
+        let is_early = self.replicas == 1 && self.now.duration_since(pending.since) < NAME_TIMEOUT;
+        let is_away = |node: &&Node| is_early && node.is_injected && node.member.is_none();
+        if let Some(agent) = self.nodes.iter().find(is_away) {
+            return Step::Wait(format!("{} has not joined", agent.pod));
+        }
         let expects_pod =
             !self.nodes.iter().any(is_pending) && self.now.duration_since(pending.since) < CREATION_TIMEOUT;
         match self.new_nodes().min_by_key(|node| node.is_healthy) {
@@ -170,18 +190,17 @@ impl<'a> Progress<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::commands::opt_in_out::owners::Rollout;
 
     /// Each word is a pod: `s` for a server or `a` for an agent, and then `L` for the leader, `+` for an injected pod, `n` for
     /// a new one, `o` for an outdated one, `r` for one in a rollout, `?` for an unhealthy one and `x` for a terminating one. `pending` is the position of the replaced pod.
     fn next(direction: Direction, pods: &str, pending: Option<usize>) -> Step {
         let at = |second| Timestamp::from_second(second).unwrap();
-        let rollout = Rollout { resource: "deployments", name: "a".into(), is_in_progress: true };
+        let rollout =
+            Rollout { resource: "deployments", name: "a".into(), is_in_progress: true, surges: true, failure: None };
         let node = |(index, word): (usize, &str)| Node {
             pod: index.to_string(),
             uid: if word.contains('n') { "new".into() } else { index.to_string() },
-            member: None,
-            min_ready: SignedDuration::ZERO,
+            member: (!word.contains('?')).then(|| index.to_string()),
             manner: if word.contains('r') { Manner::Restart(rollout.clone()) } else { Manner::Evict },
             created_at: at(if word.contains('n') { 990 } else { 0 }),
             is_server: word.contains('s'),
@@ -190,6 +209,7 @@ mod tests {
             is_outdated: word.contains('o'),
             is_terminating: word.contains('x'),
             is_healthy: !word.contains('?'),
+            ..Node::default()
         };
         let nodes: Vec<_> = pods.split(' ').enumerate().map(node).collect();
         let pending = pending.map(|index| Replacement { uid: index.to_string(), since: at(980) });
@@ -217,6 +237,7 @@ mod tests {
     #[test]
     fn waits_for_the_whole_rollout_of_an_owner() {
         assert!(matches!(next(Direction::In, "s+L ar a+nr", Some(1)), Step::Wait(_)));
+        assert!(matches!(next(Direction::In, "s+nL a+?", Some(9)), Step::Wait(_)), "the agent has yet to join again");
         assert!(matches!(next(Direction::In, "s+L ax a+n a+n", Some(9)), Step::Wait(_)));
     }
 

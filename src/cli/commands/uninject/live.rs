@@ -74,6 +74,7 @@ impl Uninject {
         let extent = if change.is_held() && set.has_opted_out() {
             Extent::Everything
         } else {
+            change.release_rollout()?;
             undo_injection(client, &mut change, set, pods.as_deref(), &mut warnings).await
         };
         warnings.extend(check_dependents(client, &change.original, set, extent).await);

@@ -188,7 +188,9 @@ fn compare(namespace: &Namespace, PlainPod { manifest, stored }: &PlainPod) -> R
             "a variable has changed: {}",
             new["env"]
         );
-        let is_annotated = stored["metadata"]["annotations"]["dkron-ha.io/command"].is_string();
+        let is_annotated = ["dkron-ha.io/command", "dkron-ha.io/dkron-mirrors"]
+            .iter()
+            .any(|key| stored["metadata"]["annotations"][key].is_string());
         let is_official =
             old["image"].as_str().is_some_and(|it| it.contains("dkron/dkron") || it.contains("distribworks/"));
         let keeps_entry_point = match items(&old["command"]) {

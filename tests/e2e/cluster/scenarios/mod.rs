@@ -193,6 +193,8 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, staying_injected::jobs_command_beside_a_plain_cluster),
     scenario!(Release, Shared, opt_with_owners::application_stays_available),
     scenario!(Release, Shared, opt_with_owners::daemon_set_is_replaced_as_its_owner_allows),
+    scenario!(Release, Shared, opt_with_owners::surge_without_room_and_a_toolbox),
+    scenario!(Release, Shared, opt_with_owners::run_that_a_rollout_ends_is_named),
     scenario!(Release, Shared, opt_with_owners::advertised_addresses),
     scenario!(Release, Shared, opt_with_owners::link_and_pause_of_a_single_server),
     scenario!(Extended, Shared, opt_commands::five_servers),

@@ -13,6 +13,7 @@ use super::job_recovery::run_cli;
 use super::opt_commands::run_until_done;
 use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 use crate::cluster::Cluster;
+use crate::images;
 use crate::servers::{Server, Servers};
 
 const AGENTS: &str = include_str!("../manifests/agents.yaml");
@@ -102,6 +103,50 @@ pub fn daemon_set_is_replaced_as_its_owner_allows(cluster: &Cluster) -> Result<(
     set_strategy("RollingUpdate")?;
     run_until_done(&servers, "opt-in")?;
     ensure!(servers.list_agents()?.iter().all(Server::is_injected), "an agent is plain");
+    Ok(())
+}
+
+/// The agents' Deployment has to surge, but a quota has no room for that. A toolbox with dkron's image is no agent.
+pub fn surge_without_room_and_a_toolbox(cluster: &Cluster) -> Result<()> {
+    let servers = start_one_server(cluster)?;
+    servers.apply_more(AGENTS)?;
+    wait_for_members(&servers, 3)?;
+    servers.run_kubectl(&["create", "quota", "team", "--hard=pods=3"])?;
+    wait_until("the objection", seconds(30), || {
+        let error =
+            run_cli(&servers, &["opt-in", "--dry-run"])?.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
+        Ok((error.contains("deployment/dkron-agent would be refused") && error.contains("exceeded quota"))
+            .then_some(()))
+    })?;
+    servers.run_kubectl(&["delete", "quota", "team"])?;
+    run_until_done(&servers, "opt-in")?;
+    servers.run_kubectl(&["create", "deployment", "toolbox", "--image", images::DKRON, "--", "sleep", "9999"])?;
+    wait_until("the toolbox", STARTUP_TIMEOUT, || {
+        Ok(servers.run_kubectl(&["get", "pods", "-lapp=toolbox", "-oname"])?.stdout.contains("toolbox").then_some(()))
+    })?;
+    let output = run_until_done(&servers, "opt-out --force")?;
+    ensure!(output.contains("restarting deployment/dkron-agent") && !output.contains("deployment/toolbox"), "{output}");
+    Ok(())
+}
+
+/// A rollout takes longer than the gap between two runs, so it ends one of them.
+pub fn run_that_a_rollout_ends_is_named(cluster: &Cluster) -> Result<()> {
+    let servers = start_one_server(cluster)?;
+    let agents = AGENTS.replace("  replicas: 2", "  replicas: 1\n  minReadySeconds: 20");
+    servers.apply_more(
+        &agents.replace("      containers:", "      terminationGracePeriodSeconds: 1\n      containers:"),
+    )?;
+    servers.run_kubectl(&["rollout", "status", "deployment/dkron-agent", "--timeout=90s"])?;
+    wait_for_members(&servers, 2)?;
+    jobs::create(
+        wait_for_leader(&servers, STARTUP_TIMEOUT)?,
+        "bill",
+        "@every 4s",
+        "sleep 7",
+        &json!({"worker": "cron"}),
+    )?;
+    let output = run_until_done(&servers, "opt-in --quiet-timeout=2s")?;
+    ensure!(output.contains("lost: the run of bill") && !output.contains("No lost run"), "{output}");
     Ok(())
 }
 

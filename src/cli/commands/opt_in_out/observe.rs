@@ -174,8 +174,11 @@ impl Observed {
         // A plain agent that is no member before the opt-in belongs elsewhere, or cannot join.
         let may_be_joining = is_only_cluster && !self.set.ordinals().is_empty() && (node.is_injected || !is_in);
         // A pod that only has dkron's image, such as a toolbox, never joins.
-        let is_successor = self.saved.as_ref().is_some_and(|saved| saved.replacement.since <= node.created_at);
-        let may_be_joining = may_be_joining && (is_successor || starts_dkron(pod));
+        let is_expected = self.saved.as_ref().map(|saved| &saved.replacement).is_some_and(|replacement| {
+            replacement.since <= node.created_at
+                || replacement.awaits_agents(self.set.ordinals().len(), Timestamp::now())
+        });
+        let may_be_joining = may_be_joining && (is_expected || starts_dkron(pod));
         let is_own_agent = is_agent && is_recreated && (node.member.is_some() || may_be_joining);
         // An interrupted opt-out has only labelled the StatefulSet that it still holds, so the opt-in undoes that.
         if is_in && owner.is_some_and(|set| set.metadata.has_opted_out() && !set.metadata.is_rollout_held()) {
@@ -275,11 +278,11 @@ impl Observed {
     }
 }
 
-/// Whether its manifest shows that the pod runs an agent, or its wrapper says that it has joined.
+/// Whether its manifest shows that the pod runs an agent.
 fn starts_dkron(pod: &Pod) -> bool {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let mut words = containers.flat_map(|container| container.command.iter().chain(&container.args).flatten());
-    (pod.metadata.is_injected() && pod.is_ready()) || words.any(|word| word.contains(AGENT_SUBCOMMAND))
+    words.any(|word| word.contains(AGENT_SUBCOMMAND))
 }
 
 fn describe(pod: &Pod, owner: Option<&StatefulSet>, member: Option<&Member>) -> Node {

@@ -73,6 +73,13 @@ pub struct Replacement {
     pub since: Timestamp,
 }
 
+impl Replacement {
+    /// Whether agents may still be on their way back. The successor of an only server knows none until it has joined again.
+    pub fn awaits_agents(&self, replicas: usize, now: Timestamp) -> bool {
+        replicas == 1 && now.duration_since(self.since) < NAME_TIMEOUT
+    }
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     Wait(String),
@@ -171,8 +178,7 @@ impl<'a> Progress<'a> {
             let next = self.queue().into_iter().find(|node| !node.is_terminating);
             return next.map_or(Step::Done, |node| Step::Replace(node.pod.clone()));
         };
-        // The successor of an only server knows no agent until each has joined it again.
-        let is_early = self.replicas == 1 && self.now.duration_since(pending.since) < NAME_TIMEOUT;
+        let is_early = pending.awaits_agents(self.replicas, self.now);
         let is_away = |node: &&Node| is_early && node.is_injected && node.member.is_none();
         if let Some(agent) = self.nodes.iter().find(is_away) {
             return Step::Wait(format!("{} has not joined", agent.pod));

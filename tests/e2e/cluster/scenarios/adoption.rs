@@ -19,6 +19,7 @@ use crate::leader_watcher::LeaderWatcher;
 use crate::report::RowExt as _;
 use crate::servers::{REQUEST_TIMEOUT, Server, Servers, is_leader, is_serving, job_names};
 
+use super::opt_commands::run_until_done;
 use super::{IDLE_SCHEDULE, STARTUP_TIMEOUT, seconds};
 
 const PROCEDURES: &str = include_str!("../../../../docs/install.md");
@@ -204,7 +205,10 @@ fn test_opt_out(cluster: &Cluster, manifest: &str, variant: &str) -> Result<()> 
     create_idle_jobs(servers.leader_address()?)?;
     let watcher = LeaderWatcher::via_pods(&servers);
     let started_at = Instant::now();
-    run_documented_commands(&servers, "opt-out")?;
+    for command in markdown::commands(PROCEDURES, "opt-out")? {
+        let arguments = command.strip_prefix("dkron-ha ").context("the manual has another command")?;
+        run_until_done(&servers, &arguments.replace(&format!(" -n {EXAMPLE_NAMESPACE}"), ""))?;
+    }
     servers.wait_for_rollout(ROLLOUT_LIMIT * 2)?;
     wait_for_leader(&servers, ROLLOUT_LIMIT)?;
     let rollout_time = started_at.elapsed();

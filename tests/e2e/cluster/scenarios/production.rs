@@ -27,6 +27,7 @@ use crate::servers::{Servers, job_names};
 use super::job_recovery::run_cli;
 use super::job_runs::{ROLLOUT_LEADER_CHANGES, restart_agents, restart_servers};
 use super::loaded_cluster::{LoadedCluster, Operation};
+use super::opt_commands::run_until_done;
 use super::{STARTUP_TIMEOUT, adoption, nodes, policies, seconds};
 
 const GUIDE: &str = include_str!("../../../../docs/production.md");
@@ -118,7 +119,7 @@ pub fn survives_opting_out(cluster: &Cluster) -> Result<()> {
     adoption::create_idle_jobs(servers.leader_address()?)?;
     let watcher = LeaderWatcher::via_pods(&servers);
     let started_at = Instant::now();
-    let output = run_cli(&servers, &["uninject", "dkron"])?.ok()?;
+    let output = run_until_done(&servers, "uninject dkron")?;
     servers.wait_for_rollout(adoption::ROLLOUT_LIMIT)?;
     adoption::wait_for_leader(&servers, adoption::ROLLOUT_LIMIT)?;
     servers.wait_for_voters(&servers.list()?, adoption::ROLLOUT_LIMIT)?;
@@ -147,7 +148,7 @@ pub fn survives_opting_out(cluster: &Cluster) -> Result<()> {
         .measure_time("longest leader gap", stats.longest_gap)
         .at_most(stats.longest_gap, seconds(15), "the longest gap without a leader")
         .check(jobs_kept == adoption::IDLE_JOB_COUNT, "jobs were lost")
-        .check(!output.stderr.contains("NetworkPolicy"), "uninject warned about a policy of the example")
+        .check(!output.contains("NetworkPolicy"), "uninject warned about a policy of the example")
         .finish()
 }
 

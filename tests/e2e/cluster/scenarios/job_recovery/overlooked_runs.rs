@@ -11,6 +11,7 @@ use test_support::workload::unix_time;
 use crate::cluster::Cluster;
 use crate::report::RowExt as _;
 use crate::scenarios::job_runs::{AGENTS_MANIFEST, EXAMPLE_MANIFEST, start_agents, start_tagged_servers};
+use crate::scenarios::opt_commands::run_until_done;
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 
@@ -113,9 +114,8 @@ pub fn unblocked_and_uninjected(cluster: &Cluster) -> Result<()> {
         unblock("second").and(other.join().expect("no panic"))
     })?;
     expect_cli_error(&servers, &["uninject", "dkron"], "would stay disabled: bill;")?;
-    run_cli(&servers, &["uninject", "dkron", "--force"])?.ok()?;
-    servers.run_kubectl(&["rollout", "status", "statefulset/dkron", "--timeout=120s"])?;
-    wait_until_with("`jobs unblock`", STARTUP_TIMEOUT, SLOW_POLL_INTERVAL, || Ok(unblock(JOB).ok()))?;
+    run_until_done(&servers, "uninject dkron --force")?;
+    unblock(JOB)?;
     let list = JobList::read(&servers)?;
     Row::new(cluster, "a cluster with waiting jobs is uninjected", "that needs --force, and no job stays disabled")
         .check(names.iter().all(|job| !matches!(list.state(job), Some("waiting" | "disabled"))), "a job is disabled")

@@ -46,8 +46,10 @@ fn run(assets_dir: &Path) -> Result<()> {
     let unpacked = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let mut replica = cluster.start_replica("replica", &program::unpack(&binary, unpacked.path())?, &[])?;
     cluster.add_when_ready(&mut replica)?;
-    let account =
-        ApiRequest::post("/api/v1/namespaces/billing/serviceaccounts".into(), json!({"metadata": {"name": "default"}}));
+    let account = ApiRequest::apply(
+        "/api/v1/namespaces/billing/serviceaccounts/default",
+        json!({"apiVersion": "v1", "kind": "ServiceAccount"}),
+    );
     for request in [objects::create_namespace("billing"), account, objects::create_stateful_set("billing")] {
         send(&cluster.api, &[request])?;
     }

@@ -48,7 +48,7 @@ fn run(assets_dir: &Path) -> Result<()> {
     cluster.add_when_ready(&mut replica)?;
     let account = ApiRequest::apply(
         "/api/v1/namespaces/billing/serviceaccounts/default",
-        json!({"apiVersion": "v1", "kind": "ServiceAccount"}),
+        json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}),
     );
     for request in [objects::create_namespace("billing"), account, objects::create_stateful_set("billing")] {
         send(&cluster.api, &[request])?;
@@ -117,7 +117,7 @@ fn change_statuses(api: &ApiClient, count: usize, is_done: &AtomicBool) -> Resul
             ),
             None => ApiRequest::apply(
                 "/api/v1/namespaces/default/configmaps/load",
-                json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"step": step.to_string()}}),
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "load"}, "data": {"step": step.to_string()}}),
             ),
         };
         send(api, &[request])?;

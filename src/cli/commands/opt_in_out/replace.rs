@@ -50,7 +50,7 @@ pub async fn begin(
     client: &Client,
     observed: &Observed,
     name: &str,
-    patience: SignedDuration,
+    quiet_timeout: SignedDuration,
 ) -> anyhow::Result<Option<String>> {
     const CHANGED: &str = "the cluster has changed during the wait for a quiet moment";
     let (pod, node) =
@@ -61,7 +61,7 @@ pub async fn begin(
         let leader = PodProxy::to_dkron(client, observed.leader().context("the cluster has no leader")?);
         if node.member.is_some() && (node.is_healthy || !node.is_server) {
             let dkron = Dkron(&leader);
-            let wait = wait_until_quiet(&dkron, observed, node, patience);
+            let wait = wait_until_quiet(&dkron, observed, node, quiet_timeout);
             let Some(is_busy) = with_progress(format!("Waiting for a quiet moment on {name}"), wait).await? else {
                 return Ok(Some(CHANGED.into()));
             };
@@ -107,7 +107,7 @@ async fn wait_until_quiet(
     dkron: &Dkron<'_, PodProxy<'_>>,
     observed: &Observed,
     node: &Node,
-    patience: SignedDuration,
+    quiet_timeout: SignedDuration,
 ) -> anyhow::Result<Option<bool>> {
     let goes_too =
         |other: &&Node| other.pod == node.pod || (node.manner != Manner::Evict && other.manner == node.manner);
@@ -120,7 +120,7 @@ async fn wait_until_quiet(
             leaving.iter().map(|it| it.start_time.clamp(SignedDuration::ZERO, MAX_START_TIME) + it.min_ready).sum();
     }
     let began = Timestamp::now();
-    let deadline = began.checked_add(patience)?;
+    let deadline = began.checked_add(quiet_timeout)?;
     let jobs = dkron.jobs().await?;
     let timetable = Timetable::new(&jobs, began..deadline, needed);
     let is_awaited = |run: &Execution| {

@@ -20,6 +20,8 @@ mod neighbours;
 mod nodes;
 mod on_call;
 mod opt_commands;
+mod opt_corpus;
+mod opt_mishaps;
 mod opt_with_owners;
 mod outage;
 mod plain;
@@ -197,6 +199,10 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, opt_with_owners::run_that_a_rollout_ends_is_named),
     scenario!(Release, Shared, opt_with_owners::advertised_addresses),
     scenario!(Release, Shared, opt_with_owners::link_and_pause_of_a_single_server),
+    scenario!(Release, Shared, opt_corpus::sample_is_objected_to_or_runs_as_before),
+    scenario!(Release, Shared, opt_mishaps::two_commands_at_once),
+    scenario!(Release, Shared, opt_mishaps::opt_out_after_a_killed_opt_in),
+    scenario!(Release, Shared, opt_mishaps::one_rejected_job_among_many),
     scenario!(Extended, Shared, opt_commands::five_servers),
     scenario!(Extended, Shared, opt_commands::five_servers_with_volumes),
     scenario!(Extended, Shared, opt_commands::custom_chart),

@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod, Secret, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::RoleBinding;
@@ -23,6 +22,7 @@ use crate::common::k8s::cache::Cache;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::k8s::watch::watch_forever;
+use crate::common::k8s::watched_set::WatchedSet;
 use crate::common::mutex::lock;
 use crate::common::names::{EXCLUDED_NAMESPACES, label, object};
 
@@ -125,8 +125,12 @@ impl Watches {
 
     /// No label selects the StatefulSets that run dkron. The others can change their status many times a second, and each
     /// reconcile reads all of them, so they only count when they are deleted.
-    fn on_set_event(&self, event: &Event<StatefulSet>) {
-        let (Event::InitApply(set) | Event::Apply(set) | Event::Delete(set)) = event else { return };
+    fn on_set_event(&self, event: &Event<WatchedSet>) {
+        let (Event::InitApply(WatchedSet(set)) | Event::Apply(WatchedSet(set)) | Event::Delete(WatchedSet(set))) =
+            event
+        else {
+            return;
+        };
         let matters = set.mentions_dkron() || matches!(event, Event::Delete(_));
         if set.metadata.is_injected() || (matters && self.namespace_to_reconcile(set.metadata.namespace()).is_some()) {
             self.on_object_event(event);

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
@@ -23,6 +22,7 @@ use crate::common::k8s::cache::Cache;
 use crate::common::k8s::error::describe;
 use crate::common::k8s::list;
 use crate::common::k8s::request::within;
+use crate::common::k8s::watched_set::WatchedSet;
 use crate::common::names::label;
 use crate::injection::{ClusterLookup, KnownClusters, KnownPod, KnownSet, SetMember, find_dependents_of_label};
 
@@ -70,7 +70,7 @@ impl ClusterCache {
     ///
     /// Must be called inside a Tokio runtime.
     pub async fn start(client: Client, defaults: Options, sync_timeout: Duration) -> Self {
-        let summary = move |set: &StatefulSet| Some(KnownSet::of(set, &defaults));
+        let summary = move |WatchedSet(set): &WatchedSet| Some(KnownSet::of(set, &defaults));
         let sets = Cache::spawn(Api::all(client), ListParams::default(), summary);
         let synced = async {
             while !sets.has_synced() {
@@ -168,6 +168,7 @@ impl ClusterLookup for ClusterCache {
 
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::api::apps::v1::StatefulSet;
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use k8s_openapi::jiff::Timestamp;
     use kube::runtime::watcher::Event;

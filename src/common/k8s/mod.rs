@@ -16,3 +16,4 @@ pub mod selector;
 pub mod stateful_set;
 pub mod token;
 pub mod watch;
+pub mod watched_set;

@@ -23,7 +23,9 @@ use crate::cli::commands::check::fetch::review_access;
 use crate::cli::commands::uninject::dependents::{check_live_agents, check_live_policies, find_disabled_jobs};
 use crate::cli::commands::uninject::policies::INJECTED_LABELS;
 use crate::cli::offline::pods_for_workload;
-use crate::common::k8s::metadata::MetadataExt;
+use crate::cli::terminal::text_wrap::printable;
+use crate::common::k8s::metadata::{MetadataExt, find_by_name};
+use crate::common::k8s::pod::{Obstacle, PodExt as _};
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{label, object};
 use crate::common::text::list_names;
@@ -118,6 +120,16 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
         objections.extend(check_live_agents(client, &json!(set), Some(KnownCluster::of(set)), INJECTED_LABELS).await);
         return Ok(objections);
     }
+    objections.extend(observed.progress().queue().into_iter().filter(|node| node.member.is_some()).filter_map(
+        |node| {
+            let cause = find_by_name(&observed.pods, &node.pod)?.obstacles().find_map(Obstacle::describe_if_unusual)?;
+            Some(format!(
+                "a container of {} does not start, so its successor would not get ready: {}",
+                node.pod,
+                printable(&cause)
+            ))
+        },
+    ));
     if observed.progress().replicas == 1 && !observed.has_injected_server() {
         let stranded = |reason| format!("a plain agent would not find the only server's successor, but {reason}");
         objections.extend(observed.reasons_to_leave.iter().map(stranded));

@@ -10,6 +10,9 @@ const NAME_TIMEOUT: SignedDuration = SignedDuration::from_secs(90);
 /// A new pod that is no member after this time has a problem.
 const JOIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
 
+/// A new pod whose dkron leads is normally ready by this age.
+const READY_TIME: SignedDuration = SignedDuration::from_secs(20);
+
 /// An agent that has no successor after this time will not get one.
 const CREATION_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
@@ -154,16 +157,17 @@ impl<'a> Progress<'a> {
             );
         }
         let has_leader = servers().any(|node| node.is_leader);
+        let age = |node: &Node| self.now.duration_since(node.created_at);
         // Only a new pod of the wanted kind is worth waiting for, unless it is plain dkron that has given up.
-        let is_stuck = |node: &Node| {
-            (self.is_due(node) || !node.is_injected)
-                && has_leader
-                && self.now.duration_since(node.created_at) > NAME_TIMEOUT
-        };
+        let is_stuck = |node: &Node| (self.is_due(node) || !node.is_injected) && has_leader && age(node) > NAME_TIMEOUT;
         match servers().filter(|node| !node.is_healthy).collect::<Vec<_>>()[..] {
             [] => {}
             // An interrupted command may have made this server leave.
             [node] if is_pending(node) || is_stuck(node) => return Step::Replace(node.pod.clone()),
+            // The jobs of an only server must come back, even if another container keeps its pod from being ready.
+            [node] if self.replicas == 1 && node.is_leader && self.pending.is_some() && age(node) > READY_TIME => {
+                return Step::Compare;
+            }
             _ if !has_leader => return Step::Wait("the cluster has no leader with a scheduler".into()),
             [node, ..] => return Step::Wait(format!("{} has not joined, or has not caught up", node.pod)),
         }
@@ -269,6 +273,8 @@ mod tests {
         assert_eq!(next(Direction::In, "s sL s", Some(2)), Step::Compare, "the jobs were only saved");
         assert_eq!(next(Direction::In, "s?", Some(0)), replace(0), "the server has left");
         assert_eq!(next(Direction::In, "s sL s+n", Some(2)), Step::Compare);
+        assert_eq!(next(Direction::In, "s+L?", Some(9)), Step::Compare, "the only server does not get ready");
+        assert!(matches!(next(Direction::In, "s+nL?", Some(9)), Step::Wait(_)));
         assert!(matches!(next(Direction::In, "s+L s+ s+ a+n?", Some(3)), Step::Wait(_)));
         assert_eq!(next(Direction::Out, "s sL s+n", Some(2)), Step::Compare, "an opt-in is being undone");
     }

@@ -202,6 +202,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, opt_corpus::sample_is_objected_to_or_runs_as_before),
     scenario!(Release, Shared, opt_mishaps::two_commands_at_once),
     scenario!(Release, Shared, opt_mishaps::opt_out_after_a_killed_opt_in),
+    scenario!(Release, Shared, opt_mishaps::server_with_a_broken_container),
     scenario!(Release, Shared, opt_mishaps::one_rejected_job_among_many),
     scenario!(Extended, Shared, opt_commands::five_servers),
     scenario!(Extended, Shared, opt_commands::five_servers_with_volumes),

@@ -10,6 +10,7 @@ use test_support::earlier_injection::injected_by_0_8_0;
 use test_support::report::Row;
 use test_support::wait::{TimedOut, wait_until};
 use test_support::workload::jobs::{Job, Schedule, Tag};
+use test_support::workload::unix_time;
 
 use crate::cluster::Cluster;
 use crate::images;
@@ -19,7 +20,7 @@ use crate::servers::{Server, Servers, job_names};
 use super::adoption::{
     CHART_MANIFEST, DATA_VOLUME, IDLE_JOB_COUNT, RUNNING_MANIFEST, create_idle_jobs, start_plain, wait_for_leader,
 };
-use super::job_recovery::annotate_template;
+use super::job_recovery::{annotate_template, sleep_until};
 use super::{STARTUP_TIMEOUT, seconds};
 
 const AGENTS: &str = include_str!("../manifests/agents.yaml");
@@ -86,6 +87,8 @@ fn round_trip(cluster: &Cluster, case: Case) -> Result<()> {
     ])?;
     let read_spec = || anyhow::Ok(servers.kubectl.get_json("statefulset", &servers.namespace, "dkron")?["spec"].take());
     let spec = read_spec()?;
+    // A command waits for the gaps between the runs, so its time depends on when in the minute it starts.
+    sleep_until(seconds((unix_time().as_secs() + 30).next_multiple_of(60) - 30))?;
     let results = [("opt-in", true), ("opt-out", false)].map(|(command, is_injected)| {
         let started_at = Instant::now();
         let output = run_to_the_end(&servers, command, case)?;
@@ -99,6 +102,7 @@ fn round_trip(cluster: &Cluster, case: Case) -> Result<()> {
         }
         Row::new(cluster, &format!("{command}: {case:?}"), "every pod is replaced; no job and no run is lost")
             .measure_time("finished after", elapsed)
+            .at_most(elapsed, if case.has_agents { seconds(130) } else { COMMAND_LIMIT }, command)
             .check(pods.all(|pod| pod.is_injected() == is_injected), "a pod was not replaced")
             .check(jobs == IDLE_JOB_COUNT + workload.job_count(), "jobs were lost")
             .check(read_spec()? == spec, "the StatefulSet was changed")
@@ -197,7 +201,8 @@ pub fn run_until_done(servers: &Servers<'_>, command: &str) -> Result<String> {
 
 /// Returns all that the command has printed.
 fn run_to_the_end(servers: &Servers<'_>, command: &str, case: Case) -> Result<String> {
-    let path = servers.cluster.control_plane.state_dir.join(format!("{}.output", servers.namespace));
+    let path =
+        servers.cluster.control_plane.state_dir.join(format!("{}-{}.output", servers.namespace, fastrand::u32(..)));
     let (log, mut random, started_at) = (File::create(&path)?, fastrand::Rng::with_seed(1), Instant::now());
     let mut cli = servers.kubectl.with_environment(&servers.cluster.assets.dkron_ha);
     cli.args(command.split(' ')).args(["-n", &servers.namespace]).stdout(log.try_clone()?).stderr(log);

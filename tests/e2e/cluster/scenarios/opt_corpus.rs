@@ -15,7 +15,7 @@ use test_support::pod_client::jobs;
 use test_support::wait::{TimedOut, wait_until};
 
 use super::adoption::wait_for_leader;
-use super::job_recovery::run_cli;
+use super::opt_commands::run_until_done;
 use super::{STARTUP_TIMEOUT, seconds};
 use crate::cluster::Cluster;
 use crate::servers::{REQUEST_TIMEOUT, Servers};
@@ -76,13 +76,12 @@ fn start_if_it_runs_as_plain_dkron<'c>(cluster: &'c Cluster, file: &Path) -> Res
 /// Returns whether the server is now injected.
 fn opt_in(servers: &Servers<'_>) -> Result<bool> {
     let (before, pods) = (observe(servers, "before")?, servers.pod_uids()?);
-    let output = run_cli(servers, &["opt-in", &servers.set_name, "--yes"])?;
-    if !output.status.success() {
+    if let Err(error) = run_until_done(servers, &format!("opt-in {}", servers.set_name)) {
         let labels = servers.run_kubectl(&["get", "namespace", &servers.namespace, "--show-labels"])?.stdout;
-        ensure!(!labels.contains("dkron-ha.io") && servers.pod_uids()? == pods, "something was changed: {output}");
+        ensure!(!labels.contains("dkron-ha.io") && servers.pod_uids()? == pods, "something was changed: {error}");
         return Ok(false);
     }
-    ensure!(servers.list()?[0].is_injected(), "the server is plain: {output}");
+    ensure!(servers.list()?[0].is_injected(), "the server is plain");
     let after = observe(servers, "after")?;
     let lost: Vec<_> = before.output.difference(&after.output).collect();
     ensure!(lost.is_empty(), "the job no longer sees {lost:?}, but {:?}", after.output);

@@ -1,4 +1,4 @@
-//! `opt-in` beside a second command, after a kill, and with a job that the new server rejects.
+//! `opt-in` beside a second command, after a kill, with a job that the new server rejects, and with a broken container.
 
 use std::process::Stdio;
 use std::thread;
@@ -32,15 +32,11 @@ fn expect_all_jobs(servers: &Servers<'_>) -> Result<()> {
 pub fn two_commands_at_once(cluster: &Cluster) -> Result<()> {
     let servers = start(cluster, 3)?;
     let outputs = thread::scope(|scope| {
-        let commands = [(); 2].map(|()| scope.spawn(|| run_cli(&servers, &["opt-in", "--yes"])));
-        commands.into_iter().map(|command| command.join().expect("no panic")).collect::<Result<Vec<_>>>()
-    })?;
-    let report = outputs.iter().map(ToString::to_string).collect::<String>();
-    ensure!(outputs.iter().any(|output| output.status.success()), "both have failed: {report}");
-    for output in outputs.iter().filter(|output| !output.status.success()) {
-        ensure!(output.stderr.split_whitespace().collect::<String>().contains("anothercommand"), "{report}");
-    }
-    ensure!(servers.list()?.iter().all(Server::is_injected), "a server is plain: {report}");
+        [(); 2].map(|()| scope.spawn(|| run_until_done(&servers, "opt-in"))).map(|it| it.join().expect("no panic"))
+    });
+    let errors: Vec<_> = outputs.into_iter().filter_map(Result::err).map(|error| error.to_string()).collect();
+    ensure!(errors.len() < 2 && errors.iter().all(|error| error.contains("another command")), "{errors:?}");
+    ensure!(servers.list()?.iter().all(Server::is_injected), "a server is plain");
     expect_all_jobs(&servers)
 }
 
@@ -78,4 +74,23 @@ pub fn one_rejected_job_among_many(cluster: &Cluster) -> Result<()> {
     ensure!(error.contains("at-noon") && error.contains("dkron-ha-saved-jobs-dkron"), "{error}");
     servers.run_kubectl(&["get", "secret", "dkron-ha-saved-jobs-dkron"])?;
     expect_all_jobs(&servers)
+}
+
+/// The pod is never ready, because the image of a second container is missing.
+pub fn server_with_a_broken_container(cluster: &Cluster) -> Result<()> {
+    let broken = "      - {name: exporter, image: example.test/missing:1, imagePullPolicy: Never}\n";
+    let servers = start_plain(cluster, &(RUNNING_MANIFEST.replace("expect=3", "expect=1") + broken), 1)?;
+    create_idle_jobs(wait_for_leader(&servers, STARTUP_TIMEOUT)?)?;
+    let error = run_cli(&servers, &["opt-in", "--yes"])?.expect_failure()?;
+    ensure!(error.contains("ErrImageNeverPull") && error.contains("nothing was changed"), "{error}");
+
+    let mut cli = servers.kubectl.with_environment(&cluster.assets.dkron_ha);
+    let mut child = cli.args(["opt-in", "--yes", "--force", "-n", &servers.namespace]).stdout(Stdio::null()).spawn()?;
+    let restored = wait_until("the jobs on the injected server", 2 * STARTUP_TIMEOUT, || {
+        let address = servers.list()?.into_iter().find(Server::is_injected).and_then(|server| server.address);
+        Ok(address.and_then(|it| job_names(it).ok()).filter(|jobs| jobs.len() == IDLE_JOB_COUNT))
+    });
+    child.kill()?;
+    child.wait()?;
+    restored.map(drop)
 }

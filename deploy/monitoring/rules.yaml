@@ -200,14 +200,14 @@ spec:
         description: Run "dkron-ha jobs run --missed --set {{ $labels.dkron_cluster }} -n {{ $labels.namespace }} --dry-run" to see which jobs have lost a run, and then "dkron-ha jobs run --missed --set {{ $labels.dkron_cluster }} -n {{ $labels.namespace }}" to start them. For the next steps, run "dkron-ha explain DkronRunsMissed".
     # The range bridges a change of leader.
     - alert: DkronRestoreHeld
-      expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_jobs_copy_problem{code=~"DKHA-(411|413|414)"}[2m])) > 0
+      expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_jobs_copy_problem{code=~"DKHA-(411|413|414|416)"}[2m])) > 0
       for: 3m
       labels: {severity: critical}
       annotations:
-        summary: Jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} do not run after a loss of its data, until a person acts.
+        summary: Jobs of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} do not run after a loss of its data or an unfinished command, until a person acts.
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and the fix. For the next steps, run "dkron-ha explain DkronRestoreHeld".
     - alert: DkronJobsNotCopied
-      expr: dkron_ha_label_jobs_copy_problem{code!~"DKHA-(411|413|414)"} == 1
+      expr: dkron_ha_label_jobs_copy_problem{code!~"DKHA-(411|413|414|416)"} == 1
       for: 10m
       labels: {severity: warning}
       annotations:

@@ -7,6 +7,8 @@ use anyhow::Context as _;
 
 use crate::common::k8s::manifest::{self, Document};
 
+pub const MANIFEST_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+
 /// Reads all documents from the files and directories, in order.
 pub fn read_documents(paths: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
     let mut documents = Vec::new();
@@ -33,7 +35,8 @@ pub fn read_inputs(paths: &[PathBuf]) -> anyhow::Result<Vec<InputFile>> {
 pub fn list_manifests(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     files.retain(|file| {
-        file.is_file() && file.extension().is_some_and(|it| it == "yaml" || it == "yml" || it == "json")
+        file.is_file()
+            && file.extension().is_some_and(|extension| MANIFEST_EXTENSIONS.iter().any(|it| extension == *it))
     });
     files.sort();
     Ok(files)

@@ -148,6 +148,7 @@ codes! {
     RESTORE_AWAITS_NODE = 413, "restored jobs stay disabled because a node cannot be asked for its runs";
     JOBS_LOST_WITHOUT_BACKUP = 414, "the cluster has lost jobs that were not backed up";
     JOB_FILE_INVALID = 415, "a job file has a mistake, so no job was changed";
+    COMMAND_UNFINISHED = 416, "an unfinished command has left jobs disabled";
 
     KUBERNETES_TOO_OLD = 501, "the Kubernetes version is too old";
     INSTALLATION_INCOMPLETE = 502, "part of the dkron-ha installation is missing";

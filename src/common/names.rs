@@ -85,6 +85,8 @@ pub mod annotation {
     pub const UNBLOCK_REQUEST: &str = "request.dkron-ha.io/unblock";
     /// The prefix of the requests of `dkron-ha jobs run`, which are on the leader's pod too. A number follows it.
     pub const RUN_REQUEST_PREFIX: &str = "request.dkron-ha.io/run-";
+    /// When `dkron-ha jobs resume` last enabled a job. A later `jobs run` waits until the audit has reached that time.
+    pub const RESUMED_AT: &str = "request.dkron-ha.io/resumed-at";
     /// The prefix of the annotations on the scheduler Lease. It is followed by the name of a dkron cluster.
     pub const HEARTBEAT_PREFIX: &str = "scheduler.dkron-ha.io/";
     /// Like [`HEARTBEAT_PREFIX`], for the ID of a cluster that could not update its job backup. It is otherwise empty.
@@ -368,6 +370,8 @@ pub mod object {
     pub const MISSED_RUNS_CONFIG_MAP: &str = "dkron-ha-missed-runs";
     /// The ConfigMap in a workload namespace that lists the jobs that `dkron-ha jobs apply` manages in each dkron cluster.
     pub const APPLIED_JOBS_CONFIG_MAP: &str = "dkron-ha-applied-jobs";
+    /// With a cluster's name appended, the Lease that a command holds while it changes the jobs.
+    pub const JOBS_LOCK_PREFIX: &str = "dkron-ha-jobs-lock-";
     /// With a cluster's name appended, the Secret in which `dkron-ha opt-in` keeps the jobs while it replaces a pod.
     pub const SAVED_JOBS_PREFIX: &str = "dkron-ha-saved-jobs-";
     /// The `type` of the job backup Secret.

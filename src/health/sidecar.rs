@@ -6,8 +6,8 @@ use super::cluster::Cluster;
 use super::finding::Severity::{Error, Unknown, Warning};
 use super::finding::{Finding, MAX_DETAIL_BYTES, Severity, explain};
 use crate::common::diagnostics::{
-    API_CHANGED, BACKUP_WITHOUT_CLUSTER, JOBS_LOST_WITHOUT_BACKUP, LEADER_SERVICE_WRONG, RESTORE_AWAITS_NODE,
-    RESTORE_HELD, RUNS_NOT_CHECKED, TOKEN_NOT_RENEWED,
+    API_CHANGED, BACKUP_WITHOUT_CLUSTER, COMMAND_UNFINISHED, JOBS_LOST_WITHOUT_BACKUP, LEADER_SERVICE_WRONG,
+    RESTORE_AWAITS_NODE, RESTORE_HELD, RUNS_NOT_CHECKED, TOKEN_NOT_RENEWED,
 };
 use crate::common::job_error::JobError;
 use crate::common::k8s::leader_service;
@@ -59,7 +59,7 @@ fn describe_backup_problem(Cluster { namespace, name, .. }: &Cluster, error: &Jo
             object::SCHEDULER_LEASE,
             annotation::OUTDATED_BACKUP_PREFIX
         ),
-        RESTORE_AWAITS_NODE => explain(RESTORE_AWAITS_NODE),
+        RESTORE_AWAITS_NODE | COMMAND_UNFINISHED => explain(error.code),
         _ => return finding,
     };
     Finding { severity: Error, fix, ..finding }

@@ -20,7 +20,7 @@ use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::types::Job;
 use crate::dkron::{Dkron, DkronTransport, TOO_LARGE, Written};
-use crate::job_runs::maintenance::Pause;
+use crate::job_runs::maintenance::Pauses;
 
 /// dkron saves the jobs of an upload one after the other, and none if one is invalid. So there are several small ones.
 const JOBS_PER_UPLOAD: usize = 50;
@@ -185,21 +185,19 @@ impl<T: DkronTransport> Writer<'_, T> {
         let read = |current: &str| Job::from_definition(current).map_err(|_| not_an_object(step));
         let body = match (step.action, dkron.job_json(&job.name).await?) {
             (Action::Create, None) => Ok(body),
-            (Action::Update, Some(current)) => match Pause::of(&read(&current)?).filter(|_| !job.disabled) {
-                // A held job is disabled by its mark, and stays so for its pause.
-                Some(pause) => {
-                    let mark =
-                        step.mark.map(|mark| if mark == Mark::AwaitingResult { mark } else { Mark::HeldDisabled });
-                    pause::set_mark(&body, mark, true).and_then(|body| pause::set_pause(&body, Some(&pause)))
+            (Action::Update, Some(current)) => match Pauses::of(&read(&current)?).filter(|_| !job.disabled) {
+                Some(pauses) => {
+                    let mark = step.mark.filter(|mark| mark.allows_pause());
+                    pause::set_mark(&body, mark, true).and_then(|body| pause::set_pauses(&body, Some(&pauses)))
                 }
                 None => Ok(body),
             },
-            (Action::Pause(pause), Some(current)) => match read(&current)? {
-                job if job.is_switched_off() => return Ok(None),
-                job => pause::set_pause(&current, Some(&pause.continuing(Pause::of(&job).unwrap_or(pause.clone())))),
+            (Action::Pause(pauses), Some(current)) => match read(&current)? {
+                now if now.is_switched_off() && !Mark::of(&now).is_some_and(Mark::allows_pause) => return Ok(None),
+                _ => pause::set_pauses(&current, Some(pauses)),
             },
             (Action::Resume, Some(current)) => match read(&current)? {
-                now if now.pause().is_some() && now.disabled == job.disabled => pause::set_pause(&current, None),
+                now if now.pause().is_some() && now.disabled == job.disabled => pause::set_pauses(&current, None),
                 _ => return Ok(None),
             },
             (Action::Delete, Some(current)) if pause::find_mark(&current) == job.mark => {

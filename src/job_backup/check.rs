@@ -6,10 +6,10 @@ use std::fmt;
 use serde_json::Value;
 
 use super::file::{FileJob, known_keys};
+use super::syntax::{self, find_schedule_mistake, is_duration, is_memory_limit};
 use crate::common::names::{DOMAIN, annotation};
 use crate::common::text::{closest_name, list_names};
 use crate::job_runs::catch_up::parse_window;
-use crate::job_runs::schedule::{find_mistake, is_go_duration, is_go_time};
 
 /// What is wrong with a job, and how to fix it. It quotes no value, because those can hold passwords.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,13 +50,21 @@ pub fn check_keys(jobs: &[FileJob], is_new_key: impl Fn(&str) -> bool) -> Vec<Mi
     mistakes
 }
 
+/// The time zones for which dkron needs a file in order to accept the job.
+pub fn zones_of(job: &FileJob) -> impl Iterator<Item = &str> {
+    let zones = [job.text("timezone")].into_iter().chain(syntax::zone_of(job.text("schedule")));
+    zones.filter(|zone| !["", "UTC", "Local"].contains(zone))
+}
+
 /// Finds the values that dkron would reject, or with which the job could not run.
-pub fn check_values(job: &FileJob) -> Vec<Mistake> {
+pub fn check_values(job: &FileJob, has_zone: impl Fn(&str) -> bool) -> Vec<Mistake> {
     let [name, schedule, executor] = ["name", "schedule", "executor"].map(|key| job.text(key));
     let setting = |key| job.fields.get("executor_config").and_then(|config| config[key].as_str()).unwrap_or_default();
     // dkron also accepts a time in UTC without seconds.
-    let is_time =
-        |key| job.text(key).is_empty() || is_go_time(job.text(key)) || is_go_time(&format!("{}:00Z", job.text(key)));
+    let is_time = |key| {
+        !job.fields.contains_key(key)
+            || ["", ":00Z"].iter().any(|end| syntax::is_time(&format!("{}{end}", job.text(key))))
+    };
     let is_slug = name.chars().all(|letter| letter.is_lowercase() || letter.is_ascii_digit() || "-_".contains(letter));
     let has_schedule = !schedule.is_empty();
     let entries = |key| job.fields.get(key).and_then(Value::as_object).into_iter().flatten();
@@ -71,17 +79,32 @@ pub fn check_values(job: &FileJob) -> Vec<Mistake> {
         (executor != "shell" || !setting("command").is_empty(), "it needs a command in its executor_config"),
         (executor != "http" || !setting("url").is_empty(), "it needs a url in its executor_config"),
         (
-            executor != "shell" || setting("timeout").is_empty() || is_go_duration(setting("timeout")),
+            executor != "shell" || setting("timeout").is_empty() || is_duration(setting("timeout")),
             "its timeout is invalid; use h, m and s without spaces, as in 1h30m",
         ),
+        (
+            executor != "shell" || setting("mem_limit").is_empty() || is_memory_limit(setting("mem_limit")),
+            "its mem_limit is invalid; use K, M, G or T, as in 512M",
+        ),
+        (zones_of(job).all(has_zone), "the servers do not have its time zone; use a name such as Europe/Berlin"),
         (["", "allow", "forbid"].contains(&job.text("concurrency")), "its concurrency must be allow or forbid"),
         (is_time("starts_at") && is_time("expires_at"), "write its starts_at and expires_at as 2030-01-31T09:00:00Z"),
     ];
     let broken = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, text)| text);
-    let texts = broken.chain(find_mistake(name, schedule, job.text("timezone"))).map(String::from);
+    let schedule_mistake = find_schedule_mistake(name, schedule).filter(|_| has_schedule);
+    let texts = broken.chain(schedule_mistake).map(String::from).chain(check_executor(executor));
     let settings = entries("executor_config").filter(|_| executor == "shell").filter_map(|(key, _)| check_setting(key));
     let texts = texts.chain(settings).chain(entries("metadata").filter_map(check_metadata));
     texts.map(|text| Mistake::new(job, text)).collect()
+}
+
+/// Any other name is accepted, because a node may have a plugin of that name.
+fn check_executor(executor: &str) -> Option<String> {
+    let typed = executor.trim().to_lowercase();
+    let is_meant = |known: &&str| typed.len() <= known.len() || !typed.starts_with(known);
+    let similar = ["shell", "http"].into_iter().find(|known| strsim::damerau_levenshtein(known, &typed) <= 1);
+    let meant = similar.filter(is_meant).filter(|meant| *meant != executor)?;
+    Some(format!("no node has the executor {}; did you mean {meant}?", list_names([executor])))
 }
 
 /// Other keys are accepted, because a newer dkron may have them.

@@ -141,8 +141,9 @@ pub fn summarize(index: usize, job: &RawValue) -> Option<JobSummary> {
         Err(error) => return Some(JobSummary { invalid_field: Some(error.path().to_string().into()), ..summary }),
     };
     let mark = settings.metadata.remove(RESTORE_MARK_KEY).and_then(|text| Mark::parse(&text?, settings.disabled));
-    settings.disabled &= matches!(mark, None | Some(Mark::HeldDisabled));
-    let (disabled, has_pause) = (settings.disabled, settings.metadata.remove(PAUSE_KEY).is_some());
+    let has_pause = settings.metadata.remove(PAUSE_KEY).is_some();
+    settings.disabled &= mark.is_none_or(|mark| mark == Mark::HeldDisabled || (has_pause && mark.allows_pause()));
+    let disabled = settings.disabled;
     settings.disabled &= !has_pause;
     settings.normalize();
     let schedule = is_one_off(&settings.schedule).then(|| Schedule::parse("", &settings.schedule, "", &Zones::UTC));

@@ -1,10 +1,10 @@
 //! Reads and writes the jobs of a file that people edit. Does no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use k8s_openapi::jiff::Timestamp;
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value, json};
 
 use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD, RUNTIME_FIELDS};
@@ -12,6 +12,7 @@ use super::source::JobSource;
 use crate::common::job_error::JobError;
 use crate::common::k8s::manifest::describe_yaml_error;
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY};
+use crate::common::text::list_names;
 
 /// A job, with its keys in lower case and without the values that are `null`, as dkron reads it.
 pub type Fields = Map<String, Value>;
@@ -95,12 +96,18 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
             })?;
         documents.into_iter().map(|document| document.0).collect()
     } else {
-        let documents = serde_json::Deserializer::from_str(text).into_iter().collect::<Result<_, _>>();
-        documents.map_err(|error| format!("the file is not valid JSON: {error}"))?
+        let invalid = |error| format!("the file is not valid JSON: {error}");
+        let documents = || serde_json::Deserializer::from_str(text);
+        documents().into_iter().try_for_each(|document| document.map(|UniqueKeys| ())).map_err(invalid)?;
+        documents().into_iter().collect::<Result<_, _>>().map_err(invalid)?
     };
     let items = documents.into_iter().flat_map(|value| if let Value::Array(list) = value { list } else { vec![value] });
     let to_job = |(position, item): (usize, Value)| {
         let Value::Object(mut fields) = item else { return Err(format!("item {position} is not a job")) };
+        let mut keys = BTreeSet::new();
+        if let Some(key) = fields.keys().find(|key| !keys.insert(key.to_lowercase())) {
+            return Err(format!("item {position} has the key {} twice, in different case", list_names([&**key])));
+        }
         // dkron reads fewer forms of a time than people write.
         for (_, value) in fields.iter_mut().filter(|(key, _)| ["starts_at", "expires_at"].contains(&key.as_str())) {
             if let Some(time) = value.as_str().and_then(|text| text.parse::<Timestamp>().ok()) {
@@ -148,6 +155,62 @@ pub fn without_marks(mut job: Fields) -> Fields {
         job.shift_remove("disabled");
     }
     job
+}
+
+/// Any JSON value in which no object has a key twice. `serde_json` would keep the last of them.
+struct UniqueKeys;
+
+impl<'de> Deserialize<'de> for UniqueKeys {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self)
+    }
+}
+
+impl<'de> Visitor<'de> for UniqueKeys {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("any value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self, A::Error> {
+        while list.next_element::<Self>()?.is_some() {}
+        Ok(self)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
+        let mut keys = BTreeSet::new();
+        while let Some((key, Self)) = map.next_entry::<String, _>()? {
+            if let Some(key) = keys.replace(key) {
+                return Err(Error::custom(format!("the key {} occurs twice", list_names([&*key]))));
+            }
+        }
+        Ok(self)
+    }
 }
 
 /// A job or a list of jobs. Where dkron expects text, a value stays as it was typed, so `0644`, `1.10` and `no` are not

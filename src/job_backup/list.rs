@@ -40,7 +40,7 @@ pub struct JobList {
     pub compressed: Vec<u8>,
     pub names: BTreeSet<String>,
     /// The jobs that a restore has paused. `compressed` has them as they will be once they are enabled, except for
-    /// those that are [held](Mark::is_held).
+    /// those whose mark is [backed up](Mark::is_backed_up).
     pub paused: BTreeMap<String, Mark>,
 }
 
@@ -78,7 +78,7 @@ impl JobListBuilder {
     pub(super) fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, JobError> {
         let invalid_job = || JobError::transient("dkron's job list contains an item that is not a valid job");
         let mark = pause::find_mark(job.get());
-        let enabled = mark.filter(|mark| !mark.is_held()).map(|_| pause::set_mark(job.get(), None, false));
+        let enabled = mark.filter(|mark| !mark.is_backed_up()).map(|_| pause::set_mark(job.get(), None, false));
         let enabled = enabled.transpose().map_err(|_| invalid_job())?;
         let kept_at = kept_at.map(|time| to_raw_value(&time)).transpose().map_err(|_| invalid_job())?;
         let mut fields: JobFields<'_> =

@@ -1,62 +1,35 @@
 //! Decides which jobs a cluster has after `dkron-ha jobs apply`. Does no I/O.
-//!
-//! The list of managed jobs is kept outside of dkron. A mark in a job would need a save, which restarts an `@every` period.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use k8s_openapi::jiff::Timestamp;
-use serde::{Deserialize, Serialize};
 
 use super::check::{self, Mistake};
 use super::definition::JobSummary;
 use super::file::{self, Fields, FileJob};
+use super::owners::Owned;
 use super::pause::Mark;
 use super::plan::{self, Goal, Origin, Plan, Rejected, Scope};
 use super::source::JobSource;
 use crate::common::job_error::JobError;
 
-/// The jobs that were in the files of an earlier `apply`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Managed {
-    jobs: BTreeSet<String>,
-    /// The schedules of the `ephemeral` jobs among them. If such a job is missing, it has run and deleted itself.
-    ephemeral: BTreeMap<String, String>,
-}
-
-impl Managed {
-    /// Returns the list once the cluster has the `existing` jobs. A job is only added once it has been created.
-    #[must_use]
-    pub fn after(&self, files: &[FileJob], existing: &[JobSummary]) -> Self {
-        let existing: BTreeSet<_> = existing.iter().map(|job| &*job.name).collect();
-        let applied = || files.iter().filter(|job| existing.contains(job.text("name")));
-        let mut next = self.clone();
-        next.jobs.retain(|name| existing.contains(name.as_str()));
-        next.jobs.extend(applied().map(|job| job.text("name").to_owned()));
-        for job in applied() {
-            next.ephemeral.remove(job.text("name"));
-            if job.fields.get("ephemeral").is_some_and(|value| value == true) {
-                next.ephemeral.insert(job.text("name").into(), job.text("schedule").into());
-            }
-        }
-        next
-    }
-
-    /// Forgets the finished jobs that are no longer in the `files`.
-    pub fn prune(&mut self, files: &[FileJob]) {
-        let names: BTreeSet<_> = files.iter().map(|job| job.text("name")).collect();
-        self.ephemeral.retain(|name, _| names.contains(name.as_str()));
-    }
-}
-
+#[derive(Clone, Copy)]
 pub struct Input<'a> {
-    /// They have no [marks](file::without_marks).
     pub files: &'a [FileJob],
     pub existing: &'a JobSource,
-    pub managed: &'a Managed,
+    /// The record of the files' owner, [as found](find_owned).
+    pub owned: &'a Owned,
     pub prunes: bool,
     pub now: Timestamp,
+}
+
+/// Brings an owner's record up to date with the cluster.
+pub fn find_owned(owned: Owned, existing: &[JobSummary]) -> Owned {
+    let is_off = |job: &&JobSummary| job.disabled || job.mark.is_some_and(|mark| mark != Mark::Overridden);
+    let off: Vec<_> = existing.iter().filter(|job| owned.creating.contains(&*job.name)).filter(is_off).collect();
+    let dormant = plan::with_descendants(existing, &off).into_iter().map(|job| &*job.name).collect();
+    owned.as_found(&existing.iter().map(|job| &*job.name).collect(), &dormant)
 }
 
 /// The jobs that the cluster is to have.
@@ -67,6 +40,8 @@ pub struct Wanted {
     jobs: Vec<JobSummary>,
     /// The `ephemeral` jobs that an earlier `apply` has created, and that are gone.
     pub finished: Vec<String>,
+    /// The jobs that `--prune` removes, and those that an interrupted apply has left to be removed.
+    pub pruned: BTreeSet<String>,
     /// The pruned jobs that are only disabled, each with a job whose executions dkron would erase together with its own.
     pub retired: BTreeMap<String, String>,
 }
@@ -75,15 +50,15 @@ impl Input<'_> {
     /// # Errors
     /// Fails if a job's parent or dependents are not names.
     pub fn wanted(&self) -> Result<Wanted, JobError> {
-        let Self { files, existing, managed, .. } = *self;
-        let in_files: BTreeSet<_> = files.iter().map(|job| job.text("name")).collect();
-        let is_pruned =
-            |job: &&JobSummary| self.prunes && managed.jobs.contains(&*job.name) && !in_files.contains(&*job.name);
-        let (pruned, staying): (Vec<_>, Vec<_>) = existing.jobs.iter().partition(is_pruned);
+        let Self { files, existing, owned, .. } = *self;
+        let (in_files, pruned_names) = (self.names(), self.find_pruned());
+        let (pruned, staying): (Vec<_>, Vec<_>) =
+            existing.jobs.iter().partition(|job| pruned_names.contains(&*job.name));
         let retired = find_retired(&pruned, &staying);
         let to_disable = pruned.iter().copied().filter(|job| retired.contains_key(&*job.name));
         let mut disabled = existing.fields(to_disable)?;
         for job in disabled.values_mut() {
+            *job = file::without_marks(std::mem::take(job));
             job.insert("disabled".into(), true.into());
         }
         let source = file::to_source(files.iter().map(|job| &job.fields).chain(disabled.values()))?;
@@ -94,33 +69,97 @@ impl Input<'_> {
             let schedule = files.get(job.index).map(|file| file.text("schedule"));
             (job.ephemeral && !names.contains(&job.name) && !parents.contains(&job.name))
                 && job.only_run.is_none_or(|due| due <= self.now)
-                && managed.ephemeral.get(&*job.name).is_some_and(|applied| Some(applied.as_str()) == schedule)
+                && owned.ephemeral.get(&*job.name).is_some_and(|applied| Some(applied.as_str()) == schedule)
         };
         let (finished, mut jobs): (Vec<_>, Vec<_>) = source.jobs.iter().cloned().partition(has_finished);
         jobs.extend(staying.into_iter().filter(|job| !in_files.contains(&*job.name)).cloned());
-        Ok(Wanted { source, jobs, finished: finished.into_iter().map(|job| job.name.into()).collect(), retired })
+        let finished = finished.into_iter().map(|job| job.name.into()).collect();
+        Ok(Wanted { source, jobs, finished, pruned: pruned_names, retired })
+    }
+
+    pub fn names(&self) -> BTreeSet<&str> {
+        self.files.iter().map(|job| job.text("name")).collect()
+    }
+
+    fn find_pruned(&self) -> BTreeSet<String> {
+        let in_files = self.names();
+        let is_unwanted = |job: &&JobSummary| {
+            let is_owned = if self.prunes { Owned::has } else { Owned::is_unsettled };
+            is_owned(self.owned, &job.name) && !in_files.contains(&*job.name)
+        };
+        let (unwanted, staying): (Vec<_>, Vec<_>) = self.existing.jobs.iter().partition(is_unwanted);
+        let mut unwanted = plan::by_name(unwanted);
+        // These files may have nothing to do with an interrupted apply, so a job that has got a child must not stop them.
+        if !self.prunes {
+            let needed = plan::find_ancestors(staying.into_iter(), &unwanted);
+            unwanted.retain(|name, _| !needed.contains_key(name));
+        }
+        unwanted.into_keys().map(String::from).collect()
+    }
+
+    /// Returns a test for the marks that the apply removes. The files decide about their own jobs, and the owner's
+    /// other jobs are only enabled if an interrupted apply has disabled them, or has committed them.
+    pub fn enables<'a>(&'a self, wanted: &'a Wanted) -> impl Fn(Mark, &str) -> bool + 'a {
+        let in_files = self.names();
+        move |mark, name| {
+            if in_files.contains(name) {
+                mark.is_from_command() || mark.is_held()
+            } else {
+                mark == Mark::Applying && self.owned.jobs.contains(name) && !wanted.pruned.contains(name)
+            }
+        }
+    }
+
+    /// The owner's record once dkron has accepted the saves of `plan`.
+    pub fn commit(&self, wanted: &Wanted, plan: &Plan<'_>) -> Owned {
+        let finished: BTreeSet<_> = wanted.finished.iter().map(String::as_str).chain(plan.finished.clone()).collect();
+        let applied = self.files.iter().filter(|job| !finished.contains(job.text("name")));
+        // A new job of a failed apply may be gone from the cluster, and still be in the backup.
+        let (existing, in_files) = (plan::by_name(&self.existing.jobs), self.names());
+        let is_gone = |name: &&String| !existing.contains_key(name.as_str()) && !in_files.contains(name.as_str());
+        let removed = wanted.pruned.iter().chain(self.owned.creating.iter().filter(is_gone));
+        let mut owned = self.owned.clone().commit(applied, removed, |name| wanted.retired.contains_key(name));
+        if self.prunes {
+            owned.ephemeral.retain(|name, _| in_files.contains(name.as_str()));
+        }
+        owned
+    }
+
+    /// The jobs that `plan` removes, if they are most of the owner's. Two teams with as many jobs each count too.
+    pub fn find_large_prune<'a>(&self, wanted: &Wanted, plan: &Plan<'a>) -> BTreeSet<&'a str> {
+        let is_removed = |name: &&str| wanted.pruned.contains(*name) && self.owned.jobs.contains(*name);
+        let removed: BTreeSet<_> = plan.steps().map(|step| &*step.job.name).filter(is_removed).collect();
+        let (count, total) = (removed.len(), self.owned.jobs.len());
+        if 2 * count > total || (2 * count == total && count > 1) { removed } else { BTreeSet::new() }
     }
 
     pub fn plan<'a>(&'a self, wanted: &'a Wanted) -> Plan<'a> {
-        let goal = Goal { scope: Scope::Exact, origin: Origin::File { now: self.now }, mark: Mark::Manual };
+        let goal = Goal { scope: Scope::Exact, origin: Origin::File { now: self.now }, mark: Mark::Applying };
         plan::changes(&wanted.jobs, &self.existing.jobs, goal)
     }
 
-    /// The values of a job that the cluster already has are not checked, so that any export can be applied.
-    ///
+    /// The jobs whose values are checked. Those that the cluster already has are not, so that any export can be applied.
+    pub fn changed_files<'a>(&'a self, wanted: &'a Wanted) -> impl Iterator<Item = &'a FileJob> {
+        let digests: BTreeMap<_, _> = self.existing.jobs.iter().map(|job| (&job.name, job.digest)).collect();
+        let differs =
+            move |job: &JobSummary| job.invalid_field.is_none() && digests.get(&job.name) != Some(&job.digest);
+        self.files.iter().zip(&wanted.source.jobs).filter(move |(_, job)| differs(job)).map(|(file, _)| file)
+    }
+
     /// # Errors
     /// Fails if dkron has listed something that is not a job.
-    pub fn check(&self, wanted: &Wanted, plan: &Plan<'_>) -> Result<Vec<Mistake>, JobError> {
+    pub fn check(
+        &self,
+        wanted: &Wanted,
+        plan: &Plan<'_>,
+        has_zone: impl Fn(&str) -> bool,
+    ) -> Result<Vec<Mistake>, JobError> {
         let sample = self.existing.fields(self.existing.jobs.iter().take(1))?;
         let mut mistakes = check::check_keys(self.files, |key| sample.values().any(|job| job.contains_key(key)));
-        let digests: BTreeMap<_, _> = self.existing.jobs.iter().map(|job| (&job.name, job.digest)).collect();
-        for (file, job) in self.files.iter().zip(&wanted.source.jobs) {
-            if job.invalid_field.is_none() && digests.get(&job.name) != Some(&job.digest) {
-                mistakes.extend(check::check_values(file));
-            }
-        }
+        mistakes.extend(self.changed_files(wanted).flat_map(|file| check::check_values(file, &has_zone)));
+        let files: BTreeMap<_, _> = self.files.iter().map(|job| (job.text("name"), &*job.file)).collect();
         for Rejected { job, cause, .. } in &plan.rejected {
-            let file = self.files.iter().find(|file| file.text("name") == job).map_or("--prune", |job| &job.file);
+            let file = files.get(job.as_str()).copied().unwrap_or("--prune");
             mistakes.push(Mistake { file: file.into(), job: job.clone(), text: cause.clone() });
         }
         mistakes.sort();
@@ -146,7 +185,7 @@ fn find_retired(pruned: &[&JobSummary], staying: &[&JobSummary]) -> BTreeMap<Str
 }
 
 impl JobSource {
-    /// Reads the definitions of `jobs`, [without their marks](file::without_marks), by name.
+    /// Reads the definitions of `jobs`, by name.
     ///
     /// # Errors
     /// Fails if a job is not from this list.
@@ -157,10 +196,7 @@ impl JobSource {
         let mut definitions = self.definitions(jobs.clone());
         let read = |job: &'a JobSummary| {
             let fields = serde_json::from_str(definitions.take(job)?.get());
-            Ok((
-                &*job.name,
-                file::without_marks(fields.map_err(|_| JobError::transient("a job is not a JSON object"))?),
-            ))
+            Ok((&*job.name, fields.map_err(|_| JobError::transient("a job is not a JSON object"))?))
         };
         jobs.map(read).collect()
     }

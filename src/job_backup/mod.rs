@@ -12,6 +12,8 @@
 //! | [`definition`] | reads one job as dkron does | no |
 //! | [`file`](mod@file) | reads and writes the jobs of a JSON or YAML file | no |
 //! | [`check`] | finds the mistakes in such a job | no |
+//! | [`syntax`] | the schedules, times and limits that dkron accepts | no |
+//! | [`owners`] | who has applied which job, and what an interrupted apply has begun | no |
 //! | [`managed`] | which jobs `dkron-ha jobs apply` wants, and which it may delete | no |
 //! | [`source`] | the jobs of a file, a backup or a cluster, as the planner needs them | no |
 //! | [`plan`] | the steps that turn a cluster's jobs into the wanted ones | no |
@@ -29,6 +31,7 @@ pub mod kept;
 pub mod list;
 pub mod managed;
 pub mod one_off;
+pub mod owners;
 pub mod pause;
 pub mod plan;
 pub mod restore;
@@ -36,6 +39,7 @@ pub mod restore_proof;
 pub mod source;
 pub mod store;
 pub mod sync;
+pub mod syntax;
 
 use std::collections::BTreeMap;
 

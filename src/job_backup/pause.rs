@@ -11,7 +11,7 @@ use serde_json::value::to_raw_value;
 use super::JobFields;
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY};
 use crate::dkron::types::Job;
-use crate::job_runs::maintenance::Pause;
+use crate::job_runs::maintenance::Pauses;
 
 const DISABLED_FIELD: &str = "disabled";
 const METADATA_FIELD: &str = "metadata";
@@ -26,6 +26,8 @@ pub enum Mark {
     Manual,
     /// Set on one job once `dkron-ha jobs restore` has created all jobs. That job is enabled last.
     ManualComplete,
+    /// `dkron-ha jobs apply` has created the job, or is about to delete it. Its [record](super::owners) says which.
+    Applying,
     /// A node may still be running this `forbid` job. The leader's sidecar enables it once none is.
     AwaitingRun,
     /// Like `AwaitingRun`, for a run of this cluster that dkron [overlooks](crate::job_runs::unblock::watch). Its
@@ -45,9 +47,7 @@ impl Mark {
     pub fn parse(text: &str, is_disabled: bool) -> Option<Self> {
         let mark: Result<_, Error> = Self::deserialize(text.into_deserializer());
         match mark.ok()? {
-            Self::AwaitingRun | Self::AwaitingResult | Self::Held | Self::HeldDisabled if !is_disabled => {
-                Some(Self::Overridden)
-            }
+            mark if !is_disabled && (mark.is_waiting() || mark.is_backed_up()) => Some(Self::Overridden),
             mark => Some(mark),
         }
     }
@@ -61,7 +61,22 @@ impl Mark {
         matches!(self, Self::AwaitingRun | Self::AwaitingResult)
     }
 
-    /// Whether the job waits for a person. Backups and exports keep such a mark.
+    /// Whether backups and exports keep the mark. Without it, a restore would start a job that may be unwanted.
+    pub fn is_backed_up(self) -> bool {
+        self.is_held() || self == Self::Applying
+    }
+
+    /// Whether only a command removes the mark, and that command has died if the mark stays.
+    pub fn is_from_command(self) -> bool {
+        matches!(self, Self::Manual | Self::ManualComplete | Self::Applying)
+    }
+
+    /// Whether the job can have a maintenance pause too, and then stays disabled until both have ended.
+    pub fn allows_pause(self) -> bool {
+        self.is_from_command() || self.is_held() || self == Self::AwaitingResult
+    }
+
+    /// Whether the job waits for a person.
     pub fn is_held(self) -> bool {
         matches!(self, Self::Held | Self::HeldDisabled)
     }
@@ -91,12 +106,17 @@ pub fn set_mark(job: &str, mark: Option<Mark>, is_disabled: bool) -> serde_json:
     set_metadata(job, RESTORE_MARK_KEY, mark, is_disabled)
 }
 
-/// Returns the job with this [maintenance pause](crate::job_runs::maintenance), or enabled and without one.
+/// Returns the job with these [maintenance pauses](crate::job_runs::maintenance). Without any, only a mark keeps it disabled.
 ///
 /// # Errors
 /// The same as for [`set_mark`].
-pub fn set_pause(job: &str, pause: Option<&Pause>) -> serde_json::Result<String> {
-    set_metadata(job, PAUSE_KEY, pause.map(serde_json::to_string).transpose()?, false)
+pub fn set_pauses(job: &str, pauses: Option<&Pauses>) -> serde_json::Result<String> {
+    let changed = set_metadata(job, PAUSE_KEY, pauses.map(serde_json::to_string).transpose()?, false)?;
+    // The job was only disabled in the backup because of its pause.
+    if pauses.is_none() && find_mark(job) == Some(Mark::HeldDisabled) {
+        return set_mark(&changed, Some(Mark::Held), true);
+    }
+    Ok(changed)
 }
 
 /// Returns the job with the mark `wait` in place of [`Mark::AwaitingResult`], or `None` if it needs no change. A job that
@@ -113,7 +133,7 @@ pub fn set_wait(job: &str, wait: Option<Mark>) -> serde_json::Result<Option<Stri
         Some(Mark::AwaitingRun) if current.is_paused() => Ok(None),
         _ if mark == Some(Mark::AwaitingResult) => set_mark(job, wait, false).map(Some),
         // A pause that a user has overridden would count again once the job is disabled.
-        Some(Mark::AwaitingResult) if !current.disabled => set_mark(&set_pause(job, None)?, wait, false).map(Some),
+        Some(Mark::AwaitingResult) if !current.disabled => set_mark(&set_pauses(job, None)?, wait, false).map(Some),
         Some(Mark::AwaitingResult) if current.is_paused() && mark.is_none() => set_mark(job, wait, false).map(Some),
         _ => Ok(None),
     }
@@ -122,8 +142,7 @@ pub fn set_wait(job: &str, wait: Option<Mark>) -> serde_json::Result<Option<Stri
 fn set_metadata(job: &str, key: &str, mark: Option<impl Serialize>, is_disabled: bool) -> serde_json::Result<String> {
     let mark = mark.map(|mark| to_raw_value(&mark)).transpose()?;
     let mut metadata = serde_json::from_str::<PauseState<'_>>(job)?.metadata.unwrap_or_default();
-    // A job that is both paused and awaiting a result stays disabled until both have ended.
-    let has_both = metadata.contains_key(PAUSE_KEY) && find_mark(job) == Some(Mark::AwaitingResult);
+    let has_both = metadata.contains_key(PAUSE_KEY) && find_mark(job).is_some_and(Mark::allows_pause);
     let disabled = to_raw_value(&(is_disabled || mark.is_some() || has_both))?;
     metadata.remove(key);
     metadata.extend(mark.as_deref().map(|mark| (key.to_owned(), mark)));
@@ -151,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_wait_and_a_pause_end_independently_in_either_order() {
-        let pause: Pause =
+        let pause: Pauses =
             serde_json::from_str(r#"{"since": "2027-01-01T00:00:00Z", "until": "2027-01-01T01:00:00Z"}"#).unwrap();
         let original = r#"{"disabled":false,"metadata":null,"name":"a"}"#;
         // Capital letters begin the wait or the pause, and small letters end it.
@@ -162,8 +181,8 @@ mod tests {
                 job = match letter {
                     'W' => set_wait(&job, Some(Mark::AwaitingResult)).unwrap().unwrap(),
                     'w' => set_wait(&job, None).unwrap().unwrap(),
-                    'P' => set_pause(&job, Some(&pause)).unwrap(),
-                    _ => set_pause(&job, None).unwrap(),
+                    'P' => set_pauses(&job, Some(&pause)).unwrap(),
+                    _ => set_pauses(&job, None).unwrap(),
                 };
             }
             assert_eq!(job, original, "{order}");
@@ -175,7 +194,7 @@ mod tests {
         let metadata = r#"{"dkron-ha.io/pause":"{}","dkron-ha.io/restore":"awaiting-result"}"#;
         let job = format!(r#"{{"name":"a","disabled":true,"metadata":{metadata}}}"#);
         assert_eq!(set_wait(&job, Some(Mark::AwaitingRun)).unwrap(), None);
-        assert!(set_wait(&set_pause(&job, None).unwrap(), Some(Mark::AwaitingRun)).unwrap().is_some());
+        assert!(set_wait(&set_pauses(&job, None).unwrap(), Some(Mark::AwaitingRun)).unwrap().is_some());
     }
 
     #[test]

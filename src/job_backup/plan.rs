@@ -7,14 +7,13 @@
 //! says in which order to create its children.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::iter::successors;
 
 use k8s_openapi::jiff::Timestamp;
 
 use super::definition::JobSummary;
 use super::pause::Mark;
 use crate::common::text::list_names;
-use crate::job_runs::maintenance::Pause;
+use crate::job_runs::maintenance::Pauses;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Goal {
@@ -58,7 +57,7 @@ pub enum Action<'a> {
     Update,
     Delete,
     ChangeMark,
-    Pause(&'a Pause),
+    Pause(&'a Pauses),
     Resume,
 }
 
@@ -77,6 +76,17 @@ pub struct Plan<'a> {
     pub not_children: BTreeSet<&'a str>,
 }
 
+impl<'a> Plan<'a> {
+    pub fn steps(&self) -> impl Iterator<Item = &Step<'a>> + Clone {
+        self.saves.iter().chain(&self.deletions).flatten()
+    }
+
+    /// The jobs with a step of this kind.
+    pub fn jobs_to(&self, action: Action<'a>) -> impl Iterator<Item = &'a str> + Clone {
+        self.steps().filter(move |step| step.action == action).map(|step| &*step.job.name)
+    }
+}
+
 /// A job that cannot be saved or deleted.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rejected {
@@ -93,9 +103,9 @@ impl Rejected {
     }
 }
 
-type ByName<'a> = BTreeMap<&'a str, &'a JobSummary>;
+pub type ByName<'a> = BTreeMap<&'a str, &'a JobSummary>;
 
-fn by_name<'a>(jobs: impl IntoIterator<Item = &'a JobSummary>) -> ByName<'a> {
+pub fn by_name<'a>(jobs: impl IntoIterator<Item = &'a JobSummary>) -> ByName<'a> {
     jobs.into_iter().map(|job| (&*job.name, job)).collect()
 }
 
@@ -194,8 +204,9 @@ impl<'a> Planner<'a> {
         let is_last = dependents.is_empty() && !self.parents.contains(&*job.name);
         let has_new_parent = self.saved.contains(&*job.parent) && !self.existing.contains_key(&*job.parent);
         let needs_no_pause = is_last && has_new_parent && !job.ephemeral && !job.forbids_overlap;
-        let mark = job.mark.filter(|mark| mark.is_held()).unwrap_or(self.goal.mark);
-        let mark = mark_for(job, mark).filter(|mark| mark.is_held() || !needs_no_pause);
+        let own_mark = job.mark.filter(|mark| mark.is_backed_up());
+        let mark = mark_for(job, own_mark.unwrap_or(self.goal.mark));
+        let mark = mark.filter(|mark| mark.is_held() || own_mark.is_some() || !needs_no_pause);
         Step { job, action: Action::Create, mark, dependents: dependents.into() }
     }
 
@@ -220,8 +231,7 @@ impl<'a> Planner<'a> {
         let is_wanted = |job: &JobSummary| self.wanted.contains_key(&*job.name);
         let unchanged = existing.iter().filter(|job| is_wanted(job) && !self.saved.contains(&*job.name));
         let unwanted = by_name(existing.iter().filter(|job| !is_wanted(job)));
-        let needed: ByName<'_> =
-            unchanged.flat_map(|child| ancestors(child, &unwanted).map(move |job| (&*job.name, child))).collect();
+        let needed = find_ancestors(unchanged, &unwanted);
         for (name, child) in &needed {
             let cause = format!("{} runs after it, and has to be deleted first", list_names([&*child.name]));
             self.plan.rejected.push(Rejected::new(unwanted[name], cause));
@@ -239,7 +249,7 @@ fn mark_for(job: &JobSummary, mark: Mark) -> Option<Mark> {
     match (mark.is_held(), job.disabled) {
         (true, true) => Some(Mark::HeldDisabled),
         (true, false) => Some(Mark::Held),
-        (false, true) => None,
+        (false, true) => Some(mark).filter(|mark| *mark == Mark::Applying && job.has_pause),
         (false, false) => Some(mark),
     }
 }
@@ -258,16 +268,17 @@ pub fn change_marks<'a>(
     })
 }
 
-/// Plans to pause the `selected` jobs, or to resume them if there is no `pause`. No parent runs without its children.
-pub fn change_pause<'a>(
+/// Plans to give each of the `selected` jobs its `new_pauses`, or to resume it if it has none. No parent runs without its
+/// children.
+pub fn change_pauses<'a>(
     existing: &'a [JobSummary],
     selected: &[&'a JobSummary],
-    pause: Option<&'a Pause>,
+    new_pauses: impl Fn(&JobSummary) -> Option<&'a Pauses>,
 ) -> [Phase<'a>; 2] {
-    let action = pause.map_or(Action::Resume, Action::Pause);
-    let mut phases =
-        children_first(existing, selected, |job| Some(Step { job, action, mark: None, dependents: [].into() }));
-    phases.rotate_left(pause.is_some().into());
+    let action = |job| new_pauses(job).map_or(Action::Resume, Action::Pause);
+    let step = |job| Some(Step { job, action: action(job), mark: None, dependents: [].into() });
+    let mut phases = children_first(existing, selected, step);
+    phases.rotate_left(selected.iter().all(|job| new_pauses(job).is_some()).into());
     phases
 }
 
@@ -276,25 +287,47 @@ fn children_first<'a>(
     selected: &[&'a JobSummary],
     step_for: impl Fn(&'a JobSummary) -> Option<Step<'a>>,
 ) -> [Phase<'a>; 2] {
-    let (all, chosen) = (by_name(existing), by_name(selected.iter().copied()));
+    let descendants = find_descendants(existing, selected);
     let mut phases = [Phase::new(), Phase::new()];
     for step in selected.iter().filter_map(|job| step_for(job)) {
-        let is_topmost = !ancestors(step.job, &all).any(|ancestor| chosen.contains_key(&*ancestor.name));
-        phases[usize::from(is_topmost)].push(vec![step]);
+        phases[usize::from(!descendants.contains_key(&*step.job.name))].push(vec![step]);
     }
     phases
 }
 
 /// The `selected` jobs, and those that run after them.
 pub fn with_descendants<'a>(existing: &'a [JobSummary], selected: &[&'a JobSummary]) -> Vec<&'a JobSummary> {
-    let (all, chosen) = (by_name(existing), by_name(selected.iter().copied()));
-    let is_chosen = |job: &JobSummary| chosen.contains_key(&*job.name);
-    existing.iter().filter(|job| is_chosen(job) || ancestors(job, &all).any(is_chosen)).collect()
+    let mut jobs = find_descendants(existing, selected);
+    jobs.extend(by_name(selected.iter().copied()));
+    jobs.into_values().collect()
 }
 
-/// The ancestors of `job` among `jobs`. The limit ends a cycle.
-fn ancestors<'a>(job: &JobSummary, jobs: &ByName<'a>) -> impl Iterator<Item = &'a JobSummary> {
-    successors(jobs.get(&*job.parent), |job| jobs.get(&*job.parent)).take(jobs.len()).copied()
+/// The jobs that run after one of the `selected` ones.
+pub fn find_descendants<'a>(existing: &'a [JobSummary], selected: &[&'a JobSummary]) -> ByName<'a> {
+    let mut children = BTreeMap::<&str, Vec<_>>::new();
+    for job in existing.iter().filter(|job| !job.parent.is_empty()) {
+        children.entry(&job.parent).or_default().push(job);
+    }
+    let (mut found, mut left) = (ByName::new(), selected.to_vec());
+    while let Some(parent) = left.pop() {
+        let next = children.remove(&*parent.name).unwrap_or_default();
+        found.extend(by_name(next.iter().copied()));
+        left.extend(next);
+    }
+    found
+}
+
+/// The names of the ancestors that `children` have among `jobs`, each with one such child.
+pub fn find_ancestors<'a>(children: impl Iterator<Item = &'a JobSummary>, jobs: &ByName<'a>) -> ByName<'a> {
+    let mut found = ByName::new();
+    for child in children {
+        let mut next = jobs.get(&*child.parent);
+        while let Some(&job) = next.filter(|job| !found.contains_key(&*job.name)) {
+            found.insert(&job.name, child);
+            next = jobs.get(&*job.parent);
+        }
+    }
+    found
 }
 
 struct Families<'a> {

@@ -123,12 +123,16 @@ fn select(listed: &JobSource, is_selected: impl Fn(Mark, &str) -> bool) -> Vec<&
     listed.jobs.iter().filter(|job| job.mark.is_some_and(|mark| is_selected(mark, &job.name))).collect()
 }
 
-/// Deletes the [held](Mark::is_held) jobs of `listed`.
+/// Deletes the selected jobs of `listed`.
 ///
 /// # Errors
 /// Fails if a request fails.
-pub async fn discard_held(writer: &Writer<'_, impl DkronTransport>, listed: &JobSource) -> Result<Applied, JobError> {
-    let others: Vec<_> = listed.jobs.iter().filter(|job| !job.mark.is_some_and(Mark::is_held)).cloned().collect();
+pub async fn delete(
+    writer: &Writer<'_, impl DkronTransport>,
+    listed: &JobSource,
+    is_selected: impl Fn(&JobSummary) -> bool,
+) -> Result<Applied, JobError> {
+    let others: Vec<_> = listed.jobs.iter().filter(|job| !is_selected(job)).cloned().collect();
     let goal = Goal { scope: Scope::Exact, origin: Origin::Dkron, mark: Mark::Manual };
     let plan = plan::changes(&others, &listed.jobs, goal);
     let mut applied = writer.apply(&plan.deletions, listed).await?;

@@ -1,9 +1,11 @@
-//! The pause of `dkron-ha jobs pause`. Does no I/O.
+//! The pauses of `dkron-ha jobs pause`. Does no I/O.
 //!
-//! A paused job is disabled, and has its pause in its `metadata`. So the pause is in Raft and in the backup, and any
+//! A paused job is disabled, and has its pauses in its `metadata`. So they are in Raft and in the backup, and any
 //! command can tell the job from one that its owner has disabled.
+//!
+//! A job can have several pauses, which differ in their [`Scope`] or their reason. It runs again when all have ended.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use k8s_openapi::jiff::Timestamp;
@@ -17,6 +19,17 @@ pub const MAX_REASON_BYTES: usize = 200;
 /// The number of different pauses that are shown.
 const MAX_SHOWN: usize = 5;
 
+/// How a command has selected its jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Scope {
+    /// By their names. A pause of 0.9.0 counts as this too.
+    #[default]
+    Named,
+    All,
+    Owner(String),
+}
+
 /// The times are from the clock of the command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
@@ -25,25 +38,109 @@ pub struct Pause {
     pub until: Timestamp,
     pub reason: String,
     pub since: Timestamp,
+    pub scope: Scope,
+    /// The scopes of the `resume` commands that have ended another pause instead. Repeating one must not end this pause.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub outlasted: BTreeSet<Scope>,
 }
 
 impl Pause {
+    fn is_same(&self, other: &Self) -> bool {
+        self.scope == other.scope && self.reason == other.reason
+    }
+}
+
+/// The pauses of one job, the oldest first. The oldest has the format of 0.9.0.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Pauses {
+    #[serde(flatten)]
+    first: Pause,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    others: Vec<Pause>,
+    /// When the job was disabled, if the pause that did that has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disabled_since: Option<Timestamp>,
+}
+
+impl Pauses {
     /// A damaged value gives a pause that is overdue, so that a person is told.
-    pub fn parse(text: &str) -> Self {
-        let pause: Self = serde_json::from_str(text).unwrap_or_default();
-        Self { reason: excerpt(&pause.reason, MAX_REASON_BYTES), ..pause }
-    }
-
     pub fn of(job: &Job) -> Option<Self> {
-        job.pause().filter(|_| job.disabled).map(Self::parse)
+        job.pause().filter(|_| job.disabled).map(|text| serde_json::from_str(text).unwrap_or_default())
     }
 
-    /// The pause of a job that already has the pause `earlier`.
-    #[must_use]
-    pub fn continuing(&self, earlier: Self) -> Self {
-        let reason = if self.reason.is_empty() { earlier.reason } else { self.reason.clone() };
-        Self { until: self.until, reason, since: earlier.since }
+    pub fn iter(&self) -> impl Iterator<Item = &Pause> + Clone {
+        [&self.first].into_iter().chain(&self.others)
     }
+
+    /// Since when the job has been paused without a break.
+    pub fn since(&self) -> Timestamp {
+        self.disabled_since.unwrap_or(self.first.since)
+    }
+
+    fn new(mut pauses: impl Iterator<Item = Pause>, since: Timestamp) -> Option<Self> {
+        let first = pauses.next()?;
+        Some(Self { disabled_since: Some(since).filter(|since| *since < first.since), first, others: pauses.collect() })
+    }
+}
+
+/// The pauses of the jobs that a command has selected, by the job's name.
+pub type Selection<'a> = BTreeMap<&'a str, Option<Pauses>>;
+
+/// Adds `pause` to each job, or extends it. Without a reason, it extends the newest pause of its scope.
+pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
+    for_each_group(jobs, &pause.scope, |group| {
+        let extended = newest(all_pauses(group), &pause.scope).filter(|_| pause.reason.is_empty());
+        let pause = Pause { reason: extended.unwrap_or(pause).reason.clone(), ..pause.clone() };
+        for pauses in group {
+            let mut list: Vec<_> = pauses.iter().flat_map(Pauses::iter).cloned().collect();
+            match list.iter_mut().find(|other| other.is_same(&pause)) {
+                Some(same) => *same = Pause { since: same.since, ..pause.clone() },
+                None => list.push(pause.clone()),
+            }
+            **pauses = Pauses::new(list.into_iter(), pauses.as_ref().map_or(pause.since, Pauses::since));
+        }
+    });
+}
+
+/// Ends the pauses that have this `reason`. Without one, it ends the newest pause of the `scope`, or else the only one.
+pub fn end(jobs: &mut Selection<'_>, scope: &Scope, reason: Option<&str>) {
+    let is_for_one_owner = matches!(scope, Scope::Owner(_));
+    for_each_group(jobs, scope, |group| {
+        let is_only = |only: &&Pause| all_pauses(group).all(|it| it.is_same(only) && !it.outlasted.contains(scope));
+        let only = || all_pauses(group).next().filter(is_only).filter(|_| !is_for_one_owner);
+        let chosen = newest(all_pauses(group), scope).or_else(only).cloned();
+        let ends = |pause: &Pause| match reason {
+            Some(reason) => pause.reason == reason && (!is_for_one_owner || pause.scope == *scope),
+            None => chosen.as_ref().is_some_and(|chosen| chosen.is_same(pause)),
+        };
+        let outlasted = (reason.is_none() && chosen.is_some()).then_some(scope);
+        for pauses in group {
+            let Some(old) = pauses.take() else { continue };
+            let left = old.iter().filter(|pause| !ends(pause)).cloned().map(|mut pause| {
+                pause.outlasted.extend(outlasted.cloned());
+                pause
+            });
+            **pauses = Pauses::new(left, old.since());
+        }
+    });
+}
+
+/// Jobs that were named may have been paused by separate commands, so each is decided by itself.
+fn for_each_group(jobs: &mut Selection<'_>, scope: &Scope, change: impl FnMut(&mut [&mut Option<Pauses>])) {
+    let size = if *scope == Scope::Named { 1 } else { usize::MAX };
+    jobs.values_mut().collect::<Vec<_>>().chunks_mut(size).for_each(change);
+}
+
+fn all_pauses<'a>(group: &'a [&mut Option<Pauses>]) -> impl Iterator<Item = &'a Pause> + Clone {
+    group.iter().flat_map(|pauses| pauses.iter()).flat_map(Pauses::iter)
+}
+
+/// The newest pause of the `scope` that has outlasted no `resume` of that scope.
+fn newest<'a>(pauses: impl Iterator<Item = &'a Pause> + Clone, scope: &Scope) -> Option<&'a Pause> {
+    let own = pauses.filter(|pause| pause.scope == *scope);
+    let spared: BTreeSet<_> = own.clone().filter(|it| it.outlasted.contains(scope)).map(|it| &it.reason).collect();
+    own.filter(|pause| !spared.contains(&pause.reason)).max_by_key(|pause| pause.since)
 }
 
 /// The jobs that share a pause.
@@ -57,10 +154,17 @@ pub struct PausedGroup {
 
 impl PausedGroup {
     /// Returns the pauses that should end first.
-    pub fn list(jobs: &[Job]) -> Vec<Self> {
+    pub fn list<'a>(jobs: impl Iterator<Item = &'a Job>) -> Vec<Self> {
+        Self::gather(jobs.filter_map(|job| Some((&*job.name, Pauses::of(job)?))))
+    }
+
+    pub fn gather<'a>(jobs: impl Iterator<Item = (&'a str, Pauses)>) -> Vec<Self> {
         let mut groups = BTreeMap::<_, Names>::new();
-        for (pause, job) in jobs.iter().filter_map(|job| Some((Pause::of(job)?, job))) {
-            groups.entry(pause).or_default().add(&job.name);
+        for (name, pauses) in jobs {
+            for pause in pauses.iter() {
+                let reason = excerpt(&pause.reason, MAX_REASON_BYTES);
+                groups.entry(Pause { reason, outlasted: BTreeSet::new(), ..pause.clone() }).or_default().add(name);
+            }
         }
         groups.into_iter().take(MAX_SHOWN).map(|(pause, jobs)| Self { pause, jobs }).collect()
     }
@@ -68,7 +172,7 @@ impl PausedGroup {
 
 impl fmt::Display for PausedGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { pause: Pause { until, reason, since }, jobs } = self;
+        let Self { pause: Pause { until, reason, since, .. }, jobs } = self;
         write!(f, "{jobs}, since {since:.0}, planned until {until:.0}")?;
         if reason.is_empty() { Ok(()) } else { write!(f, " ({})", excerpt(reason, MAX_REASON_BYTES)) }
     }

@@ -1,5 +1,6 @@
 //! How the commands print.
 
+pub mod confirm;
 pub mod diff;
 pub mod output;
 pub mod progress;

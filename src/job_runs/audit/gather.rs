@@ -12,7 +12,7 @@ use crate::common::protocol::run_log::LineKind;
 use crate::dkron::types::Execution;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::{Dispatch, Line};
-use crate::job_runs::maintenance::Pause;
+use crate::job_runs::maintenance::Pauses;
 use crate::job_runs::report::{DISPATCH_DELAY, Doubt, Gap, NeverRuns, Stay, Trigger};
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::trace::{CONNECT_TIMEOUT, Trace, Tracer, would_receivers_have_logged};
@@ -131,7 +131,7 @@ impl RunSources<'_> {
         let is_disagreement = |doubt: &Doubt| matches!(doubt, Doubt::DkronDisagrees | Doubt::Other);
         JobFacts {
             forbids_overlap: job.forbids_overlap(),
-            pause: match Pause::of(job).map(|pause| pause.since.duration_since(at)) {
+            pause: match Pauses::of(job).map(|pauses| pauses.since().duration_since(at)) {
                 Some(lead) if !lead.is_positive() => PauseSign::Certain,
                 Some(lead) if lead < PAUSE_TOLERANCE => PauseSign::Possible,
                 _ if mark.resumed_by >= Some(at) => PauseSign::Possible,

@@ -104,7 +104,7 @@ impl Survey {
         let tags = tags.filter(|(key, _)| !INTERNAL_TAGS.contains(&key.as_str()));
         let tags: BTreeSet<_> = tags.map(|(key, value)| format!("{key}={value}")).collect();
         let node_tags = tags.iter().map(String::as_str).collect();
-        let pauses = PausedGroup::list(jobs.all());
+        let pauses = PausedGroup::list(jobs.all().iter());
         let mut survey = Self { at: jobs.read_at, pauses, members: members.collect(), node_tags, ..Self::default() };
 
         let mut counter = NodeCounter::new(nodes);

@@ -260,7 +260,10 @@ pub(super) async fn warn(context: &Context, problem: &JobError) {
         | diagnostics::JOBS_LOST_WITHOUT_BACKUP
         | diagnostics::JOBS_REJECTED
         | diagnostics::ONE_OFF_JOBS_DISABLED => "JobsNotRestored",
-        diagnostics::RESTORE_HELD | diagnostics::RESTORE_AWAITS_RUN | diagnostics::RESTORE_AWAITS_NODE => "JobsHeld",
+        diagnostics::COMMAND_UNFINISHED
+        | diagnostics::RESTORE_HELD
+        | diagnostics::RESTORE_AWAITS_RUN
+        | diagnostics::RESTORE_AWAITS_NODE => "JobsHeld",
         diagnostics::BACKUP_FROM_OTHER_CLUSTER | diagnostics::BACKUP_UNREADABLE => "JobsCopyRefused",
         diagnostics::JOBS_VANISHED => "JobsVanished",
         _ => "JobsCopyFailed",

@@ -1,10 +1,12 @@
-//! Reports the restored jobs that stay disabled, and enables those whose earlier run has ended. Their marks are in
+//! Reports the jobs that a restore or a command has left disabled, and enables those whose earlier run has ended. Their marks are in
 //! dkron, so this works under any leader, and whether or not the backup is on.
+
+use std::time::{Duration, Instant};
 
 use super::backup;
 use super::backup_environment::PodEnvironment;
 use super::context::Context;
-use crate::common::diagnostics::{RESTORE_AWAITS_NODE, RESTORE_AWAITS_RUN, RESTORE_HELD};
+use crate::common::diagnostics::{COMMAND_UNFINISHED, RESTORE_AWAITS_NODE, RESTORE_AWAITS_RUN, RESTORE_HELD};
 use crate::common::job_error::JobError;
 use crate::common::text::Names;
 use crate::dkron::types::Job;
@@ -14,13 +16,24 @@ use crate::job_backup::{plan, restore};
 use crate::job_runs::Jobs;
 use crate::job_runs::earlier_runs::{self, Obstacle};
 
+/// A command that has kept a job disabled for this long has died. `jobs apply` waits two minutes for a run.
+const COMMAND_TIME: Duration = Duration::from_secs(180);
+
+/// One of the jobs that a command has disabled. Following a single one is enough to see that some stay so.
+struct Witness {
+    job: Box<str>,
+    since: Instant,
+}
+
 #[derive(Default)]
 pub(super) struct PausedJobs {
     held: Names,
+    unfinished: Names,
+    witness: Option<Witness>,
     has_marks_to_remove: bool,
     /// Whether a user has enabled a paused job through dkron. With its pause left, disabling it would pause it again.
     has_pauses_to_remove: bool,
-    /// The number of lists that come early, because `dkron-ha jobs resume` waits for the audit.
+    /// The number of lists that come early, because `dkron-ha jobs run --missed` usually follows a pause.
     early_lists: u8,
 }
 
@@ -31,6 +44,10 @@ fn is_removed_by_sidecar(mark: Mark) -> bool {
 impl PausedJobs {
     pub fn record(&mut self, jobs: &[Job]) {
         self.held = jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_held)).map(|job| &*job.name).collect();
+        let unfinished = || jobs.iter().filter(|job| job.disabled && Mark::of(job).is_some_and(Mark::is_from_command));
+        self.unfinished = unfinished().map(|job| &*job.name).collect();
+        let first = || unfinished().next().map(|job| Witness { job: job.name.clone(), since: Instant::now() });
+        self.witness = self.witness.take().filter(|it| unfinished().any(|job| job.name == it.job)).or_else(first);
         self.has_marks_to_remove = jobs.iter().filter_map(Mark::of).any(is_removed_by_sidecar);
         self.has_pauses_to_remove = jobs.iter().any(|job| job.pause().is_some() && !job.disabled);
         self.early_lists = if jobs.iter().any(Job::is_paused) { 2 } else { self.early_lists.saturating_sub(1) };
@@ -41,6 +58,9 @@ impl PausedJobs {
         let mut problems = Vec::new();
         if self.held.count > 0 {
             problems.push(JobError::new(RESTORE_HELD, self.held.to_string()));
+        }
+        if self.witness.as_ref().is_some_and(|witness| witness.since.elapsed() > COMMAND_TIME) {
+            problems.push(JobError::new(COMMAND_UNFINISHED, self.unfinished.to_string()));
         }
         if self.has_marks_to_remove || self.has_pauses_to_remove {
             let failure = |error: JobError| Some(JobError::new(RESTORE_AWAITS_RUN, error.detail));
@@ -59,7 +79,7 @@ impl PausedJobs {
         let writer = Writer { dkron, distance: Distance::Local, progress: &Progress::default() };
         let listed = restore::list(dkron).await?;
         let resumed: Vec<_> = listed.jobs.iter().filter(|job| job.has_pause && !job.disabled).collect();
-        writer.apply_all(&plan::change_pause(&listed.jobs, &resumed, None), &listed).await?;
+        writer.apply_all(&plan::change_pauses(&listed.jobs, &resumed, |_| None), &listed).await?;
         let waiting = restore::enable(&writer, &listed, |mark, _| is_removed_by_sidecar(mark)).await?.waiting;
         let is_unknown = waiting.values().any(|obstacle| matches!(obstacle, Obstacle::Unknown { .. }));
         let code = if is_unknown { RESTORE_AWAITS_NODE } else { RESTORE_AWAITS_RUN };

@@ -14,6 +14,7 @@ mod due_times;
 mod follow_ups;
 mod history;
 mod http_api;
+mod job_check;
 mod job_restore;
 mod job_updates;
 mod jobs;
@@ -94,7 +95,8 @@ fn trials() -> Vec<Trial> {
         .concat()
     };
     let subjects = Subject::all();
-    let mut trials = cron::trials(&subjects);
+    let mut trials = real_dkron_4_trials(&subjects, cron::NAME, cron::compare_all);
+    trials.extend(real_dkron_4_trials(&subjects, job_check::NAME, job_check::compare_all));
     trials.extend(storage::read_only_trials(&subjects));
     trials.extend(time_zones::trials(&subjects));
     for subject in subjects {
@@ -104,6 +106,18 @@ fn trials() -> Vec<Trial> {
                 trials.push(Trial::test(format!("dkron {name} [{}]", subject.label), move || run(&subject)));
             }
         }
+    }
+    trials
+}
+
+/// One test for each real dkron 4, or an ignored test if there is none.
+fn real_dkron_4_trials(subjects: &[Subject], name: &str, test: fn(&Subject) -> Result<(), Failed>) -> Vec<Trial> {
+    let real = subjects.iter().filter(|subject| !subject.is_fake && subject.major_version == 4).cloned();
+    let mut trials: Vec<Trial> =
+        real.map(|subject| Trial::test(format!("{name} [{}]", subject.label), move || test(&subject))).collect();
+    if trials.is_empty() {
+        let reason = "DKRON_BIN does not name a real dkron 4";
+        trials.push(Trial::test(format!("{name} ({reason})"), move || Err(reason.into())).with_ignored_flag(true));
     }
     trials
 }

@@ -131,3 +131,46 @@ async fn prune_refuses_to_skip_a_subdirectory() {
     assert!(cluster.run(&["apply", "--prune", "-f", top], "").await.stderr.contains(&format!("add `-f {inner}`")));
     assert_eq!(cluster.summary(), "a b");
 }
+
+#[tokio::test]
+async fn prune_refuses_a_linked_folder_and_any_input_without_a_job() {
+    let (cluster, top) = (Cluster::with_jobs(&json!([])).await, tempfile::tempdir().expect("a directory"));
+    let path = |name: &str| top.path().join(name).to_str().expect("text").to_owned();
+    let write = |name: &str, text: &str| std::fs::write(path(name), text).expect("a file");
+    let link = |target: &str, name: &str| std::os::unix::fs::symlink(target, path(name)).expect("a link");
+    for name in ["live", "common", "empty"] {
+        std::fs::create_dir(path(name)).expect("a directory");
+    }
+    write("live/a.json", &file_of(&["a"]));
+    write("common/b.json", &file_of(&["b"]));
+    link("../common", "live/common");
+    link("..", "common/up");
+    let [live, common, empty] = ["live", "common", "empty"].map(path);
+    let both = ["apply", "--prune", "--yes", "-f", &live, "-f", &common];
+    cluster.ok(&both, "").await;
+    assert!(cluster.fails(&both[..5], "").await.contains("subdirectories are not read"));
+    assert!(cluster.fails(&[&both[..], &["-f", &empty]].concat(), "").await.contains("has no file of jobs"));
+    write("common/b.json", "[]");
+    assert!(cluster.fails(&both, "").await.contains("b.json: the input has no job"));
+    std::fs::rename(path("common/b.json"), path("live/b.JSON")).expect("a move");
+    assert!(cluster.fails(&both[..5], "").await.contains("in lower case"));
+    std::fs::remove_file(path("live/b.JSON")).expect("a removal");
+    link("gone", "live/b.json");
+    assert!(cluster.fails(&both[..5], "").await.contains("cannot follow the link"));
+    assert_eq!(cluster.summary(), "a b");
+}
+
+#[tokio::test]
+async fn diff_shows_only_the_changed_fields_and_hides_what_may_be_a_password() {
+    let call = |url: &str, timeout: &str| {
+        let config = json!({"command": null, "url": url, "timeout": timeout, "headers": "Authorization: hunter2"});
+        job("call", &json!({"executor": "http", "executor_config": config}))
+    };
+    let cluster = Cluster::with_jobs(&json!([call("https://a/?key=old", "5")])).await;
+    let file = call("https://a/?key=new", "9").to_string();
+    let expected = "--- live/call\n+++ files/call\n-executor_config.timeout: 5\n+executor_config.timeout: 9\n\
+        -executor_config.url: (hidden)\n+executor_config.url: (hidden)\n";
+    assert_eq!(cluster.run(&DIFF, &file).await.stdout, expected);
+    let shown = cluster.run(&[&DIFF[..], &["--show-secrets"]].concat(), &file).await.stdout;
+    assert!(shown.contains("+executor_config.url: https://a/?key=new") && !shown.contains("hunter2"), "{shown}");
+}

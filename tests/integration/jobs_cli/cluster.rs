@@ -1,19 +1,27 @@
 //! A mock API server with one dkron cluster.
 
+use std::collections::BTreeMap;
+use std::env;
 use std::io::Write as _;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Bytes;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
+use dkron_ha::job_backup::list::JobListBuilder;
+use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
+use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
-use test_support::job_api::{JobApi, complete_execution, complete_job};
+use test_support::job_api::{Job, JobApi, complete_execution, complete_job};
 use tokio::net::TcpListener;
+
+use crate::objects::{Objects, failure};
 
 #[derive(Debug)]
 pub struct Output {
@@ -40,11 +48,12 @@ impl Api {
         Self { kubeconfig }
     }
 
-    /// Runs `dkron-ha jobs`.
+    /// Runs `dkron-ha jobs`. `DKRON_HA_PROGRAM` names another build of the program.
     pub async fn run(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> Output {
         let mut stdin = NamedTempFile::new().expect("a file");
         stdin.write_all(input.as_ref()).expect("a written file");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
+        let mut command =
+            Command::new(env::var_os("DKRON_HA_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_dkron-ha").into()));
         command.arg("jobs").args(arguments).env("KUBECONFIG", self.kubeconfig.path());
         command.stdin(Stdio::from(stdin.reopen().expect("a file")));
         let output = tokio::task::spawn_blocking(move || command.output()).await.expect("no panic").expect("an output");
@@ -56,6 +65,7 @@ impl Api {
 #[derive(Default)]
 pub struct State {
     pub api: JobApi,
+    pub requests: usize,
     /// The number of requests that have saved or deleted jobs.
     pub writes: usize,
     /// All further writes fail once there have been this many.
@@ -67,12 +77,24 @@ pub struct State {
     shown_attempts: Option<usize>,
     /// The last request to the sidecar.
     pub request: Value,
-    record: Option<Value>,
+    pub objects: Objects,
     pub refuses_secrets: bool,
+    /// The jobs of the backup, unless it is the same as the cluster's.
+    pub backup: Option<BTreeMap<String, Job>>,
+    /// Whether the sidecar has yet to restore the backup.
+    pub is_restore_pending: bool,
+    /// dkron rejects a job that has this text, although it is valid.
+    pub rejected_text: Option<String>,
+    /// The job of a run in progress.
+    pub running: Option<&'static str>,
 }
 
 impl State {
-    fn handle(&mut self, method: &Method, path: &str, body: &[u8]) -> Response {
+    pub fn handle(&mut self, method: &Method, path: &str, body: &[u8]) -> Response {
+        self.requests += 1;
+        if let Some(response) = self.objects.handle(method, path, body) {
+            return response;
+        }
         let labels =
             json!({"dkron-ha.io/server-of": "dkron", "dkron-ha.io/leader": "true", "dkron-ha.io/injected": "true"});
         let path = path.split_once("/proxy").map_or(path, |(_, rest)| rest);
@@ -84,21 +106,20 @@ impl State {
                 let patch: Value = serde_json::from_slice(body).expect("a patch");
                 let request =
                     patch["metadata"]["annotations"].as_object().and_then(|all| all.values().next()?.as_str());
-                self.request = request.map_or(self.request.clone(), |json| serde_json::from_str(json).expect("JSON"));
+                self.request = request.and_then(|json| serde_json::from_str(json).ok()).unwrap_or(self.request.clone());
                 json!({"metadata": {}})
             }
-            ("PATCH", "dkron-ha-applied-jobs") => {
-                self.record.insert(serde_json::from_slice(body).expect("JSON")).clone()
-            }
-            ("GET", "dkron-ha-applied-jobs") if self.record.is_some() => json!(self.record),
             (_, "dkron-ha-jobs") if self.refuses_secrets => return StatusCode::FORBIDDEN.into_response(),
-            (_, "jobs-status") => {
-                let replies = self.request.get("id").map_or(json!([]), |id| json!([{"id": id, "jobs": []}]));
-                json!({"audit": {"checkedUntil": Timestamp::now(), "replies": replies}})
-            }
+            (_, "dkron-ha-jobs") => json!({"metadata": {}, "data": {"dkron_latest.json.gz": self.read_backup()}}),
+            (_, "jobs-status") => self.sidecar_status(),
             (_, "vars") => return "{\n\"scheduler_started\": 1\n}".into_response(),
             (_, "v1") => json!({"tags": {}}),
             (_, "members") => json!([]),
+            (_, "busy") if self.running.is_some() => {
+                json!([complete_execution(
+                    &json!({"job_name": self.running, "node_name": "a", "started_at": Timestamp::now()})
+                )])
+            }
             (_, "busy") => json!(
                 self.executions()
                     .last()
@@ -113,9 +134,9 @@ impl State {
             }
             ("GET", "jobs") => self.api.jobs.values().map(|job| complete_job(&json!(job))).collect(),
             ("GET", name) if self.api.jobs.contains_key(name) => complete_job(&json!(self.api.jobs[name])),
-            ("GET", _) => {
-                let status = json!({"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404});
-                return (StatusCode::NOT_FOUND, status.to_string()).into_response();
+            ("GET", _) => return failure(StatusCode::NOT_FOUND),
+            _ if self.rejected_text.as_ref().is_some_and(|text| String::from_utf8_lossy(body).contains(text)) => {
+                return (StatusCode::BAD_REQUEST, "Job validation failed").into_response();
             }
             _ if self.write_limit == Some(self.writes) => return StatusCode::BAD_GATEWAY.into_response(),
             ("POST", "jobs") if self.undone_saves > 0 => {
@@ -128,6 +149,21 @@ impl State {
             }
         };
         json.to_string().into_response()
+    }
+
+    fn sidecar_status(&self) -> Value {
+        let state = if self.is_restore_pending { "pending" } else { "saved" };
+        let backup = json!({"state": state, "at": Timestamp::now(), "jobs": 1, "current": true});
+        let replies = self.request.get("id").map_or(json!([]), |id| json!([{"id": id, "jobs": []}]));
+        json!({"backup": backup, "audit": {"checkedUntil": Timestamp::now(), "replies": replies}})
+    }
+
+    fn read_backup(&self) -> ByteString {
+        let mut builder = JobListBuilder::new(usize::MAX);
+        for job in self.backup.as_ref().unwrap_or(&self.api.jobs).values() {
+            builder.add(&to_raw_value(job).expect("JSON")).expect("a job");
+        }
+        ByteString(builder.finish().expect("a list").compressed)
     }
 
     fn executions(&self) -> Vec<Value> {
@@ -176,6 +212,22 @@ impl Cluster {
         output.stdout
     }
 
+    /// Runs a command that must exit with 1, and returns its standard error.
+    pub async fn fails(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> String {
+        let output = self.run(arguments, input).await;
+        assert_eq!(output.code, 1, "{arguments:?}: {output:?}");
+        output.stderr
+    }
+
+    pub async fn wait_until(&self, condition: impl Fn(&State) -> bool) {
+        let wait = async {
+            while !condition(&self.state()) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), wait).await.expect("the condition to hold");
+    }
+
     /// The names of the jobs. A disabled one has a minus sign.
     pub fn summary(&self) -> String {
         let state = self.state();
@@ -198,5 +250,5 @@ pub fn file_of(names: &[&str]) -> String {
 }
 
 pub const APPLY: [&str; 3] = ["apply", "-f", "-"];
-pub const PRUNE: [&str; 4] = ["apply", "-f", "-", "--prune"];
+pub const PRUNE: [&str; 5] = ["apply", "-f", "-", "--prune", "--yes"];
 pub const DIFF: [&str; 4] = ["diff", "-f", "-", "--prune"];

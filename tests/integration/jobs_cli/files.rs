@@ -18,6 +18,12 @@ async fn a_mistake_names_the_file_the_job_and_the_fix_and_changes_nothing() {
         (json!({"schedule": "0 0 9 * * 7"}), "Sunday as 0"),
         (json!({"schedule": "0 0 9 L * *"}), "no L, W or #"),
         (json!({"schedule": "0 0 25 * * *"}), "its schedule is invalid"),
+        (json!({"schedule": "0 0 9 * * MON-SUN"}), "never at the end of a range"),
+        (json!({"schedule": "@DAILY"}), "in lower case"),
+        (json!({"executor_config": {"mem_limit": "512Mi"}}), "as in 512M"),
+        (json!({"expires_at": ""}), "2030-01-31T09:00:00Z"),
+        (json!({"executor": "Shell"}), "did you mean shell?"),
+        (json!({"executor": "shel"}), "did you mean shell?"),
         (json!({"schedule": "@every 1d"}), "use h, m and s"),
         (json!({"schedule": "@at 2030-01-01 09:00:00Z"}), "write `@at"),
         (json!({"schedule": "@at 2030-01-01T09:00:00+0100"}), "write `@at"),
@@ -41,6 +47,17 @@ async fn a_mistake_names_the_file_the_job_and_the_fix_and_changes_nothing() {
     ] {
         let output = cluster.run(&APPLY, format!("name: a\nschedule: '@daily'\nexecutor: shell\n{line}")).await;
         assert!(output.stderr.contains(fix), "{line}: {output:?}");
+    }
+    for file in [
+        r#"{"name": "a", "disabled": true, "disabled": false}"#,
+        r#"{"name": "a", "disabled": true, "Disabled": null}"#,
+        r#"[{"name": "a", "tags": {"pool": "a", "pool": "b"}}]"#,
+        "name: a\ndisabled: true\nDISABLED: false",
+        "name: a\ndisabled: true\ndisabled: false",
+        "name: a\ntags: {pool: a, pool: b}",
+    ] {
+        let error = cluster.fails(&APPLY, file).await;
+        assert!(error.contains("twice") || error.contains("duplicate"), "{file}: {error}");
     }
     assert!(cluster.run(&APPLY, file_of(&["a", "a"])).await.stderr.contains("already has a job of this name"));
     assert_eq!(cluster.state().writes, 0);

@@ -1,5 +1,6 @@
 //! `dkron-ha jobs pause` and `resume`.
 
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use crate::cluster::{APPLY, Cluster, DIFF, job};
@@ -83,4 +84,71 @@ async fn a_pause_says_so_if_it_cannot_check_the_backup() {
         let output = cluster.run(&["pause", "bill"], "").await;
         assert_eq!((output.code, output.stderr.contains("backup")), (0, refuses_secrets), "{output:?}");
     }
+}
+
+/// Each case is a list of commands, and the jobs after each of them.
+#[tokio::test]
+async fn a_job_runs_again_only_when_all_of_its_pauses_have_ended() {
+    let deploy = "pause --all --reason=deploy";
+    let cases: [&[(&str, &str)]; 7] = [
+        &[
+            ("pause a --for=3d", "-a b"),
+            (deploy, "-a -b"),
+            ("resume --all", "-a b"),
+            ("resume --all", "-a b"),
+            ("resume a", "a b"),
+        ],
+        &[
+            (deploy, "-a -b"),
+            ("pause a", "-a -b"),
+            ("resume a", "-a -b"),
+            ("resume a", "-a -b"),
+            ("resume --all", "a b"),
+        ],
+        &[
+            ("pause --all --reason=incident", "-a -b"),
+            (deploy, "-a -b"),
+            ("resume --all", "-a -b"),
+            ("resume --all", "-a -b"),
+            ("pause --all", "-a -b"),
+            ("resume --all", "-a -b"),
+            ("resume --all --reason=incident", "a b"),
+        ],
+        &[
+            (deploy, "-a -b"),
+            ("pause --owner=team", "-a -b"),
+            ("resume --owner=team", "-a -b"),
+            ("resume --owner=team", "-a -b"),
+        ],
+        &[("pause a", "-a b"), ("pause b", "-a -b"), ("resume --all", "a b")],
+        &[(deploy, "-a -b"), ("resume a", "a -b"), ("pause --all", "-a -b"), ("resume --all", "a b")],
+        &[("pause a --reason=x", "-a b"), ("pause b --reason=y", "-a -b"), ("resume a b", "a b")],
+    ];
+    let play = async |case: &[(&str, &str)]| {
+        let cluster = Cluster::with_jobs(&json!([job("b", &json!({}))])).await;
+        cluster.ok(&[&APPLY[..], &["--owner=team"]].concat(), job("a", &json!({})).to_string()).await;
+        for (command, expected) in case {
+            let output = cluster.ok(&command.split(' ').collect::<Vec<_>>(), "").await;
+            assert_eq!(cluster.summary(), *expected, "{command} in {case:?}");
+            let is_still_paused = command.starts_with("resume") && expected.starts_with('-');
+            assert_eq!(output.contains("Still paused: a"), is_still_paused, "{command} in {case:?}: {output}");
+        }
+    };
+    futures_util::future::join_all(cases.map(play)).await;
+}
+
+fn paused_by_0_9_0(name: &str, reason: &str) -> Value {
+    let since = Timestamp::now() - SignedDuration::from_hours(3);
+    let pause = json!({"until": "2030-01-01T00:00:00Z", "reason": reason, "since": since}).to_string();
+    job(name, &json!({"schedule": "@hourly", "disabled": true, "metadata": {"dkron-ha.io/pause": pause}}))
+}
+
+#[tokio::test]
+async fn resume_counts_the_due_runs_of_a_pause_of_0_9_0_and_never_guesses_between_two() {
+    let cluster = Cluster::with_jobs(&json!([paused_by_0_9_0("a", "x"), paused_by_0_9_0("b", "y")])).await;
+    assert!(cluster.fails(&["resume", "--all"], "").await.contains("these are several pauses"));
+    let output = cluster.ok(&["resume", "a"], "").await;
+    assert!(output.contains("Due in the pause: 3 runs of 1 job.") && output.contains("run --missed a -n"), "{output}");
+    cluster.ok(&["resume", "--all"], "").await;
+    assert_eq!(cluster.summary(), "a b");
 }

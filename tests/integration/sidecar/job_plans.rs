@@ -236,8 +236,11 @@ async fn discarding_deletes_only_the_held_jobs_that_no_other_job_needs() {
         ]))
         .await;
     let writer = Writer { dkron: &cluster, distance: Distance::Remote, progress: &Progress::default() };
-    let applied =
-        restore::discard_held(&writer, &restore::list(&cluster).await.expect("a listing")).await.expect("deletions");
+    let applied = restore::delete(&writer, &restore::list(&cluster).await.expect("a listing"), |job| {
+        job.mark.is_some_and(Mark::is_held)
+    })
+    .await
+    .expect("deletions");
     assert_eq!(cluster.names(), ["needed", "new"]);
     assert_eq!(
         applied.rejection().expect("a problem").detail,

@@ -1,30 +1,29 @@
-//! `dkron-ha jobs apply` and `dkron-ha jobs diff`: make a cluster's jobs equal to those of some files, or compare them.
+//! `dkron-ha jobs apply` and `dkron-ha jobs diff`: check the jobs of some files against a cluster, and plan the changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::ensure;
 use clap::Args;
-use k8s_openapi::api::core::v1::ConfigMap;
-use k8s_openapi::jiff::Timestamp;
-use kube::api::{Patch, PatchParams};
-use kube::{Api, Client};
-use similar::TextDiff;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::Client;
 
+use super::apply_steps::Transaction;
 use super::files::{self, ensure_no_mistakes};
-use super::leader::{Leader, MAX_SAVES, change_jobs, list_settled, note, report_rejected, report_waiting};
+use super::leader::{Session, change_jobs, note, read_jobs};
+use super::record::parse_owner;
+use super::{diff, parse_period, zones};
 use crate::cli::exit::Exit;
+use crate::cli::terminal::confirm::confirm;
 use crate::cli::terminal::text_wrap::printable;
-use crate::common::k8s::manifest;
-use crate::common::names::object::APPLIED_JOBS_CONFIG_MAP;
-use crate::job_backup::apply::Writer;
-use crate::job_backup::file::{self, Fields, FileJob};
-use crate::job_backup::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD};
-use crate::job_backup::managed::{Input, Managed, Wanted};
-use crate::job_backup::pause::Mark;
+use crate::common::text::{count_of, list_names};
+use crate::job_backup::check::{self, Mistake};
+use crate::job_backup::file::{self, FileJob};
+use crate::job_backup::list::RUNTIME_FIELDS;
+use crate::job_backup::managed::{Input, Wanted, find_owned};
+use crate::job_backup::owners::{DEFAULT_OWNER, Owners};
 use crate::job_backup::plan::{Action, Plan, Step};
-use crate::job_backup::restore;
 use crate::job_backup::source::JobSource;
 
 #[derive(Debug, Args)]
@@ -34,149 +33,170 @@ pub struct JobFiles {
     /// A JSON or YAML file of jobs, a directory of such files, or - for stdin; can be repeated
     #[arg(short, long = "filename", value_name = "FILE", required = true)]
     filename: Vec<PathBuf>,
-    /// Also delete the jobs that an earlier apply has managed, and that are in none of the files
+    /// Whose jobs these are, such as a team or a repository
+    #[arg(long, value_name = "NAME", value_parser = parse_owner, default_value = DEFAULT_OWNER)]
+    owner: String,
+    /// Also delete the owner's jobs that are in none of the files
     #[arg(long)]
     prune: bool,
+    /// Take the jobs of the files away from any other owner
+    #[arg(long)]
+    take_over: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Mode {
-    Diff,
-    DryRun,
-    Apply,
+#[derive(Debug, Args)]
+pub struct Apply {
+    #[command(flatten)]
+    files: JobFiles,
+    /// Print what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before a prune that deletes half of the owner's jobs or more
+    #[arg(short, long)]
+    yes: bool,
+    /// How long to wait for the runs of the jobs that are going to be deleted
+    #[arg(long, value_name = "DURATION", value_parser = parse_period, default_value = "2m")]
+    timeout: SignedDuration,
+}
+
+/// A plan without a known mistake.
+pub struct Checked<'a> {
+    pub owner: &'a str,
+    /// The record, in which the owner has claimed the jobs of the files.
+    pub owners: &'a Owners,
+    pub input: Input<'a>,
+    pub wanted: &'a Wanted,
+    pub plan: &'a Plan<'a>,
+}
+
+impl Apply {
+    pub async fn run(&self, client: &Client) -> anyhow::Result<()> {
+        let (set, jobs) = (self.files.set.as_deref(), self.files.read()?);
+        if self.dry_run {
+            let show = async |session: Session<'_>| {
+                self.files.check(&jobs, session, async |checked, _| self.show_dry_run(checked)).await
+            };
+            return read_jobs(client, set, show).await;
+        }
+        // The question is asked without the lock, so the plan is made again afterwards.
+        let mut confirmed = BTreeSet::new();
+        let command = format!("apply --owner {}", self.files.owner);
+        loop {
+            let apply = async |checked: &Checked<'_>, session: Transaction<'_>| {
+                let large = checked.input.find_large_prune(checked.wanted, checked.plan);
+                if !self.yes && !large.iter().all(|job| confirmed.contains(*job)) {
+                    confirmed.extend(large.iter().map(|job| (*job).to_owned()));
+                    return Ok(Some(describe_large_prune(checked, &large)));
+                }
+                Box::pin(session.carry_out(checked, self.timeout)).await?;
+                print_plan(checked, "")?;
+                Ok(None)
+            };
+            let check = async |session: Session<'_>| self.files.check(&jobs, session, apply).await;
+            let Some(question) = change_jobs(client, set, &command, check).await? else { return Ok(()) };
+            writeln!(io::stderr(), "{question}")?;
+            ensure!(confirm()?, "nothing was changed");
+        }
+    }
+
+    fn show_dry_run(&self, checked: &Checked<'_>) -> anyhow::Result<()> {
+        print_plan(checked, " (dry run)")?;
+        let large = checked.input.find_large_prune(checked.wanted, checked.plan);
+        if !self.yes && !large.is_empty() {
+            writeln!(
+                io::stderr(),
+                "{} A real apply asks first, or needs --yes.",
+                describe_large_prune(checked, &large)
+            )?;
+        }
+        Ok(())
+    }
 }
 
 impl JobFiles {
-    pub async fn run(&self, client: &Client, mode: Mode) -> anyhow::Result<Exit> {
-        let mut files = files::read(&self.filename)?;
-        ensure!(!files.is_empty(), "the input has no job");
-        if self.prune {
-            files::ensure_no_skipped_directory(&self.filename)?;
-        }
-        for job in &mut files {
+    pub async fn diff(&self, client: &Client, shows_secrets: bool) -> anyhow::Result<Exit> {
+        let jobs = self.read()?;
+        let show = async |session: Session<'_>| {
+            self.check(&jobs, session, async |checked, _| diff::print(checked, shows_secrets)).await
+        };
+        read_jobs(client, self.set.as_deref(), show).await
+    }
+
+    fn read(&self) -> anyhow::Result<Vec<FileJob>> {
+        let mut jobs = if self.prune { files::read_completely(&self.filename) } else { files::read(&self.filename) }?;
+        ensure!(!jobs.is_empty(), "the input has no job");
+        for job in &mut jobs {
             job.fields = file::without_marks(std::mem::take(&mut job.fields));
+            job.fields.retain(|key, _| !RUNTIME_FIELDS.contains(&key.as_str()));
         }
-        let records = Api::<ConfigMap>::default_namespaced(client.clone());
-        let stored = tokio::spawn({
-            let records = records.clone();
-            async move { records.get_opt(APPLIED_JOBS_CONFIG_MAP).await }
-        });
-        change_jobs(client, self.set.as_deref(), async |writer, existing| {
-            let context = || format!("cannot read the ConfigMap {APPLIED_JOBS_CONFIG_MAP}");
-            let mut stored = stored.await?.with_context(context)?.and_then(|stored| stored.data).unwrap_or_default();
-            let managed = stored.remove(&key(writer)).map(|json| serde_json::from_str(&json)).transpose();
-            let managed: Managed = managed.with_context(context)?.unwrap_or_default();
-            let input = Input {
-                files: &files,
-                existing: &existing,
-                managed: &managed,
-                prunes: self.prune,
-                now: Timestamp::now(),
-            };
-            let wanted = input.wanted()?;
-            let plan = input.plan(&wanted);
-            ensure_no_mistakes(&input.check(&wanted, &plan)?)?;
-            let finished = wanted.finished.iter().map(String::as_str).chain(plan.finished.iter().copied());
-            note(
-                finished,
-                "not created, because this ephemeral job has probably run; to run it, give it a new schedule",
-            )?;
-            note(plan.not_children.iter().copied(), "listed as a dependent, but only parent_job makes a job a child")?;
-            match mode {
-                Mode::Diff => return print_diff(&input, &wanted, &plan),
-                Mode::DryRun => {}
-                Mode::Apply => {
-                    let result = Box::pin(carry_out(writer, &records, &input, &wanted, &plan)).await;
-                    result.context("not all changes were made; it is safe to repeat the command")?;
-                }
-            }
-            print_plan(&input, &wanted, &plan, if mode == Mode::DryRun { " (dry run)" } else { "" })?;
-            Ok(Exit::Success)
-        })
-        .await
+        Ok(jobs)
+    }
+
+    /// Plans the changes, and passes them to `act` unless it finds a mistake.
+    async fn check<T>(
+        &self,
+        files: &[FileJob],
+        Session { writer, listed: existing, record }: Session<'_>,
+        act: impl AsyncFnOnce(&Checked<'_>, Transaction<'_>) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let record = record?;
+        let mut mistakes = self.find_foreign_jobs(files, &existing, &record.owners);
+        let owners = record.owners.clone().claim(&self.owner, files);
+        let owned = find_owned(owners.get(&self.owner).cloned().unwrap_or_default(), &existing.jobs);
+        let input = Input { files, existing: &existing, owned: &owned, prunes: self.prune, now: Timestamp::now() };
+        let wanted = input.wanted()?;
+        let plan = input.plan(&wanted);
+        let has_zone = zones::ask(writer.dkron, input.changed_files(&wanted).flat_map(check::zones_of).collect()).await;
+        mistakes.extend(input.check(&wanted, &plan, has_zone)?);
+        ensure_no_mistakes(&mistakes)?;
+        let finished = wanted.finished.iter().map(String::as_str).chain(plan.finished.iter().copied());
+        note(finished, "not created, because this ephemeral job has probably run; to run it, give it a new schedule")?;
+        note(plan.not_children.iter().copied(), "listed as a dependent, but only parent_job makes a job a child")?;
+        let checked = Checked { owner: &self.owner, owners: &owners, input, wanted: &wanted, plan: &plan };
+        act(&checked, Transaction { writer, record }).await
+    }
+
+    fn find_foreign_jobs(&self, files: &[FileJob], existing: &JobSource, owners: &Owners) -> Vec<Mistake> {
+        let existing: BTreeSet<_> = existing.jobs.iter().map(|job| &*job.name).collect();
+        let describe = |job: &FileJob| {
+            let other = owners.find_other(&self.owner, job.text("name"), existing.contains(job.text("name")))?;
+            let fix = format!("give it another name, or pass --take-over to move it to {}", self.owner);
+            Some(Mistake::new(job, format!("it belongs to the owner {}; {fix}", list_names([other]))))
+        };
+        files.iter().filter(|_| !self.take_over).filter_map(describe).collect()
     }
 }
 
-fn key(writer: &Writer<'_, Leader<'_>>) -> String {
-    format!("{}.json", writer.dkron.cluster)
+impl Checked<'_> {
+    /// The jobs whose mark the apply removes.
+    pub fn unmarked(&self) -> impl Iterator<Item = &str> {
+        let enables = self.input.enables(self.wanted);
+        let marked =
+            self.input.existing.jobs.iter().filter(move |job| job.mark.is_some_and(|it| enables(it, &job.name)));
+        marked.map(|job| &*job.name)
+    }
 }
 
-fn steps<'a>(plan: &'a Plan<'a>) -> impl Iterator<Item = &'a Step<'a>> + Clone {
-    plan.saves.iter().chain(&plan.deletions).flatten()
+fn describe_large_prune(checked: &Checked<'_>, jobs: &BTreeSet<&str>) -> String {
+    format!(
+        "--prune deletes {} of the {} of the owner {}, with their history: {}. If some are another team's, give each \
+         team its own --owner.",
+        jobs.len(),
+        count_of(checked.input.owned.jobs.len(), "job"),
+        checked.owner,
+        list_names(jobs.iter().copied()),
+    )
 }
 
-/// The jobs that an interrupted `apply` has created, but not enabled.
-fn left_disabled<'a>(input: &Input<'a>) -> BTreeSet<&'a str> {
-    let names: BTreeSet<_> = input.files.iter().map(|job| job.text("name")).collect();
-    let marked = input.existing.jobs.iter().filter(|job| job.mark == Some(Mark::Manual));
-    marked.map(|job| &*job.name).filter(|name| names.contains(name)).collect()
-}
-
-/// New jobs are enabled last. So a renamed job never runs under both names, and a one-off job is in the list of managed
-/// jobs before it can delete itself.
-async fn carry_out(
-    writer: &Writer<'_, Leader<'_>>,
-    records: &Api<ConfigMap>,
-    input: &Input<'_>,
-    wanted: &Wanted,
-    plan: &Plan<'_>,
-) -> anyhow::Result<()> {
-    let mut applied = writer.apply(&plan.saves, &wanted.source).await?;
-    if applied.rejected.is_empty() {
-        applied.extend(writer.apply(&plan.deletions, input.existing).await?);
-    }
-    let updated: BTreeSet<_> =
-        steps(plan).filter(|step| step.action == Action::Update).map(|it| &*it.job.name).collect();
-    let mut relisted = None;
-    if !updated.is_empty() && applied.rejected.is_empty() {
-        relisted = Some(repeat_undone(writer, input, wanted, &updated).await?);
-    } else if applied.planned > 0 {
-        relisted = Some(restore::list(writer.dkron).await?);
-    }
-    let listed = relisted.as_ref().unwrap_or(input.existing);
-    let mut managed = input.managed.after(input.files, &listed.jobs);
-    if input.prunes {
-        managed.prune(input.files);
-    }
-    if managed != *input.managed {
-        let mut record =
-            ConfigMap { data: Some([(key(writer), serde_json::to_string(&managed)?)].into()), ..ConfigMap::default() };
-        record.metadata.name = Some(APPLIED_JOBS_CONFIG_MAP.into());
-        let params = PatchParams::apply(&format!("dkron-ha-apply-{}", writer.dkron.cluster)).force();
-        let result = records.patch_metadata(APPLIED_JOBS_CONFIG_MAP, &params, &Patch::Apply(record)).await;
-        result.with_context(|| format!("cannot write the ConfigMap {APPLIED_JOBS_CONFIG_MAP}"))?;
-    }
-    let names: BTreeSet<_> = input.files.iter().map(|job| job.text("name")).collect();
-    report_waiting(&restore::enable(writer, listed, |mark, name| mark == Mark::Manual && names.contains(name)).await?)?;
-    report_rejected(&applied)?;
-    ensure!(applied.count == applied.planned, "another client has changed some of the jobs meanwhile");
-    Ok(())
-}
-
-/// Saves the `updated` jobs again that dkron has changed back, and returns the final list.
-async fn repeat_undone(
-    writer: &Writer<'_, Leader<'_>>,
-    input: &Input<'_>,
-    wanted: &Wanted,
-    updated: &BTreeSet<&str>,
-) -> anyhow::Result<JobSource> {
-    for _ in 1..MAX_SAVES {
-        let listed = list_settled(writer.dkron).await?;
-        let input = Input { existing: &listed, ..*input };
-        let mut undone = input.plan(wanted).saves;
-        for sequence in &mut undone {
-            sequence.retain(|step| step.action == Action::Update && updated.contains(&*step.job.name));
-        }
-        if writer.apply(&undone, &wanted.source).await?.planned == 0 {
-            return Ok(listed);
+fn print_plan(checked: &Checked<'_>, suffix: &str) -> io::Result<()> {
+    let Checked { input, wanted, plan, .. } = checked;
+    let mut verbs: BTreeMap<_, _> = checked.unmarked().map(|name| (name, "enabled".to_owned())).collect();
+    for job in &input.existing.jobs {
+        if let Some(verb) = verbs.get_mut(&*job.name).filter(|_| job.disabled) {
+            *verb = "released, but still paused or disabled".into();
         }
     }
-    bail!("some jobs keep changing back; check whether another client saves them")
-}
-
-fn print_plan(input: &Input<'_>, wanted: &Wanted, plan: &Plan<'_>, suffix: &str) -> io::Result<()> {
-    let mut verbs: BTreeMap<_, _> = left_disabled(input).into_iter().map(|name| (name, "enabled".to_owned())).collect();
-    for Step { job, action, .. } in steps(plan) {
+    for Step { job, action, .. } in plan.steps() {
         let verb = match (action, wanted.retired.get(&*job.name)) {
             (_, Some(other)) => {
                 format!("disabled, because deleting it would make dkron erase the executions of {other}")
@@ -190,37 +210,10 @@ fn print_plan(input: &Input<'_>, wanted: &Wanted, plan: &Plan<'_>, suffix: &str)
     for (name, verb) in &verbs {
         writeln!(io::stdout(), "{}{suffix}", printable(&format!("{name} {verb}")))?;
     }
-    let is_unchanged = |job: &&FileJob| !verbs.contains_key(job.text("name"));
-    writeln!(
-        io::stdout(),
-        "{} changed, {} unchanged{suffix}",
-        verbs.len(),
-        input.files.iter().filter(is_unchanged).count()
-    )?;
+    let unchanged = input.files.iter().filter(|job| !verbs.contains_key(job.text("name"))).count();
+    writeln!(io::stdout(), "{} changed, {unchanged} unchanged{suffix}", verbs.len())?;
     let paused: BTreeSet<_> = input.existing.jobs.iter().filter(|job| job.has_pause).map(|job| &job.name).collect();
     let is_enabled = |step: &&Step<'_>| step.action != Action::Delete && !step.job.disabled;
-    let running = steps(plan).filter(is_enabled).filter(|step| !paused.is_empty() && !paused.contains(&step.job.name));
+    let running = plan.steps().filter(is_enabled).filter(|step| !paused.is_empty() && !paused.contains(&step.job.name));
     note(running.map(|step| &*step.job.name), "not part of the current pause; `dkron-ha jobs pause` adds a job to it")
-}
-
-fn print_diff(input: &Input<'_>, wanted: &Wanted, plan: &Plan<'_>) -> anyhow::Result<Exit> {
-    let left_disabled = left_disabled(input);
-    let names: BTreeSet<_> = steps(plan).map(|step| &*step.job.name).chain(left_disabled.iter().copied()).collect();
-    let mut live = input.existing.fields(input.existing.jobs.iter().filter(|job| names.contains(&*job.name)))?;
-    let mut new = wanted.source.fields(wanted.source.jobs.iter().filter(|job| names.contains(&*job.name)))?;
-    let format = |job: Option<Fields>| {
-        let Some(mut job) = job else { return anyhow::Ok(String::new()) };
-        job.retain(|key, _| key != DEPENDENTS_FIELD && key != BACKUP_DEPENDENTS_FIELD);
-        Ok(manifest::to_yaml(&serde_json::to_string(&file::readable(job))?)?)
-    };
-    for &name in &names {
-        if let Some(job) = live.get_mut(name).filter(|_| left_disabled.contains(name)) {
-            job.insert("disabled".into(), true.into());
-        }
-        let (before, after) = (format(live.remove(name))?, format(new.remove(name))?);
-        let (old_label, new_label) = (format!("live/{name}"), format!("files/{name}"));
-        let diff = TextDiff::from_lines(&before, &after).unified_diff().header(&old_label, &new_label).to_string();
-        diff.lines().try_for_each(|line| writeln!(io::stdout(), "{}", printable(line)))?;
-    }
-    Ok(if names.is_empty() { Exit::Success } else { Exit::Failure })
 }

@@ -6,26 +6,39 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Client;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::cli::cluster::api_client::{self, PodProxy};
+use super::leader::Leader;
+use super::record::Record;
+use super::request::POLL_INTERVAL;
+use crate::cli::cluster::api_client::{self, ApiError, PodProxy};
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::leader_pod::find_leader_pod;
+use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::cluster::select::select_name;
 use crate::cli::terminal::progress::with_progress;
+use crate::clusters::cluster_name;
+use crate::common::diagnostics::JOBS_INACCESSIBLE;
 use crate::common::job_error::JobError;
 use crate::common::k8s::manifest;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::object;
 use crate::dkron::Dkron;
-use crate::job_backup::list::{self, JobList};
+use crate::job_backup::list::{self, JobList, JobListBuilder};
 use crate::job_backup::pause::Mark;
+use crate::job_backup::source::JobSource;
 use crate::job_backup::store::{self, Version};
 use crate::job_backup::{file, restore};
+use crate::job_runs::overview::response::BackupStatus;
 
 /// How long to wait for a new leader to start its scheduler and restore the backup. With 10,000 jobs that can take over a minute.
 const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(120);
 
-const SCHEDULER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A network policy can make a request to the sidecar hang, and the jobs can be read without it.
+const SIDECAR_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The sidecar saves a change within 10 s, unless it has many jobs or has just saved several times.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub enum ExportFormat {
@@ -37,11 +50,12 @@ pub fn export(
     cluster: &ClusterFlags,
     set: Option<&str>,
     backup_version: Option<Version>,
+    owner: Option<&str>,
     format: ExportFormat,
 ) -> anyhow::Result<()> {
     let compressed = cluster.with_client(async |client| match backup_version {
         Some(version) => read_backup(&client, set, version).await,
-        None => Ok(read_from_leader(&client, set).await?.jobs.compressed),
+        None => read_live(&client, set, owner).await,
     })?;
     let json = list::decompress(&compressed, usize::MAX)?;
     let output = match format {
@@ -54,40 +68,116 @@ pub fn export(
     io::stdout().write_all(&output).context("standard output")
 }
 
+async fn read_live(client: &Client, set: Option<&str>, owner: Option<&str>) -> anyhow::Result<Vec<u8>> {
+    let LeaderJobs { pod, jobs } = read_from_leader(client, find_leader_pod(client, set).await?).await?;
+    let Some(owner) = owner else { return Ok(jobs.compressed) };
+    let record = Record::read(client, cluster_name(&pod).unwrap_or_default()).await?;
+    let (owned, listed) = (record.select(owner)?, JobSource::from_listing(jobs)?);
+    let selected = listed.jobs.iter().filter(|job| owned.has(&job.name));
+    let (mut definitions, mut builder) = (listed.definitions(selected.clone()), JobListBuilder::new(usize::MAX));
+    for job in selected {
+        builder.add(&definitions.take(job)?)?;
+    }
+    Ok(builder.finish()?.compressed)
+}
+
 pub struct LeaderJobs {
     pub pod: Pod,
     pub jobs: JobList,
 }
 
-/// Reads the leader's jobs once its list is complete. It is not while the leader is replaying its Raft log, or while its
-/// sidecar is restoring the backup.
-pub async fn read_from_leader(client: &Client, set: Option<&str>) -> anyhow::Result<LeaderJobs> {
-    let started = Instant::now();
-    let is_ready = async |leader: &PodProxy<'_>| {
-        let is_running = Dkron(leader).is_scheduler_running().await;
-        is_running.map(|running| running != Some(false)).map_err(JobError::from)
-    };
+/// Reads the jobs of the leader `pod`, or of its successor, once the list is complete. It is not while the leader is
+/// replaying its Raft log, or until its sidecar has restored the backup.
+pub async fn read_from_leader(client: &Client, mut pod: Pod) -> anyhow::Result<LeaderJobs> {
+    let (started, cluster) = (Instant::now(), cluster_name(&pod).unwrap_or_default().to_owned());
     let read = async {
         loop {
-            let pod = find_leader_pod(client, set).await?;
-            let leader = PodProxy::to_dkron(client, &pod);
-            let mut obstacle = "the leader has not started its scheduler";
-            if is_ready(&leader).await? {
-                let jobs = restore::read_jobs(&leader, usize::MAX).await?;
-                if jobs.has_mark(Mark::Automatic) {
-                    obstacle = "the backup is being restored";
-                // Check again, in case dkron was restarted while the list was being read.
-                } else if is_ready(&leader).await? {
-                    return Ok(LeaderJobs { pod, jobs });
-                }
-            }
+            let obstacle = match try_read(client, &pod).await? {
+                Ok(jobs) => return Ok(LeaderJobs { pod, jobs }),
+                Err(obstacle) => obstacle,
+            };
             let namespace = client.default_namespace();
             let detail = format!("{obstacle}, so the job list may be incomplete; see `dkron-ha status -n {namespace}`");
             ensure!(started.elapsed() < SCHEDULER_TIMEOUT, JobError::transient(detail));
-            sleep(SCHEDULER_POLL_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
+            pod = find_leader_pod(client, Some(&cluster)).await?;
         }
     };
     with_progress("Waiting for the leader's jobs", read).await
+}
+
+/// Returns the jobs, or why the list may be incomplete.
+async fn try_read(client: &Client, pod: &Pod) -> anyhow::Result<Result<JobList, &'static str>> {
+    const NO_SCHEDULER: &str = "the leader has not started its scheduler";
+    let leader = PodProxy::to_dkron(client, pod);
+    let is_ready =
+        async || Dkron(&leader).is_scheduler_running().await.map(|it| it != Some(false)).map_err(JobError::from);
+    let read_backup_status = async {
+        let status = pod.metadata.is_injected().then(|| timeout(SIDECAR_TIMEOUT, fetch_jobs_status(client, pod)));
+        let Some(status) = status else { return Some(BackupStatus::Disabled) };
+        Some(status.await.ok()?.ok()?.backup)
+    };
+    // The status comes before the list, so that a restore which it reports as over is all in the list.
+    let (was_ready, backup) = tokio::join!(is_ready(), read_backup_status);
+    if !was_ready? {
+        return Ok(Err(NO_SCHEDULER));
+    }
+    let jobs = restore::read_jobs(&leader, usize::MAX).await?;
+    let may_restore = match backup {
+        _ if jobs.has_mark(Mark::Automatic) => true,
+        Some(BackupStatus::Saved { .. } | BackupStatus::Empty | BackupStatus::Disabled) => false,
+        Some(BackupStatus::Failed { restoring: true, .. }) => true,
+        Some(BackupStatus::Failed { error, .. }) if error.code != JOBS_INACCESSIBLE => false,
+        // The sidecar cannot say, or has yet to decide. It only ever restores jobs that the cluster lacks.
+        Some(BackupStatus::Pending) => lacks_backed_up_job(client, pod, &jobs).await.unwrap_or(true),
+        _ => jobs.names.is_empty() && lacks_backed_up_job(client, pod, &jobs).await.unwrap_or(false),
+    };
+    if may_restore {
+        return Ok(Err("the sidecar has not finished restoring the backup"));
+    }
+    // Check again, in case dkron was restarted while the list was being read.
+    Ok(if is_ready().await? { Ok(jobs) } else { Err(NO_SCHEDULER) })
+}
+
+async fn lacks_backed_up_job(client: &Client, pod: &Pod, jobs: &JobList) -> anyhow::Result<bool> {
+    let backup = read_latest(client, cluster_name(pod).unwrap_or_default()).await?;
+    Ok(backup.jobs.iter().any(|job| !jobs.names.contains(&*job.name)))
+}
+
+/// The jobs of the latest backup, if there is one.
+async fn read_latest(client: &Client, cluster: &str) -> anyhow::Result<JobSource> {
+    match read_backup(client, Some(cluster), Version::Latest).await {
+        Ok(backup) => Ok(JobSource::from_gzip(backup, usize::MAX)?),
+        Err(error) if error.downcast_ref::<ApiError>().is_some_and(|error| error.status != 404) => Err(error),
+        Err(_) => Ok(JobSource::from_json("[]".into())?),
+    }
+}
+
+/// Waits until the backup `has_change`, if the servers have no volumes. Until then, a crash would undo the change.
+pub async fn wait_for_backup(
+    leader: &Leader<'_>,
+    has_change: impl Fn(&JobSource) -> anyhow::Result<bool>,
+) -> anyhow::Result<()> {
+    if !leader.is_injected || leader.has_volume {
+        return Ok(());
+    }
+    let started = Instant::now();
+    loop {
+        let (backup, status) =
+            tokio::join!(read_latest(leader.client, &leader.cluster), fetch_jobs_status(leader.client, &leader.pod));
+        let is_working = match backup {
+            Ok(backup) if has_change(&backup)? => return Ok(()),
+            Ok(_) => match status.map(|status| status.backup) {
+                Ok(BackupStatus::Disabled) => return Ok(()),
+                status => !matches!(status, Ok(BackupStatus::Failed { .. })),
+            },
+            Err(error) => {
+                return Ok(writeln!(io::stderr(), "Warning: the change may not be in the backup yet: {error}")?);
+            }
+        };
+        ensure!(is_working && started.elapsed() < BACKUP_TIMEOUT, "the backup lacks the change; see `dkron-ha status`");
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Reads a dkron cluster's compressed job backup from the Secret `dkron-ha-jobs`. The sidecar checks which cluster

@@ -55,7 +55,7 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
     if !timeout_at(deadline, missed::read(client, set, None)).await??.has_open_run_of(name) {
         return Ok(());
     }
-    let checked_until = timeout_at(deadline, wait_until_checked(client, set, None)).await??.checked_until;
+    let checked_until = timeout_at(deadline, wait_until_checked(client, set)).await??.checked_until;
     let action = Action::Record { job: name.into() };
     let mut posted = Posted::new(client, set, at.unwrap_or(checked_until), action);
     let reply = async {

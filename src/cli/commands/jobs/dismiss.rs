@@ -13,7 +13,7 @@ use crate::job_runs::requests::{Action, Selection};
 /// Dismisses the open misses of the jobs with these `names`, or of all jobs if there is no name.
 pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow::Result<()> {
     announce_cluster(client, &find_leader_pod(client, set).await?)?;
-    let audit = with_progress("Waiting for the check of the runs", wait_until_checked(client, set, None)).await?;
+    let audit = with_progress("Waiting for the check of the runs", wait_until_checked(client, set)).await?;
     let jobs = if names.is_empty() { Selection::All } else { Selection::Named(names.iter().cloned().collect()) };
     let mut answers = None;
     let result = Posted::new(client, set, audit.checked_until, Action::Dismiss { jobs }).complete(&mut answers).await;

@@ -1,10 +1,11 @@
 //! Reads the job files that `--filename` names.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 
-use crate::cli::input::{list_manifests, read_inputs};
+use crate::cli::input::{InputFile, MANIFEST_EXTENSIONS, input_name, list_manifests, read_inputs};
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::diagnostics::JOB_FILE_INVALID;
 use crate::common::job_error::JobError;
@@ -18,26 +19,63 @@ const MAX_SHOWN_MISTAKES: usize = 30;
 pub fn read(paths: &[PathBuf]) -> anyhow::Result<Vec<FileJob>> {
     let mut jobs = Vec::new();
     for input in read_inputs(paths)? {
-        let text = manifest::decode_text(&input.bytes).with_context(|| input.name.clone())?;
-        let invalid = |cause| JobError::new(JOB_FILE_INVALID, printable(&format!("{}: {cause}", input.name)));
-        jobs.extend(file::parse(&input.name, &text).map_err(invalid)?);
+        jobs.extend(parse(&input)?);
     }
     Ok(jobs)
 }
 
-/// A file that was moved into a subdirectory is not read, and would get its jobs pruned.
-pub fn ensure_no_skipped_directory(paths: &[PathBuf]) -> anyhow::Result<()> {
-    let mut left: Vec<_> = paths.iter().filter(|path| path.is_dir()).cloned().collect();
+/// Like [`read`], for `--prune`, which would delete the jobs of an input that is skipped or has lost its contents.
+pub fn read_completely(paths: &[PathBuf]) -> anyhow::Result<Vec<FileJob>> {
+    ensure_nothing_is_skipped(paths)?;
+    let mut jobs = Vec::new();
+    for input in read_inputs(paths)? {
+        let found = parse(&input)?;
+        ensure!(!found.is_empty(), "{}: the input has no job; to prune its jobs, remove it", printable(&input.name));
+        jobs.extend(found);
+    }
+    Ok(jobs)
+}
+
+fn parse(input: &InputFile) -> anyhow::Result<Vec<FileJob>> {
+    let text = manifest::decode_text(&input.bytes).with_context(|| input.name.clone())?;
+    let invalid = |cause| JobError::new(JOB_FILE_INVALID, printable(&format!("{}: {cause}", input.name)));
+    Ok(file::parse(&input.name, &text).map_err(invalid)?)
+}
+
+fn ensure_nothing_is_skipped(paths: &[PathBuf]) -> anyhow::Result<()> {
+    let (mut left, mut read) = (Vec::new(), BTreeSet::new());
+    for path in paths.iter().filter(|path| path.exists()) {
+        let files = if path.is_dir() { list_manifests(path)? } else { vec![path.clone()] };
+        ensure!(!files.is_empty(), "{}: the input has no file of jobs", printable(&input_name(path)));
+        // A pipe has no path of its own.
+        read.extend(files.iter().filter_map(|file| file.canonicalize().ok()));
+        left.extend(path.is_dir().then(|| path.clone()));
+    }
+    let mut visited = BTreeSet::new();
     while let Some(directory) = left.pop() {
-        let name = directory.display();
-        ensure!(
-            paths.contains(&directory) || list_manifests(&directory)?.iter().all(|file| paths.contains(file)),
-            "--prune would delete the jobs of {name}, because subdirectories are not read; add `-f {name}`, or name the files"
-        );
-        for entry in directory.read_dir()? {
-            let entry = entry?;
-            if entry.file_type()?.is_dir() && !entry.file_name().as_encoded_bytes().starts_with(b".") {
-                left.push(entry.path());
+        if !visited.insert(directory.canonicalize()?) {
+            continue;
+        }
+        for entry in directory.read_dir().with_context(|| input_name(&directory))? {
+            let path = entry?.path();
+            if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) {
+                continue;
+            }
+            let (name, parent) = (printable(&input_name(&path)), printable(&input_name(&directory)));
+            let target = path.canonicalize().with_context(|| format!("--prune cannot follow the link {name}"))?;
+            if target.is_dir() {
+                left.push(path);
+            } else if !read.contains(&target) {
+                let extension = path.extension().unwrap_or_default();
+                ensure!(
+                    !MANIFEST_EXTENSIONS.iter().any(|it| extension == *it),
+                    "--prune would delete the jobs of {parent}, because subdirectories are not read; add `-f {parent}`, or \
+                     name the files"
+                );
+                ensure!(
+                    !MANIFEST_EXTENSIONS.iter().any(|it| extension.eq_ignore_ascii_case(it)),
+                    "--prune would delete the jobs of {name}, which is not read; write its extension in lower case"
+                );
             }
         }
     }

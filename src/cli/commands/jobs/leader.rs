@@ -1,5 +1,6 @@
 //! Changes the jobs of a cluster through its leader, and reports the result.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, Write as _};
 use std::sync::atomic::Ordering;
@@ -11,8 +12,10 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 
 use super::backup::{LeaderJobs, read_from_leader};
+use super::lock::Lock;
+use super::record::Record;
 use crate::cli::cluster::api_client::{PodProxy, list_in};
-use crate::cli::cluster::leader_pod::announce_cluster;
+use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::cluster::observe_health::ProxiedWrappers;
 use crate::cli::terminal::progress::with_progress;
 use crate::clusters::cluster_name;
@@ -24,13 +27,17 @@ use crate::dkron::types::Member;
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 use crate::health::{PodSummary, RunSearch};
 use crate::job_backup::apply::{Applied, Distance, Progress, Writer};
+use crate::job_backup::definition::JobSummary;
 use crate::job_backup::pause::Mark;
 use crate::job_backup::restore::{self, Enabled, Target};
 use crate::job_backup::source::JobSource;
-use crate::job_runs::earlier_runs::{self, ForbidJob, Obstacles};
+use crate::job_runs::earlier_runs::{self, ForbidJob, Obstacle, Obstacles};
 
 /// When dkron starts a run, it reads the job and saves all of it again. That undoes a save which comes in between.
 const OVERWRITE_WINDOW: Duration = Duration::from_millis(200);
+
+/// A run that dkron has just sent shows on its node within this time.
+pub const RUN_DELAY: Duration = Duration::from_secs(2);
 
 /// How often a command saves a job that keeps changing back.
 pub const MAX_SAVES: usize = 5;
@@ -41,18 +48,56 @@ pub async fn list_settled(leader: &Leader<'_>) -> Result<JobSource, JobError> {
     restore::list(leader).await
 }
 
-/// Lists the leader's jobs, and runs `change` with a progress line.
+/// A cluster's jobs and their owners, and the way to change them.
+pub struct Session<'a> {
+    pub writer: &'a Writer<'a, Leader<'a>>,
+    pub listed: JobSource,
+    /// Only some commands need it, and the right to read it.
+    pub record: anyhow::Result<Record>,
+}
+
+/// Takes the cluster's lock for `command`, lists the jobs, and runs `change`.
 pub async fn change_jobs<T>(
     client: &Client,
     set: Option<&str>,
-    change: impl AsyncFnOnce(&Writer<'_, Leader<'_>>, JobSource) -> anyhow::Result<T>,
+    command: &str,
+    change: impl AsyncFnOnce(Session<'_>) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let LeaderJobs { pod, jobs } = read_from_leader(client, set).await?;
+    let pod = find_leader_pod(client, set).await?;
     announce_cluster(client, &pod)?;
+    let cluster = cluster_name(&pod).unwrap_or_default().to_owned();
+    let lock = Lock::acquire(client, &cluster, command).await?;
+    let has_waited = lock.has_waited;
+    let work = async {
+        let pod = if has_waited { find_leader_pod(client, Some(&cluster)).await? } else { pod };
+        open_session(client, pod, change).await
+    };
+    lock.hold(Box::pin(work)).await
+}
+
+/// Like [`change_jobs`], for a command that changes nothing, and so takes no lock.
+pub async fn read_jobs<T>(
+    client: &Client,
+    set: Option<&str>,
+    read: impl AsyncFnOnce(Session<'_>) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let pod = find_leader_pod(client, set).await?;
+    announce_cluster(client, &pod)?;
+    Box::pin(open_session(client, pod, read)).await
+}
+
+async fn open_session<T>(
+    client: &Client,
+    pod: Pod,
+    work: impl AsyncFnOnce(Session<'_>) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let cluster = cluster_name(&pod).unwrap_or_default().to_owned();
+    let (read, record) = tokio::join!(read_from_leader(client, pod), Record::read(client, &cluster));
+    let LeaderJobs { pod, jobs } = read?;
     let defers_to_sidecar = jobs.paused.values().any(|mark| mark.is_held() || *mark == Mark::AwaitingRun);
     let (dkron, progress) = (&Leader { defers_to_sidecar, ..Leader::new(client, &pod) }, &Progress::default());
-    let writer = Writer { dkron, distance: Distance::Remote, progress };
-    with_progress(Count(progress), change(&writer, JobSource::from_listing(jobs)?)).await
+    let writer = &Writer { dkron, distance: Distance::Remote, progress };
+    with_progress(Count(progress), work(Session { writer, listed: JobSource::from_listing(jobs)?, record })).await
 }
 
 struct Count<'a>(&'a Progress);
@@ -83,7 +128,8 @@ pub fn report_rejected(applied: &Applied) -> anyhow::Result<()> {
 
 /// A cluster's leader, through the API server.
 pub struct Leader<'a> {
-    client: &'a Client,
+    pub client: &'a Client,
+    pub pod: Pod,
     pub cluster: String,
     pub is_injected: bool,
     /// Whether its Raft state outlives the pod.
@@ -99,12 +145,31 @@ impl<'a> Leader<'a> {
         let has_volume = PodSummary::new(pod).is_some_and(|pod| !pod.persistent_mounts.is_empty());
         Self {
             client,
+            pod: pod.clone(),
             cluster,
             is_injected: pod.metadata.is_injected(),
             has_volume,
             proxy: PodProxy::to_dkron(client, pod),
             defers_to_sidecar: false,
         }
+    }
+
+    /// Says which of the jobs may be running. dkron forgets a run when the server that sent it restarts, so the wrappers
+    /// are asked too.
+    pub async fn find_running(&self, jobs: &[&JobSummary]) -> anyhow::Result<Option<String>> {
+        let jobs: Vec<_> = jobs.iter().map(|job| ForbidJob { name: &job.name, is_shell: job.is_shell }).collect();
+        let leader = Leader::new(self.client, &self.pod);
+        let dispatched = Dkron(&leader).dispatched_executions().await?;
+        let running = leader.find_earlier_runs(&jobs).await;
+        let sent: BTreeSet<_> = dispatched.iter().map(|run| &*run.job_name).collect();
+        let is_sent = |name: &&str| sent.contains(name);
+        let names: BTreeSet<_> =
+            running.keys().map(String::as_str).chain(jobs.iter().map(|job| job.name).filter(is_sent)).collect();
+        let cause = match running.values().max() {
+            Some(Obstacle::Unknown { cause }) => format!(" ({cause})"),
+            _ => String::new(),
+        };
+        Ok((!names.is_empty()).then(|| format!("{} may still be running{cause}", list_names(names))))
     }
 }
 

@@ -4,29 +4,27 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::io::{self, Write as _};
 
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
-use k8s_openapi::jiff::tz::TimeZone;
 use kube::Client;
 use serde::Serialize;
 
+use super::record::Record;
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::clusters::cluster_name;
 use crate::common::k8s::metadata::MetadataExt as _;
-use crate::common::names::{annotation, path};
-use crate::common::protocol::zone::ZoneFile;
+use crate::common::names::annotation;
 use crate::common::text::excerpt;
 use crate::dkron::types::{Execution, Nodes};
 use crate::dkron::{Dkron, DkronError, parse_listed_job};
-use crate::health::PodSummary;
 use crate::job_backup::pause::Mark;
 use crate::job_runs::activity::Activity;
 use crate::job_runs::maintenance::PausedGroup;
 use crate::job_runs::overview::job_state::{JobState, next_run};
 use crate::job_runs::overview::response::JobsStatus;
 use crate::job_runs::overview::summary::NodeCounter;
-use crate::job_runs::zones::{self, Zones};
+use crate::job_runs::zones::Zones;
 use crate::job_runs::{Jobs, catch_up};
 
 /// The lengths at which the table cuts a name, and any other text of a job. The JSON output cuts nothing.
@@ -72,7 +70,7 @@ struct Observed<'a> {
     zones: Zones,
 }
 
-pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
+pub async fn read(client: &Client, set: Option<&str>, owner: Option<&str>) -> anyhow::Result<List> {
     let pod = find_leader_pod(client, set).await?;
     let leader = PodProxy::to_dkron(client, &pod);
     let dkron = Dkron(&leader);
@@ -88,16 +86,16 @@ pub async fn read(client: &Client, set: Option<&str>) -> anyhow::Result<List> {
         dispatched: &dkron.dispatched_executions().await.unwrap_or_default(),
         status: &fetch_jobs_status(client, &pod).await.unwrap_or_default(),
         default_catch_up: pod.metadata.annotation(annotation::CATCH_UP),
-        zones: Zones::BuiltIn { local: read_local_zone(client, &pod).await },
+        zones: Zones::BuiltIn { local: super::zones::read_local(client, &pod).await },
     };
-    Ok(List::new(&jobs, &observed))
-}
-
-/// The zone of the schedules that name none. Without it, only dkron's `next` is left, which stays behind while a job is inactive.
-async fn read_local_zone(client: &Client, leader: &Pod) -> Option<TimeZone> {
-    let port = PodSummary::new(leader)?.wrapper_port?;
-    let wrapper = PodProxy::to_port(client, client.default_namespace(), leader.metadata.name(), port);
-    zones::parse_file(zones::LOCAL, wrapper.get::<ZoneFile>(path::ZONES).await.ok()?.contents().as_deref())
+    let mut list = List::new(&jobs, &observed);
+    if let Some(owner) = owner {
+        let record = Record::read(client, cluster_name(&pod).unwrap_or_default()).await?;
+        let owned = record.select(owner)?;
+        list.jobs.retain(|job| owned.has(&job.name));
+        list.pauses = PausedGroup::list(jobs.all().iter().filter(|job| owned.has(&job.name)));
+    }
+    Ok(list)
 }
 
 impl List {
@@ -117,7 +115,7 @@ impl List {
             let is_waiting = Mark::of(job) == Some(Mark::AwaitingResult) || observed.status.awaits_run_of(&job.name);
             let state = match (unfinished.blocked.contains(&*job.name), activity.is_running(&job.name)) {
                 _ if Mark::of(job).is_some_and(Mark::is_held) => JobState::Held,
-                _ if Mark::of(job) == Some(Mark::AwaitingRun) => JobState::Waiting,
+                _ if matches!(Mark::of(job), Some(Mark::AwaitingRun | Mark::Applying)) => JobState::Waiting,
                 (true, _) => JobState::Blocked,
                 _ if too_long.contains(&*job.name) => JobState::TooLong,
                 _ if is_waiting && !job.is_paused() => JobState::Waiting,
@@ -141,7 +139,7 @@ impl List {
             });
         }
         entries.sort_by_key(|entry| entry.state);
-        Self { jobs: entries, pauses: PausedGroup::list(jobs.all()) }
+        Self { jobs: entries, pauses: PausedGroup::list(jobs.all().iter()) }
     }
 
     pub fn format(&self) -> Result<String, fmt::Error> {

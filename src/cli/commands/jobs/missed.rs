@@ -17,7 +17,7 @@ use crate::clusters::NamespaceObjects;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
-use crate::job_runs::report::{Cause, GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger};
+use crate::job_runs::report::{GapLog, Heartbeat, Miss, MissState, Outcome, Report, Stored, Trigger};
 use crate::job_runs::requests::since_flag;
 
 /// A heartbeat may be this late before the scheduler counts as not seen. That covers a transfer of leadership.
@@ -116,11 +116,6 @@ impl Missed {
             .any(|miss| miss.job == job && (miss.state().needs_a_person() || miss.state() == MissState::RanSince))
     }
 
-    /// The runs that were due in a pause, and that can still be made up.
-    pub fn paused(&self) -> impl Iterator<Item = &Miss> {
-        self.misses.iter().filter(|miss| miss.cause == Cause::Paused && miss.state() == MissState::Lost)
-    }
-
     pub fn format(&self) -> Result<String, fmt::Error> {
         let mut text = String::new();
         if !self.misses.is_empty() {
@@ -211,6 +206,7 @@ impl Missed {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::job_runs::report::Cause;
 
     fn at(time: &str) -> Timestamp {
         format!("2026-06-01T{time}Z").parse().unwrap()

@@ -1,26 +1,33 @@
 //! `dkron-ha jobs`: the commands for a dkron cluster's jobs and their runs.
 
 mod apply;
+mod apply_steps;
 mod backup;
 mod control;
+mod diff;
 mod dismiss;
+mod due_in_pause;
+mod event;
 mod files;
 pub(super) mod leader;
 mod list;
+mod lock;
 mod missed;
 mod pause;
+mod record;
 mod request;
 mod restore;
 mod run;
 mod run_missed;
 mod unblock;
 mod wait;
+mod zones;
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::SignedDuration;
 use kube::Client;
 
 use crate::cli::cluster::kubeconfig::ClusterFlags;
@@ -28,12 +35,11 @@ use crate::cli::exit::{self, Exit};
 use crate::cli::terminal::output::OutputFormat;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::config::options::parse_duration;
-use crate::common::text::excerpt;
 use crate::job_backup::store::Version;
-use crate::job_runs::maintenance::{MAX_REASON_BYTES, Pause};
-use apply::{JobFiles, Mode};
+use apply::{Apply, JobFiles};
 use backup::ExportFormat;
 use pause::PauseTarget;
+use record::parse_owner;
 use run::RunArgs;
 
 /// List, apply, export, pause or start the jobs of a dkron cluster, or deal with missed runs
@@ -54,6 +60,9 @@ enum JobsCommand {
     List {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
+        /// Only the jobs that were applied with this --owner
+        #[arg(long, value_name = "NAME", value_parser = parse_owner)]
+        owner: Option<String>,
         /// Output format
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
         output: OutputFormat,
@@ -65,24 +74,28 @@ enum JobsCommand {
         /// Read the job backup in the Secret dkron-ha-jobs instead, which works even if no server is running
         #[arg(long, value_name = "VERSION", num_args = 0..=1, require_equals = true, default_missing_value = "latest")]
         copy: Option<Version>,
+        /// Only the jobs that were applied with this --owner
+        #[arg(long, value_name = "NAME", value_parser = parse_owner, conflicts_with = "copy")]
+        owner: Option<String>,
         /// Output format. JSON is dkron's own, and YAML leaves out the fields that have their default
         #[arg(short, long, value_name = "FORMAT", default_value = "json")]
         output: ExportFormat,
     },
     /// Create and update jobs from JSON or YAML files
     ///
-    /// Checks all jobs before it changes any, saves only those that differ, and is safe to repeat. A paused job stays paused.
-    Apply {
-        #[command(flatten)]
-        files: JobFiles,
-        /// Print what would change, and change nothing
-        #[arg(long)]
-        dry_run: bool,
-    },
+    /// Checks all jobs before it changes any, saves only those that differ, and undoes its changes if dkron rejects one. It is
+    /// safe to repeat. A paused job stays paused.
+    Apply(Apply),
     /// Show what `jobs apply` would change
     ///
     /// Exits with 0 if nothing differs, with 1 if something does, and with 2 after an error.
-    Diff(JobFiles),
+    Diff {
+        #[command(flatten)]
+        files: JobFiles,
+        /// Also print the values that may be passwords, such as commands, URLs and headers
+        #[arg(long)]
+        show_secrets: bool,
+    },
     /// Keep jobs from running until `jobs resume`
     ///
     /// The runs that are due meanwhile are listed by `jobs missed`, but fire no alert and are not caught up. It is safe to repeat, which also sets a new --for.
@@ -92,14 +105,13 @@ enum JobsCommand {
         /// Alert if the pause lasts longer than this. It never ends by itself
         #[arg(long = "for", value_name = "DURATION", value_parser = parse_period, default_value = "1h")]
         period: SignedDuration,
-        /// Shown by `status` and `jobs list`
-        #[arg(long, value_name = "TEXT")]
-        reason: Option<String>,
         /// Return only once no run of those jobs or their children is left
         #[arg(long)]
         wait: bool,
     },
-    /// Enable the jobs that `jobs pause` has disabled, and count the runs that were due meanwhile
+    /// End a pause, and count the runs that were due meanwhile
+    ///
+    /// Give it the jobs and the --reason that `jobs pause` had. A job runs again when all of its pauses have ended.
     Resume(PauseTarget),
     /// Create the jobs from a file, or decide about those that an automatic restore has held back
     ///
@@ -173,31 +185,29 @@ enum JobsCommand {
 impl Jobs {
     pub fn run(self) -> anyhow::Result<Exit> {
         match &self.command {
-            JobsCommand::List { set, output } => {
-                let read = async |client| with_progress("Reading the jobs", list::read(&client, set.as_deref())).await;
+            JobsCommand::List { set, owner, output } => {
+                let read = async |client| {
+                    with_progress("Reading the jobs", list::read(&client, set.as_deref(), owner.as_deref())).await
+                };
                 let list = self.cluster.with_client(read)?;
                 match output {
                     OutputFormat::Text => write!(io::stdout(), "{}", list.format()?)?,
                     OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&list)?)?,
                 }
             }
-            JobsCommand::Export { set, copy, output } => backup::export(&self.cluster, set.as_deref(), *copy, *output)?,
-            JobsCommand::Apply { files, dry_run } => {
-                let mode = if *dry_run { Mode::DryRun } else { Mode::Apply };
-                return self.cluster.with_client(async |client| files.run(&client, mode).await);
+            JobsCommand::Export { set, copy, owner, output } => {
+                backup::export(&self.cluster, set.as_deref(), *copy, owner.as_deref(), *output)?;
             }
-            JobsCommand::Diff(files) => {
-                let result = self.cluster.with_client(async |client| files.run(&client, Mode::Diff).await);
+            JobsCommand::Apply(apply) => self.cluster.with_client(async |client| Box::pin(apply.run(&client)).await)?,
+            JobsCommand::Diff { files, show_secrets } => {
+                let result = self.cluster.with_client(async |client| files.diff(&client, *show_secrets).await);
                 return Ok(result.unwrap_or_else(|error| {
                     exit::report(Err(error));
                     Exit::Trouble
                 }));
             }
-            JobsCommand::Pause { target, period, reason, wait } => {
-                let (since, reason) =
-                    (Timestamp::now(), excerpt(reason.as_deref().unwrap_or_default(), MAX_REASON_BYTES));
-                let pause = Pause { until: since.checked_add(*period)?, reason, since };
-                self.cluster.with_client(async |client| target.pause(&client, &pause, *wait).await)?;
+            JobsCommand::Pause { target, period, wait } => {
+                self.cluster.with_client(async |client| target.pause(&client, *period, *wait).await)?;
             }
             JobsCommand::Resume(target) => self.cluster.with_client(async |client| target.resume(&client).await)?,
             JobsCommand::Restore { set, filename, missing, enable, discard } => {

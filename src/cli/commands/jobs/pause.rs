@@ -1,137 +1,160 @@
 //! `dkron-ha jobs pause` and `dkron-ha jobs resume`: begin and end a [maintenance window](crate::job_runs::maintenance).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use tokio::time::sleep;
 
-use super::backup::read_backup;
-use super::leader::{Leader, MAX_SAVES, change_jobs, list_settled, note};
-use super::request::{POLL_INTERVAL, wait_until_checked};
-use super::{flag_place, missed, place};
-use crate::cli::cluster::api_client::ApiError;
+use super::backup::wait_for_backup;
+use super::due_in_pause::DueInPause;
+use super::leader::{Leader, MAX_SAVES, RUN_DELAY, Session, change_jobs, list_settled, note};
+use super::record::{Record, parse_owner};
+use super::request::annotate;
+use super::{place, zones};
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::exit::describe_error;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS};
 use crate::common::job_error::JobError;
-use crate::common::text::{as_argument, count_of, list_names};
+use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::names::annotation;
+use crate::common::text::{count_of, excerpt, list_names};
 use crate::dkron::Dkron;
+use crate::dkron::types::Job;
 use crate::job_backup::apply::Writer;
 use crate::job_backup::definition::JobSummary;
 use crate::job_backup::pause::Mark;
 use crate::job_backup::plan;
-use crate::job_backup::restore::Target as _;
 use crate::job_backup::source::JobSource;
-use crate::job_backup::store::Version;
-use crate::job_runs::earlier_runs::ForbidJob;
-use crate::job_runs::maintenance::Pause;
-use crate::job_runs::requests::since_flag;
-
-/// A run that dkron has just sent shows on its node within this time.
-const WAIT_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The sidecar saves a change within 10 s, unless it has many jobs or has just saved several times.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::job_runs::maintenance::{self, MAX_REASON_BYTES, Pause, PausedGroup, Pauses, Scope, Selection};
+use crate::job_runs::zones::Zones;
 
 #[derive(Debug, Args)]
 pub struct PauseTarget {
     /// Names of the jobs
-    #[arg(value_name = "JOB", required_unless_present = "all")]
+    #[arg(value_name = "JOB", required_unless_present_any = ["all", "owner"])]
     jobs: Vec<String>,
     /// Every job of the cluster
     #[arg(long, conflicts_with = "jobs")]
     all: bool,
+    /// Every job that was applied with this --owner
+    #[arg(long, value_name = "NAME", value_parser = parse_owner, conflicts_with = "jobs")]
+    owner: Option<String>,
+    /// Why the jobs are paused. It is shown by `status` and `jobs list`, and tells one pause from another
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
     /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
     #[arg(long, value_name = "NAME")]
     set: Option<String>,
 }
 
-struct Changed<'a> {
-    count: usize,
-    /// The jobs that needed the change. A client may have deleted or disabled some of them.
-    names: BTreeSet<&'a str>,
-    /// The jobs that are left to a restore.
-    restored: Vec<&'a str>,
-}
-
 impl PauseTarget {
-    pub async fn pause(&self, client: &Client, pause: &Pause, waits: bool) -> anyhow::Result<()> {
-        let listed = change_jobs(client, self.set.as_deref(), async |writer, listed| {
+    pub async fn pause(&self, client: &Client, period: SignedDuration, waits: bool) -> anyhow::Result<()> {
+        let pause = async |Session { writer, listed, record }: Session<'_>| {
             ensure!(writer.dkron.is_injected, "nothing would alert for a forgotten pause; run `dkron-ha opt-in` first");
-            let Changed { count, names, restored } = self.change(writer, &listed, Some(pause)).await?;
-            writeln!(
-                io::stdout(),
-                "paused {}; an alert fires unless you resume by {:.0}",
-                count_of(count, "job"),
-                pause.until
-            )?;
-            note(
-                restored.into_iter(),
-                "not paused, because a restore keeps it disabled; repeat this once that has ended",
-            )?;
-            if !writer.dkron.has_volume {
-                wait_for_backup(client, &writer.dkron.cluster, &names).await?;
-            }
-            Ok(listed)
-        })
-        .await?;
+            let (since, reason) = (Timestamp::now(), self.reason().unwrap_or_default());
+            let pause =
+                Pause { until: since.checked_add(period)?, reason, since, scope: self.scope(), ..Pause::default() };
+            let selected = self.select(&listed, record)?;
+            // Enabling an `@after` job again would repeat its run.
+            let is_due =
+                |job: &&JobSummary| job.has_pause || (!job.disabled && job.repeats_from.is_none_or(|it| it > since));
+            let (pausable, waiting): (Vec<_>, Vec<_>) =
+                selected.iter().copied().filter(is_due).partition(|job| allows_pause(job));
+            let jobs = read_definitions(&listed, &pausable)?;
+            let mut pauses = pauses_of(&jobs);
+            maintenance::begin(&mut pauses, &pause);
+            let saved = save(writer, &listed, &pauses).await?;
+            let count = count_of(saved.len(), "job");
+            writeln!(io::stdout(), "paused {count}; an alert fires unless you resume by {:.0}", pause.until)?;
+            let waiting = waiting.into_iter().map(|job| &*job.name);
+            note(waiting, "not paused, because a restore keeps it disabled; repeat this once that has ended")?;
+            wait_for_backup(writer.dkron, |backup| Ok(find_pauses(backup, &pauses)? == saved))
+                .await
+                .context("the jobs are paused, but a restore could end the pause")?;
+            let awaited: Vec<_> = plan::with_descendants(&listed.jobs, &selected).into_iter().cloned().collect();
+            Ok((awaited, pause.until))
+        };
+        let (awaited, deadline) = change_jobs(client, self.set.as_deref(), "pause", pause).await?;
         if waits {
-            let jobs = plan::with_descendants(&listed.jobs, &self.select(&listed)?);
-            with_progress("Waiting for the runs in progress", self.wait_for_runs(client, &jobs, pause.until)).await?;
+            let wait = self.wait_for_runs(client, awaited.iter().collect(), deadline);
+            with_progress("Waiting for the runs in progress", wait).await?;
             writeln!(io::stdout(), "no run is in progress")?;
         }
         Ok(())
     }
 
     pub async fn resume(&self, client: &Client) -> anyhow::Result<()> {
-        let set = self.set.as_deref();
-        let is_injected = change_jobs(client, set, async |writer, listed| {
-            let Changed { count, restored, .. } = self.change(writer, &listed, None).await?;
-            writeln!(io::stdout(), "resumed {}", count_of(count, "job"))?;
-            note(
-                restored.into_iter(),
-                "not resumed, because a restore holds it; repeat this after `jobs restore --enable`",
-            )?;
-            Ok(writer.dkron.is_injected)
-        })
-        .await?;
-        if !is_injected {
-            return Ok(());
-        }
-        let now = Timestamp::now();
-        let read = async {
-            wait_until_checked(client, set, Some(now)).await?;
-            missed::read(client, set, None).await
-        };
-        let missed = with_progress("Counting the runs that were due in the pause", read).await;
-        let missed =
-            missed.context("the runs that were due in the pause were not counted; see `dkron-ha jobs missed`")?;
-        let due: Vec<_> = missed.paused().filter(|miss| self.all || self.jobs.contains(&miss.job)).collect();
-        let Some(oldest) = due.iter().map(|miss| miss.last_due).min() else {
-            return Ok(writeln!(io::stdout(), "No run is left from the pause.")?);
-        };
-        let jobs: BTreeSet<_> = due.iter().map(|miss| &miss.job).collect();
-        let runs = count_of(due.iter().map(|miss| miss.runs).sum(), "run");
-        let names: String = jobs.iter().filter(|_| !self.all).map(|job| as_argument(job) + " ").collect();
-        let command = format!(
-            "dkron-ha jobs run --missed {names}{}{}",
-            flag_place(&place(client, set)),
-            since_flag(Some(oldest), now)
-        );
-        let jobs = count_of(jobs.len(), "job");
-        Ok(writeln!(
-            io::stdout(),
-            "Due in the pause: {runs} of {jobs}. To start each of those jobs once:\n  {command}"
-        )?)
+        change_jobs(client, self.set.as_deref(), "resume", async |session| self.end_pauses(session).await).await
     }
 
-    fn select<'a>(&self, listed: &'a JobSource) -> anyhow::Result<Vec<&'a JobSummary>> {
+    async fn end_pauses(&self, Session { writer, listed, record }: Session<'_>) -> anyhow::Result<()> {
+        let (leader, scope) = (writer.dkron, self.scope());
+        let selected: BTreeSet<_> = self.select(&listed, record)?.into_iter().map(|job| &job.name).collect();
+        let paused: Vec<_> = listed.jobs.iter().filter(|job| job.has_pause && allows_pause(job)).collect();
+        let mut jobs = read_definitions(&listed, &paused)?;
+        // An owner's pause can also be on a job that another owner has taken over since.
+        let has_own_pause = |job: &Job| Pauses::of(job).is_some_and(|all| all.iter().any(|it| it.scope == scope));
+        jobs.retain(|job| selected.contains(&job.name) || (self.owner.is_some() && has_own_pause(job)));
+        let before = pauses_of(&jobs);
+        let mut after = before.clone();
+        maintenance::end(&mut after, &scope, self.reason().as_deref());
+        let is_changed = |(name, pauses): &(&str, Option<Pauses>)| pauses.is_none() || before[name] != *pauses;
+        let changed: Selection<'_> = after.clone().into_iter().filter(is_changed).collect();
+        let (saved, local) =
+            tokio::join!(save(writer, &listed, &changed), zones::read_local(leader.client, &leader.pod));
+        saved?;
+
+        let (resumed, now) = (jobs.iter().filter(|job| after[&*job.name].is_none()), Timestamp::now());
+        writeln!(io::stdout(), "resumed {}", count_of(resumed.clone().count(), "job"))?;
+        let is_marked = |job: &&Job| Mark::of(job).is_some_and(Mark::is_backed_up);
+        note(
+            resumed.clone().filter(is_marked).map(|job| &*job.name),
+            "still disabled by a restore or an unfinished apply",
+        )?;
+        let remaining = after.iter().filter_map(|(name, pauses)| Some((*name, pauses.clone()?)));
+        for group in PausedGroup::gather(remaining.clone()) {
+            writeln!(io::stdout(), "Still paused: {group}")?;
+        }
+        let is_known =
+            |pause: &Pause| pause.outlasted.contains(&scope) || self.reason.is_some() || self.owner.is_some();
+        ensure!(
+            !changed.is_empty() || remaining.clone().all(|(_, pauses)| pauses.iter().all(is_known)),
+            "these are several pauses, and none was begun with these arguments; name the jobs, or pass the --reason of one"
+        );
+        if leader.is_injected {
+            // Without the annotation, a `jobs run` that follows at once may find the job still paused.
+            _ = annotate(leader.client, leader.pod.metadata.name(), annotation::RESUMED_AT, Some(now.to_string()))
+                .await;
+            let zones = Zones::BuiltIn { local: local.or(Zones::UTC.get("UTC")) };
+            let due = DueInPause::count(&resumed.collect::<Vec<_>>(), &zones, now);
+            writeln!(
+                io::stdout(),
+                "{}",
+                due.describe(scope != Scope::All, &place(leader.client, self.set.as_deref()), now)
+            )?;
+        }
+        Ok(())
+    }
+
+    fn scope(&self) -> Scope {
+        self.owner.clone().map_or(if self.all { Scope::All } else { Scope::Named }, Scope::Owner)
+    }
+
+    fn reason(&self) -> Option<String> {
+        self.reason.as_ref().map(|reason| excerpt(reason, MAX_REASON_BYTES))
+    }
+
+    fn select<'a>(&self, listed: &'a JobSource, record: anyhow::Result<Record>) -> anyhow::Result<Vec<&'a JobSummary>> {
+        if let Some(owner) = &self.owner {
+            let record = record?;
+            let owned = record.select(owner)?;
+            return Ok(listed.jobs.iter().filter(|job| owned.has(&job.name)).collect());
+        }
         let mut unknown: BTreeSet<_> = self.jobs.iter().map(String::as_str).collect();
         let selected = listed.jobs.iter().filter(|job| self.all || unknown.remove(&*job.name)).collect();
         let detail = format!("no job is named {}; see `dkron-ha jobs list`", list_names(unknown.iter().copied()));
@@ -139,56 +162,10 @@ impl PauseTarget {
         Ok(selected)
     }
 
-    async fn change<'a>(
-        &self,
-        writer: &Writer<'_, Leader<'_>>,
-        listed: &'a JobSource,
-        pause: Option<&Pause>,
-    ) -> anyhow::Result<Changed<'a>> {
-        let needs_change = |job: &&JobSummary| match pause {
-            // Enabling an `@after` job again would repeat its run.
-            Some(pause) => job.has_pause || (!job.disabled && job.repeats_from.is_none_or(|due| due > pause.since)),
-            None => job.has_pause,
-        };
-        let can_change = |job: &&JobSummary| matches!(job.mark, None | Some(Mark::AwaitingResult));
-        let (selected, restored): (Vec<_>, Vec<_>) =
-            self.select(listed)?.into_iter().filter(needs_change).partition(can_change);
-        let advice = "not all jobs were changed; it is safe to repeat the command";
-        let save = async |listed: &JobSource, jobs: &[&JobSummary]| {
-            let applied = writer.apply_all(&plan::change_pause(&listed.jobs, jobs, pause), listed).await?;
-            applied.rejection().map_or(Ok(applied.count), Err)
-        };
-        let count = save(listed, &selected).await.context(advice)?;
-        let names: BTreeSet<_> = selected.iter().map(|job| &*job.name).collect();
-        let is_left = |job: &&JobSummary| {
-            names.contains(&*job.name) && if pause.is_some() { !job.disabled } else { job.has_pause }
-        };
-        for saves in (1..).take_while(|_| !names.is_empty()) {
-            let current = list_settled(writer.dkron).await.context(advice)?;
-            let left: Vec<_> = current.jobs.iter().filter(is_left).collect();
-            if left.is_empty() {
-                break;
-            }
-            ensure!(saves < MAX_SAVES, advice);
-            save(&current, &left).await.context(advice)?;
-        }
-        // A new leader's scheduler ignores what is saved before it starts.
-        ensure!(
-            Dkron(writer.dkron).is_scheduler_running().await.context(advice)? != Some(false),
-            "the leader has changed; repeat the command"
-        );
-        Ok(Changed { count, names, restored: restored.into_iter().map(|job| &*job.name).collect() })
-    }
-
-    /// dkron forgets a run when the server that sent it restarts, so the wrappers are asked too.
-    async fn wait_for_runs(&self, client: &Client, jobs: &[&JobSummary], deadline: Timestamp) -> anyhow::Result<()> {
-        let jobs: Vec<_> = jobs.iter().map(|job| ForbidJob { name: &job.name, is_shell: job.is_shell }).collect();
+    async fn wait_for_runs(&self, client: &Client, jobs: Vec<&JobSummary>, deadline: Timestamp) -> anyhow::Result<()> {
         let ensure_idle = async || {
             let leader = Leader::new(client, &find_leader_pod(client, self.set.as_deref()).await?);
-            Dkron(&leader).dispatched_executions().await?;
-            let running = leader.find_earlier_runs(&jobs).await;
-            ensure!(running.is_empty(), "{} may still be running", list_names(running.keys().map(String::as_str)));
-            Ok(())
+            leader.find_running(&jobs).await?.map_or(Ok(()), |running| Err(anyhow::Error::msg(running)))
         };
         let mut was_idle = false;
         loop {
@@ -202,30 +179,62 @@ impl PauseTarget {
                 }
                 result => was_idle = result.is_ok(),
             }
-            sleep(WAIT_INTERVAL).await;
+            sleep(RUN_DELAY).await;
         }
     }
 }
 
-/// Until the backup has the pause, servers that crash and lose their data would restore the jobs as enabled.
-async fn wait_for_backup(client: &Client, cluster: &str, jobs: &BTreeSet<&str>) -> anyhow::Result<()> {
-    let started = Instant::now();
-    loop {
-        let backup = match read_backup(client, Some(cluster), Version::Latest).await {
-            Ok(backup) => JobSource::from_gzip(backup, usize::MAX)?,
-            Err(error) if error.downcast_ref::<ApiError>().is_some_and(|error| error.status != 404) => {
-                return Ok(writeln!(io::stderr(), "Warning: the pause may not be in the backup yet: {error}")?);
-            }
-            // There is no backup that could end the pause.
-            Err(_) => return Ok(()),
-        };
-        if backup.jobs.iter().all(|job| job.disabled || !jobs.contains(&*job.name)) {
-            return Ok(());
+fn allows_pause(job: &JobSummary) -> bool {
+    job.mark.is_none_or(Mark::allows_pause)
+}
+
+fn read_definitions(listed: &JobSource, jobs: &[&JobSummary]) -> anyhow::Result<Vec<Job>> {
+    let mut definitions = listed.definitions(jobs.iter().copied());
+    jobs.iter().map(|job| Ok(Job::from_definition(definitions.take(job)?.get())?)).collect()
+}
+
+fn pauses_of(jobs: &[Job]) -> Selection<'_> {
+    jobs.iter().map(|job| (&*job.name, Pauses::of(job))).collect()
+}
+
+/// The pauses that the `selected` jobs have in `listed`, by the job's name.
+fn find_pauses(listed: &JobSource, selected: &Selection<'_>) -> anyhow::Result<BTreeMap<Box<str>, Pauses>> {
+    let paused: Vec<_> = listed.jobs.iter().filter(|job| job.has_pause && selected.contains_key(&*job.name)).collect();
+    Ok(read_definitions(listed, &paused)?
+        .into_iter()
+        .filter_map(|job| Some((job.name.clone(), Pauses::of(&job)?)))
+        .collect())
+}
+
+/// Gives the jobs these pauses, and again if dkron changes them back. Returns those that they have in the end.
+async fn save(
+    writer: &Writer<'_, Leader<'_>>,
+    listed: &JobSource,
+    pauses: &Selection<'_>,
+) -> anyhow::Result<BTreeMap<Box<str>, Pauses>> {
+    let advice = "not all jobs were changed; it is safe to repeat the command";
+    let save = async |listed: &JobSource, jobs: Vec<&JobSummary>| {
+        let phases = plan::change_pauses(&listed.jobs, &jobs, |job| pauses[&*job.name].as_ref());
+        writer.apply_all(&phases, listed).await?.rejection().map_or(Ok(()), Err)
+    };
+    let is_selected = |job: &&JobSummary| pauses.contains_key(&*job.name);
+    save(listed, listed.jobs.iter().filter(is_selected).collect()).await.context(advice)?;
+    let mut found = BTreeMap::new();
+    for saves in (1..).take_while(|_| !pauses.is_empty()) {
+        let current = list_settled(writer.dkron).await.context(advice)?;
+        found = find_pauses(&current, pauses)?;
+        // A job that its owner has disabled meanwhile stays as it is.
+        let differs =
+            |job: &&JobSummary| (job.has_pause || !job.disabled) && found.get(&job.name) != pauses[&*job.name].as_ref();
+        let left: Vec<_> = current.jobs.iter().filter(is_selected).filter(differs).collect();
+        if left.is_empty() {
+            break;
         }
-        ensure!(
-            started.elapsed() < BACKUP_TIMEOUT,
-            "the jobs are paused, but not in the backup, so a restore could end the pause; see `dkron-ha status`"
-        );
-        sleep(POLL_INTERVAL).await;
+        ensure!(saves < MAX_SAVES, advice);
+        save(&current, left).await.context(advice)?;
     }
+    // A new leader's scheduler ignores what is saved before it starts.
+    let is_running = Dkron(writer.dkron).is_scheduler_running().await.context(advice)?;
+    ensure!(is_running != Some(false), "the leader has changed; repeat the command");
+    Ok(found)
 }

@@ -18,6 +18,7 @@ use crate::cli::exit::describe_error;
 use crate::common::diagnostics::RUNS_NOT_CHECKED;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::names::annotation;
 use crate::job_runs::overview::response::AuditStatus;
 use crate::job_runs::requests::{Action, Answer, JobAnswer, Reply, Request};
 
@@ -38,17 +39,17 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(150);
 /// The command ends before its request [expires](crate::job_runs::requests::LIFETIME).
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started, and until `time`.
-pub async fn wait_until_checked(
-    client: &Client,
-    set: Option<&str>,
-    time: Option<Timestamp>,
-) -> anyhow::Result<AuditStatus> {
+/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started, and in a pause that
+/// has just ended.
+pub async fn wait_until_checked(client: &Client, set: Option<&str>) -> anyhow::Result<AuditStatus> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     loop {
         let pod = find_leader_pod(client, set).await?;
         ensure!(pod.metadata.is_injected(), JobError::new(RUNS_NOT_CHECKED, "the leader is not injected"));
         let status = fetch_jobs_status(client, &pod).await?;
+        // That time is from another machine, whose clock may be far ahead.
+        let resumed_at = pod.metadata.annotation(annotation::RESUMED_AT).and_then(|time| time.parse().ok());
+        let time = resumed_at.filter(|_| Instant::now() + CHECK_TIMEOUT / 2 < deadline);
         if let Some(audit) = status.audit.filter(|audit| Some(audit.checked_until) >= status.running_since.max(time)) {
             return Ok(audit);
         }

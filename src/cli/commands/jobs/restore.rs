@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 
 use super::files::ensure_no_mistakes;
-use super::leader::{change_jobs, note, report_rejected, report_waiting};
+use super::leader::{Session, change_jobs, note, report_rejected, report_waiting};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::text::{count_of, list_names};
@@ -29,23 +29,24 @@ pub async fn from_files(
     ensure_no_mistakes(&check_keys(files, |_| true))?;
     let wanted = file::to_source(files.iter().map(|job| &job.fields))?;
     let mut held = Vec::new();
-    let ManualRestore { created, enabled } = change_jobs(client, set, async |writer, existing| {
-        let marks: BTreeMap<_, _> = existing.jobs.iter().map(|job| (&job.name, job.mark)).collect();
-        let is_held = |job: &&JobSummary| marks.get(&job.name).unwrap_or(&job.mark).is_some_and(Mark::is_held);
-        held.extend(wanted.jobs.iter().filter(is_held).map(|job| &*job.name));
-        let advice = if marks.values().flatten().any(|mark| mark.is_held()) {
-            "to replace those that a restore has held, run `dkron-ha jobs restore --discard` first"
-        } else {
-            "use --missing to create only the missing ones"
-        };
-        let detail = format!("found {} jobs; {advice}", existing.jobs.len());
-        ensure!(allow_existing || existing.jobs.is_empty(), JobError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
-        let result =
-            Box::pin(restore::restore_manually(writer, &wanted, existing, Origin::File { now: Timestamp::now() }))
-                .await;
-        result.context("the restore was interrupted")
-    })
-    .await?;
+    let ManualRestore { created, enabled } =
+        change_jobs(client, set, "restore", async |Session { writer, listed: existing, .. }| {
+            let marks: BTreeMap<_, _> = existing.jobs.iter().map(|job| (&job.name, job.mark)).collect();
+            let is_held = |job: &&JobSummary| marks.get(&job.name).unwrap_or(&job.mark).is_some_and(Mark::is_held);
+            held.extend(wanted.jobs.iter().filter(is_held).map(|job| &*job.name));
+            let advice = if marks.values().flatten().any(|mark| mark.is_held()) {
+                "to replace those that a restore has held, run `dkron-ha jobs restore --discard` first"
+            } else {
+                "use --missing to create only the missing ones"
+            };
+            let detail = format!("found {} jobs; {advice}", existing.jobs.len());
+            ensure!(allow_existing || existing.jobs.is_empty(), JobError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
+            let result =
+                Box::pin(restore::restore_manually(writer, &wanted, existing, Origin::File { now: Timestamp::now() }))
+                    .await;
+            result.context("the restore was interrupted")
+        })
+        .await?;
     report_waiting(&enabled)?;
     let Some(Created { applied, finished, not_children }) = created else {
         let count = enabled.count;
@@ -67,7 +68,7 @@ pub async fn from_files(
 }
 
 pub async fn enable_held(client: &Client, set: Option<&str>) -> anyhow::Result<()> {
-    let enabled = change_jobs(client, set, async |writer, listed| {
+    let enabled = change_jobs(client, set, "restore", async |Session { writer, listed, .. }| {
         let result = restore::enable(writer, &listed, |mark, _| mark.is_held() || mark == Mark::AwaitingRun).await;
         result.context("not all jobs were enabled; run the command again")
     })
@@ -81,8 +82,8 @@ pub async fn enable_held(client: &Client, set: Option<&str>) -> anyhow::Result<(
 }
 
 pub async fn discard_held(client: &Client, set: Option<&str>) -> anyhow::Result<()> {
-    let applied = change_jobs(client, set, async |writer, listed| {
-        let applied = restore::discard_held(writer, &listed).await;
+    let applied = change_jobs(client, set, "restore", async |Session { writer, listed, .. }| {
+        let applied = restore::delete(writer, &listed, |job| job.mark.is_some_and(Mark::is_held)).await;
         let applied = applied.context("not all jobs were deleted; run the command again")?;
         let (held, others): (Vec<_>, Vec<_>) = listed.jobs.iter().partition(|job| job.mark.is_some_and(Mark::is_held));
         let erased = others.iter().filter(|job| held.iter().any(|held| job.name.starts_with(&*held.name)));

@@ -29,7 +29,7 @@ pub struct RunMissed<'a> {
 impl RunMissed<'_> {
     pub async fn run(&self, client: &Client) -> anyhow::Result<Exit> {
         announce_cluster(client, &find_leader_pod(client, self.set).await?)?;
-        let until = with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set, None))
+        let until = with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set))
             .await?
             .checked_until;
         let since = until.checked_sub(self.since).unwrap_or(Timestamp::UNIX_EPOCH);

@@ -33,7 +33,7 @@ mod replace;
 pub(super) mod set_change;
 pub(super) mod steps;
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -41,6 +41,7 @@ use clap::Args;
 
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::exit::Exit;
+use crate::cli::terminal::confirm::confirm;
 use crate::cli::terminal::text_wrap::wrap;
 use crate::common::diagnostics::CANNOT_OPT;
 use crate::common::job_error::JobError;
@@ -102,11 +103,4 @@ impl OptInOut {
             Ok(Exit::Success)
         })
     }
-}
-
-fn confirm() -> anyhow::Result<bool> {
-    ensure!(io::stdin().is_terminal(), "standard input is no terminal, so pass --yes to go on");
-    write!(io::stderr(), "Go on? [y/N] ")?;
-    let answer = io::stdin().lines().next().transpose()?.unwrap_or_default();
-    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
 }

@@ -26,6 +26,11 @@ pub async fn find_disabled_jobs(client: &Client, server: &Pod) -> anyhow::Result
             "wait for an earlier run",
             "wait, or end the wait with `dkron-ha jobs unblock`",
         ),
+        describe(
+            |job| job.disabled && Mark::of(job).is_some_and(Mark::is_from_command),
+            "wait for an unfinished `jobs apply` or `jobs restore`",
+            "repeat that command",
+        ),
         describe(Job::is_paused, "are paused", "run `dkron-ha jobs resume`"),
         describe(
             |job| Mark::of(job) == Some(Mark::Held),

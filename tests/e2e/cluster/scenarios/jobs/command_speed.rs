@@ -23,8 +23,6 @@ use super::fixture::{start_servers, wait_for_leader};
 
 const ROUND_TRIP: Duration = Duration::from_millis(50);
 
-const AUDIT_INTERVAL: Duration = Duration::from_secs(15);
-
 /// A command that changes nothing is repeated, and its median counts.
 const REPEATS: usize = 5;
 
@@ -89,8 +87,7 @@ impl<'c> Benchmark<'c> {
         let pause = self.cli("jobs pause --all")?;
         self.add("jobs pause --all", pause, saving, seconds(10).min(3 * saving));
         let resume = self.cli("jobs resume --all")?;
-        // The jobs run again before the command ends: it then waits for the audit's next round, to count what was due.
-        self.add("jobs resume --all", resume, saving, 3 * saving + AUDIT_INTERVAL);
+        self.add("jobs resume --all", resume, saving, 3 * saving);
         Ok(())
     }
 

@@ -34,7 +34,7 @@ fn jobs(servers: &Servers<'_>, arguments: &[&str]) -> Result<String> {
 }
 
 fn apply(servers: &Servers<'_>, text: &str) -> Result<String> {
-    jobs(servers, &["apply", "--prune", "-f", &write_file(servers, text)?])
+    jobs(servers, &["apply", "--prune", "--yes", "-f", &write_file(servers, text)?])
 }
 
 fn on_a_server(name: &str, duration: u64, ledger: &Ledger, fields: &Value) -> Value {

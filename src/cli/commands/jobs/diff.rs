@@ -1,0 +1,81 @@
+//! The output of `dkron-ha jobs diff`: the fields that change, without the values that may be passwords.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write as _};
+
+use serde_json::Value;
+
+use super::apply::Checked;
+use crate::cli::exit::Exit;
+use crate::cli::terminal::text_wrap::printable;
+use crate::common::names::DOMAIN;
+use crate::job_backup::file::{self, Fields};
+use crate::job_backup::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD};
+
+/// The settings of dkron's executors that never hold a password. A command, a URL, a header or a body can.
+const HARMLESS_SETTINGS: [&str; 8] =
+    ["shell", "cwd", "timeout", "mem_limit", "method", "expectCode", "debug", "tlsNoVerifyPeer"];
+
+/// A job's values by their path, such as `tags.pool`.
+type Values = BTreeMap<String, Value>;
+
+pub fn print(checked: &Checked<'_>, shows_secrets: bool) -> anyhow::Result<Exit> {
+    let Checked { input, wanted, plan, .. } = checked;
+    let unmarked: BTreeSet<_> = checked.unmarked().collect();
+    let saved: BTreeSet<_> = plan.steps().map(|step| &*step.job.name).collect();
+    let mut live = input.existing.fields(input.existing.jobs.iter().filter(|job| saved.contains(&*job.name)))?;
+    let mut new = wanted.source.fields(wanted.source.jobs.iter().filter(|job| saved.contains(&*job.name)))?;
+    let mut stdout = io::BufWriter::new(io::stdout());
+    for &name in saved.union(&unmarked) {
+        let [before, after] = [live.remove(name), new.remove(name)].map(|job| job.map(flatten).unwrap_or_default());
+        let mut lines = vec![format!("--- live/{name}"), format!("+++ files/{name}")];
+        lines.extend(unmarked.contains(name).then(|| "-# disabled by a restore or an unfinished command".into()));
+        for path in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+            let is_hidden = !shows_secrets && may_be_secret(path);
+            let sides = [('-', before.get(path)), ('+', after.get(path))];
+            for (sign, value) in sides.into_iter().filter(|_| before.get(path) != after.get(path)) {
+                lines.extend(
+                    value.map(|it| format!("{sign}{path}: {}", if is_hidden { "(hidden)".into() } else { show(it) })),
+                );
+            }
+        }
+        lines.iter().try_for_each(|line| writeln!(stdout, "{}", printable(line)))?;
+    }
+    stdout.flush()?;
+    Ok(if saved.is_empty() && unmarked.is_empty() { Exit::Success } else { Exit::Failure })
+}
+
+fn flatten(job: Fields) -> Values {
+    let mut left: Vec<_> = file::readable(file::without_marks(job)).into_iter().collect();
+    left.retain(|(key, _)| key != DEPENDENTS_FIELD && key != BACKUP_DEPENDENTS_FIELD);
+    let mut values = Values::new();
+    while let Some((path, value)) = left.pop() {
+        match value {
+            Value::Object(map) if !map.is_empty() => {
+                left.extend(map.into_iter().map(|(key, it)| (format!("{path}.{key}"), it)));
+            }
+            value => drop(values.insert(path, value)),
+        }
+    }
+    values
+}
+
+fn may_be_secret(path: &str) -> bool {
+    match path.split_once('.') {
+        Some(("executor_config", key)) => !HARMLESS_SETTINGS.contains(&key),
+        Some(("metadata", key)) => !key.starts_with(DOMAIN),
+        Some(("processors", key)) => key.contains('.'),
+        Some((field, _)) => field != "tags",
+        None => file::known_keys().all(|known| known != path),
+    }
+}
+
+/// Quotes a text only if its beginning, its end or a line break would not be seen otherwise.
+fn show(value: &Value) -> String {
+    match value {
+        Value::String(text) if !text.is_empty() && text.trim() == text && !text.contains(char::is_control) => {
+            text.clone()
+        }
+        other => other.to_string(),
+    }
+}

@@ -157,7 +157,7 @@ spec:
         description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and the fix. For the next steps, run "dkron-ha explain DkronJobsMisconfigured".
     # This covers every error that has no alert of its own.
     - alert: DkronUnhealthy
-      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(307|411|413|414|518|601|605|610|611|614|616|621)"}) > 0
+      expr: sum by (namespace, dkron_cluster, code) (dkron_ha_label_findings{severity="error", code!~"DKHA-(307|411|413|414|416|518|601|605|610|611|614|616|621)"}) > 0
       for: 5m
       labels: {severity: warning}
       annotations:

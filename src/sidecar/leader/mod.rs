@@ -7,7 +7,7 @@
 //! | `backup` | backs up and restores the jobs |
 //! | `backup_environment` | the backup's access to dkron, the Secret, the Lease and the other nodes |
 //! | `last_backup` | saves the jobs before dkron stops |
-//! | `paused_jobs` | reports the restored jobs that stay disabled, and enables those whose earlier run has ended |
+//! | `paused_jobs` | reports the jobs that a restore or a command has left disabled, and enables those whose earlier run has ended |
 //! | `orphaned_backups` | finds the backups whose cluster no longer exists |
 //! | `pods` | watches the namespace's dkron pods |
 //! | `context` | the clients that these tasks share, and the status and Events that they publish |

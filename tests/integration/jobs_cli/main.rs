@@ -1,6 +1,7 @@
 //! Runs the real `dkron-ha jobs` against a mock API server, which also answers for the leader's dkron.
 
 mod apply;
+mod benchmark;
 mod choice;
 mod cluster;
 mod files;

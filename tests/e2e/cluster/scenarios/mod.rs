@@ -169,6 +169,8 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, job_recovery::audit::outage_with_a_plain_agent),
     scenario!(Release, Shared, job_recovery::audit::unreachable_node),
     scenario!(Release, Shared, jobs::jobs_in_git),
+    scenario!(Release, Shared, jobs::rename_during_a_run),
+    scenario!(Release, Shared, jobs::killed_apply_alerts),
     scenario!(Release, Shared, jobs::pause_with_a_crash),
     scenario!(Release, Shared, job_recovery::repair::alert_to_end),
     scenario!(Release, Shared, job_recovery::repair::change_of_leader),

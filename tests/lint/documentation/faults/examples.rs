@@ -99,7 +99,7 @@ fn faulty_status(code: Code) -> Option<Value> {
             json!({"recentLosses": [error], "lastGap": outage})
         }
         codes::JOBS_LOST_WITHOUT_BACKUP => json!({"recentLosses": [error]}),
-        codes::RESTORE_HELD | codes::RESTORE_AWAITS_RUN | codes::RESTORE_AWAITS_NODE => {
+        codes::RESTORE_HELD | codes::RESTORE_AWAITS_RUN | codes::RESTORE_AWAITS_NODE | codes::COMMAND_UNFINISHED => {
             json!({"pausedByRestore": [error]})
         }
         codes::TOKEN_NOT_RENEWED => json!({"tokenProblem": "missing"}),

@@ -58,7 +58,7 @@ pub enum Event {
     NoWarning,
 }
 
-const OTHER_WORDS: &str = "AddressesReplaced Created FoundingCluster JobWaiting JobsRestored OneOffJobsGone RaftStateReset \
+const OTHER_WORDS: &str = "AddressesReplaced Created FoundingCluster JobWaiting JobsApplied JobsRestored OneOffJobsGone RaftStateReset \
     Replacing RolloutDone RunCaughtUp SurplusRemoved \
     CatchingUp CopyingJobs MonitoringJobs Reconciling Watching \
     AlwaysAllow Apply ClusterRole Failed Group None OnDelete OrderedReady Parallel Pending Pod \
@@ -87,6 +87,7 @@ pub fn of_event(reason: &str) -> Option<Event> {
         "ProxyBlocksCalls" => Reports(codes::PROXY_IN_THE_WAY),
         "JobsCopyRefused" => Reports(codes::BACKUP_UNREADABLE),
         "JobsHeld" => Reports(codes::RESTORE_HELD),
+        "JobsPartlyApplied" => Reports(codes::COMMAND_UNFINISHED),
         "JobsNotCopied" => Reports(codes::BACKUP_TOO_LARGE),
         "JobsNotRestored" => Reports(codes::JOBS_REJECTED),
         "JobsCopyFailed" => Reports(codes::JOBS_INACCESSIBLE),

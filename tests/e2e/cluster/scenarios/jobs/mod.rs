@@ -28,7 +28,7 @@ pub use manual::exports_and_restores_manually;
 pub use older_volumes::survives_older_volumes;
 pub use own_account::restores_with_own_service_account;
 pub use restore_speed::restore_speed;
-pub use routine::{jobs_in_git, pause_with_a_crash};
+pub use routine::{jobs_in_git, killed_apply_alerts, pause_with_a_crash, rename_during_a_run};
 pub use usage::leader_sidecar_usage;
 pub use withdrawn::{
     a_change_during_the_stop_is_saved, a_change_is_saved_before_a_crash, a_graceful_stop_saves_last,

@@ -1,6 +1,7 @@
 //! What a team does every week: it applies its jobs from Git, and pauses them for maintenance.
 
 use std::fs;
+use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -81,6 +82,50 @@ pub fn jobs_in_git(cluster: &Cluster) -> Result<()> {
         .check(runs.len() >= 3 && longest < Some(seconds(7)), &format!("{} runs, up to {longest:?} apart", runs.len()))
         .check(failed.status.code() == Some(1) && failed.stdout.matches("no\n").count() == 2, &failed.to_string())
         .finish()
+}
+
+/// A `forbid` job with a child, under the given name.
+fn billing(name: &str, duration: u64, ledger: &Ledger) -> String {
+    let fields = json!({"name": name, "concurrency": "forbid"});
+    let child = on_a_server("mail", 0, ledger, &json!({"parent_job": name, "schedule": null}));
+    json!([on_a_server("billing", duration, ledger, &fields), child]).to_string()
+}
+
+pub fn rename_during_a_run(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
+    let ledger = Ledger::start(CONTROL_PLANE_IP)?;
+    apply(&servers, &billing("charge", 12, &ledger))?;
+    wait_until("the first run", STARTUP_TIMEOUT, || Ok(runs_of(&ledger, "billing").first().map(drop)))?;
+    apply(&servers, &billing("bill", 12, &ledger))?;
+    let second = wait_until("the next run", STARTUP_TIMEOUT, || Ok(runs_of(&ledger, "billing").get(1).cloned()))?;
+    let children = runs_of(&ledger, "mail");
+    ensure!(children.iter().filter(|run| run.started < second.started).count() == 1, "the child's runs: {children:?}");
+    Ok(())
+}
+
+/// The rename is killed while it waits for a run. Other files of the same owner then undo it.
+pub fn killed_apply_alerts(cluster: &Cluster) -> Result<()> {
+    let servers = start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
+    let ledger = Ledger::start(CONTROL_PLANE_IP)?;
+    apply(&servers, &billing("charge", 20, &ledger))?;
+    wait_until("the first run", STARTUP_TIMEOUT, || Ok(runs_of(&ledger, "billing").first().map(drop)))?;
+    let file = write_file(&servers, &billing("bill", 0, &ledger))?;
+    let mut cli = servers.kubectl.with_environment(&cluster.assets.dkron_ha);
+    let mut child = cli.args(["jobs", "apply", "--prune", "-f", &file]).stderr(Stdio::null()).spawn()?;
+    let marked =
+        wait_until("the mark", STARTUP_TIMEOUT, || Ok(jobs(&servers, &["export"])?.contains("applying").then_some(())));
+    child.kill()?;
+    child.wait()?;
+    marked?;
+    let has_finding = || anyhow::Ok(run_cli(&servers, &["status"])?.stdout.contains("DKHA-416"));
+    ensure!(!has_finding()?, "an apply that may still be running is reported");
+    wait_until("the finding", seconds(300), || Ok(has_finding()?.then_some(())))?;
+
+    let output =
+        jobs(&servers, &["apply", "-f", &write_file(&servers, &custom_job("other", &json!({})).to_string())?])?;
+    ensure!(output.starts_with("charge enabled\nother created\n"), "{output}");
+    wait_until("the next run", STARTUP_TIMEOUT, || Ok(runs_of(&ledger, "billing").get(1).map(drop)))?;
+    wait_until("the end of the finding", seconds(90), || Ok((!has_finding()?).then_some(())))
 }
 
 pub fn pause_with_a_crash(cluster: &Cluster) -> Result<()> {

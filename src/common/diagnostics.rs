@@ -138,7 +138,7 @@ codes! {
     BACKUP_UNREADABLE = 402, "the job backup cannot be read";
     BACKUP_TOO_LARGE = 403, "the jobs are too large to back up";
     CLUSTER_HAS_JOBS = 405, "the backup was not restored because the cluster already has jobs";
-    JOBS_REJECTED = 406, "dkron rejected some jobs during the restore";
+    JOBS_REJECTED = 406, "dkron rejected some jobs";
     JOBS_INACCESSIBLE = 407, "cannot access dkron's jobs or the job backup Secret";
     JOBS_VANISHED = 408, "jobs disappeared during a change of leader";
     ONE_OFF_JOBS_DISABLED = 409, "one-off jobs that may have run were restored as disabled";

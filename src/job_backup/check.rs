@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::file::{FileJob, known_keys};
 use super::syntax::{self, find_schedule_mistake, is_duration, is_memory_limit};
-use crate::common::names::{DOMAIN, annotation};
+use crate::common::names::{DOMAIN, PAUSE_KEY, annotation};
 use crate::common::text::{closest_name, list_names};
 use crate::job_runs::catch_up::parse_window;
 
@@ -86,7 +86,10 @@ pub fn check_values(job: &FileJob, has_zone: impl Fn(&str) -> bool) -> Vec<Mista
             executor != "shell" || setting("mem_limit").is_empty() || is_memory_limit(setting("mem_limit")),
             "its mem_limit is invalid; use K, M, G or T, as in 512M",
         ),
-        (zones_of(job).all(has_zone), "the servers do not have its time zone; use a name such as Europe/Berlin"),
+        (
+            zones_of(job).all(has_zone),
+            "the servers lack its time zone; spell it as in Europe/Berlin, or add tzdata to their image",
+        ),
         (["", "allow", "forbid"].contains(&job.text("concurrency")), "its concurrency must be allow or forbid"),
         (is_time("starts_at") && is_time("expires_at"), "write its starts_at and expires_at as 2030-01-31T09:00:00Z"),
     ];
@@ -115,6 +118,9 @@ fn check_setting(key: &str) -> Option<String> {
 }
 
 fn check_metadata((key, value): (&String, &Value)) -> Option<String> {
+    if key == PAUSE_KEY {
+        return None;
+    }
     let own_keys = [annotation::CATCH_UP, annotation::EXPECTED_DURATION];
     if own_keys.contains(&key.as_str()) {
         let fix = "must be 0, or a duration up to 30d such as 90s or 30m";

@@ -91,6 +91,9 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
         let advice = "a value needs quotes if it begins with @, * or !, or has a colon before a space";
         let documents: Vec<Yaml> =
             serde_saphyr::from_str_multiple_with_options(text, options).map_err(|error| match error {
+                serde_saphyr::Error::DuplicateMappingKey { key, location } => {
+                    format!("the key {} occurs twice, at line {}", list_names(key.as_deref()), location.line())
+                }
                 serde_saphyr::Error::Budget { .. } => describe_yaml_error(&error),
                 _ => format!("the file is not valid YAML for jobs: {error}; {advice}"),
             })?;

@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::check::{self, Mistake};
 use super::definition::JobSummary;
 use super::file::{self, Fields, FileJob};
-use super::owners::Owned;
+use super::owners::{Owned, Owners};
 use super::pause::Mark;
 use super::plan::{self, Goal, Origin, Plan, Rejected, Scope};
 use super::source::JobSource;
@@ -26,7 +26,7 @@ pub struct Input<'a> {
 
 /// Brings an owner's record up to date with the cluster.
 pub fn find_owned(owned: Owned, existing: &[JobSummary]) -> Owned {
-    let is_off = |job: &&JobSummary| job.disabled || job.mark.is_some_and(|mark| mark != Mark::Overridden);
+    let is_off = |job: &&JobSummary| job.mark == Some(Mark::Applying) || (job.disabled && !job.has_pause);
     let off: Vec<_> = existing.iter().filter(|job| owned.creating.contains(&*job.name)).filter(is_off).collect();
     let dormant = plan::with_descendants(existing, &off).into_iter().map(|job| &*job.name).collect();
     owned.as_found(&existing.iter().map(|job| &*job.name).collect(), &dormant)
@@ -119,18 +119,21 @@ impl Input<'_> {
         let is_gone = |name: &&String| !existing.contains_key(name.as_str()) && !in_files.contains(name.as_str());
         let removed = wanted.pruned.iter().chain(self.owned.creating.iter().filter(is_gone));
         let mut owned = self.owned.clone().commit(applied, removed, |name| wanted.retired.contains_key(name));
+        let is_separate =
+            !self.owned.jobs.is_empty() && !self.owned.jobs.iter().any(|it| in_files.contains(it.as_str()));
+        owned.has_separate_files = !self.prunes && (owned.has_separate_files || is_separate);
         if self.prunes {
             owned.ephemeral.retain(|name, _| in_files.contains(name.as_str()));
         }
         owned
     }
 
-    /// The jobs that `plan` removes, if they are most of the owner's. Two teams with as many jobs each count too.
+    /// The jobs that `plan` removes, if they are most of the owner's, or may be those of another team.
     pub fn find_large_prune<'a>(&self, wanted: &Wanted, plan: &Plan<'a>) -> BTreeSet<&'a str> {
         let is_removed = |name: &&str| wanted.pruned.contains(*name) && self.owned.jobs.contains(*name);
         let removed: BTreeSet<_> = plan.steps().map(|step| &*step.job.name).filter(is_removed).collect();
         let (count, total) = (removed.len(), self.owned.jobs.len());
-        if 2 * count > total || (2 * count == total && count > 1) { removed } else { BTreeSet::new() }
+        if 2 * count > total || self.owned.has_separate_files { removed } else { BTreeSet::new() }
     }
 
     pub fn plan<'a>(&'a self, wanted: &'a Wanted) -> Plan<'a> {
@@ -164,6 +167,26 @@ impl Input<'_> {
         }
         mistakes.sort();
         Ok(mistakes)
+    }
+}
+
+/// A plan without a known mistake.
+pub struct Checked<'a> {
+    pub owner: &'a str,
+    /// The record, in which the owner has claimed the jobs of the files.
+    pub owners: &'a Owners,
+    pub input: Input<'a>,
+    pub wanted: &'a Wanted,
+    pub plan: &'a Plan<'a>,
+}
+
+impl Checked<'_> {
+    /// The jobs whose mark the apply removes.
+    pub fn unmarked(&self) -> impl Iterator<Item = &str> {
+        let enables = self.input.enables(self.wanted);
+        let marked =
+            self.input.existing.jobs.iter().filter(move |job| job.mark.is_some_and(|it| enables(it, &job.name)));
+        marked.map(|job| &*job.name)
     }
 }
 

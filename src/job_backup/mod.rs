@@ -15,6 +15,7 @@
 //! | [`syntax`] | the schedules, times and limits that dkron accepts | no |
 //! | [`owners`] | who has applied which job, and what an interrupted apply has begun | no |
 //! | [`managed`] | which jobs `dkron-ha jobs apply` wants, and which it may delete | no |
+//! | [`joined_pauses`] | the pauses that a job joins when an apply creates or enables it | no |
 //! | [`source`] | the jobs of a file, a backup or a cluster, as the planner needs them | no |
 //! | [`plan`] | the steps that turn a cluster's jobs into the wanted ones | no |
 //! | [`pause`] | the marks with which a restore keeps a job from running | no |
@@ -27,6 +28,7 @@ pub mod check;
 pub mod definition;
 pub mod file;
 pub mod items;
+pub mod joined_pauses;
 pub mod kept;
 pub mod list;
 pub mod managed;

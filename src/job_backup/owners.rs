@@ -18,18 +18,16 @@ use super::file::FileJob;
 /// The owner of the jobs that were applied without `--owner`.
 pub const DEFAULT_OWNER: &str = "default";
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The two parts are stored separately, so that an apply by 0.9.0, which replaces the first, cannot erase the second.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Owners {
-    /// These fields are the whole record of 0.9.0.
-    #[serde(flatten)]
-    default: Owned,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    owners: BTreeMap<String, Owned>,
+    pub default: Owned,
+    pub named: BTreeMap<String, Owned>,
 }
 
 /// One owner's jobs. A name is in at most one of the three sets, unless a deleted job is being created again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Owned {
     pub jobs: BTreeSet<String>,
     /// The schedules of the `ephemeral` jobs. If such a job is missing, it has run and deleted itself.
@@ -40,15 +38,18 @@ pub struct Owned {
     /// The pruned jobs of an apply that has committed.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub deleting: BTreeSet<String>,
+    /// Whether files with none of the owner's jobs were applied since the last prune, as when two teams share the owner.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_separate_files: bool,
 }
 
 impl Owners {
     pub fn all(&self) -> impl Iterator<Item = (&str, &Owned)> {
-        [(DEFAULT_OWNER, &self.default)].into_iter().chain(self.owners.iter().map(|(name, owned)| (&**name, owned)))
+        [(DEFAULT_OWNER, &self.default)].into_iter().chain(self.named.iter().map(|(name, owned)| (&**name, owned)))
     }
 
     pub fn get(&self, owner: &str) -> Option<&Owned> {
-        if owner == DEFAULT_OWNER { Some(&self.default) } else { self.owners.get(owner) }
+        if owner == DEFAULT_OWNER { Some(&self.default) } else { self.named.get(owner) }
     }
 
     #[must_use]
@@ -56,9 +57,9 @@ impl Owners {
         if owner == DEFAULT_OWNER {
             self.default = owned;
         } else {
-            self.owners.insert(owner.into(), owned);
+            self.named.insert(owner.into(), owned);
         }
-        self.owners.retain(|_, owned| *owned != Owned::default());
+        self.named.retain(|_, owned| *owned != Owned::default());
         self
     }
 
@@ -72,7 +73,7 @@ impl Owners {
     #[must_use]
     pub fn claim(mut self, owner: &str, files: &[FileJob]) -> Self {
         let mut own = self.get(owner).cloned().unwrap_or_default();
-        for other in self.owners.values_mut().chain([&mut self.default]) {
+        for other in self.named.values_mut().chain([&mut self.default]) {
             for name in files.iter().map(|job| job.text("name")) {
                 own.jobs.extend(other.jobs.take(name));
                 own.creating.extend(other.creating.take(name));
@@ -154,8 +155,8 @@ mod tests {
     #[test]
     fn the_list_of_0_9_0_belongs_to_the_default_owner_and_is_written_as_it_was() {
         let json = r#"{"jobs":["a","once"],"ephemeral":{"once":"@daily"}}"#;
-        let owners: Owners = serde_json::from_str(json).unwrap();
-        assert_eq!(serde_json::to_string(&owners).unwrap(), json);
+        let owners = Owners { default: serde_json::from_str(json).unwrap(), ..Owners::default() };
+        assert_eq!(serde_json::to_string(&owners.default).unwrap(), json);
         assert_eq!(["a", "once"].map(|job| owners.find_other("payments", job, true)), [Some(DEFAULT_OWNER); 2]);
         assert_eq!(["a", "once"].map(|job| owners.find_other("payments", job, false)), [None, Some(DEFAULT_OWNER)]);
     }

@@ -73,7 +73,7 @@ impl Mark {
 
     /// Whether the job can have a maintenance pause too, and then stays disabled until both have ended.
     pub fn allows_pause(self) -> bool {
-        self.is_from_command() || self.is_held() || self == Self::AwaitingResult
+        !matches!(self, Self::Automatic | Self::Overridden)
     }
 
     /// Whether the job waits for a person.
@@ -129,8 +129,6 @@ pub fn set_wait(job: &str, wait: Option<Mark>) -> serde_json::Result<Option<Stri
     let mark = Mark::of(&current);
     match wait {
         _ if mark == wait => Ok(None),
-        // The end of that wait would also end the pause.
-        Some(Mark::AwaitingRun) if current.is_paused() => Ok(None),
         _ if mark == Some(Mark::AwaitingResult) => set_mark(job, wait, false).map(Some),
         // A pause that a user has overridden would count again once the job is disabled.
         Some(Mark::AwaitingResult) if !current.disabled => set_mark(&set_pauses(job, None)?, wait, false).map(Some),
@@ -190,11 +188,12 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_job_does_not_begin_to_wait_like_a_restored_one() {
+    fn a_paused_job_stays_disabled_at_the_end_of_the_wait_of_a_restored_one() {
         let metadata = r#"{"dkron-ha.io/pause":"{}","dkron-ha.io/restore":"awaiting-result"}"#;
         let job = format!(r#"{{"name":"a","disabled":true,"metadata":{metadata}}}"#);
-        assert_eq!(set_wait(&job, Some(Mark::AwaitingRun)).unwrap(), None);
-        assert!(set_wait(&set_pauses(&job, None).unwrap(), Some(Mark::AwaitingRun)).unwrap().is_some());
+        let waiting = set_wait(&job, Some(Mark::AwaitingRun)).unwrap().unwrap();
+        assert!(Job::from_definition(&set_mark(&waiting, None, false).unwrap()).unwrap().is_paused());
+        assert_eq!(find_mark(&set_pauses(&waiting, None).unwrap()), Some(Mark::AwaitingRun));
     }
 
     #[test]

@@ -100,7 +100,9 @@ pub async fn enable(
     is_selected: impl Fn(Mark, &str) -> bool,
 ) -> Result<Enabled, JobError> {
     let selected = select(listed, is_selected);
-    let can_overlap = |job: &&&JobSummary| job.forbids_overlap && !job.disabled && job.mark != Some(Mark::Overridden);
+    let can_overlap = |job: &&&JobSummary| {
+        job.forbids_overlap && (!job.disabled || job.has_pause) && job.mark != Some(Mark::Overridden)
+    };
     let forbid_jobs = selected.iter().filter(can_overlap);
     let forbid_jobs: Vec<_> = forbid_jobs.map(|job| ForbidJob { name: &job.name, is_shell: job.is_shell }).collect();
     let waiting = if forbid_jobs.is_empty() { [].into() } else { writer.dkron.find_earlier_runs(&forbid_jobs).await };

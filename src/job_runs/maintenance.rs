@@ -23,8 +23,9 @@ const MAX_SHOWN: usize = 5;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Scope {
-    /// By their names. A pause of 0.9.0 counts as this too.
+    /// The pause is from 0.9.0, which did not record that.
     #[default]
+    Unknown,
     Named,
     All,
     Owner(String),
@@ -39,7 +40,7 @@ pub struct Pause {
     pub reason: String,
     pub since: Timestamp,
     pub scope: Scope,
-    /// The scopes of the `resume` commands that have ended another pause instead. Repeating one must not end this pause.
+    /// The scopes of the `resume` commands without a reason that have ended another pause instead. Repeating one must not end this pause.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub outlasted: BTreeSet<Scope>,
 }
@@ -78,7 +79,7 @@ impl Pauses {
         self.disabled_since.unwrap_or(self.first.since)
     }
 
-    fn new(mut pauses: impl Iterator<Item = Pause>, since: Timestamp) -> Option<Self> {
+    pub fn new(mut pauses: impl Iterator<Item = Pause>, since: Timestamp) -> Option<Self> {
         let first = pauses.next()?;
         Some(Self { disabled_since: Some(since).filter(|since| *since < first.since), first, others: pauses.collect() })
     }
@@ -87,10 +88,18 @@ impl Pauses {
 /// The pauses of the jobs that a command has selected, by the job's name.
 pub type Selection<'a> = BTreeMap<&'a str, Option<Pauses>>;
 
-/// Adds `pause` to each job, or extends it. Without a reason, it extends the newest pause of its scope.
+/// Adds `pause` to each job, or extends it. Without a reason, it continues the newest pause of its scope, unless that
+/// would cut that pause short.
 pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
+    let is_extended = |old: &Pause| old.reason == pause.reason || (pause.reason.is_empty() && old.until <= pause.until);
+    for old in jobs.values_mut().flatten().flat_map(|pauses| [&mut pauses.first].into_iter().chain(&mut pauses.others))
+    {
+        if old.scope == Scope::Unknown && old.until <= pause.until && is_extended(old) {
+            old.scope = pause.scope.clone();
+        }
+    }
     for_each_group(jobs, &pause.scope, |group| {
-        let extended = newest(all_pauses(group), &pause.scope).filter(|_| pause.reason.is_empty());
+        let extended = newest(all_pauses(group), &pause.scope).filter(|old| is_extended(old));
         let pause = Pause { reason: extended.unwrap_or(pause).reason.clone(), ..pause.clone() };
         for pauses in group {
             let mut list: Vec<_> = pauses.iter().flat_map(Pauses::iter).cloned().collect();
@@ -103,22 +112,23 @@ pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
     });
 }
 
-/// Ends the pauses that have this `reason`. Without one, it ends the newest pause of the `scope`, or else the only one.
+/// Ends the pause that has this `scope` and `reason`. Without a reason, it ends the newest pause of the scope, or else
+/// the only one.
 pub fn end(jobs: &mut Selection<'_>, scope: &Scope, reason: Option<&str>) {
-    let is_for_one_owner = matches!(scope, Scope::Owner(_));
     for_each_group(jobs, scope, |group| {
         let is_only = |only: &&Pause| all_pauses(group).all(|it| it.is_same(only) && !it.outlasted.contains(scope));
-        let only = || all_pauses(group).next().filter(is_only).filter(|_| !is_for_one_owner);
-        let chosen = newest(all_pauses(group), scope).or_else(only).cloned();
-        let ends = |pause: &Pause| match reason {
-            Some(reason) => pause.reason == reason && (!is_for_one_owner || pause.scope == *scope),
-            None => chosen.as_ref().is_some_and(|chosen| chosen.is_same(pause)),
+        let only = || all_pauses(group).next().filter(is_only).filter(|_| !matches!(scope, Scope::Owner(_)));
+        let with_reason =
+            |scope: &Scope| all_pauses(group).find(|it| it.scope == *scope && Some(&*it.reason) == reason);
+        let chosen = match reason {
+            Some(_) => with_reason(scope).or_else(|| with_reason(&Scope::Unknown)),
+            None => newest(all_pauses(group), scope).or_else(only),
         };
-        let outlasted = (reason.is_none() && chosen.is_some()).then_some(scope);
+        let Some(chosen) = chosen.cloned() else { return };
         for pauses in group {
             let Some(old) = pauses.take() else { continue };
-            let left = old.iter().filter(|pause| !ends(pause)).cloned().map(|mut pause| {
-                pause.outlasted.extend(outlasted.cloned());
+            let left = old.iter().filter(|pause| !pause.is_same(&chosen)).cloned().map(|mut pause| {
+                pause.outlasted.extend(reason.is_none().then(|| scope.clone()));
                 pause
             });
             **pauses = Pauses::new(left, old.since());
@@ -172,8 +182,13 @@ impl PausedGroup {
 
 impl fmt::Display for PausedGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { pause: Pause { until, reason, since, .. }, jobs } = self;
+        let Self { pause: Pause { until, reason, since, scope, .. }, jobs } = self;
         write!(f, "{jobs}, since {since:.0}, planned until {until:.0}")?;
+        match scope {
+            Scope::Unknown | Scope::Named => {}
+            Scope::All => f.write_str(", with --all")?,
+            Scope::Owner(owner) => write!(f, ", with --owner {}", excerpt(owner, MAX_REASON_BYTES))?,
+        }
         if reason.is_empty() { Ok(()) } else { write!(f, " ({})", excerpt(reason, MAX_REASON_BYTES)) }
     }
 }

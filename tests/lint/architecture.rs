@@ -178,6 +178,7 @@ const KUBERNETES_CLIENTS: &[&str] = &[
     "common::k8s::request",
     "common::k8s::selector",
     "common::k8s::watch",
+    "common::k8s::watched_set",
     "controller",
     "pki::ca",
     "sidecar",

@@ -27,7 +27,7 @@ async fn a_mistake_names_the_file_the_job_and_the_fix_and_changes_nothing() {
         (json!({"schedule": "@every 1d"}), "use h, m and s"),
         (json!({"schedule": "@at 2030-01-01 09:00:00Z"}), "write `@at"),
         (json!({"schedule": "@at 2030-01-01T09:00:00+0100"}), "write `@at"),
-        (json!({"timezone": "europe/berlin"}), "such as Europe/Berlin"),
+        (json!({"timezone": "europe/berlin"}), "as in Europe/Berlin"),
         (json!({"expires_at": "2030-01-01"}), "2030-01-31T09:00:00Z"),
         (json!({"concurrency": "Forbid"}), "allow or forbid"),
         (json!({"retries": "2"}), "its field retries has the wrong type"),
@@ -57,7 +57,7 @@ async fn a_mistake_names_the_file_the_job_and_the_fix_and_changes_nothing() {
         "name: a\ntags: {pool: a, pool: b}",
     ] {
         let error = cluster.fails(&APPLY, file).await;
-        assert!(error.contains("twice") || error.contains("duplicate"), "{file}: {error}");
+        assert!(error.contains("twice"), "{file}: {error}");
     }
     assert!(cluster.run(&APPLY, file_of(&["a", "a"])).await.stderr.contains("already has a job of this name"));
     assert_eq!(cluster.state().writes, 0);

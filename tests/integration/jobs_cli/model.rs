@@ -214,15 +214,15 @@ impl Game {
                     names.retain(|name| backup.get(name).is_some_and(|job| job.disabled));
                     world.paused.entry(reason).or_default().extend(names);
                 }
-                3 => _ = self.resume(reason).await,
+                3 => self.resume(reason).await,
                 _ => _ = self.run(None, "restore --enable", &[]).await,
             }
         }
     }
 
-    async fn resume(&self, reason: &'static str) -> bool {
+    async fn resume(&self, reason: &'static str) {
         self.world().paused.remove(reason);
-        self.run(None, &format!("resume --all --reason={reason}"), &[]).await
+        self.run(None, &format!("resume --all --reason={reason}"), &[]).await;
     }
 }
 
@@ -255,7 +255,7 @@ async fn play(seed: u64, teams: &[&'static str], reasons: &[&'static str]) {
         is_done &= game.apply(team, jobs, true).await;
     }
     for reason in reasons {
-        is_done &= game.resume(reason).await;
+        game.resume(reason).await;
     }
     let world = game.world();
     let describe =

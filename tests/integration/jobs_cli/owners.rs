@@ -14,16 +14,20 @@ async fn a_prune_of_another_teams_jobs_needs_a_flag_and_leaves_an_event() {
     let cluster = Cluster::with_jobs(&json!([])).await;
     cluster.ok(&PRUNE[..4], file_of(&["a", "b"])).await;
     assert!(cluster.fails(&PRUNE[..4], file_of(&["c", "d"])).await.contains("deletes 2 of the 2 jobs"));
-    cluster.ok(&APPLY, file_of(&["c", "d"])).await;
-    assert!(cluster.fails(&PRUNE[..4], file_of(&["c", "d"])).await.contains("pass --yes"));
-    assert_eq!(cluster.summary(), "a b c d");
+    cluster.ok(&APPLY, file_of(&["c", "d", "e"])).await;
+    assert!(cluster.fails(&PRUNE[..4], file_of(&["c", "d", "e"])).await.contains("pass --yes"));
+    assert_eq!(cluster.summary(), "a b c d e");
     for _ in 0..2 {
-        cluster.ok(&PRUNE, file_of(&["c", "d"])).await;
+        cluster.ok(&PRUNE, file_of(&["c", "d", "e"])).await;
     }
+    cluster.ok(&PRUNE[..4], file_of(&["c", "d"])).await;
     let state = cluster.state();
     let mut events: Vec<_> = state.objects.of_kind("events").iter().filter_map(|it| it["message"].as_str()).collect();
     events.sort_unstable();
-    assert_eq!(events, ["created a, b", "created c, d", "deleted a, b"].map(|it| format!("owner default: {it}")));
+    assert_eq!(
+        events,
+        ["created a, b", "created c, d, e", "deleted a, b", "deleted e"].map(|it| format!("owner default: {it}"))
+    );
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use crate::cluster::{APPLY, Cluster, DIFF, job};
+use crate::cluster::{APPLY, Cluster, DIFF, PRUNE, job};
 
 fn jobs() -> Value {
     json!([
@@ -90,7 +90,7 @@ async fn a_pause_says_so_if_it_cannot_check_the_backup() {
 #[tokio::test]
 async fn a_job_runs_again_only_when_all_of_its_pauses_have_ended() {
     let deploy = "pause --all --reason=deploy";
-    let cases: [&[(&str, &str)]; 7] = [
+    let cases: [&[(&str, &str)]; 10] = [
         &[
             ("pause a --for=3d", "-a b"),
             (deploy, "-a -b"),
@@ -120,6 +120,14 @@ async fn a_job_runs_again_only_when_all_of_its_pauses_have_ended() {
             ("resume --owner=team", "-a -b"),
             ("resume --owner=team", "-a -b"),
         ],
+        &[("pause a --reason=deploy", "-a b"), (deploy, "-a -b"), ("resume --all --reason=deploy", "-a b")],
+        &[("pause --all --for=3d --reason=db", "-a -b"), ("pause --all", "-a -b"), ("resume --all", "-a -b")],
+        &[
+            ("pause --all", "-a -b"),
+            (deploy, "-a -b"),
+            ("resume --all --reason=deploy", "-a -b"),
+            ("resume --all", "a b"),
+        ],
         &[("pause a", "-a b"), ("pause b", "-a -b"), ("resume --all", "a b")],
         &[(deploy, "-a -b"), ("resume a", "a -b"), ("pause --all", "-a -b"), ("resume --all", "a b")],
         &[("pause a --reason=x", "-a b"), ("pause b --reason=y", "-a -b"), ("resume a b", "a b")],
@@ -139,16 +147,35 @@ async fn a_job_runs_again_only_when_all_of_its_pauses_have_ended() {
 
 fn paused_by_0_9_0(name: &str, reason: &str) -> Value {
     let since = Timestamp::now() - SignedDuration::from_hours(3);
-    let pause = json!({"until": "2030-01-01T00:00:00Z", "reason": reason, "since": since}).to_string();
+    let pause = json!({"until": Timestamp::now(), "reason": reason, "since": since}).to_string();
     job(name, &json!({"schedule": "@hourly", "disabled": true, "metadata": {"dkron-ha.io/pause": pause}}))
 }
 
 #[tokio::test]
 async fn resume_counts_the_due_runs_of_a_pause_of_0_9_0_and_never_guesses_between_two() {
     let cluster = Cluster::with_jobs(&json!([paused_by_0_9_0("a", "x"), paused_by_0_9_0("b", "y")])).await;
-    assert!(cluster.fails(&["resume", "--all"], "").await.contains("these are several pauses"));
+    assert!(cluster.fails(&["resume", "--all"], "").await.contains("no pause was begun with"));
+    assert!(cluster.fails(&["resume", "a", "--reason=z"], "").await.contains("no pause was begun with"));
     let output = cluster.ok(&["resume", "a"], "").await;
     assert!(output.contains("Due in the pause: 3 runs of 1 job.") && output.contains("run --missed a -n"), "{output}");
+    cluster.ok(&["pause", "--all"], "").await;
     cluster.ok(&["resume", "--all"], "").await;
-    assert_eq!(cluster.summary(), "a b");
+    assert_eq!(cluster.summary(), "a b", "the pause of 0.9.0 was extended");
+}
+
+#[tokio::test]
+async fn an_apply_starts_no_job_in_a_pause() {
+    let cluster = Cluster::with_jobs(&json!([])).await;
+    let file = |name, is_off: bool| json!([job(name, &json!({"retries": 1})), job("b", &json!({"disabled": is_off}))]);
+    cluster.ok(&PRUNE, file("a", true).to_string()).await;
+    cluster.ok(&["pause", "a"], "").await;
+    cluster.ok(&PRUNE, file("renamed", true).to_string()).await;
+    cluster.ok(&["pause", "--all"], "").await;
+    cluster.ok(&APPLY, file("new", false).to_string()).await;
+    assert_eq!(
+        (cluster.summary(), cluster.ok(&DIFF[..3], file("new", false).to_string()).await),
+        ("-b -new -renamed".into(), String::new())
+    );
+    cluster.ok(&["resume", "--all"], "").await;
+    assert_eq!(cluster.summary(), "b new -renamed");
 }

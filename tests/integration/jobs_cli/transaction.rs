@@ -24,7 +24,7 @@ async fn a_job_that_only_dkron_rejects_leaves_all_jobs_as_they_were() {
     let mut file: Value = serde_json::from_str(&family("bill", &json!({"owner": "unheard-of"}))).expect("JSON");
     file[1]["disabled"] = true.into();
     let error = cluster.fails(&PRUNE, file.to_string()).await;
-    assert!(error.contains("report was rejected") && error.contains("all changes were undone"), "{error}");
+    assert!(error.contains("report was rejected") && error.contains("the changes were undone"), "{error}");
     assert_eq!(cluster.ok(&["export"], "").await, before);
 }
 
@@ -118,4 +118,29 @@ async fn a_renamed_job_waits_for_the_run_of_its_old_name_and_of_its_child() {
     };
     tokio::join!(cluster.ok(&PRUNE, &renamed), end_run);
     assert_eq!(cluster.summary(), "bill mail report");
+}
+
+#[tokio::test]
+async fn an_undo_repeats_no_run_and_claims_no_later_job() {
+    let after =
+        |retries: u8| job("after", &json!({"schedule": "@after 2020-01-01T00:00:00Z <P99Y", "retries": retries}));
+    let cluster = Cluster::with_jobs(&json!([after(0)])).await;
+    cluster.state().rejected_text = Some("unheard-of".into());
+    let error =
+        cluster.fails(&APPLY, json!([after(1), job("unheard-of", &json!({})), job("x", &json!({}))]).to_string()).await;
+    assert!(error.contains("after: keeps its new definition"), "{error}");
+    assert!(cluster.state().api.save(serde_json::from_value(job("x", &json!({"disabled": true}))).expect("a job")));
+    cluster.ok(&PRUNE, after(1).to_string()).await;
+    assert_eq!(cluster.summary(), "after -x");
+}
+
+#[tokio::test]
+async fn a_wait_that_fails_keeps_only_the_running_job_from_starting_and_names_it() {
+    let cluster = Cluster::with_jobs(&json!([])).await;
+    let often = |name| job(name, &json!({"schedule": "* * * * * *", "concurrency": "forbid"}));
+    cluster.ok(&PRUNE, json!([often("busy"), often("idle")]).to_string()).await;
+    cluster.state().running = Some("busy");
+    let error = cluster.fails(&[&PRUNE[..], &["--timeout=2s"]].concat(), file_of(&["new"])).await;
+    assert!(error.contains("\nbusy: was due while"), "{error}");
+    assert_eq!(cluster.summary(), "busy idle");
 }

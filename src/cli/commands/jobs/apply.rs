@@ -20,10 +20,11 @@ use crate::cli::terminal::text_wrap::printable;
 use crate::common::text::{count_of, list_names};
 use crate::job_backup::check::{self, Mistake};
 use crate::job_backup::file::{self, FileJob};
+use crate::job_backup::joined_pauses;
 use crate::job_backup::list::RUNTIME_FIELDS;
-use crate::job_backup::managed::{Input, Wanted, find_owned};
+use crate::job_backup::managed::{Checked, Input, find_owned};
 use crate::job_backup::owners::{DEFAULT_OWNER, Owners};
-use crate::job_backup::plan::{Action, Plan, Step};
+use crate::job_backup::plan::{Action, Step};
 use crate::job_backup::source::JobSource;
 
 #[derive(Debug, Args)]
@@ -51,22 +52,12 @@ pub struct Apply {
     /// Print what would change, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before a prune that deletes half of the owner's jobs or more
+    /// Do not ask before a prune that deletes most of the owner's jobs, or may delete another team's
     #[arg(short, long)]
     yes: bool,
     /// How long to wait for the runs of the jobs that are going to be deleted
     #[arg(long, value_name = "DURATION", value_parser = parse_period, default_value = "2m")]
     timeout: SignedDuration,
-}
-
-/// A plan without a known mistake.
-pub struct Checked<'a> {
-    pub owner: &'a str,
-    /// The record, in which the owner has claimed the jobs of the files.
-    pub owners: &'a Owners,
-    pub input: Input<'a>,
-    pub wanted: &'a Wanted,
-    pub plan: &'a Plan<'a>,
 }
 
 impl Apply {
@@ -145,6 +136,9 @@ impl JobFiles {
         let owned = find_owned(owners.get(&self.owner).cloned().unwrap_or_default(), &existing.jobs);
         let input = Input { files, existing: &existing, owned: &owned, prunes: self.prune, now: Timestamp::now() };
         let wanted = input.wanted()?;
+        let joined = joined_pauses::add_to_files(&input, &wanted, &self.owner)?;
+        let input = Input { files: joined.as_deref().unwrap_or(files), ..input };
+        let wanted = if joined.is_some() { input.wanted()? } else { wanted };
         let plan = input.plan(&wanted);
         let has_zone = zones::ask(writer.dkron, input.changed_files(&wanted).flat_map(check::zones_of).collect()).await;
         mistakes.extend(input.check(&wanted, &plan, has_zone)?);
@@ -164,16 +158,6 @@ impl JobFiles {
             Some(Mistake::new(job, format!("it belongs to the owner {}; {fix}", list_names([other]))))
         };
         files.iter().filter(|_| !self.take_over).filter_map(describe).collect()
-    }
-}
-
-impl Checked<'_> {
-    /// The jobs whose mark the apply removes.
-    pub fn unmarked(&self) -> impl Iterator<Item = &str> {
-        let enables = self.input.enables(self.wanted);
-        let marked =
-            self.input.existing.jobs.iter().filter(move |job| job.mark.is_some_and(|it| enables(it, &job.name)));
-        marked.map(|job| &*job.name)
     }
 }
 
@@ -212,8 +196,6 @@ fn print_plan(checked: &Checked<'_>, suffix: &str) -> io::Result<()> {
     }
     let unchanged = input.files.iter().filter(|job| !verbs.contains_key(job.text("name"))).count();
     writeln!(io::stdout(), "{} changed, {unchanged} unchanged{suffix}", verbs.len())?;
-    let paused: BTreeSet<_> = input.existing.jobs.iter().filter(|job| job.has_pause).map(|job| &job.name).collect();
-    let is_enabled = |step: &&Step<'_>| step.action != Action::Delete && !step.job.disabled;
-    let running = plan.steps().filter(is_enabled).filter(|step| !paused.is_empty() && !paused.contains(&step.job.name));
-    note(running.map(|step| &*step.job.name), "not part of the current pause; `dkron-ha jobs pause` adds a job to it")
+    let joined = plan.saves.iter().flatten().filter(|step| step.job.has_pause).map(|step| &*step.job.name);
+    note(joined, "paused like the jobs around it, until `dkron-ha jobs resume`")
 }

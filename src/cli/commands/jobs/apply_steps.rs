@@ -9,25 +9,22 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use k8s_openapi::jiff::SignedDuration;
-use tokio::time::sleep;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::apply::Checked;
-use super::backup::wait_for_backup;
+use super::backup_wait::wait_for_backup;
 use super::event;
-use super::leader::{Leader, MAX_SAVES, RUN_DELAY, list_settled, report_rejected, report_waiting};
+use super::leader::{Leader, MAX_SAVES, list_settled, note, report_rejected, report_waiting};
+use super::pruned_runs::{self, Stopped};
 use super::record::Record;
 use crate::cli::exit::describe_error;
 use crate::common::text::list_names;
 use crate::job_backup::apply::Writer;
 use crate::job_backup::definition::JobSummary;
 use crate::job_backup::file::FileJob;
-use crate::job_backup::managed::{Input, Wanted, find_owned};
-use crate::job_backup::owners::Owned;
-use crate::job_backup::pause::Mark;
+use crate::job_backup::managed::{Checked, Input, Wanted, find_owned};
+use crate::job_backup::owners::{Owned, Owners};
 use crate::job_backup::plan::{self, Action, Plan};
 use crate::job_backup::restore;
 use crate::job_backup::source::JobSource;
@@ -47,22 +44,21 @@ impl Transaction<'_> {
         if plan.steps().next().is_some() {
             self.record.write(owners.clone().with(owner, begun.clone())).await.context("nothing was changed")?;
         }
+        let mut stopped = Stopped::new();
         let prepare = async {
-            self.stop_pruned(checked, timeout.unsigned_abs()).await?;
+            pruned_runs::stop(self.writer, checked, timeout.unsigned_abs(), &mut stopped).await?;
             self.save(&input, wanted, plan).await
         };
         let settled = match prepare.await {
             Ok(settled) => settled,
             Err(error) => {
                 let cause = describe_error(&error);
-                if let Err(failure) = Box::pin(self.undo(checked, begun)).await {
+                if let Err(failure) = Box::pin(self.undo(checked, begun, before)).await {
                     event::publish_failure(self.writer.dkron, checked).await;
                     bail!("{cause}; undoing the changes has failed too: {}; {UNFINISHED}", describe_error(&failure));
                 }
-                // The new names stay in the record, because the backup may have such a job, or it may have been retired.
-                let kept = before.get(owner).cloned().unwrap_or_default().begin(plan.jobs_to(Action::Create));
-                self.record.write(before.with(owner, kept)).await.context(cause.clone())?;
-                bail!("{cause}; all changes were undone, so the cluster has its old jobs");
+                pruned_runs::report_skipped(self.writer.dkron, input.existing, &stopped).await?;
+                bail!("{cause}; the changes were undone, so the cluster runs its old jobs");
             }
         };
         let committed = input.commit(wanted, plan);
@@ -74,59 +70,18 @@ impl Transaction<'_> {
         written.context(UNFINISHED)?;
         let complete = async {
             let listed = listed?;
-            self.complete(&input, wanted, listed.as_ref().unwrap_or(input.existing)).await
+            let listed = listed.as_ref().unwrap_or(input.existing);
+            let relisted = self.delete(wanted, listed).await?;
+            report_waiting(
+                &restore::enable(self.writer, relisted.as_ref().unwrap_or(listed), input.enables(wanted)).await?,
+            )
         };
         let (completed, ()) = tokio::join!(complete, event::publish_changes(self.writer.dkron, checked));
         completed.context(UNFINISHED)?;
+        let delayed = plan.jobs_to(Action::Create).filter(|_| !plan.deletions.is_empty());
+        let delayed = delayed.map(|name| (name.into(), input.now)).collect();
+        pruned_runs::report_skipped(self.writer.dkron, &wanted.source, &delayed).await?;
         self.forget_deleted(checked, committed).await
-    }
-
-    /// Only the topmost jobs are disabled, so that a run in progress still starts its children.
-    async fn stop_pruned(
-        &self,
-        Checked { input, wanted, plan, .. }: &Checked<'_>,
-        timeout: Duration,
-    ) -> anyhow::Result<()> {
-        let removed: BTreeSet<_> =
-            plan.steps().map(|step| &*step.job.name).filter(|it| wanted.pruned.contains(*it)).collect();
-        let (began, mut was_idle, mut has_told, mut saves) = (Instant::now(), false, false, 0);
-        let mut relisted = None;
-        while !removed.is_empty() {
-            let listed = relisted.as_ref().unwrap_or(input.existing);
-            let pruned: Vec<_> = listed.jobs.iter().filter(|job| removed.contains(&*job.name)).collect();
-            // Enabling an `@after` job again would repeat its run.
-            let can_start = |job: &&JobSummary| {
-                (!job.disabled && matches!(job.mark, None | Some(Mark::Overridden)) && !removed.contains(&*job.parent))
-                    && job.repeats_from.is_none_or(|due| due > input.now)
-            };
-            let enabled: Vec<_> = pruned.iter().copied().filter(can_start).collect();
-            if enabled.is_empty() {
-                let running = self.writer.dkron.find_running(&plan::with_descendants(&listed.jobs, &pruned)).await?;
-                match &running {
-                    None if was_idle => break,
-                    Some(running) if began.elapsed() > timeout => {
-                        bail!("{running}; wait for the end, or raise --timeout")
-                    }
-                    Some(running) if !std::mem::replace(&mut has_told, true) => {
-                        writeln!(io::stderr(), "Waiting before the prune, because {running}")?;
-                    }
-                    _ => {}
-                }
-                was_idle = running.is_none();
-                sleep(RUN_DELAY).await;
-            } else {
-                (was_idle, saves) = (false, saves + 1);
-                ensure!(
-                    saves <= MAX_SAVES,
-                    "cannot keep {} disabled",
-                    list_names(enabled.iter().map(|job| &*job.name))
-                );
-                let phases = plan::change_marks(&listed.jobs, &enabled, |_| Some(Mark::Applying));
-                report_rejected(&self.writer.apply_all(&phases, listed).await?)?;
-            }
-            relisted = Some(list_settled(self.writer.dkron).await?);
-        }
-        Ok(())
     }
 
     /// Saves the jobs, and again those that dkron has changed back. Returns the final list if it had to read one.
@@ -152,58 +107,92 @@ impl Transaction<'_> {
         bail!("some jobs keep changing back; check whether another client saves them")
     }
 
-    /// Deletes the pruned jobs, and then enables the others.
-    async fn complete(&self, input: &Input<'_>, wanted: &Wanted, listed: &JobSource) -> anyhow::Result<()> {
+    /// Deletes the pruned jobs. Returns the new list if there were any.
+    async fn delete(&self, wanted: &Wanted, listed: &JobSource) -> anyhow::Result<Option<JobSource>> {
         let is_deleted =
             |job: &JobSummary| wanted.pruned.contains(&*job.name) && !wanted.retired.contains_key(&*job.name);
-        let mut relisted = None;
-        if listed.jobs.iter().any(is_deleted) {
-            report_rejected(&restore::delete(self.writer, listed, is_deleted).await?)?;
-            let left =
-                relisted.insert(restore::list(self.writer.dkron).await?).jobs.iter().filter(|job| is_deleted(job));
-            let left = list_names(left.map(|job| &*job.name));
-            ensure!(left.is_empty(), "another client has changed {left} meanwhile");
+        if !listed.jobs.iter().any(is_deleted) {
+            return Ok(None);
         }
-        report_waiting(&restore::enable(self.writer, relisted.as_ref().unwrap_or(listed), input.enables(wanted)).await?)
+        report_rejected(&restore::delete(self.writer, listed, is_deleted).await?)?;
+        let relisted = restore::list(self.writer.dkron).await?;
+        let left = list_names(relisted.jobs.iter().filter(|job| is_deleted(job)).map(|job| &*job.name));
+        ensure!(left.is_empty(), "another client has changed {left} meanwhile");
+        Ok(Some(relisted))
     }
 
-    /// Applies the old definitions of the updated jobs. That also deletes the new jobs, and enables the pruned ones.
-    async fn undo(&self, Checked { input, plan, .. }: &Checked<'_>, begun: Owned) -> anyhow::Result<()> {
+    /// Brings back the old jobs, and the record from `before` the apply had `begun`.
+    async fn undo(&mut self, checked: &Checked<'_>, begun: Owned, before: Owners) -> anyhow::Result<()> {
         let listed = list_settled(self.writer.dkron).await?;
-        let (owned, existing) = (find_owned(begun, &listed.jobs), plan::by_name(&listed.jobs));
-        let updated: BTreeSet<_> = plan
-            .jobs_to(Action::Update)
-            .filter(|name| existing.contains_key(name) && !owned.is_unsettled(name))
-            .collect();
-        let old = input.existing.fields(input.existing.jobs.iter().filter(|job| updated.contains(&*job.name)))?;
-        let files: Vec<_> = old.into_values().map(|fields| FileJob { file: String::new(), fields }).collect();
-        let input = Input { files: &files, existing: &listed, owned: &owned, prunes: false, now: input.now };
-        let wanted = input.wanted()?;
-        self.save(&input, &wanted, &input.plan(&wanted)).await?;
-        // Without files, no held job is enabled, and a new job that has lost its moved child is deleted.
+        let owned = find_owned(begun, &listed.jobs);
+        self.revert_updates(checked, &owned, &listed).await?;
+        // Without files, the plan deletes the new jobs and enables the pruned ones.
         let listed = restore::list(self.writer.dkron).await?;
-        let input = Input { files: &[], existing: &listed, ..input };
-        self.complete(&input, &input.wanted()?, &listed).await
+        let input = Input { files: &[], existing: &listed, owned: &owned, prunes: false, now: checked.input.now };
+        let wanted = input.wanted()?;
+        let relisted = self.delete(&wanted, &listed).await?;
+        let (listed, enables) = (relisted.as_ref().unwrap_or(&listed), input.enables(&wanted));
+        // dkron knows the runs of these jobs, so none has to wait for an earlier one.
+        let marked: Vec<_> =
+            listed.jobs.iter().filter(|job| job.mark.is_some_and(|it| enables(it, &job.name))).collect();
+        let applied = self.writer.apply_all(&plan::change_marks(&listed.jobs, &marked, |_| None), listed).await?;
+        ensure!(applied.count == applied.planned, "some jobs could not be enabled");
+
+        let existing = plan::by_name(&listed.jobs);
+        let created = checked.plan.jobs_to(Action::Create);
+        let (mut kept, deleted): (BTreeSet<_>, BTreeSet<_>) = created.partition(|name| existing.contains_key(name));
+        let retired = kept.iter().copied().filter(|name| wanted.retired.contains_key(*name));
+        note(retired, "stays as a disabled job, because deleting it would make dkron erase the executions of another")?;
+        if !self.has_left_backup(&deleted).await? {
+            kept.extend(deleted);
+        }
+        let owned = before.get(checked.owner).cloned().unwrap_or_default().begin(kept.into_iter());
+        self.record.write(before.with(checked.owner, owned)).await
     }
 
-    /// Servers without volumes may yet restore the deleted jobs, so those stay in the record until the backup lacks them.
+    async fn revert_updates(&self, checked: &Checked<'_>, owned: &Owned, listed: &JobSource) -> anyhow::Result<()> {
+        let (current, now) = (plan::by_name(&listed.jobs), Timestamp::now());
+        let updated: BTreeSet<_> = checked.plan.jobs_to(Action::Update).filter(|it| !owned.is_unsettled(it)).collect();
+        let is_changed = |old: &&JobSummary| {
+            updated.contains(&*old.name) && current.get(&*old.name).is_some_and(|job| job.digest != old.digest)
+        };
+        let (repeating, reverted): (Vec<_>, Vec<_>) = checked
+            .input
+            .existing
+            .jobs
+            .iter()
+            .filter(is_changed)
+            .partition(|old| old.repeats_from.is_some_and(|due| due <= now));
+        let repeating = repeating.into_iter().map(|job| &*job.name);
+        note(repeating, "keeps its new definition, because saving the old @after job could repeat its run")?;
+        let old = checked.input.existing.fields(reverted.into_iter())?;
+        let files: Vec<_> = old.into_values().map(|fields| FileJob { file: String::new(), fields }).collect();
+        let input = Input { files: &files, existing: listed, owned, prunes: false, now };
+        let wanted = input.wanted()?;
+        self.save(&input, &wanted, &input.plan(&wanted)).await.map(drop)
+    }
+
     async fn forget_deleted(&mut self, checked: &Checked<'_>, committed: Owned) -> anyhow::Result<()> {
         let existing = plan::by_name(&checked.input.existing.jobs);
         let is_left = |name: &&str| existing.contains_key(name) && !checked.wanted.pruned.contains(*name);
-        let (left, deleted): (BTreeSet<_>, BTreeSet<_>) =
-            committed.deleting.iter().map(String::as_str).partition(is_left);
-        if !deleted.is_empty()
-            && let Err(error) = wait_for_backup(self.writer.dkron, |backup| {
-                Ok(backup.jobs.iter().all(|job| !deleted.contains(&*job.name)))
-            })
-            .await
-        {
-            writeln!(io::stderr(), "Warning: a restore could bring the deleted jobs back: {}", describe_error(&error))?;
-        }
+        let (left, deleted) = committed.deleting.iter().map(String::as_str).partition(is_left);
+        self.has_left_backup(&deleted).await?;
         let finished = checked.owners.clone().with(checked.owner, committed.clone().finish(&left));
         self.record
             .write(finished)
             .await
             .map_err(|error| anyhow!("all jobs are applied, but {}", describe_error(&error)))
+    }
+
+    /// Servers without volumes may yet restore the `deleted` jobs, so those stay in the record until the backup lacks them.
+    async fn has_left_backup(&self, deleted: &BTreeSet<&str>) -> io::Result<bool> {
+        let lacks_them = |backup: &JobSource| Ok(backup.jobs.iter().all(|job| !deleted.contains(&*job.name)));
+        if !deleted.is_empty()
+            && let Err(error) = wait_for_backup(self.writer.dkron, lacks_them).await
+        {
+            writeln!(io::stderr(), "Warning: a restore could bring the deleted jobs back: {}", describe_error(&error))?;
+            return Ok(false);
+        }
+        Ok(true)
     }
 }

@@ -8,7 +8,6 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Client;
 use tokio::time::{sleep, timeout};
 
-use super::leader::Leader;
 use super::record::Record;
 use super::request::POLL_INTERVAL;
 use crate::cli::cluster::api_client::{self, ApiError, PodProxy};
@@ -36,9 +35,6 @@ const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A network policy can make a request to the sidecar hang, and the jobs can be read without it.
 const SIDECAR_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The sidecar saves a change within 10 s, unless it has many jobs or has just saved several times.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub enum ExportFormat {
@@ -145,38 +141,11 @@ async fn lacks_backed_up_job(client: &Client, pod: &Pod, jobs: &JobList) -> anyh
 }
 
 /// The jobs of the latest backup, if there is one.
-async fn read_latest(client: &Client, cluster: &str) -> anyhow::Result<JobSource> {
+pub async fn read_latest(client: &Client, cluster: &str) -> anyhow::Result<JobSource> {
     match read_backup(client, Some(cluster), Version::Latest).await {
         Ok(backup) => Ok(JobSource::from_gzip(backup, usize::MAX)?),
         Err(error) if error.downcast_ref::<ApiError>().is_some_and(|error| error.status != 404) => Err(error),
         Err(_) => Ok(JobSource::from_json("[]".into())?),
-    }
-}
-
-/// Waits until the backup `has_change`, if the servers have no volumes. Until then, a crash would undo the change.
-pub async fn wait_for_backup(
-    leader: &Leader<'_>,
-    has_change: impl Fn(&JobSource) -> anyhow::Result<bool>,
-) -> anyhow::Result<()> {
-    if !leader.is_injected || leader.has_volume {
-        return Ok(());
-    }
-    let started = Instant::now();
-    loop {
-        let (backup, status) =
-            tokio::join!(read_latest(leader.client, &leader.cluster), fetch_jobs_status(leader.client, &leader.pod));
-        let is_working = match backup {
-            Ok(backup) if has_change(&backup)? => return Ok(()),
-            Ok(_) => match status.map(|status| status.backup) {
-                Ok(BackupStatus::Disabled) => return Ok(()),
-                status => !matches!(status, Ok(BackupStatus::Failed { .. })),
-            },
-            Err(error) => {
-                return Ok(writeln!(io::stderr(), "Warning: the change may not be in the backup yet: {error}")?);
-            }
-        };
-        ensure!(is_working && started.elapsed() < BACKUP_TIMEOUT, "the backup lacks the change; see `dkron-ha status`");
-        sleep(POLL_INTERVAL).await;
     }
 }
 

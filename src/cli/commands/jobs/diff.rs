@@ -5,12 +5,12 @@ use std::io::{self, Write as _};
 
 use serde_json::Value;
 
-use super::apply::Checked;
 use crate::cli::exit::Exit;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::names::DOMAIN;
 use crate::job_backup::file::{self, Fields};
 use crate::job_backup::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD};
+use crate::job_backup::managed::Checked;
 
 /// The settings of dkron's executors that never hold a password. A command, a URL, a header or a body can.
 const HARMLESS_SETTINGS: [&str; 8] =

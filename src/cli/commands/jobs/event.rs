@@ -8,11 +8,11 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Resource as _};
 
-use super::apply::Checked;
 use super::leader::Leader;
 use crate::common::k8s::error::describe;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::text::{excerpt, list_names};
+use crate::job_backup::managed::Checked;
 use crate::job_backup::plan::Action;
 
 const MAX_MESSAGE_BYTES: usize = 1000;

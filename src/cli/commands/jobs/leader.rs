@@ -14,7 +14,7 @@ use kube::Client;
 use super::backup::{LeaderJobs, read_from_leader};
 use super::lock::Lock;
 use super::record::Record;
-use crate::cli::cluster::api_client::{PodProxy, list_in};
+use crate::cli::cluster::api_client::{ApiResult, PodProxy, list_in};
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::cluster::observe_health::ProxiedWrappers;
 use crate::cli::terminal::progress::with_progress;
@@ -23,7 +23,7 @@ use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::label;
 use crate::common::text::list_names;
-use crate::dkron::types::Member;
+use crate::dkron::types::{Execution, Member};
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 use crate::health::{PodSummary, RunSearch};
 use crate::job_backup::apply::{Applied, Distance, Progress, Writer};
@@ -154,22 +154,44 @@ impl<'a> Leader<'a> {
         }
     }
 
-    /// Says which of the jobs may be running. dkron forgets a run when the server that sent it restarts, so the wrappers
-    /// are asked too.
-    pub async fn find_running(&self, jobs: &[&JobSummary]) -> anyhow::Result<Option<String>> {
+    /// Returns those of the jobs that may be running. dkron forgets a run when the server that sent it restarts, so the
+    /// wrappers are asked too.
+    pub async fn find_running(&self, jobs: &[&JobSummary]) -> anyhow::Result<Option<Running>> {
         let jobs: Vec<_> = jobs.iter().map(|job| ForbidJob { name: &job.name, is_shell: job.is_shell }).collect();
-        let leader = Leader::new(self.client, &self.pod);
-        let dispatched = Dkron(&leader).dispatched_executions().await?;
-        let running = leader.find_earlier_runs(&jobs).await;
-        let sent: BTreeSet<_> = dispatched.iter().map(|run| &*run.job_name).collect();
-        let is_sent = |name: &&str| sent.contains(name);
-        let names: BTreeSet<_> =
-            running.keys().map(String::as_str).chain(jobs.iter().map(|job| job.name).filter(is_sent)).collect();
-        let cause = match running.values().max() {
-            Some(Obstacle::Unknown { cause }) => format!(" ({cause})"),
-            _ => String::new(),
+        let dkron = Dkron(self);
+        let (pods, dispatched) = tokio::join!(self.list_injected_pods(), dkron.dispatched_executions());
+        let dispatched = dispatched?;
+        let found = self.ask_wrappers(&pods?, &dispatched, &jobs).await;
+        let doubt = match found.values().max() {
+            Some(Obstacle::Unknown { cause }) => Some(cause.clone()),
+            _ => None,
         };
-        Ok((!names.is_empty()).then(|| format!("{} may still be running{cause}", list_names(names))))
+        let sent: BTreeSet<_> = dispatched.iter().map(|run| &*run.job_name).collect();
+        let sent = jobs.iter().filter(|job| sent.contains(job.name)).map(|job| job.name.to_owned());
+        Ok(Some(Running { jobs: found.into_keys().chain(sent).collect(), doubt }).filter(|it| !it.jobs.is_empty()))
+    }
+
+    async fn list_injected_pods(&self) -> ApiResult<Vec<PodSummary>> {
+        let pods = list_in(self.client, self.client.default_namespace(), label::INJECTED).await?;
+        Ok(pods.iter().filter_map(PodSummary::new).collect())
+    }
+
+    async fn ask_wrappers(&self, pods: &[PodSummary], dispatched: &[Execution], jobs: &[ForbidJob<'_>]) -> Obstacles {
+        let search = RunSearch { cluster: &self.cluster, pods, other_nodes: &[], dispatched };
+        search.find(&ProxiedWrappers { client: self.client, namespace: self.client.default_namespace() }, jobs).await
+    }
+}
+
+pub struct Running {
+    pub jobs: BTreeSet<String>,
+    /// Why a run cannot be ruled out, if none was seen.
+    doubt: Option<String>,
+}
+
+impl fmt::Display for Running {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} may still be running", list_names(self.jobs.iter().map(String::as_str)))?;
+        self.doubt.iter().try_for_each(|doubt| write!(f, " ({doubt})"))
     }
 }
 
@@ -181,11 +203,14 @@ impl DkronTransport for Leader<'_> {
 
 impl Target for Leader<'_> {
     async fn find_earlier_runs(&self, jobs: &[ForbidJob<'_>]) -> Obstacles {
-        let (client, namespace, dkron) = (self.client, self.client.default_namespace(), Dkron(self));
-        let (pods, dispatched) =
-            tokio::join!(list_in(client, namespace, label::INJECTED), dkron.dispatched_executions());
-        let pods: Vec<_> = match pods {
-            Ok(pods) => pods.iter().filter_map(PodSummary::new).collect(),
+        // Without a sidecar, nothing would end the wait.
+        if !self.is_injected {
+            return Obstacles::new();
+        }
+        let dkron = Dkron(self);
+        let (pods, dispatched) = tokio::join!(self.list_injected_pods(), dkron.dispatched_executions());
+        let pods = match pods {
+            Ok(pods) => pods,
             Err(error) => return earlier_runs::all_unknown(jobs, &error.message),
         };
         // Only the sidecar can reach the agents outside of this namespace, and the lost cluster may have left them a run.
@@ -200,9 +225,7 @@ impl Target for Leader<'_> {
                 return earlier_runs::all_unknown(jobs, "this command cannot ask the agents outside of the namespace");
             }
         }
-        let dispatched = &dispatched.unwrap_or_default();
-        let search = RunSearch { cluster: &self.cluster, pods: &pods, other_nodes: &[], dispatched };
-        search.find(&ProxiedWrappers { client, namespace }, jobs).await
+        self.ask_wrappers(&pods, &dispatched.unwrap_or_default(), jobs).await
     }
 }
 
@@ -216,7 +239,7 @@ mod tests {
         let respond = async |_| Response::builder().body(Body::from(r#"{"metadata":{},"items":[]}"#));
         let client = Client::new(tower::service_fn(respond), "billing");
         for defers_to_sidecar in [false, true] {
-            let leader = Leader { defers_to_sidecar, ..Leader::new(&client, &Pod::default()) };
+            let leader = Leader { defers_to_sidecar, is_injected: true, ..Leader::new(&client, &Pod::default()) };
             let obstacles = leader.find_earlier_runs(&[ForbidJob { name: "bill", is_shell: true }]).await;
             assert_eq!(obstacles.contains_key("bill"), defers_to_sidecar);
         }

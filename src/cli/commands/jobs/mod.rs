@@ -3,6 +3,7 @@
 mod apply;
 mod apply_steps;
 mod backup;
+mod backup_wait;
 mod control;
 mod diff;
 mod dismiss;
@@ -14,6 +15,7 @@ mod list;
 mod lock;
 mod missed;
 mod pause;
+mod pruned_runs;
 mod record;
 mod request;
 mod restore;

@@ -9,7 +9,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use tokio::time::sleep;
 
-use super::backup::wait_for_backup;
+use super::backup_wait::wait_for_backup;
 use super::due_in_pause::DueInPause;
 use super::leader::{Leader, MAX_SAVES, RUN_DELAY, Session, change_jobs, list_settled, note};
 use super::record::{Record, parse_owner};
@@ -71,8 +71,17 @@ impl PauseTarget {
             let saved = save(writer, &listed, &pauses).await?;
             let count = count_of(saved.len(), "job");
             writeln!(io::stdout(), "paused {count}; an alert fires unless you resume by {:.0}", pause.until)?;
+            let reasons =
+                saved.values().flat_map(Pauses::iter).filter(|it| it.until == pause.until && it.reason != pause.reason);
+            if let Some(Pause { reason, .. }) = reasons.min() {
+                writeln!(
+                    io::stdout(),
+                    "this extends the pause ({}); to begin another, pass a --reason",
+                    excerpt(reason, MAX_REASON_BYTES)
+                )?;
+            }
             let waiting = waiting.into_iter().map(|job| &*job.name);
-            note(waiting, "not paused, because a restore keeps it disabled; repeat this once that has ended")?;
+            note(waiting, "not paused, because it has just been enabled through dkron; repeat this in a minute")?;
             wait_for_backup(writer.dkron, |backup| Ok(find_pauses(backup, &pauses)? == saved))
                 .await
                 .context("the jobs are paused, but a restore could end the pause")?;
@@ -120,12 +129,14 @@ impl PauseTarget {
         for group in PausedGroup::gather(remaining.clone()) {
             writeln!(io::stdout(), "Still paused: {group}")?;
         }
-        let is_known =
-            |pause: &Pause| pause.outlasted.contains(&scope) || self.reason.is_some() || self.owner.is_some();
+        // A repeated command finds only the pauses that it has left alone before.
+        let is_known = |pause: &Pause| pause.outlasted.contains(&scope);
+        let advice = "to end one of these pauses, select its jobs as `pause` did, and pass its --reason, or --reason '' if it has none";
         ensure!(
             !changed.is_empty() || remaining.clone().all(|(_, pauses)| pauses.iter().all(is_known)),
-            "these are several pauses, and none was begun with these arguments; name the jobs, or pass the --reason of one"
+            "no pause was begun with these arguments; {advice}"
         );
+        remaining.take(1).try_for_each(|_| writeln!(io::stderr(), "Note: {advice}"))?;
         if leader.is_injected {
             // Without the annotation, a `jobs run` that follows at once may find the job still paused.
             _ = annotate(leader.client, leader.pod.metadata.name(), annotation::RESUMED_AT, Some(now.to_string()))
@@ -165,7 +176,7 @@ impl PauseTarget {
     async fn wait_for_runs(&self, client: &Client, jobs: Vec<&JobSummary>, deadline: Timestamp) -> anyhow::Result<()> {
         let ensure_idle = async || {
             let leader = Leader::new(client, &find_leader_pod(client, self.set.as_deref()).await?);
-            leader.find_running(&jobs).await?.map_or(Ok(()), |running| Err(anyhow::Error::msg(running)))
+            leader.find_running(&jobs).await?.map_or(Ok(()), |running| Err(anyhow::Error::msg(running.to_string())))
         };
         let mut was_idle = false;
         loop {

@@ -27,8 +27,12 @@ impl Record {
         let context = || format!("cannot read the ConfigMap {APPLIED_JOBS_CONFIG_MAP}");
         let stored = config_maps(client).get_opt(APPLIED_JOBS_CONFIG_MAP).await.with_context(context)?;
         let ConfigMap { metadata, data, .. } = stored.unwrap_or_default();
-        let owners = data.unwrap_or_default().remove(&key(cluster)).map(|json| serde_json::from_str(&json));
-        let owners = owners.transpose().with_context(context)?.unwrap_or_default();
+        let (data, [default, named]) = (data.unwrap_or_default(), keys(cluster));
+        let json = |key| data.get(key).map_or("{}", String::as_str);
+        let owners = Owners {
+            default: serde_json::from_str(json(&default)).with_context(context)?,
+            named: serde_json::from_str(json(&named)).with_context(context)?,
+        };
         Ok(Self {
             client: client.clone(),
             cluster: cluster.into(),
@@ -55,8 +59,12 @@ impl Record {
         if owners == self.owners {
             return Ok(());
         }
-        let (api, data) = (config_maps(&self.client), [(key(&self.cluster), serde_json::to_string(&owners)?)]);
-        let mut object = ConfigMap { data: Some(data.into()), ..ConfigMap::default() };
+        let (api, values) = (
+            config_maps(&self.client),
+            [serde_json::to_string(&owners.default)?, serde_json::to_string(&owners.named)?],
+        );
+        let mut object =
+            ConfigMap { data: Some(keys(&self.cluster).into_iter().zip(values).collect()), ..ConfigMap::default() };
         object.metadata.name = Some(APPLIED_JOBS_CONFIG_MAP.into());
         for _ in 0..MAX_ATTEMPTS {
             object.metadata.resource_version.clone_from(&self.resource_version);
@@ -82,8 +90,9 @@ fn config_maps(client: &Client) -> Api<ConfigMap> {
     Api::default_namespaced(client.clone())
 }
 
-fn key(cluster: &str) -> String {
-    format!("{cluster}.json")
+/// The keys of the default owner and of the named ones. A cluster's name has no underscore.
+fn keys(cluster: &str) -> [String; 2] {
+    [format!("{cluster}.json"), format!("{cluster}_owners.json")]
 }
 
 pub fn parse_owner(text: &str) -> Result<String, &'static str> {

@@ -29,6 +29,7 @@ pub async fn from_files(
     ensure_no_mistakes(&check_keys(files, |_| true))?;
     let wanted = file::to_source(files.iter().map(|job| &job.fields))?;
     let mut held = Vec::new();
+    let applying = wanted.jobs.iter().filter(|job| job.mark == Some(Mark::Applying)).map(|job| &*job.name);
     let ManualRestore { created, enabled } =
         change_jobs(client, set, "restore", async |Session { writer, listed: existing, .. }| {
             let marks: BTreeMap<_, _> = existing.jobs.iter().map(|job| (&job.name, job.mark)).collect();
@@ -59,6 +60,7 @@ pub async fn from_files(
     let existed = wanted.jobs.len().saturating_sub(applied.count + applied.rejected.len() + finished.len());
     writeln!(io::stdout(), "{} jobs created, {existed} already existed", applied.count)?;
     note(held.into_iter(), "held by an automatic restore, and disabled until `dkron-ha jobs restore --enable`")?;
+    note(applying, "disabled, because it was exported during an apply; `dkron-ha jobs apply` of its file enables it")?;
     let finished_note = "not created, because the time of such an ephemeral job has passed, and it has probably run; \
                          to run it, give it a new time";
     note(finished.iter().map(String::as_str), finished_note)?;

@@ -1,0 +1,44 @@
+//! Waits until the job backup has the change that a command has made.
+
+use std::io::{self, Write as _};
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use tokio::time::sleep;
+
+use super::backup::read_latest;
+use super::leader::Leader;
+use super::request::POLL_INTERVAL;
+use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::job_backup::source::JobSource;
+use crate::job_runs::overview::response::BackupStatus;
+
+/// The sidecar saves a change within 10 s, unless it has many jobs or has just saved several times.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Waits until the backup `has_change`, if the servers have no volumes. Until then, a crash would undo the change.
+pub async fn wait_for_backup(
+    leader: &Leader<'_>,
+    has_change: impl Fn(&JobSource) -> anyhow::Result<bool>,
+) -> anyhow::Result<()> {
+    if !leader.is_injected || leader.has_volume {
+        return Ok(());
+    }
+    let started = Instant::now();
+    loop {
+        let (backup, status) =
+            tokio::join!(read_latest(leader.client, &leader.cluster), fetch_jobs_status(leader.client, &leader.pod));
+        let is_working = match backup {
+            Ok(backup) if has_change(&backup)? => return Ok(()),
+            Ok(_) => match status.map(|status| status.backup) {
+                Ok(BackupStatus::Disabled) => return Ok(()),
+                status => !matches!(status, Ok(BackupStatus::Failed { .. })),
+            },
+            Err(error) => {
+                return Ok(writeln!(io::stderr(), "Warning: the change may not be in the backup yet: {error}")?);
+            }
+        };
+        ensure!(is_working && started.elapsed() < BACKUP_TIMEOUT, "the backup lacks the change; see `dkron-ha status`");
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -176,7 +176,7 @@ impl Observed {
         // A pod that only has dkron's image, such as a toolbox, never joins.
         let is_expected = self.saved.as_ref().map(|saved| &saved.replacement).is_some_and(|replacement| {
             replacement.since <= node.created_at
-                || replacement.awaits_agents(self.set.ordinals().len(), Timestamp::now())
+                || replacement.awaits_agent(&node.pod, self.set.ordinals().len(), Timestamp::now())
         });
         let may_be_joining = may_be_joining && (is_expected || starts_dkron(pod));
         let is_own_agent = is_agent && is_recreated && (node.member.is_some() || may_be_joining);

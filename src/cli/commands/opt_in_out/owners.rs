@@ -40,6 +40,12 @@ pub struct Rollout {
     pub failure: Option<String>,
 }
 
+impl Manner {
+    pub fn rollout(&self) -> Option<&Rollout> {
+        if let Self::Restart(rollout) = self { Some(rollout) } else { None }
+    }
+}
+
 impl Owners<'_> {
     pub fn manner(self, pod: &Pod) -> Manner {
         let manner = match Owner::of(pod) {
@@ -101,7 +107,8 @@ fn for_deployment(deployment: &Deployment) -> Option<Manner> {
         || status.updated_replicas.unwrap_or(0) < replicas.max(status.replicas.unwrap_or(0));
     let failure =
         status.conditions.into_iter().flatten().find(|it| it.type_ == "ReplicaFailure").and_then(|it| it.message);
-    let surges = rolling_update.is_some();
+    // A percentage is rounded up.
+    let surges = rolling_update.is_some_and(|update| is_at_least_one(update.max_surge.as_ref(), 100));
     Some(Manner::Restart(Rollout { resource: "deployments", name: name.into(), is_in_progress, surges, failure }))
 }
 

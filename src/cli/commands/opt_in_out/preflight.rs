@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use futures_util::future::join_all;
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
-use k8s_openapi::api::core::v1::{Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, Secret, Service};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Api, Client};
 use serde_json::{Value, json};
@@ -120,16 +120,8 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
         objections.extend(check_live_agents(client, &json!(set), Some(KnownCluster::of(set)), INJECTED_LABELS).await);
         return Ok(objections);
     }
-    objections.extend(observed.progress().queue().into_iter().filter(|node| node.member.is_some()).filter_map(
-        |node| {
-            let cause = find_by_name(&observed.pods, &node.pod)?.obstacles().find_map(Obstacle::describe_if_unusual)?;
-            Some(format!(
-                "a container of {} does not start, so its successor would not get ready: {}",
-                node.pod,
-                printable(&cause)
-            ))
-        },
-    ));
+    let members = observed.progress().queue().into_iter().filter(|node| node.member.is_some());
+    objections.extend(members.filter_map(|node| describe_broken_container(find_by_name(&observed.pods, &node.pod)?)));
     if observed.progress().replicas == 1 && !observed.has_injected_server() {
         let stranded = |reason| format!("a plain agent would not find the only server's successor, but {reason}");
         objections.extend(observed.reasons_to_leave.iter().map(stranded));
@@ -137,6 +129,18 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
     let faults = check_pod_dry_run(dry_run_create(client, namespace, &sidecars_pod(observed)).await, false)?;
     objections.extend(faults.iter().map(|fault| format!("{}; see `dkron-ha check -n {namespace}`", fault.problem)));
     Ok(objections)
+}
+
+/// dkron's own container is left out, because its probe may only pass on the leader.
+fn describe_broken_container(pod: &Pod) -> Option<String> {
+    let statuses = pod.status.as_ref()?.container_statuses.as_deref().filter(|statuses| statuses.len() > 1)?;
+    let is_dkron = |status: &ContainerStatus| status.name.contains("dkron") || status.image.contains("dkron");
+    let broken = statuses.iter().find(|status| !status.ready && !is_dkron(status))?;
+    let cause = pod.obstacles().find_map(Obstacle::describe_if_unusual).map(|cause| format!(" ({cause})"));
+    let (container, pod, cause) = (&broken.name, pod.metadata.name(), cause.unwrap_or_default());
+    Some(printable(&format!(
+        "the container {container} of {pod} is not ready{cause}, so its successor would not be either"
+    )))
 }
 
 /// A pod that is about as large as the missing sidecars together. It shows whether a quota has room for those.
@@ -167,6 +171,10 @@ pub async fn find_protections(client: &Client, observed: &Observed) -> Vec<Strin
     if !rolling.is_empty() {
         found.insert(format!("a rollout has not reached {rolling}, so the successors would also get another template"));
     }
+    let failing = queue.iter().filter_map(|node| node.manner.rollout());
+    found.extend(
+        failing.filter_map(|it| Some(format!("{} cannot create a pod: {}", it.name, printable(it.failure.as_ref()?)))),
+    );
     let is_own_choice = set.is_on_delete() && !set.metadata.is_rollout_held() && !uses_leader_last(&json!(set));
     if is_own_choice && queue.iter().any(|node| node.is_server) {
         found.insert("the servers have the update strategy OnDelete, so only their owner should delete them".into());

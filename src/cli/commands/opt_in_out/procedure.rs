@@ -107,7 +107,10 @@ impl Run<'_> {
         let (progress, has_replaced) = (observed.progress(), !self.replaced.is_empty());
         match observed.next_step() {
             Step::Done => finish(self.client, observed, self.lost).await.map(|()| Outcome::Finished),
-            Step::Wait(reason) => match (progress.find_failed_rollout(), progress.find_straggler()) {
+            Step::Wait(reason) => match (
+                progress.find_failed_rollout(),
+                progress.find_straggler().or_else(|| progress.find_late_server(&self.replaced)),
+            ) {
                 (Some(failure), _) => bail!(printable(&failure)),
                 (None, Some(node)) if has_replaced => bail!(explain_straggler(observed, &node.pod)),
                 // An earlier command has stopped for this agent, and the user has decided to go on.

@@ -14,11 +14,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::steps::Replacement;
+use super::steps::{Node, Replacement};
 use crate::common::names::object::{JOB_BACKUP_SECRET, MISSED_RUNS_CONFIG_MAP, SAVED_JOBS_PREFIX, SCHEDULER_LEASE};
 
 const JOBS_KEY: &str = "jobs.json.gz";
 const POD_KEY: &str = "pod-uid";
+const AGENTS_KEY: &str = "agents";
+
+pub const OTHER_COMMAND: &str = "another command is replacing a pod of this cluster";
 
 pub struct Saved {
     pub replacement: Replacement,
@@ -38,28 +41,41 @@ pub async fn read(client: &Client, set: &str) -> anyhow::Result<Option<Saved>> {
     let Some(secret) = secrets(client).get_opt(&secret_name(set)).await? else { return Ok(None) };
     let since = secret.creation_timestamp().context("the Secret has no time")?.0;
     let mut data = secret.data.unwrap_or_default();
+    let agents = String::from_utf8(data.remove(AGENTS_KEY).unwrap_or_default().0)?.lines().map(String::from).collect();
     let mut take = |key| data.remove(key).with_context(|| format!("the Secret {} lacks {key}", secret_name(set)));
-    let replacement = Replacement { uid: String::from_utf8(take(POD_KEY)?.0)?, since };
+    let replacement = Replacement { uid: String::from_utf8(take(POD_KEY)?.0)?, since, agents };
     Ok(Some(Saved { replacement, jobs: take(JOBS_KEY)?.0 }))
 }
 
 /// Fails if the Secret exists, so two commands never replace pods at once. It is deleted with the StatefulSet, so that
 /// the jobs never reach a later installation.
-pub async fn save(client: &Client, set: &StatefulSet, pod_uid: &str, jobs: Vec<u8>) -> anyhow::Result<()> {
-    let data = [(JOBS_KEY.into(), ByteString(jobs)), (POD_KEY.into(), ByteString(pod_uid.into()))];
+pub async fn save(
+    client: &Client,
+    set: &StatefulSet,
+    pod_uid: &str,
+    nodes: &[Node],
+    jobs: Vec<u8>,
+) -> anyhow::Result<()> {
+    let agents: Vec<_> =
+        nodes.iter().filter(|node| !node.is_server && node.member.is_some()).map(|node| &*node.pod).collect();
+    let data = [(JOBS_KEY, jobs), (POD_KEY, pod_uid.into()), (AGENTS_KEY, agents.join("\n").into())];
+    let data = data.map(|(key, bytes)| (key.into(), ByteString(bytes)));
     let mut secret = Secret { data: Some(data.into()), ..Secret::default() };
     secret.metadata.name = Some(secret_name(&set.name_any()));
     secret.owner_references_mut().extend(set.owner_ref(&()));
     match secrets(client).create(&PostParams::default(), &secret).await {
         Err(kube::Error::Api(status)) if status.code == 409 => {
-            bail!("another command is replacing a pod of this cluster")
+            bail!(OTHER_COMMAND)
         }
         result => result.map(drop).context("cannot save the jobs in a Secret"),
     }
 }
 
 pub async fn delete(client: &Client, set: &str) -> anyhow::Result<()> {
-    Ok(secrets(client).delete(&secret_name(set), &DeleteParams::default()).await.map(drop)?)
+    match secrets(client).delete(&secret_name(set), &DeleteParams::default()).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => bail!(OTHER_COMMAND),
+        result => Ok(result.map(drop)?),
+    }
 }
 
 /// Without a sidecar, the backup no longer follows the jobs, and the time since the last heartbeat is no outage. After a

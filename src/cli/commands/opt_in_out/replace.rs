@@ -17,6 +17,7 @@ use super::{POLL_INTERVAL, preflight, records, removal};
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::commands::jobs::leader::{Leader, note, report_rejected, report_waiting};
 use crate::cli::terminal::progress::with_progress;
+use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::text::{count_of, list_names};
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
@@ -76,8 +77,14 @@ pub async fn begin(
                 return Ok(refusal);
             }
         }
-        records::save(client, &observed.set, &node.uid, restore::read_jobs(&leader, usize::MAX).await?.compressed)
-            .await?;
+        records::save(
+            client,
+            &observed.set,
+            &node.uid,
+            &observed.nodes,
+            restore::read_jobs(&leader, usize::MAX).await?.compressed,
+        )
+        .await?;
     }
     if let Manner::Restart(rollout) = &node.manner {
         writeln!(io::stdout(), "restarting {}/{}", rollout.resource.trim_end_matches('s'), rollout.name)?;
@@ -93,6 +100,8 @@ pub async fn begin(
         }
         return Ok(refusal);
     }
+    // If this command was held up, another has taken it for dead, and has deleted the saved jobs.
+    ensure!(records::read(client, observed.name()).await?.is_some(), records::OTHER_COMMAND);
     if node.is_healthy && !node.is_injected {
         // On SIGTERM, plain dkron exits before its leave is sent. dkron's answer says nothing about the result.
         _ = Dkron(&PodProxy::to_dkron(client, pod)).leave().await;
@@ -215,27 +224,43 @@ pub async fn finish(client: &Client, observed: &Observed) -> anyhow::Result<usiz
     Ok(lost)
 }
 
-/// Names the runs that have failed since `since` on a node that is gone, and returns their number.
+/// Names the runs that a rollout has cut off since `since`, and returns their number.
 async fn report_killed_runs(
     dkron: &Dkron<'_, Leader<'_>>,
     observed: &Observed,
     jobs: &[Job],
     since: Timestamp,
 ) -> anyhow::Result<usize> {
-    let failing: Vec<_> = jobs.iter().filter(|job| job.last_error >= Some(since)).collect();
-    if failing.is_empty() || observed.nodes.iter().all(|node| node.manner == Manner::Evict) {
+    let rollouts: Vec<_> = observed.nodes.iter().filter_map(|node| node.manner.rollout()).collect();
+    if rollouts.is_empty() {
         return Ok(0);
     }
-    let (members, mut count) = (dkron.members().await?, 0);
-    for job in failing {
-        for run in dkron.executions_or_empty(&job.name).await? {
-            let is_node_gone = !members.iter().any(|member| member.is_alive() && member.name == run.node_name);
-            if !run.success && run.ended_at() >= Some(since) && is_node_gone {
-                let (job, node) = (list_names([&*job.name]), list_names([&*run.node_name]));
-                writeln!(io::stdout(), "lost: the run of {job} from {:.0} failed as {node} stopped", run.started_at)?;
-                count += 1;
-            }
-        }
+    // dkron waits for minutes for the result from a pod whose network is gone.
+    let (members, mut runs) = (dkron.members().await?, dkron.dispatched_executions().await.unwrap_or_default());
+    for job in jobs.iter().filter(|job| job.last_error >= Some(since)) {
+        let mut failures = dkron.executions_or_empty(&job.name).await?;
+        failures.retain(|run| !run.success && run.ended_at().is_some());
+        let fails_by_itself = failures.iter().any(|run| run.ended_at() < Some(since));
+        runs.extend(
+            failures
+                .into_iter()
+                .filter(|run| run.ended_at() >= Some(since) && (run.lacks_result() || !fails_by_itself)),
+        );
     }
-    Ok(count)
+    // A member stays alive for some seconds after its pod.
+    let is_gone = |node: &str| {
+        let has_pod = observed.pods.iter().chain(&observed.bystanders).any(|pod| pod.metadata.name() == node);
+        let is_alive = members.iter().any(|member| member.is_alive() && member.name == node);
+        !has_pod && (!is_alive || rollouts.iter().any(|rollout| node.starts_with(&format!("{}-", rollout.name))))
+    };
+    runs.retain(|run| run.has_started() && is_gone(&run.node_name));
+    for run in &runs {
+        let (job, node) = (list_names([&*run.job_name]), list_names([&*run.node_name]));
+        writeln!(
+            io::stdout(),
+            "lost: the run of {job} from {:.0} did not succeed before {node} stopped",
+            run.started_at
+        )?;
+    }
+    Ok(runs.len())
 }

@@ -1,5 +1,7 @@
 //! Decides what to do next, from the pods alone. Does no I/O.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::owners::{Manner, Rollout};
@@ -12,6 +14,9 @@ const JOIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
 
 /// A new pod whose dkron leads is normally ready by this age.
 const READY_TIME: SignedDuration = SignedDuration::from_secs(20);
+
+/// A command removes its pod within this time of saving the jobs.
+const REMOVAL_TIME: SignedDuration = SignedDuration::from_secs(15);
 
 /// An agent that has no successor after this time will not get one.
 const CREATION_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
@@ -74,12 +79,14 @@ pub struct Node {
 pub struct Replacement {
     pub uid: String,
     pub since: Timestamp,
+    /// The pods of the agents that were members then.
+    pub agents: BTreeSet<String>,
 }
 
 impl Replacement {
-    /// Whether agents may still be on their way back. The successor of an only server knows none until it has joined again.
-    pub fn awaits_agents(&self, replicas: usize, now: Timestamp) -> bool {
-        replicas == 1 && now.duration_since(self.since) < NAME_TIMEOUT
+    /// Whether an agent may still be on its way back. The successor of an only server knows none until it has joined again.
+    pub fn awaits_agent(&self, pod: &str, replicas: usize, now: Timestamp) -> bool {
+        replicas == 1 && self.agents.contains(pod) && now.duration_since(self.since) < NAME_TIMEOUT
     }
 }
 
@@ -133,9 +140,24 @@ impl<'a> Progress<'a> {
         self.new_nodes().find(|node| !node.is_healthy && is_late(node))
     }
 
+    /// The agents, unless a server is being replaced. Nothing about them may keep its jobs from being restored.
+    fn awaited_agents(&self) -> impl Iterator<Item = &'a Node> {
+        let is_replaced = |node: &Node| self.pending.is_none_or(|it| it.uid == node.uid || it.since <= node.created_at);
+        let is_for_agent = self.pending.is_some() && !self.nodes.iter().any(|node| node.is_server && is_replaced(node));
+        self.nodes.iter().filter(move |node| is_for_agent && !node.is_server)
+    }
+
+    /// A server that a command has replaced, and that has had its time to become healthy.
+    pub fn find_late_server(&self, replaced: &BTreeSet<String>) -> Option<&'a Node> {
+        let is_late = |node: &Node| !node.is_healthy && self.now.duration_since(node.created_at) > JOIN_TIMEOUT;
+        self.nodes
+            .iter()
+            .find(|node| node.is_server && !self.is_due(node) && replaced.contains(&node.pod) && is_late(node))
+    }
+
     /// Why the rollout that the command has started cannot go on.
     pub fn find_failed_rollout(&self) -> Option<String> {
-        self.nodes.iter().filter(|_| self.pending.is_some()).find_map(|node| match &node.manner {
+        self.awaited_agents().find_map(|node| match &node.manner {
             Manner::Restart(Rollout { name, is_in_progress: true, failure: Some(cause), .. }) => {
                 Some(format!("the rollout of {name} cannot create its pod: {cause}"))
             }
@@ -171,7 +193,7 @@ impl<'a> Progress<'a> {
             _ if !has_leader => return Step::Wait("the cluster has no leader with a scheduler".into()),
             [node, ..] => return Step::Wait(format!("{} has not joined, or has not caught up", node.pod)),
         }
-        for node in self.nodes.iter().filter(|_| self.pending.is_some()) {
+        for node in self.awaited_agents() {
             if let Manner::Restart(rollout) = &node.manner
                 && rollout.is_in_progress
             {
@@ -182,8 +204,12 @@ impl<'a> Progress<'a> {
             let next = self.queue().into_iter().find(|node| !node.is_terminating);
             return next.map_or(Step::Done, |node| Step::Replace(node.pod.clone()));
         };
-        let is_early = pending.awaits_agents(self.replicas, self.now);
-        let is_away = |node: &&Node| is_early && node.is_injected && node.member.is_none();
+        if self.nodes.iter().any(is_pending) && self.now.duration_since(pending.since) < REMOVAL_TIME {
+            return Step::Wait("another command may be about to replace a pod".into());
+        }
+        let is_away = |node: &&Node| {
+            node.is_injected && node.member.is_none() && pending.awaits_agent(&node.pod, self.replicas, self.now)
+        };
         if let Some(agent) = self.nodes.iter().find(is_away) {
             return Step::Wait(format!("{} has not joined", agent.pod));
         }
@@ -222,7 +248,11 @@ mod tests {
             ..Node::default()
         };
         let nodes: Vec<_> = pods.split(' ').enumerate().map(node).collect();
-        let pending = pending.map(|index| Replacement { uid: index.to_string(), since: at(980) });
+        let pending = pending.map(|index| Replacement {
+            uid: index.to_string(),
+            since: at(980),
+            agents: nodes.iter().map(|node| node.pod.clone()).collect(),
+        });
         let replicas = if pods.matches('s').count() > 1 { 3 } else { 1 };
         Progress { direction, nodes: &nodes, replicas, pending: pending.as_ref(), now: at(1000) }.next_step()
     }
@@ -249,6 +279,15 @@ mod tests {
         assert!(matches!(next(Direction::In, "s+L ar a+nr", Some(1)), Step::Wait(_)));
         assert!(matches!(next(Direction::In, "s+nL a+?", Some(9)), Step::Wait(_)), "the agent has yet to join again");
         assert!(matches!(next(Direction::In, "s+L ax a+n a+n", Some(9)), Step::Wait(_)));
+        assert_eq!(next(Direction::Out, "snL a+r", Some(9)), Step::Compare, "the server's jobs come first");
+    }
+
+    #[test]
+    fn leaves_the_saved_jobs_to_a_command_that_has_just_saved_them() {
+        let nodes = [Node { is_server: true, is_leader: true, is_healthy: true, ..Node::default() }];
+        let (pending, now) = (Replacement::default(), Timestamp::UNIX_EPOCH);
+        let progress = Progress { direction: Direction::In, nodes: &nodes, replicas: 1, pending: Some(&pending), now };
+        assert!(matches!(progress.next_step(), Step::Wait(_)));
     }
 
     #[test]

@@ -145,7 +145,14 @@ pub fn run_that_a_rollout_ends_is_named(cluster: &Cluster) -> Result<()> {
         "sleep 7",
         &json!({"worker": "cron"}),
     )?;
+    let leader = wait_for_leader(&servers, STARTUP_TIMEOUT)?;
+    jobs::create(leader, "fails", "@every 1s", "exit 1", &json!({"worker": "cron"}))?;
+    wait_until("a failure", STARTUP_TIMEOUT, || {
+        let mut runs = jobs::Executions::new();
+        jobs::executions(leader, "fails", &mut runs).map(|()| runs.values().any(|run| run.finished).then_some(()))
+    })?;
     let output = run_until_done(&servers, "opt-in --quiet-timeout=2s")?;
+    ensure!(output.matches("the run of fails").count() < 3, "a job's own failures are counted: {output}");
     ensure!(output.contains("lost: the run of bill") && !output.contains("No lost run"), "{output}");
     Ok(())
 }

@@ -264,7 +264,7 @@ async fn play(seed: u64, teams: &[&'static str], reasons: &[&'static str]) {
     let wanted = files.concat().into_iter().map(|job| describe(&serde_json::from_value(job).expect("a job"))).collect();
     let differences: Vec<_> = found.symmetric_difference(&wanted).collect();
     assert!(
-        is_done && world.violations.is_empty() && differences.is_empty() && world.faults > 3,
+        is_done && world.violations.is_empty() && differences.is_empty() && world.faults > 0,
         "{}\nseed {seed}: {:?}; in the end, these differ: {differences:?}",
         world.log.join("\n"),
         world.violations

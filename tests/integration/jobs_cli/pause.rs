@@ -86,6 +86,16 @@ async fn a_pause_says_so_if_it_cannot_check_the_backup() {
     }
 }
 
+#[tokio::test]
+async fn a_deployment_leaves_the_pause_of_an_incident_alone() {
+    let cluster = Cluster::with_jobs(&jobs()).await;
+    cluster.ok(&["pause", "bill", "--for=3d", "--reason=it bills twice"], "").await;
+    cluster.ok(&["pause", "--all", "--for=10m", "--reason=deployment"], "").await;
+    let output = cluster.ok(&["resume", "--all"], "").await;
+    assert_eq!(cluster.summary(), "after -bill child -off");
+    assert!(output.contains("Still paused: bill") && output.contains("(it bills twice)"), "{output}");
+}
+
 /// Each case is a list of commands, and the jobs after each of them.
 #[tokio::test]
 async fn a_job_runs_again_only_when_all_of_its_pauses_have_ended() {
@@ -116,9 +126,9 @@ async fn a_job_runs_again_only_when_all_of_its_pauses_have_ended() {
         ],
         &[
             (deploy, "-a -b"),
-            ("pause --owner=team", "-a -b"),
-            ("resume --owner=team", "-a -b"),
-            ("resume --owner=team", "-a -b"),
+            ("pause --owner=default", "-a -b"),
+            ("resume --owner=default", "-a -b"),
+            ("resume --owner=default", "-a -b"),
         ],
         &[("pause a --reason=deploy", "-a b"), (deploy, "-a -b"), ("resume --all --reason=deploy", "-a b")],
         &[("pause --all --for=3d --reason=db", "-a -b"), ("pause --all", "-a -b"), ("resume --all", "-a -b")],
@@ -134,7 +144,7 @@ async fn a_job_runs_again_only_when_all_of_its_pauses_have_ended() {
     ];
     let play = async |case: &[(&str, &str)]| {
         let cluster = Cluster::with_jobs(&json!([job("b", &json!({}))])).await;
-        cluster.ok(&[&APPLY[..], &["--owner=team"]].concat(), job("a", &json!({})).to_string()).await;
+        cluster.ok(&APPLY, job("a", &json!({})).to_string()).await;
         for (command, expected) in case {
             let output = cluster.ok(&command.split(' ').collect::<Vec<_>>(), "").await;
             assert_eq!(cluster.summary(), *expected, "{command} in {case:?}");

@@ -54,7 +54,7 @@ async fn a_reverted_commit_leaves_no_job_but_one_that_a_person_has_created() {
     cluster.fails(&APPLY, file_of(&["by-hand"])).await;
     assert!(cluster.state().api.save(serde_json::from_value(job("by-hand", &json!({}))).expect("a job")));
     cluster.state().write_limit = Some(writes + 1);
-    cluster.fails(&APPLY, file_of(&["purge"])).await;
+    cluster.fails(&APPLY, json!([job("purge", &json!({})), job("report", &json!({"retries": 1}))]).to_string()).await;
     cluster.state().write_limit = None;
     assert!(cluster.run(&DIFF, family("charge", &json!({}))).await.stdout.contains("-name: purge"));
     cluster.ok(&PRUNE, family("charge", &json!({}))).await;

@@ -179,7 +179,10 @@ impl Observed {
                 || replacement.awaits_agent(&node.pod, self.set.ordinals().len(), Timestamp::now())
         });
         let may_be_joining = may_be_joining && (is_expected || starts_dkron(pod));
-        let is_own_agent = is_agent && is_recreated && (node.member.is_some() || may_be_joining);
+        // An agent leaves the cluster before its runs have ended.
+        let is_leaving =
+            node.is_terminating && self.saved.as_ref().is_some_and(|it| it.replacement.agents.contains(&node.pod));
+        let is_own_agent = is_agent && is_recreated && (node.member.is_some() || may_be_joining || is_leaving);
         // An interrupted opt-out has only labelled the StatefulSet that it still holds, so the opt-in undoes that.
         if is_in && owner.is_some_and(|set| set.metadata.has_opted_out() && !set.metadata.is_rollout_held()) {
             return;

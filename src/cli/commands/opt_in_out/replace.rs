@@ -238,7 +238,7 @@ async fn report_killed_runs(
     // dkron waits for minutes for the result from a pod whose network is gone.
     let (members, mut runs) = (dkron.members().await?, dkron.dispatched_executions().await.unwrap_or_default());
     for job in jobs.iter().filter(|job| job.last_error >= Some(since)) {
-        let mut failures = dkron.executions_or_empty(&job.name).await?;
+        let mut failures = dkron.executions_with_causes(&job.name).await?;
         failures.retain(|run| !run.success && run.ended_at().is_some());
         let fails_by_itself = failures.iter().any(|run| run.ended_at() < Some(since));
         runs.extend(

@@ -178,8 +178,8 @@ pub fn advertised_addresses(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// `import` starts `notify` through `dependent_jobs`, without being its parent. It is then paused, which `opt-out` objects to.
-pub fn link_and_pause_of_a_single_server(cluster: &Cluster) -> Result<()> {
+/// `import` starts `notify` through `dependent_jobs`, without being its parent.
+pub fn link_of_a_single_server(cluster: &Cluster) -> Result<()> {
     let servers = start_one_server(cluster)?;
     let leader = wait_for_leader(&servers, STARTUP_TIMEOUT)?;
     jobs::create(leader, "notify", IDLE_SCHEDULE, "true", &json!({}))?;
@@ -196,10 +196,18 @@ pub fn link_and_pause_of_a_single_server(cluster: &Cluster) -> Result<()> {
     };
     run_until_done(&servers, "opt-in")?;
     has_link("opt-in")?;
-    run_cli(&servers, &["jobs", "pause", "import", "--for=1h"])?.ok()?;
+    run_until_done(&servers, "opt-out")?;
+    has_link("opt-out")
+}
+
+pub fn paused_job_stops_an_opt_out(cluster: &Cluster) -> Result<()> {
+    let manifest = RUNNING_MANIFEST.replace("replicas: 3", "replicas: 1").replace("expect=3", "expect=1");
+    let servers = Servers::apply(cluster, "paused", &manifest)?;
+    servers.wait_until_healthy(1, STARTUP_TIMEOUT)?;
+    jobs::create(servers.leader_address()?, "import", IDLE_SCHEDULE, "true", &json!({}))?;
+    run_cli(&servers, &["jobs", "pause", "import"])?.ok()?;
     let error = run_cli(&servers, &["opt-out", "--yes"])?.expect_failure()?;
     ensure!(error.contains("these jobs are paused"), "{error}");
     run_cli(&servers, &["jobs", "resume", "import"])?.ok()?;
-    run_until_done(&servers, "opt-out")?;
-    has_link("opt-out")
+    run_cli(&servers, &["opt-out", "--dry-run"])?.ok().map(drop)
 }

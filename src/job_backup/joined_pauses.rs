@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::definition::JobSummary;
-use super::file::FileJob;
+use super::file::{Fields, FileJob};
 use super::managed::{Input, Wanted};
 use super::plan;
 use crate::common::job_error::JobError;
@@ -15,7 +15,7 @@ use crate::job_runs::maintenance::{Pause, Pauses, Scope};
 
 /// Returns the files with the pauses that their new and newly enabled jobs join, or `None` if there are none.
 ///
-/// Those are the pauses of all jobs, those of the `owner`, and those of a pruned job with the same settings.
+/// Those are the pauses of all jobs, those of the `owner`, and those of a pruned job with the same `executor_config`.
 ///
 /// # Errors
 /// Fails if dkron has listed something that is not a job.
@@ -23,32 +23,41 @@ pub fn add_to_files(input: &Input<'_>, wanted: &Wanted, owner: &str) -> Result<O
     let paused = input.existing.jobs.iter().filter(|job| job.has_pause);
     let mut definitions = input.existing.definitions(paused.clone());
     let is_shared = |pause: &Pause| pause.scope == Scope::All || pause.scope == Scope::Owner(owner.into());
-    let (mut shared, mut by_digest) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    let (mut shared, mut by_work) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
     for job in paused {
-        let pauses = Job::from_definition(definitions.take(job)?.get()).ok().and_then(|job| Pauses::of(&job));
+        let definition = definitions.take(job)?;
+        let pauses = Job::from_definition(definition.get()).ok().and_then(|job| Pauses::of(&job));
         for pause in pauses.iter().flat_map(Pauses::iter).cloned() {
             if is_shared(&pause) {
                 shared.entry((pause.scope.clone(), pause.reason.clone())).or_insert(pause);
             } else if wanted.pruned.contains(&*job.name) {
-                by_digest.entry(job.digest).or_default().push(pause);
+                by_work
+                    .entry(work_of(&serde_json::from_str(definition.get()).unwrap_or_default()))
+                    .or_default()
+                    .push(pause);
             }
         }
     }
     let existing = plan::by_name(&input.existing.jobs);
     // A one-off job whose time has passed must not look disabled, or it would be created again.
     let starts = |job: &JobSummary| {
-        (!job.disabled && job.only_run.or(job.repeats_from).is_none_or(|due| due > input.now))
+        (!job.disabled && job.only_run.is_none_or(|due| due > input.now))
             && existing.get(&*job.name).is_none_or(|old| old.disabled && !old.has_pause)
     };
     let mut joined = None::<Vec<FileJob>>;
     for job in
         wanted.source.jobs.iter().take(input.files.len()).filter(|job| job.invalid_field.is_none() && starts(job))
     {
-        let pauses = shared.values().chain(by_digest.get(&job.digest).into_iter().flatten());
+        let pauses = shared.values().chain(by_work.get(&work_of(&input.files[job.index].fields)).into_iter().flatten());
         let Some(pauses) = Pauses::new(pauses.cloned(), input.now) else { continue };
         let fields = &mut joined.get_or_insert_with(|| input.files.to_vec())[job.index].fields;
         fields.insert("disabled".into(), true.into());
         fields.entry("metadata").or_insert(json!({}))[PAUSE_KEY] = json!(pauses).to_string().into();
     }
     Ok(joined)
+}
+
+fn work_of(job: &Fields) -> BTreeMap<String, String> {
+    let settings = job.get("executor_config").and_then(Value::as_object).into_iter().flatten();
+    settings.map(|(key, value)| (key.clone(), value.to_string())).collect()
 }

@@ -133,7 +133,11 @@ impl Input<'_> {
         let is_removed = |name: &&str| wanted.pruned.contains(*name) && self.owned.jobs.contains(*name);
         let removed: BTreeSet<_> = plan.steps().map(|step| &*step.job.name).filter(is_removed).collect();
         let (count, total) = (removed.len(), self.owned.jobs.len());
-        if 2 * count > total || self.owned.has_separate_files { removed } else { BTreeSet::new() }
+        if 2 * count > total || (2 * count == total && count > 1) || self.owned.has_separate_files {
+            removed
+        } else {
+            BTreeSet::new()
+        }
     }
 
     pub fn plan<'a>(&'a self, wanted: &'a Wanted) -> Plan<'a> {

@@ -44,6 +44,12 @@ pub struct Owned {
 }
 
 impl Owners {
+    /// 0.9.0 puts every job that it applies into the `default` list, even one of a `named` owner.
+    pub fn new(mut default: Owned, named: BTreeMap<String, Owned>) -> Self {
+        named.values().flat_map(|owned| &owned.jobs).for_each(|job| default.remove(job));
+        Self { default, named }
+    }
+
     pub fn all(&self) -> impl Iterator<Item = (&str, &Owned)> {
         [(DEFAULT_OWNER, &self.default)].into_iter().chain(self.named.iter().map(|(name, owned)| (&**name, owned)))
     }
@@ -159,5 +165,7 @@ mod tests {
         assert_eq!(serde_json::to_string(&owners.default).unwrap(), json);
         assert_eq!(["a", "once"].map(|job| owners.find_other("payments", job, true)), [Some(DEFAULT_OWNER); 2]);
         assert_eq!(["a", "once"].map(|job| owners.find_other("payments", job, false)), [None, Some(DEFAULT_OWNER)]);
+        let payments = Owned { jobs: ["a".into()].into(), ..Owned::default() };
+        assert!(!Owners::new(owners.default, [("payments".into(), payments)].into()).default.has("a"));
     }
 }

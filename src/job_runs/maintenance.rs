@@ -59,9 +59,12 @@ pub struct Pauses {
     first: Pause,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     others: Vec<Pause>,
-    /// When the job was disabled, if the pause that did that has ended.
+    /// When the job was disabled, if that was not at the start of the first pause.
     #[serde(skip_serializing_if = "Option::is_none")]
     disabled_since: Option<Timestamp>,
+    /// The `--reason` of the last `resume` that has ended another pause of this job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended_reason: Option<String>,
 }
 
 impl Pauses {
@@ -81,25 +84,35 @@ impl Pauses {
 
     pub fn new(mut pauses: impl Iterator<Item = Pause>, since: Timestamp) -> Option<Self> {
         let first = pauses.next()?;
-        Some(Self { disabled_since: Some(since).filter(|since| *since < first.since), first, others: pauses.collect() })
+        Some(Self {
+            disabled_since: Some(since).filter(|since| *since != first.since),
+            first,
+            others: pauses.collect(),
+            ended_reason: None,
+        })
     }
 }
 
 /// The pauses of the jobs that a command has selected, by the job's name.
 pub type Selection<'a> = BTreeMap<&'a str, Option<Pauses>>;
 
-/// Adds `pause` to each job, or extends it. Without a reason, it continues the newest pause of its scope, unless that
-/// would cut that pause short.
-pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
-    let is_extended = |old: &Pause| old.reason == pause.reason || (pause.reason.is_empty() && old.until <= pause.until);
-    for old in jobs.values_mut().flatten().flat_map(|pauses| [&mut pauses.first].into_iter().chain(&mut pauses.others))
-    {
-        if old.scope == Scope::Unknown && old.until <= pause.until && is_extended(old) {
-            old.scope = pause.scope.clone();
-        }
-    }
+/// Adds `pause` to each job, or extends it. Without a reason, it continues the newest pause of its scope.
+///
+/// # Errors
+/// Returns the pause that one without a reason would cut short. It may be another person's.
+pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) -> Result<(), Pause> {
+    let mut result = Ok(());
     for_each_group(jobs, &pause.scope, |group| {
-        let extended = newest(all_pauses(group), &pause.scope).filter(|old| is_extended(old));
+        // A pause of 0.9.0 has had the same scope if it has the same jobs.
+        let may_be_same =
+            |old: &Pause| old.scope == Scope::Unknown && (pause.reason.is_empty() || old.reason == pause.reason);
+        if group.iter().all(|pauses| pauses.as_ref().is_some_and(|pauses| may_be_same(&pauses.first))) {
+            group.iter_mut().filter_map(|pauses| pauses.as_mut()).for_each(|it| it.first.scope = pause.scope.clone());
+        }
+        let extended = newest(all_pauses(group), &pause.scope).filter(|_| pause.reason.is_empty());
+        if let Some(longer) = extended.filter(|old| old.until > pause.until) {
+            result = Err(longer.clone());
+        }
         let pause = Pause { reason: extended.unwrap_or(pause).reason.clone(), ..pause.clone() };
         for pauses in group {
             let mut list: Vec<_> = pauses.iter().flat_map(Pauses::iter).cloned().collect();
@@ -110,6 +123,7 @@ pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
             **pauses = Pauses::new(list.into_iter(), pauses.as_ref().map_or(pause.since, Pauses::since));
         }
     });
+    result
 }
 
 /// Ends the pause that has this `scope` and `reason`. Without a reason, it ends the newest pause of the scope, or else
@@ -131,7 +145,8 @@ pub fn end(jobs: &mut Selection<'_>, scope: &Scope, reason: Option<&str>) {
                 pause.outlasted.extend(reason.is_none().then(|| scope.clone()));
                 pause
             });
-            **pauses = Pauses::new(left, old.since());
+            **pauses =
+                Pauses::new(left, old.since()).map(|left| Pauses { ended_reason: reason.map(Into::into), ..left });
         }
     });
 }

@@ -51,10 +51,11 @@ async fn an_owner_changes_and_selects_only_its_own_jobs() {
 
 #[tokio::test]
 async fn the_default_owner_inherits_the_list_of_0_9_0() {
-    let cluster = Cluster::with_jobs(&json!(["a", "b", "c"].map(|name| job(name, &json!({}))))).await;
-    let data = json!({"dkron.json": r#"{"jobs":["a","b"],"ephemeral":{}}"#});
+    let cluster = Cluster::with_jobs(&json!(["a", "b", "c", "d", "e"].map(|name| job(name, &json!({}))))).await;
+    let data = json!({"dkron.json": r#"{"jobs":["a","b","d","e"],"ephemeral":{}}"#});
     let record = json!({"metadata": {"resourceVersion": "0"}, "data": data});
     cluster.state().objects.stored.insert("configmaps/dkron-ha-applied-jobs".into(), record);
+    assert!(cluster.fails(&PRUNE[..4], file_of(&["a", "b"])).await.contains("pass --yes"));
     cluster.ok(&PRUNE, file_of(&["a"])).await;
     assert_eq!(cluster.summary(), "a c");
 }

@@ -96,6 +96,15 @@ async fn a_deployment_leaves_the_pause_of_an_incident_alone() {
     assert!(output.contains("Still paused: bill") && output.contains("(it bills twice)"), "{output}");
 }
 
+#[tokio::test]
+async fn a_pause_without_a_reason_neither_shortens_nor_adopts_another() {
+    let cluster = Cluster::with_jobs(&json!([paused_by_0_9_0("a", "broken"), job("b", &json!({}))])).await;
+    cluster.ok(&["pause", "--all", "--for=3d"], "").await;
+    assert!(cluster.fails(&["pause", "--all"], "").await.contains("already paused until"));
+    cluster.ok(&["resume", "--all"], "").await;
+    assert_eq!(cluster.summary(), "-a b");
+}
+
 /// Each case is a list of commands, and the jobs after each of them.
 #[tokio::test]
 async fn a_job_runs_again_only_when_all_of_its_pauses_have_ended() {
@@ -131,7 +140,12 @@ async fn a_job_runs_again_only_when_all_of_its_pauses_have_ended() {
             ("resume --owner=default", "-a -b"),
         ],
         &[("pause a --reason=deploy", "-a b"), (deploy, "-a -b"), ("resume --all --reason=deploy", "-a b")],
-        &[("pause --all --for=3d --reason=db", "-a -b"), ("pause --all", "-a -b"), ("resume --all", "-a -b")],
+        &[
+            ("pause a", "-a b"),
+            (deploy, "-a -b"),
+            ("resume --all --reason=deploy", "-a b"),
+            ("resume --all --reason=deploy", "-a b"),
+        ],
         &[
             ("pause --all", "-a -b"),
             (deploy, "-a -b"),
@@ -168,15 +182,23 @@ async fn resume_counts_the_due_runs_of_a_pause_of_0_9_0_and_never_guesses_betwee
     assert!(cluster.fails(&["resume", "a", "--reason=z"], "").await.contains("no pause was begun with"));
     let output = cluster.ok(&["resume", "a"], "").await;
     assert!(output.contains("Due in the pause: 3 runs of 1 job.") && output.contains("run --missed a -n"), "{output}");
+    cluster.ok(&["resume", "--all"], "").await;
+    assert_eq!(cluster.summary(), "a b");
+}
+
+#[tokio::test]
+async fn a_pause_of_all_jobs_by_0_9_0_can_be_extended() {
+    let cluster = Cluster::with_jobs(&json!([paused_by_0_9_0("a", "x"), paused_by_0_9_0("b", "x")])).await;
     cluster.ok(&["pause", "--all"], "").await;
     cluster.ok(&["resume", "--all"], "").await;
-    assert_eq!(cluster.summary(), "a b", "the pause of 0.9.0 was extended");
+    assert_eq!(cluster.summary(), "a b");
 }
 
 #[tokio::test]
 async fn an_apply_starts_no_job_in_a_pause() {
     let cluster = Cluster::with_jobs(&json!([])).await;
-    let file = |name, is_off: bool| json!([job(name, &json!({"retries": 1})), job("b", &json!({"disabled": is_off}))]);
+    let file =
+        |name, is_off: bool| json!([job(name, &json!({"displayname": name})), job("b", &json!({"disabled": is_off}))]);
     cluster.ok(&PRUNE, file("a", true).to_string()).await;
     cluster.ok(&["pause", "a"], "").await;
     cluster.ok(&PRUNE, file("renamed", true).to_string()).await;

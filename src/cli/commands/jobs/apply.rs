@@ -197,5 +197,8 @@ fn print_plan(checked: &Checked<'_>, suffix: &str) -> io::Result<()> {
     let unchanged = input.files.iter().filter(|job| !verbs.contains_key(job.text("name"))).count();
     writeln!(io::stdout(), "{} changed, {unchanged} unchanged{suffix}", verbs.len())?;
     let joined = plan.saves.iter().flatten().filter(|step| step.job.has_pause).map(|step| &*step.job.name);
-    note(joined, "paused like the jobs around it, until `dkron-ha jobs resume`")
+    note(joined, "paused like the jobs around it, until `dkron-ha jobs resume`")?;
+    let has_pause = input.existing.jobs.iter().any(|job| job.has_pause);
+    let new = plan.steps().filter(|step| has_pause && step.action == Action::Create && !step.job.disabled);
+    note(new.map(|step| &*step.job.name), "not part of the current pause; `dkron-ha jobs pause` adds a job to it")
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
@@ -67,7 +67,7 @@ impl PauseTarget {
                 selected.iter().copied().filter(is_due).partition(|job| allows_pause(job));
             let jobs = read_definitions(&listed, &pausable)?;
             let mut pauses = pauses_of(&jobs);
-            maintenance::begin(&mut pauses, &pause);
+            maintenance::begin(&mut pauses, &pause).map_err(|longer| refuse_to_shorten(&longer))?;
             let saved = save(writer, &listed, &pauses).await?;
             let count = count_of(saved.len(), "job");
             writeln!(io::stdout(), "paused {count}; an alert fires unless you resume by {:.0}", pause.until)?;
@@ -130,10 +130,13 @@ impl PauseTarget {
             writeln!(io::stdout(), "Still paused: {group}")?;
         }
         // A repeated command finds only the pauses that it has left alone before.
-        let is_known = |pause: &Pause| pause.outlasted.contains(&scope);
+        let is_known = |pauses: Pauses| match self.reason() {
+            Some(reason) => pauses.ended_reason == Some(reason),
+            None => pauses.iter().all(|pause| pause.outlasted.contains(&scope)),
+        };
         let advice = "to end one of these pauses, select its jobs as `pause` did, and pass its --reason, or --reason '' if it has none";
         ensure!(
-            !changed.is_empty() || remaining.clone().all(|(_, pauses)| pauses.iter().all(is_known)),
+            !changed.is_empty() || remaining.clone().all(|(_, pauses)| is_known(pauses)),
             "no pause was begun with these arguments; {advice}"
         );
         remaining.take(1).try_for_each(|_| writeln!(io::stderr(), "Note: {advice}"))?;
@@ -193,6 +196,14 @@ impl PauseTarget {
             sleep(RUN_DELAY).await;
         }
     }
+}
+
+fn refuse_to_shorten(Pause { until, reason, .. }: &Pause) -> anyhow::Error {
+    let reason = excerpt(reason, MAX_REASON_BYTES);
+    anyhow!(
+        "these jobs are already paused until {until:.0}, with the reason \"{reason}\", so nothing was changed; pass another \
+         --reason for a pause of your own, or a longer --for to extend that one"
+    )
 }
 
 fn allows_pause(job: &JobSummary) -> bool {

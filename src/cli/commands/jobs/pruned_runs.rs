@@ -41,7 +41,7 @@ pub async fn stop(
         (!job.disabled && matches!(job.mark, None | Some(Mark::Overridden)) && !removed.contains(&*job.parent))
             && job.repeats_from.is_none_or(|due| due > input.now)
     };
-    let (began, mut was_idle, mut has_told, mut repeats) = (Instant::now(), false, false, 0);
+    let (mut began, mut was_idle, mut has_told, mut repeats) = (Instant::now(), false, false, 0);
     let mut relisted = None;
     while !removed.is_empty() {
         let listed = relisted.as_ref().unwrap_or(input.existing);
@@ -56,7 +56,11 @@ pub async fn stop(
             }
             let busy = families.iter().copied().filter(|job| running.jobs.contains(&*job.name));
             let parents = plan::find_ancestors(busy, &plan::by_name(families.iter().copied()));
-            enabled.retain(|job| running.jobs.contains(&*job.name) || parents.contains_key(&*job.name));
+            let is_busy = |job: &&JobSummary| running.jobs.contains(&*job.name) || parents.contains_key(&*job.name);
+            // Once a further family has started, all are disabled, or their runs could follow each other for ever.
+            if stopped.is_empty() || !enabled.iter().any(is_busy) {
+                enabled.retain(is_busy);
+            }
         }
         let is_idle = running.is_none() && enabled.is_empty();
         if is_idle && was_idle {
@@ -68,6 +72,7 @@ pub async fn stop(
         } else {
             repeats += usize::from(enabled.iter().any(|job| stopped.contains_key(&job.name)));
             ensure!(repeats < MAX_SAVES, "cannot keep {} disabled", list_names(enabled.iter().map(|job| &*job.name)));
+            began = Instant::now();
             stopped.extend(enabled.iter().map(|job| (job.name.clone(), Timestamp::now())));
             let phases = plan::change_marks(&listed.jobs, &enabled, |_| Some(Mark::Applying));
             report_rejected(&writer.apply_all(&phases, listed).await?)?;
@@ -91,5 +96,8 @@ pub async fn report_skipped(leader: &Leader<'_>, source: &JobSource, stopped: &S
         let due = Schedule::of(&job, &zones).ok().and_then(|schedule| schedule.next_after(stopped[&job.name]));
         skipped.extend(due.is_some_and(|due| due < now && job.is_active_at(due)).then_some(&*summary.name));
     }
-    Ok(note(skipped.into_iter(), "was due while this apply kept it from running; `dkron-ha jobs run` starts it")?)
+    Ok(note(
+        skipped.into_iter(),
+        "was due while this apply kept it from running; if that run is still needed, see `dkron-ha jobs run`",
+    )?)
 }

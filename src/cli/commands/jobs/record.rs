@@ -29,10 +29,8 @@ impl Record {
         let ConfigMap { metadata, data, .. } = stored.unwrap_or_default();
         let (data, [default, named]) = (data.unwrap_or_default(), keys(cluster));
         let json = |key| data.get(key).map_or("{}", String::as_str);
-        let owners = Owners {
-            default: serde_json::from_str(json(&default)).with_context(context)?,
-            named: serde_json::from_str(json(&named)).with_context(context)?,
-        };
+        let default = serde_json::from_str(json(&default)).with_context(context)?;
+        let owners = Owners::new(default, serde_json::from_str(json(&named)).with_context(context)?);
         Ok(Self {
             client: client.clone(),
             cluster: cluster.into(),

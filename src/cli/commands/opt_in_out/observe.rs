@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, bail};
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::{Container, Namespace, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Client, ResourceExt as _};
 use serde::de::IgnoredAny;
@@ -283,9 +283,11 @@ impl Observed {
 
 /// Whether its manifest shows that the pod runs an agent.
 fn starts_dkron(pod: &Pod) -> bool {
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let mut words = containers.flat_map(|container| container.command.iter().chain(&container.args).flatten());
-    words.any(|word| word.contains(AGENT_SUBCOMMAND))
+    pod.spec.iter().flat_map(|spec| &spec.containers).any(starts_agent)
+}
+
+pub fn starts_agent(container: &Container) -> bool {
+    container.command.iter().chain(&container.args).flatten().any(|word| word.contains(AGENT_SUBCOMMAND))
 }
 
 fn describe(pod: &Pod, owner: Option<&StatefulSet>, member: Option<&Member>) -> Node {

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use futures_util::future::join_all;
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::observe::Observed;
+use super::observe::{Observed, starts_agent};
 use super::owners::Manner;
 use super::steps::Direction;
 use super::{POLL_INTERVAL, quiet_moment, removal};
@@ -133,9 +133,9 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
 
 /// dkron's own container is left out, because its probe may only pass on the leader.
 fn describe_broken_container(pod: &Pod) -> Option<String> {
-    let statuses = pod.status.as_ref()?.container_statuses.as_deref().filter(|statuses| statuses.len() > 1)?;
-    let is_dkron = |status: &ContainerStatus| status.name.contains("dkron") || status.image.contains("dkron");
-    let broken = statuses.iter().find(|status| !status.ready && !is_dkron(status))?;
+    let dkron = pod.spec.as_ref()?.containers.iter().find(|container| starts_agent(container))?;
+    let broken =
+        pod.status.as_ref()?.container_statuses.iter().flatten().find(|it| !it.ready && it.name != dkron.name)?;
     let cause = pod.obstacles().find_map(Obstacle::describe_if_unusual).map(|cause| format!(" ({cause})"));
     let (container, pod, cause) = (&broken.name, pod.metadata.name(), cause.unwrap_or_default());
     Some(printable(&format!(

@@ -78,7 +78,7 @@ pub fn one_rejected_job_among_many(cluster: &Cluster) -> Result<()> {
 
 /// The pod is never ready, because the image of a second container is missing.
 pub fn server_with_a_broken_container(cluster: &Cluster) -> Result<()> {
-    let broken = "      - {name: exporter, image: example.test/missing:1, imagePullPolicy: Never}\n";
+    let broken = "      - {name: dkron-exporter, image: example.test/missing:1, imagePullPolicy: Never}\n";
     let servers = start_plain(cluster, &(RUNNING_MANIFEST.replace("expect=3", "expect=1") + broken), 1)?;
     create_idle_jobs(wait_for_leader(&servers, STARTUP_TIMEOUT)?)?;
     let error = run_cli(&servers, &["opt-in", "--yes"])?.expect_failure()?;

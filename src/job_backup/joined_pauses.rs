@@ -23,18 +23,17 @@ pub fn add_to_files(input: &Input<'_>, wanted: &Wanted, owner: &str) -> Result<O
     let paused = input.existing.jobs.iter().filter(|job| job.has_pause);
     let mut definitions = input.existing.definitions(paused.clone());
     let is_shared = |pause: &Pause| pause.scope == Scope::All || pause.scope == Scope::Owner(owner.into());
-    let (mut shared, mut by_work) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    let (mut shared, mut by_work) = (BTreeMap::new(), BTreeMap::<_, BTreeMap<_, _>>::new());
     for job in paused {
         let definition = definitions.take(job)?;
         let pauses = Job::from_definition(definition.get()).ok().and_then(|job| Pauses::of(&job));
         for pause in pauses.iter().flat_map(Pauses::iter).cloned() {
+            let identity = (pause.scope.clone(), pause.reason.clone());
             if is_shared(&pause) {
-                shared.entry((pause.scope.clone(), pause.reason.clone())).or_insert(pause);
+                shared.insert(identity, pause);
             } else if wanted.pruned.contains(&*job.name) {
-                by_work
-                    .entry(work_of(&serde_json::from_str(definition.get()).unwrap_or_default()))
-                    .or_default()
-                    .push(pause);
+                let work = work_of(&serde_json::from_str(definition.get()).unwrap_or_default());
+                by_work.entry(work).or_default().insert(identity, pause);
             }
         }
     }
@@ -48,7 +47,8 @@ pub fn add_to_files(input: &Input<'_>, wanted: &Wanted, owner: &str) -> Result<O
     for job in
         wanted.source.jobs.iter().take(input.files.len()).filter(|job| job.invalid_field.is_none() && starts(job))
     {
-        let pauses = shared.values().chain(by_work.get(&work_of(&input.files[job.index].fields)).into_iter().flatten());
+        let inherited = by_work.get(&work_of(&input.files[job.index].fields));
+        let pauses = shared.values().chain(inherited.into_iter().flat_map(BTreeMap::values));
         let Some(pauses) = Pauses::new(pauses.cloned(), input.now) else { continue };
         let fields = &mut joined.get_or_insert_with(|| input.files.to_vec())[job.index].fields;
         fields.insert("disabled".into(), true.into());

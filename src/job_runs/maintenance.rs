@@ -40,7 +40,8 @@ pub struct Pause {
     pub reason: String,
     pub since: Timestamp,
     pub scope: Scope,
-    /// The scopes of the `resume` commands without a reason that have ended another pause instead. Repeating one must not end this pause.
+    /// The scopes of the `resume` commands without a reason that have ended another pause instead. Repeating one
+    /// must not end this pause.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub outlasted: BTreeSet<Scope>,
 }

@@ -97,24 +97,27 @@ impl Pauses {
 /// The pauses of the jobs that a command has selected, by the job's name.
 pub type Selection<'a> = BTreeMap<&'a str, Option<Pauses>>;
 
-/// Adds `pause` to each job, or extends it. Without a reason, it continues the newest pause of its scope.
+/// Adds `pause` to each job, or extends it.
 ///
-/// # Errors
-/// Returns the pause that one without a reason would cut short. It may be another person's.
-pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) -> Result<(), Pause> {
-    let mut result = Ok(());
+/// Without a reason, it continues the newest pause of its scope. If it would cut that one short, it gets a reason of its own
+/// instead, because the longer pause may be another person's.
+pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
+    let is_continued = |old: &Pause| {
+        (old.scope == Scope::Unknown && old.until <= pause.until)
+            && (pause.reason.is_empty() || old.reason == pause.reason)
+    };
+    // A pause of 0.9.0 that every job has was one of all jobs.
+    if pause.scope == Scope::All
+        && jobs.values().all(|pauses| pauses.as_ref().is_some_and(|it| is_continued(&it.first)))
+    {
+        jobs.values_mut().flatten().for_each(|pauses| pauses.first.scope = Scope::All);
+    }
     for_each_group(jobs, &pause.scope, |group| {
-        // A pause of 0.9.0 has had the same scope if it has the same jobs.
-        let may_be_same =
-            |old: &Pause| old.scope == Scope::Unknown && (pause.reason.is_empty() || old.reason == pause.reason);
-        if group.iter().all(|pauses| pauses.as_ref().is_some_and(|pauses| may_be_same(&pauses.first))) {
-            group.iter_mut().filter_map(|pauses| pauses.as_mut()).for_each(|it| it.first.scope = pause.scope.clone());
-        }
-        let extended = newest(all_pauses(group), &pause.scope).filter(|_| pause.reason.is_empty());
-        if let Some(longer) = extended.filter(|old| old.until > pause.until) {
-            result = Err(longer.clone());
-        }
-        let pause = Pause { reason: extended.unwrap_or(pause).reason.clone(), ..pause.clone() };
+        let reason = match newest(all_pauses(group), &pause.scope).filter(|_| pause.reason.is_empty()) {
+            Some(longer) if longer.until > pause.until => format!("begun at {:.0}", pause.since),
+            continued => continued.unwrap_or(pause).reason.clone(),
+        };
+        let pause = Pause { reason, ..pause.clone() };
         for pauses in group {
             let mut list: Vec<_> = pauses.iter().flat_map(Pauses::iter).cloned().collect();
             match list.iter_mut().find(|other| other.is_same(&pause)) {
@@ -124,7 +127,6 @@ pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) -> Result<(), Pause> {
             **pauses = Pauses::new(list.into_iter(), pauses.as_ref().map_or(pause.since, Pauses::since));
         }
     });
-    result
 }
 
 /// Ends the pause that has this `scope` and `reason`. Without a reason, it ends the newest pause of the scope, or else

@@ -100,8 +100,12 @@ async fn a_deployment_leaves_the_pause_of_an_incident_alone() {
 async fn a_pause_without_a_reason_neither_shortens_nor_adopts_another() {
     let cluster = Cluster::with_jobs(&json!([paused_by_0_9_0("a", "broken"), job("b", &json!({}))])).await;
     cluster.ok(&["pause", "--all", "--for=3d"], "").await;
-    assert!(cluster.fails(&["pause", "--all"], "").await.contains("already paused until"));
+    assert!(cluster.ok(&["pause", "--all"], "").await.contains("has the reason \"begun at"));
     cluster.ok(&["resume", "--all"], "").await;
+    assert_eq!(cluster.summary(), "-a -b");
+    for command in [&["resume", "--all", "--reason="][..], &["pause", "a"], &["resume", "a"]] {
+        cluster.ok(command, "").await;
+    }
     assert_eq!(cluster.summary(), "-a b");
 }
 

@@ -144,3 +144,11 @@ async fn a_wait_that_fails_keeps_only_the_running_job_from_starting_and_names_it
     assert!(error.contains("\nbusy: was due while"), "{error}");
     assert_eq!(cluster.summary(), "busy idle");
 }
+
+#[tokio::test]
+async fn a_new_job_that_was_due_during_the_prune_is_named() {
+    let cluster = Cluster::with_jobs(&json!([])).await;
+    cluster.ok(&PRUNE, file_of(&["old"])).await;
+    let output = cluster.run(&PRUNE, job("fresh", &json!({"schedule": "* * * * * *"})).to_string()).await;
+    assert!(output.code == 0 && output.stderr.contains("fresh: was due while"), "{output:?}");
+}

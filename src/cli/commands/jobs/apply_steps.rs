@@ -28,7 +28,6 @@ use crate::job_backup::owners::{Owned, Owners};
 use crate::job_backup::plan::{self, Action, Plan};
 use crate::job_backup::restore;
 use crate::job_backup::source::JobSource;
-use crate::job_runs::schedule::is_one_off;
 
 const UNFINISHED: &str = "the apply is unfinished, and may have left jobs disabled; repeat it";
 
@@ -79,14 +78,7 @@ impl Transaction<'_> {
         };
         let (completed, ()) = tokio::join!(complete, event::publish_changes(self.writer.dkron, checked));
         completed.context(UNFINISHED)?;
-        if !stopped.is_empty() && plan.jobs_to(Action::Create).next().is_some() {
-            // A renamed job is reported under its old name, which may have run for a part of the wait.
-            let once = input.files.iter().filter(|job| is_one_off(job.text("schedule"))).map(|job| job.text("name"));
-            let created: BTreeSet<_> = plan.jobs_to(Action::Create).collect();
-            let delayed = once.filter(|name| created.contains(name)).map(|name| (name.into(), input.now)).collect();
-            pruned_runs::report_skipped(self.writer.dkron, input.existing, &stopped).await?;
-            pruned_runs::report_skipped(self.writer.dkron, &wanted.source, &delayed).await?;
-        }
+        pruned_runs::report_delay(self.writer.dkron, checked, &stopped).await?;
         self.forget_deleted(checked, committed).await
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
@@ -67,7 +67,7 @@ impl PauseTarget {
                 selected.iter().copied().filter(is_due).partition(|job| allows_pause(job));
             let jobs = read_definitions(&listed, &pausable)?;
             let mut pauses = pauses_of(&jobs);
-            maintenance::begin(&mut pauses, &pause).map_err(|longer| refuse_to_shorten(&longer))?;
+            maintenance::begin(&mut pauses, &pause);
             let saved = save(writer, &listed, &pauses).await?;
             let count = count_of(saved.len(), "job");
             writeln!(io::stdout(), "paused {count}; an alert fires unless you resume by {:.0}", pause.until)?;
@@ -76,7 +76,7 @@ impl PauseTarget {
             if let Some(Pause { reason, .. }) = reasons.min() {
                 writeln!(
                     io::stdout(),
-                    "this extends the pause ({}); to begin another, pass a --reason",
+                    "these jobs were already paused; this pause has the reason \"{}\"",
                     excerpt(reason, MAX_REASON_BYTES)
                 )?;
             }
@@ -196,14 +196,6 @@ impl PauseTarget {
             sleep(RUN_DELAY).await;
         }
     }
-}
-
-fn refuse_to_shorten(Pause { until, reason, .. }: &Pause) -> anyhow::Error {
-    let reason = excerpt(reason, MAX_REASON_BYTES);
-    anyhow!(
-        "these jobs are already paused until {until:.0}, with the reason \"{reason}\", so nothing was changed; pass another \
-         --reason for a pause of your own, or a longer --for to extend that one"
-    )
 }
 
 fn allows_pause(job: &JobSummary) -> bool {

@@ -16,7 +16,7 @@ use crate::job_backup::apply::Writer;
 use crate::job_backup::definition::JobSummary;
 use crate::job_backup::managed::Checked;
 use crate::job_backup::pause::Mark;
-use crate::job_backup::plan;
+use crate::job_backup::plan::{self, Action};
 use crate::job_backup::source::JobSource;
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::zones::Zones;
@@ -80,6 +80,26 @@ pub async fn stop(
         relisted = Some(list_settled(writer.dkron).await?);
     }
     Ok(())
+}
+
+/// Names the jobs that may have skipped a run in an apply that has succeeded.
+pub async fn report_delay(leader: &Leader<'_>, checked: &Checked<'_>, stopped: &Stopped) -> anyhow::Result<()> {
+    let Checked { input, wanted, plan, .. } = checked;
+    let left = input.existing.jobs.iter().filter(|job| job.mark == Some(Mark::Applying) && input.owned.has(&job.name));
+    note(
+        left.map(|job| &*job.name),
+        "was left disabled by an earlier apply, and has skipped any run that was due since",
+    )?;
+    let created: Vec<_> = plan.steps().filter(|step| step.action == Action::Create).map(|step| step.job).collect();
+    if stopped.is_empty() || created.is_empty() {
+        return Ok(());
+    }
+    // A job that was only renamed is reported under its old name, which may have run for a part of the wait.
+    let pruned = input.existing.jobs.iter().filter(|job| wanted.pruned.contains(&*job.name));
+    let renamed: BTreeSet<_> = pruned.map(|job| job.digest).collect();
+    let new = created.into_iter().filter(|job| !renamed.contains(&job.digest));
+    report_skipped(leader, input.existing, stopped).await?;
+    report_skipped(leader, &wanted.source, &new.map(|job| (job.name.clone(), input.now)).collect()).await
 }
 
 /// Names those of the `stopped` jobs of `source` that have been due meanwhile. The audit ignores a disabled job.

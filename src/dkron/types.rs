@@ -17,6 +17,7 @@ use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY, annotation};
 
 /// The [mark](Job::restore_mark) of a job that [awaits a result](Job::awaits_result).
 const AWAITING_RESULT: &str = "awaiting-result";
+const HELD: &str = "held";
 
 /// The timeout of the executors `http` and `grpc`, if a job sets none.
 const DEFAULT_TIMEOUT_SECONDS: u32 = 30;
@@ -177,6 +178,11 @@ impl Job {
     /// Whether the sidecar has disabled the job, because an earlier run that dkron overlooks may be alive.
     pub fn awaits_result(&self) -> bool {
         self.restore_mark() == Some(AWAITING_RESULT)
+    }
+
+    /// Whether a restore has disabled the job, which was enabled in the backup, until a person decides.
+    pub fn is_held(&self) -> bool {
+        self.disabled && self.restore_mark() == Some(HELD)
     }
 
     /// Whether dkron may choose a node with these tags, if it is in the leader's region.

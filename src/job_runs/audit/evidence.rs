@@ -89,6 +89,8 @@ pub(super) struct JobFacts {
     pub may_follow_old_result: bool,
     /// The run is the retry of an attempt that dkron may only have closed because of its age.
     pub may_follow_stale_attempt: bool,
+    /// A restore has left the job disabled. Its owner may have deleted it, or a scheduler without heartbeats may have run it.
+    pub is_held: bool,
     /// The cluster's records come from a backup, and would not show this run.
     pub is_restored: bool,
 }

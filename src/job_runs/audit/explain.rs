@@ -76,6 +76,7 @@ fn find_doubt(evidence: &Evidence, cause: Cause) -> Doubt {
     let may_be_edited = job.next.is_none_or(|next| next >= times.due) && !job.may_lack_timer;
     match (job.first_seen_after, job.disagreement) {
         _ if job.is_restored => Doubt::Restored,
+        _ if job.is_held => Doubt::Held,
         _ if executions.were_lost && (job.forbids_overlap || find_proof(evidence).is_none()) => Doubt::DisksLost,
         _ if *start == StartSign::Possible => Doubt::ResultLost,
         _ if !executions.are_known && executions.has_read_failed => Doubt::ReadFailed,

@@ -20,6 +20,9 @@ use crate::job_runs::trace::{CONNECT_TIMEOUT, Trace, Tracer, would_receivers_hav
 /// If a new job is due again within this time, a due time before it was first seen is not worth an entry.
 const FREQUENT_PERIOD: SignedDuration = SignedDuration::from_mins(10);
 
+/// The audit has read the jobs within this time of a restore.
+const RESTORED_LIST_DELAY: SignedDuration = SignedDuration::from_secs(20);
+
 /// At a change of leader, dkron 4.1 records an unfinished execution of this age as failed, and starts no retry.
 const STALE_AGE: SignedDuration = SignedDuration::from_hours(4);
 
@@ -125,7 +128,10 @@ impl RunSources<'_> {
         let has_existed =
             trigger == Trigger::Retry || self.was_attempted() || (mark.predates_gap && self.had_no_scheduler);
         let first_seen = mark.known_since.filter(|since| at <= *since && !has_existed);
-        let is_frequent = || schedule.next_after(at).is_some_and(|next| next < at + FREQUENT_PERIOD);
+        // A job in the first list after the loss of the disks has probably come from the backup.
+        let is_restored =
+            self.gap().is_some_and(|gap| gap.is_history_lost && first_seen < Some(gap.end + RESTORED_LIST_DELAY));
+        let is_frequent = || !is_restored && schedule.next_after(at).is_some_and(|next| next < at + FREQUENT_PERIOD);
         let is_too_late = mark.never_runs == Some(NeverRuns::CreatedTooLate);
         let is_stale = |failed: &Execution| at.duration_since(failed.started_at) >= STALE_AGE;
         let is_disagreement = |doubt: &Doubt| matches!(doubt, Doubt::DkronDisagrees | Doubt::Other);
@@ -137,6 +143,7 @@ impl RunSources<'_> {
                 _ if mark.resumed_by >= Some(at) => PauseSign::Possible,
                 _ => PauseSign::None,
             },
+            is_held: job.is_held(),
             is_periodic: period.is_some(),
             first_seen_after: first_seen.map(|since| since.duration_since(at)),
             is_too_new: first_seen.is_some() && (trigger == Trigger::Parent || is_too_late || is_frequent()),

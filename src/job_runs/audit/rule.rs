@@ -25,7 +25,8 @@ pub(super) fn judge(evidence: &Evidence) -> Verdict {
     if evidence.start == StartSign::Certain {
         return Verdict::Started;
     }
-    if evidence.job.is_too_new || was_rightly_skipped(evidence) {
+    let was_disabled = evidence.job.is_held && !evidence.scheduler.is_in_gap;
+    if evidence.job.is_too_new || was_disabled || was_rightly_skipped(evidence) {
         return Verdict::NotDue;
     }
     match find_proof(evidence) {
@@ -79,6 +80,7 @@ fn was_certainly_due(Evidence { job, scheduler, executions, obstacle, .. }: &Evi
         || (job.forbids_overlap && executions.were_lost && !scheduler.is_in_gap);
     job.first_seen_after.is_none()
         && job.disagreement.is_none()
+        && !job.is_held
         && !(job.is_restored || job.may_follow_old_result || job.may_follow_stale_attempt || may_have_overlapped)
 }
 

@@ -32,7 +32,8 @@ fn awaits_executions(Evidence { start, obstacle, executions, times, .. }: &Evide
     let waited_since = |time| times.now.duration_since(times.resumed_at.into_iter().fold(time, Timestamp::max));
     let is_new_leader = times.scheduler_start.is_some_and(|start| times.now < start + FIRST_SEARCH_TIME);
     let lacks_result = *start == StartSign::Possible || *obstacle == Some(Obstacle::Unexamined);
-    (lacks_result && (waited_since(times.due) < RESULT_TIMEOUT || is_new_leader))
+    // A result that was lost with the disks never arrives, and the wait would hold back the job's later misses.
+    (lacks_result && !executions.were_lost && (waited_since(times.due) < RESULT_TIMEOUT || is_new_leader))
         || (!executions.are_known && waited_since(times.unread_since) < READ_TIMEOUT)
 }
 

@@ -145,9 +145,10 @@ impl Auditor {
         }
     }
 
-    /// Whether a restore has disabled a one-off job that may have run, and that run has yet to be decided.
+    /// Whether a restore has held the job, or has disabled it as a one-off job that may have run, and its runs in the
+    /// outage have yet to be decided.
     fn is_held(&self, job: &Job, jobs: &Jobs) -> bool {
-        job.ephemeral && self.report.gaps.last().is_some_and(|gap| gap.is_history_lost) && {
+        (job.ephemeral || job.is_held()) && self.report.gaps.last().is_some_and(|gap| gap.is_history_lost) && {
             let Previous { mark, change, .. } = self.previous(job, jobs);
             change != Some(Change::New) && (!self.rounds.has_begun || mark.checked_until.is_some())
         }

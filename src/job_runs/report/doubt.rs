@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 pub enum Doubt {
     NoCause,
     DisksLost,
+    Held,
     Restored,
     HistoryErased,
     ErasedSince,
@@ -53,6 +54,7 @@ impl Doubt {
     pub fn text(self) -> &'static str {
         match self {
             Self::NoCause => "it has no execution, but nothing was seen that would have kept it from starting",
+            Self::Held => "the job was restored from a backup that may be out of date, and the executions were lost",
             Self::DisksLost => {
                 "it was due just before the servers stopped, and the latest executions were lost with the disks or by \
                  restoring them"

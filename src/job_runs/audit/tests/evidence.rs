@@ -408,3 +408,25 @@ fn another_jobs_result_shows_that_a_scheduler_has_outlived_its_heartbeats() {
     };
     assert_eq!([result(5), result(51)], ["1 50-50 NoScheduler", "1 50-50 LogMissing"]);
 }
+
+#[test]
+fn a_result_that_was_lost_with_the_disks_does_not_hold_back_the_outage() {
+    let gaps = vec![Gap { is_history_lost: true, ..gap(15, 90) }];
+    let case = Case { gaps, until: 90, now: 100, ..Case::new(job("*/20 * * * * *"), []) };
+    assert_eq!(case.logged("as", &[(20, Received)]).result(), "1 20-20 DisksLost, 3 40-80 NoScheduler");
+}
+
+#[test]
+fn a_frequent_job_that_only_the_backup_knew_is_listed_for_the_outage() {
+    let gaps = vec![Gap { is_history_lost: true, ..gap(-30, 90) }];
+    let case = Case { gaps, until: 90, now: 100, change: Some(Change::New), ..Case::new(job("*/20 * * * * *"), []) };
+    assert_eq!(case.check().misses.iter().map(|miss| miss.runs).sum::<usize>(), 4);
+}
+
+#[test]
+fn a_held_job_is_listed_for_the_outage_alone_and_is_never_caught_up() {
+    let definition = r#"{"name": "job", "schedule": "*/20 * * * * *", "disabled": true,
+        "metadata": {"dkron-ha.io/restore": "held"}}"#;
+    let gaps = vec![Gap { is_history_lost: true, ..gap(-30, 70) }];
+    assert_eq!(Case { gaps, ..Case::new(Job::from_definition(definition).unwrap(), []) }.result(), "3 20-60 Held");
+}

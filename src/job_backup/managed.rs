@@ -194,8 +194,11 @@ impl Checked<'_> {
     }
 }
 
+pub const RETIRED_NOTE: &str =
+    "stays as a disabled job, because deleting it would make dkron erase the executions of another";
+
 /// dkron erases the executions of `report-12` when it deletes `report-1`. It also keeps a parent as long as its child.
-fn find_retired(pruned: &[&JobSummary], staying: &[&JobSummary]) -> BTreeMap<String, String> {
+pub fn find_retired(pruned: &[&JobSummary], staying: &[&JobSummary]) -> BTreeMap<String, String> {
     let staying: BTreeSet<_> = staying.iter().map(|job| &*job.name).collect();
     let pruned: BTreeMap<_, _> = pruned.iter().map(|job| (&*job.name, *job)).collect();
     let mut retired = BTreeMap::new();

@@ -101,6 +101,15 @@ async fn the_files_enable_their_held_jobs_unless_those_are_paused() {
 }
 
 #[tokio::test]
+async fn a_discard_only_disables_a_job_whose_deletion_would_erase_the_history_of_another() {
+    let held = |name| job(name, &json!({"disabled": true, "metadata": {"dkron-ha.io/restore": "held"}}));
+    let cluster = Cluster::with_jobs(&json!([held("mail"), held("report-1"), job("report-12", &json!({}))])).await;
+    cluster.ok(&["restore", "--discard"], "").await;
+    cluster.ok(&["restore", "--enable"], "").await;
+    assert_eq!(cluster.summary(), "-report-1 report-12");
+}
+
+#[tokio::test]
 async fn a_renamed_job_waits_for_the_run_of_its_old_name_and_of_its_child() {
     let (cluster, renamed) = (start().await, family("bill", &json!({})));
     for running in ["charge", "mail"] {

@@ -23,7 +23,7 @@ use crate::common::text::list_names;
 use crate::job_backup::apply::Writer;
 use crate::job_backup::definition::JobSummary;
 use crate::job_backup::file::FileJob;
-use crate::job_backup::managed::{Checked, Input, Wanted, find_owned};
+use crate::job_backup::managed::{Checked, Input, RETIRED_NOTE, Wanted, find_owned};
 use crate::job_backup::owners::{Owned, Owners};
 use crate::job_backup::plan::{self, Action, Plan};
 use crate::job_backup::restore;
@@ -140,7 +140,7 @@ impl Transaction<'_> {
         let created = checked.plan.jobs_to(Action::Create);
         let (mut kept, deleted): (BTreeSet<_>, BTreeSet<_>) = created.partition(|name| existing.contains_key(name));
         let retired = kept.iter().copied().filter(|name| wanted.retired.contains_key(*name));
-        note(retired, "stays as a disabled job, because deleting it would make dkron erase the executions of another")?;
+        note(retired, RETIRED_NOTE)?;
         if !self.has_left_backup(&deleted).await? {
             kept.extend(deleted);
         }

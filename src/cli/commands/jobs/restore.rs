@@ -15,9 +15,9 @@ use crate::common::text::{count_of, list_names};
 use crate::job_backup::check::check_keys;
 use crate::job_backup::definition::JobSummary;
 use crate::job_backup::file::{self, FileJob};
+use crate::job_backup::managed::{RETIRED_NOTE, find_retired};
 use crate::job_backup::pause::Mark;
-use crate::job_backup::plan::Origin;
-use crate::job_backup::plan::Rejected;
+use crate::job_backup::plan::{self, Origin, Rejected};
 use crate::job_backup::restore::{self, Created, ManualRestore};
 
 pub async fn from_files(
@@ -85,13 +85,17 @@ pub async fn enable_held(client: &Client, set: Option<&str>) -> anyhow::Result<(
 
 pub async fn discard_held(client: &Client, set: Option<&str>) -> anyhow::Result<()> {
     let applied = change_jobs(client, set, "restore", async |Session { writer, listed, .. }| {
-        let applied = restore::delete(writer, &listed, |job| job.mark.is_some_and(Mark::is_held)).await;
-        let applied = applied.context("not all jobs were deleted; run the command again")?;
         let (held, others): (Vec<_>, Vec<_>) = listed.jobs.iter().partition(|job| job.mark.is_some_and(Mark::is_held));
-        let erased = others.iter().filter(|job| held.iter().any(|held| job.name.starts_with(&*held.name)));
-        let erased_note = "dkron has erased its history, because its name begins with that of a deleted job";
-        note(erased.map(|job| &*job.name), erased_note)?;
-        Ok(applied)
+        let retired = find_retired(&held, &others);
+        let is_deleted = |job: &JobSummary| job.mark.is_some_and(Mark::is_held) && !retired.contains_key(&*job.name);
+        let advice = "not all jobs were discarded; run the command again";
+        // These come first, because a deletion changes the children that its parent lists.
+        let staying = held.into_iter().filter(|job| !is_deleted(job));
+        let staying: Vec<_> = staying.map(|job| JobSummary { disabled: true, ..job.clone() }).collect();
+        let unmarked = plan::change_marks(&listed.jobs, &staying.iter().collect::<Vec<_>>(), |_| None);
+        report_rejected(&writer.apply_all(&unmarked, &listed).await.context(advice)?)?;
+        note(retired.keys().map(String::as_str), RETIRED_NOTE)?;
+        restore::delete(writer, &listed, is_deleted).await.context(advice)
     })
     .await?;
     writeln!(io::stdout(), "{} deleted", count_of(applied.count, "held job"))?;

@@ -3,7 +3,8 @@
 use std::io::{self, Write as _};
 
 use anyhow::{Context as _, ensure};
-use futures_util::future::join_all;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
@@ -27,18 +28,42 @@ pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::
         }
         None => find_default_cluster(client).await?,
     };
-    if let Some(leader) = pods.iter().find(|pod| cluster_name(pod) == Some(&name) && pod.metadata.is_leader()) {
-        return Ok(leader.clone());
+    // The label is only a hint, because a sidecar without access to the API server neither sets nor removes it.
+    let labelled = pods.iter().find(|pod| cluster_name(pod) == Some(&name) && pod.metadata.is_leader()).cloned();
+    let mut unconfirmed = None;
+    if let Some(pod) = labelled {
+        match ask(client, &pod).await {
+            Some(true) => return Ok(pod),
+            Some(false) => {}
+            None => unconfirmed = Some(pod),
+        }
     }
     pods.extend(list_in(client, namespace, &format!("!{}", label::SERVER_OF)).await?);
     let clusters = find_clusters(NamespaceObjects { is_opted_in: true, sets: &sets, pods: &pods });
     let servers = select(Some(&name), clusters, &format!("running dkron cluster in namespace {namespace}"))?.servers;
     let status = format!("run `dkron-ha status -n {namespace} {name}` to see why");
     ensure!(!servers.is_empty(), "cluster {name} has no server; {status}");
-    let plain: Vec<_> = servers.into_iter().filter(|pod| !pod.metadata.is_injected()).collect();
-    let answers = join_all(plain.iter().map(async |pod| PodProxy::to_dkron(client, pod).is_leader().await)).await;
-    let leader = plain.into_iter().zip(answers).find_map(|(pod, leads)| leads.then(|| pod.clone()));
-    leader.with_context(|| format!("cluster {name} has no leader, or its pod lacks the leader label; {status}"))
+    let others = servers.into_iter().filter(|pod| Some(*pod) != unconfirmed.as_ref());
+    let mut answers: FuturesUnordered<_> =
+        others.map(async |pod| (ask(client, pod).await == Some(true)).then(|| pod.clone())).collect();
+    while let Some(answer) = answers.next().await {
+        if let Some(leader) = answer {
+            return Ok(leader);
+        }
+    }
+    // The command's own request to that pod says why it does not answer.
+    unconfirmed.clone().with_context(|| format!("cluster {name} has no leader; {status}"))
+}
+
+/// Whether the server leads. Returns `None` if its dkron cannot be asked, and its wrapper does not say that it leads.
+async fn ask(client: &Client, pod: &Pod) -> Option<bool> {
+    let dkron = PodProxy::to_dkron(client, pod);
+    match dkron.is_leader().await {
+        Ok(leads) => Some(leads),
+        // A pod that has not answered in time has no wrapper that would.
+        Err(error) if error.status == 0 || !pod.metadata.is_injected() => None,
+        Err(_) => dkron.leads_according_to_wrapper().await.then_some(true),
+    }
 }
 
 /// Tells the user which cluster a command is going to change.

@@ -95,3 +95,32 @@ async fn a_command_that_writes_names_its_cluster() {
         assert!(output.stderr.starts_with("Cluster: default/dkron\n"), "{command}: {output:?}");
     }
 }
+
+#[tokio::test]
+async fn the_servers_are_asked_if_the_leader_label_is_missing_or_stale() {
+    for labelled in [None, Some("cron-0"), Some("cron-1"), Some("cron-2")] {
+        let router = Router::new().fallback(async move |uri: Uri| {
+            let pod = |name| {
+                let leader = (labelled == Some(name)).to_string();
+                let labels =
+                    json!({"dkron-ha.io/server-of": "cron", "dkron-ha.io/leader": leader, "dkron-ha.io/injected": "true"});
+                json!({"metadata": {"name": name, "labels": labels}})
+            };
+            let asked = uri.path().split(['/', ':']).nth(6).unwrap_or_default();
+            let body = match uri.path().rsplit('/').next().unwrap_or_default() {
+                "version" => json!({"major": "1", "minor": "34", "gitVersion": "v1.34.0"}),
+                "pods" if !uri.query().unwrap_or_default().contains("%21") => {
+                    json!({"metadata": {}, "items": [pod("cron-0"), pod("cron-1"), pod("cron-2")]})
+                }
+                "pods" | "statefulsets" => json!({"metadata": {}, "items": []}),
+                _ if asked == "cron-0" => return Err(StatusCode::SERVICE_UNAVAILABLE),
+                "isleader" if asked == "cron-2" => json!("I am a leader"),
+                "jobs" => json!([{"name": format!("job-of-{asked}")}]),
+                _ => return Err(StatusCode::NOT_FOUND),
+            };
+            Ok(body.to_string())
+        });
+        let output = Api::serve(router).await.run(&["export"], "").await;
+        assert!(output.stdout.contains("job-of-cron-2"), "{labelled:?}: {output:?}");
+    }
+}

@@ -111,6 +111,7 @@ impl State {
             }
             (_, "dkron-ha-jobs") if self.refuses_secrets => return StatusCode::FORBIDDEN.into_response(),
             (_, "dkron-ha-jobs") => json!({"metadata": {}, "data": {"dkron_latest.json.gz": self.read_backup()}}),
+            (_, "isleader" | "jobs-changed") => Value::Null,
             (_, "jobs-status") => self.sidecar_status(),
             (_, "vars") => return "{\n\"scheduler_started\": 1\n}".into_response(),
             (_, "v1") => json!({"tags": {}}),

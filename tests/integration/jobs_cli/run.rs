@@ -44,6 +44,7 @@ fn answer(path: &str, Case { version, has_later_run, has_sidecar, .. }: Case) ->
         }),
         "executions" => json!(runs[..=usize::from(has_later_run)]),
         "vars" => json!({"scheduler_started": 1}),
+        "isleader" => Value::Null,
         "busy" => json!([]),
         "v1" => json!({"tags": {"version": version}}),
         _ => return None,

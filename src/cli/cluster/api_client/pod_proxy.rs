@@ -17,6 +17,7 @@ use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::request::within;
 use crate::common::names::{env, label, path, port};
 use crate::common::protocol::diagnosis::Diagnosis;
+use crate::common::protocol::state::WrapperState;
 use crate::common::text::excerpt;
 use crate::dkron::{DkronError, DkronTransport};
 use crate::injection::Profile;
@@ -73,8 +74,23 @@ impl<'a> PodProxy<'a> {
     }
 
     /// Asks dkron itself. A follower answers 404.
-    pub async fn is_leader(&self) -> bool {
-        self.get::<IgnoredAny>("/v1/isleader").await.is_ok()
+    ///
+    /// # Errors
+    /// Fails if dkron does not answer, or needs a login.
+    pub async fn is_leader(&self) -> ApiResult<bool> {
+        match self.get::<IgnoredAny>("/v1/isleader").await {
+            Err(error) if error.status == 404 => Ok(false),
+            answer => answer.map(|_| true),
+        }
+    }
+
+    /// Asks the wrapper, which can lag behind dkron by a moment.
+    pub async fn leads_according_to_wrapper(&self) -> bool {
+        self.wrapper().get::<WrapperState>(path::STATE).await.is_ok_and(|state| state.leads)
+    }
+
+    fn wrapper(&self) -> Self {
+        Self::to_port(self.client, &self.namespace, &self.pod, self.wrapper_port)
     }
 
     fn url_path(&self, path: &str) -> String {
@@ -83,8 +99,8 @@ impl<'a> PodProxy<'a> {
 
     /// Explains a response with HTTP 503, which comes from the API server if it cannot connect to the pod.
     async fn explain_unavailable(&self, body: Body) -> DkronError {
-        let wrapper = Self::to_port(self.client, &self.namespace, &self.pod, self.wrapper_port);
-        if wrapper.get::<Diagnosis>(path::DIAGNOSIS).await.is_ok_and(|diagnosis| diagnosis.settings.api_on_loopback) {
+        let diagnosis = self.wrapper().get::<Diagnosis>(path::DIAGNOSIS).await;
+        if diagnosis.is_ok_and(|diagnosis| diagnosis.settings.api_on_loopback) {
             return DkronError::Failed(format!(
                 "--http-addr is a loopback address on {} ({API_ON_LOOPBACK}), so the API server cannot reach dkron; use \
                  kubectl port-forward with dkron's own API, or `dkron-ha jobs export -n {} --copy`",

@@ -41,7 +41,7 @@ pub struct Start {
 
 /// Starts one run of a job, and returns once dkron has recorded its start. It does not wait for the end.
 pub async fn run(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<Start> {
-    let mut start = start(client, set, name, force).await?;
+    let mut start = Box::pin(start(client, set, name, force)).await?;
     if let Err(error) = record(client, set, name, start.execution.as_ref().map(Execution::dispatched_at)).await {
         start.message =
             format!("{}\nThe list of missed runs may not show this start: {}", start.message, describe_error(&error));

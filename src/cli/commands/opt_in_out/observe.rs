@@ -324,7 +324,7 @@ impl Answer {
             let (dkron, (has_leader, is_leader)) =
                 (Dkron(&proxy), tokio::join!(proxy.get::<IgnoredAny>("/v1/leader"), proxy.is_leader()));
             has_leader.ok()?;
-            let leads = is_leader && dkron.is_scheduler_running().await.ok()? != Some(false);
+            let leads = is_leader.unwrap_or(false) && dkron.is_scheduler_running().await.ok()? != Some(false);
             let (jobs, tags) = tokio::join!(dkron.count_jobs(), dkron.own_tags());
             let address = tags.ok().and_then(|tags: Tags| tags.get(RPC_ADDRESS).map(str::to_owned));
             Some(Self { leads, jobs: jobs.ok(), address })

@@ -140,7 +140,7 @@ async fn wait_until_quiet(
         if timetable.is_quiet(now) || now >= deadline {
             let mut runs = match dkron.dispatched_executions().await {
                 Err(error) if now >= deadline => return Err(error).context("the runs in progress are unknown"),
-                Err(_) if !dkron.0.is_leader().await => return Ok(None),
+                Err(_) if !dkron.0.is_leader().await.unwrap_or(false) => return Ok(None),
                 runs => runs.ok(),
             };
             let concerns_node = |run: &Execution| node.is_leader || members.contains(&&run.node_name);

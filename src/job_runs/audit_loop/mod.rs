@@ -36,7 +36,7 @@ use super::logs::Logs;
 use super::overview::response::AuditStatus;
 use super::read_budget::Budget;
 use super::report::{ALERT_PERIOD, Heartbeat, Miss, MissState, Progress, Report, SchedulerStart, Stored, Transition};
-use super::requests::{DEFAULT_PERIOD, Reply, Request};
+use super::requests::{Reply, Request};
 use crate::common::protocol::run_log::{RunLog, RunLogQuery};
 use crate::dkron::types::{Nodes, Tags};
 use crate::dkron::{Dkron, DkronError, DkronTransport};
@@ -329,10 +329,8 @@ impl Auditor {
         for (job, reason) in self.report.marks.iter().filter_map(|(job, mark)| Some((job, mark.never_runs?))) {
             status.never_run.entry(reason).or_default().push(job.clone());
         }
-        let is_recent = |time: Timestamp| now.duration_since(time) < DEFAULT_PERIOD;
         for misses in self.report.by_job() {
-            let recent =
-                || misses.iter().filter(|miss| is_open(miss) || is_recent(miss.lost_at().unwrap_or(miss.last_due)));
+            let recent = || misses.iter().filter(|miss| self.report.is_shown(miss, now));
             let unknown = || recent().filter(|miss| miss.is_unknown() && miss.state() != MissState::Closed);
             status.lost_jobs += usize::from(recent().any(|miss| miss.lost_at().is_some() && !miss.is_unknown()));
             status.unknown_jobs += usize::from(unknown().count() > 0);

@@ -28,6 +28,13 @@ pub enum JobState {
     /// It is enabled, but dkron [never gets to start it](crate::job_runs::report::NeverRuns).
     NeverRuns,
     Failing,
+    /// Its last run has failed, and the next one has been going for a while.
+    #[serde(rename(serialize = "running"))]
+    RunningAfterFailure,
+    /// A run did not start, and `dkron-ha status` still reports that.
+    LostRun,
+    /// Like `LostRun`, but the run may have started.
+    UnknownRun,
     Running,
     Ok,
     Paused,
@@ -45,7 +52,7 @@ pub enum JobState {
 }
 
 impl JobState {
-    /// Returns any state but `Held`, `Waiting`, `Blocked`, `TooLong`, `Undelivered`, `NeverRuns` and `Running`, which need other facts.
+    /// Returns `NoNode`, `Failing`, `Ok` or an inactive state. The others need more facts.
     pub fn of(job: &Job, jobs: &Jobs, has_node: bool, now: Timestamp) -> Self {
         let mut ancestors = successors(jobs.get(&job.parent_job), |job| jobs.get(&job.parent_job)).take(MAX_DEPTH);
         let has_idle_ancestor = ancestors.any(|ancestor| Self::why_idle(ancestor, now).is_some());
@@ -87,6 +94,9 @@ impl JobState {
             Self::Undelivered => "undelivered",
             Self::NeverRuns => "never runs",
             Self::Failing => "failing",
+            Self::RunningAfterFailure => "running again",
+            Self::LostRun => "lost a run",
+            Self::UnknownRun => "may have lost a run",
             Self::Running => "running",
             Self::Ok => "ok",
             Self::Paused => "paused",

@@ -50,6 +50,9 @@ const MAX_NOTABLE_GAPS: usize = 10;
 /// How long the alert `DkronRunsMissed` lasts at least, unless a person deals with the misses.
 pub const ALERT_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 
+/// How long `dkron-ha status` reports a miss that is not [open](Report::is_open).
+pub const SHOWN_PERIOD: SignedDuration = SignedDuration::from_hours(24);
+
 /// How long other misses are kept, unless they are [open](Report::is_open).
 pub const RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
 
@@ -183,6 +186,11 @@ impl Report {
     /// Whether the miss has fired the alert, its job has not run since, and no person has dealt with it.
     pub fn is_open(&self, miss: &Miss) -> bool {
         is_open_since(miss, self.alerts_from)
+    }
+
+    /// Whether `dkron-ha status` and `jobs list` take the miss into account.
+    pub fn is_shown(&self, miss: &Miss, now: Timestamp) -> bool {
+        self.is_open(miss) || now.duration_since(miss.lost_at().unwrap_or(miss.last_due)) < SHOWN_PERIOD
     }
 
     /// The earliest `last_due` of an [open](Self::is_open) miss.

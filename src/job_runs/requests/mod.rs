@@ -10,13 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::report::SHOWN_PERIOD;
 use crate::common::names::annotation;
 
 /// A request is ignored this long after its `until`, in case its command was killed before it could remove it.
 pub const LIFETIME: SignedDuration = SignedDuration::from_mins(15);
 
 /// The default of `--since`.
-pub const DEFAULT_PERIOD: SignedDuration = SignedDuration::from_hours(24);
+pub const DEFAULT_PERIOD: SignedDuration = SHOWN_PERIOD;
 
 /// The number of hours that reach back to the run that was due at `due`, and at least those of the default. It stays
 /// sufficient for an hour after it was printed.

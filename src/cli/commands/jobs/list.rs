@@ -1,10 +1,10 @@
 //! `dkron-ha jobs list`: prints each job with its state, those that need attention first.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::io::{self, Write as _};
 
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use serde::Serialize;
 
@@ -24,12 +24,16 @@ use crate::job_runs::maintenance::PausedGroup;
 use crate::job_runs::overview::job_state::{JobState, next_run};
 use crate::job_runs::overview::response::JobsStatus;
 use crate::job_runs::overview::summary::NodeCounter;
+use crate::job_runs::report::{Report, Stored};
 use crate::job_runs::zones::Zones;
 use crate::job_runs::{Jobs, catch_up};
 
 /// The lengths at which the table cuts a name, and any other text of a job. The JSON output cuts nothing.
 const MAX_NAME_BYTES: usize = 60;
 const MAX_CELL_BYTES: usize = 30;
+
+/// A failing job is shown as running once its next run has lasted this long. One that fails at once stays `failing`.
+const RETRY_AGE: SignedDuration = SignedDuration::from_secs(5);
 
 /// The command's JSON output.
 #[derive(Debug, Serialize)]
@@ -66,6 +70,7 @@ struct Observed<'a> {
     nodes: &'a Nodes,
     dispatched: &'a [Execution],
     status: &'a JobsStatus,
+    report: &'a Report,
     default_catch_up: Option<&'a str>,
     zones: Zones,
 }
@@ -80,22 +85,46 @@ pub async fn read(client: &Client, set: Option<&str>, owner: Option<&str>) -> an
         result => result?,
     }
     let jobs = Jobs::new(jobs, Timestamp::now());
+    let (nodes, dispatched, status, reports, local) = tokio::join!(
+        dkron.nodes(),
+        dkron.dispatched_executions(),
+        fetch_jobs_status(client, &pod),
+        super::missed::read_keys(client),
+        super::zones::read_local(client, &pod),
+    );
+    let cluster = cluster_name(&pod).unwrap_or_default();
+    let report = reports.map_err(anyhow::Error::from).and_then(|keys| Ok(Stored::from_keys(keys, cluster).decode()?));
+    if let Err(error) = &report {
+        writeln!(io::stderr(), "Warning: the states do not show lost runs: {error}")?;
+    }
     // dkron cannot list its runs for some seconds after a server has died, and the list is of use without the sidecar.
     let observed = Observed {
-        nodes: &dkron.nodes().await?,
-        dispatched: &dkron.dispatched_executions().await.unwrap_or_default(),
-        status: &fetch_jobs_status(client, &pod).await.unwrap_or_default(),
+        nodes: &nodes?,
+        dispatched: &dispatched.unwrap_or_default(),
+        status: &status.unwrap_or_default(),
+        report: &report.unwrap_or_default(),
         default_catch_up: pod.metadata.annotation(annotation::CATCH_UP),
-        zones: Zones::BuiltIn { local: super::zones::read_local(client, &pod).await },
+        zones: Zones::BuiltIn { local },
     };
     let mut list = List::new(&jobs, &observed);
     if let Some(owner) = owner {
-        let record = Record::read(client, cluster_name(&pod).unwrap_or_default()).await?;
+        let record = Record::read(client, cluster).await?;
         let owned = record.select(owner)?;
         list.jobs.retain(|job| owned.has(&job.name));
         list.pauses = PausedGroup::list(jobs.all().iter().filter(|job| owned.has(&job.name)));
     }
     Ok(list)
+}
+
+/// The state of each job that has lost a run, or may have.
+fn find_losses(report: &Report, now: Timestamp) -> BTreeMap<&str, JobState> {
+    let mut losses = BTreeMap::new();
+    for miss in report.misses.iter().filter(|miss| miss.lost_at().is_some() && report.is_shown(miss, now)) {
+        let state = if miss.is_unknown() { JobState::UnknownRun } else { JobState::LostRun };
+        let worst = losses.entry(&*miss.job).or_insert(state);
+        *worst = state.min(*worst);
+    }
+    losses
 }
 
 impl List {
@@ -107,11 +136,19 @@ impl List {
         let never_run: BTreeSet<_> = never_run.map(String::as_str).collect();
         let undelivered: BTreeSet<_> =
             observed.status.audit.iter().flat_map(|audit| &audit.undelivered).map(String::as_str).collect();
+        let losses = find_losses(observed.report, jobs.read_at);
+        let has_lasted = |run: &&Execution| run.ended_at().is_none() && run.dispatched_at() + RETRY_AGE <= jobs.read_at;
+        let lasting: BTreeSet<_> = observed.dispatched.iter().filter(has_lasted).map(|run| &*run.job_name).collect();
         let mut counter = NodeCounter::new(observed.nodes);
         let mut entries = Vec::new();
         for job in jobs.all() {
             let nodes = counter.count(job);
-            let own_state = JobState::of(job, jobs, nodes > 0, jobs.read_at);
+            let own_state = match JobState::of(job, jobs, nodes > 0, jobs.read_at) {
+                JobState::Failing if lasting.contains(&*job.name) => JobState::RunningAfterFailure,
+                // A one-off job that has lost its run is never due again.
+                state @ (JobState::Ok | JobState::NoNextRun) => losses.get(&*job.name).copied().unwrap_or(state),
+                state => state,
+            };
             let is_waiting = Mark::of(job) == Some(Mark::AwaitingResult) || observed.status.awaits_run_of(&job.name);
             let state = match (unfinished.blocked.contains(&*job.name), activity.is_running(&job.name)) {
                 _ if Mark::of(job).is_some_and(Mark::is_held) => JobState::Held,
@@ -185,6 +222,7 @@ mod tests {
 
     use super::*;
     use crate::dkron::types::Job;
+    use crate::job_runs::report::{Cause, Doubt, Miss, Outcome};
 
     fn list(jobs: Value) -> List {
         let node = |name| {
@@ -193,13 +231,26 @@ mod tests {
         let blocked =
             json!({"job": "stuck", "node": "a", "startedAt": "2026-06-01T09:00:00Z", "cause": "manual", "detail": ""});
         let audit = json!({"neverRun": {"savedTooOften": ["saved"]}});
+        let miss = |job, doubt: Option<Doubt>, at: &str| {
+            let at = format!("2026-{at}:00:00Z").parse().unwrap();
+            let outcome = doubt.map_or(Outcome::Lost, Into::into);
+            Miss::new(job, at, Cause::NoScheduler).with_outcome(outcome).found_at(at)
+        };
+        let misses = vec![
+            miss("bill", None, "05-01T09"),
+            miss("doubted", Some(Doubt::ResultLost), "06-01T09"),
+            miss("lost", Some(Doubt::ResultLost), "06-01T08"),
+            miss("lost", None, "06-01T09"),
+        ];
+        let report = Report { misses, ..Report::default() };
         let observed = Observed {
             nodes: &Nodes { local: vec![node("a"), node("b")], ..Nodes::default() },
-            dispatched: &[Execution { job_name: "busy".into(), ..Execution::default() }],
+            dispatched: &["busy", "again"].map(|job| Execution { job_name: job.into(), ..Execution::default() }),
             status: &serde_json::from_value(
                 json!({"blocked": [blocked], "longRuns": [{"job": "hung"}], "audit": audit}),
             )
             .unwrap(),
+            report: &report,
             default_catch_up: Some("30m"),
             zones: Zones::UTC,
         };
@@ -233,6 +284,18 @@ bill   ok             0 0 9 * * *  2026-06-02T09:00:00Z  ok 2026-06-01T09:00:01Z
 a-off  disabled       @daily       -                     -                            2      2     30m
 ";
         assert_eq!(list.format().unwrap(), expected);
+    }
+
+    #[test]
+    fn a_lost_run_and_a_run_after_a_failure_show_in_the_state() {
+        let list = list(json!([
+            {"name": "again", "schedule": "@daily", "last_error": "2026-06-01T00:00:01Z"},
+            {"name": "doubted", "schedule": "@daily"},
+            {"name": "lost", "schedule": "@at 2026-06-01T09:00:00Z"},
+        ]));
+        let states: Vec<_> = list.jobs.iter().map(|job| format!("{} {}", job.state.text(), json!(job.state))).collect();
+        let expected = [r#"running again "running""#, r#"lost a run "lostRun""#, r#"may have lost a run "unknownRun""#];
+        assert_eq!(states, expected);
     }
 
     #[test]

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
 use anyhow::Context as _;
+use k8s_openapi::ByteString;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use serde::Serialize;
 
-use crate::cli::cluster::api_client;
+use crate::cli::cluster::api_client::{self, ApiResult};
 use crate::cli::cluster::select::{find_clusters, select_name};
 use crate::cli::terminal::text_wrap::{printable, wrap};
 use crate::clusters::NamespaceObjects;
@@ -54,11 +55,7 @@ pub struct Missed {
 pub async fn read(client: &Client, set: Option<&str>, since: Option<SignedDuration>) -> anyhow::Result<Missed> {
     let namespace = client.default_namespace();
     let name = object::MISSED_RUNS_CONFIG_MAP;
-    let stored = match api_client::get(client, &format!("/api/v1/namespaces/{namespace}/configmaps/{name}")).await {
-        Err(error) if error.status == 404 => ConfigMap::default(),
-        response => response?,
-    };
-    let keys = stored.binary_data.unwrap_or_default();
+    let keys = read_keys(client).await?;
     // A cluster that has only just started has no key in the ConfigMap, and one that is gone has nothing else.
     let pods = api_client::list_servers(client).await?;
     let running = find_clusters(NamespaceObjects { is_opted_in: true, sets: &[], pods: &pods });
@@ -84,6 +81,16 @@ pub async fn read(client: &Client, set: Option<&str>, since: Option<SignedDurati
         missed.gaps.gaps.retain(|gap| gap.end >= since);
     }
     Ok(missed)
+}
+
+/// Reads the reports of all clusters in the namespace.
+pub async fn read_keys(client: &Client) -> ApiResult<BTreeMap<String, ByteString>> {
+    let (namespace, name) = (client.default_namespace(), object::MISSED_RUNS_CONFIG_MAP);
+    let stored = match api_client::get(client, &format!("/api/v1/namespaces/{namespace}/configmaps/{name}")).await {
+        Err(error) if error.status == 404 => ConfigMap::default(),
+        response => response?,
+    };
+    Ok(stored.binary_data.unwrap_or_default())
 }
 
 impl Missed {

@@ -27,8 +27,8 @@ pub fn render(registry: &Registry) -> Result<String, std::fmt::Error> {
 }
 
 /// The response to a request for `/metrics`.
-pub(crate) fn to_response(registry: &Registry) -> Response {
-    match render(registry) {
+pub(crate) fn to_response(page: Result<String, std::fmt::Error>) -> Response {
+    match page {
         Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }

@@ -89,6 +89,10 @@ pub mod annotation {
     pub const RESUMED_AT: &str = "request.dkron-ha.io/resumed-at";
     /// The prefix of the annotations on the scheduler Lease. It is followed by the name of a dkron cluster.
     pub const HEARTBEAT_PREFIX: &str = "scheduler.dkron-ha.io/";
+    /// Like [`HEARTBEAT_PREFIX`], for a heartbeat of the job backup.
+    pub const BACKUP_HEARTBEAT_PREFIX: &str = "backup.dkron-ha.io/";
+    /// Like [`HEARTBEAT_PREFIX`], for the controller's record of when the last server stopped.
+    pub const SERVERS_STOPPED_PREFIX: &str = "stopped.dkron-ha.io/";
     /// Like [`HEARTBEAT_PREFIX`], for the ID of a cluster that could not update its job backup. It is otherwise empty.
     pub const OUTDATED_BACKUP_PREFIX: &str = "outdated-backup.dkron-ha.io/";
     /// The value that the controller writes in place of such an ID, once plain dkron may lead the cluster.
@@ -296,6 +300,10 @@ pub mod path {
     pub const ZONES: &str = "/v1/zones/";
     /// The route on which the leader's sidecar reports whether jobs are running.
     pub const JOBS_STATUS: &str = "/v1/jobs-status";
+    /// The route on which a command tells the leader's sidecar that it has changed jobs.
+    pub const JOBS_CHANGED: &str = "/v1/jobs-changed";
+    /// The query parameter with which a client of the sidecar shows that it may read the pod. Its value is the pod's UID.
+    pub const POD_UID_PARAMETER: &str = "pod_uid";
     /// The wrapper's route for the liveness probe of the dkron container.
     pub const PROBE_LIVE: &str = "/probe/live";
     /// The wrapper's route for the readiness probe of the dkron container.

@@ -88,7 +88,7 @@ impl Executor {
         match leases.patch_metadata(object::SCHEDULER_LEASE, &PatchParams::default(), &Patch::Merge(patch)).await {
             Ok(_) => Ok(true),
             Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => Ok(false),
-            Err(error) => Err(Failure::new("mark the job backup of a plain cluster as out of date".into(), &error)),
+            Err(error) => Err(Failure::new(format!("annotate the Lease {}", object::SCHEDULER_LEASE), &error)),
         }
     }
 

@@ -8,8 +8,8 @@
 //! 2. [`plan`] decides what to apply, delete and report. It does no I/O.
 //! 3. `act` sends those changes to the API server.
 //!
-//! No change depends on an earlier reconcile, so a new controller continues where the previous one stopped. It only
-//! remembers since when a cluster has been without a server, to delay the Event about that.
+//! A new controller continues where the previous one stopped. It only remembers when each cluster last had a running
+//! server, to record each outage once and to delay the Event about it.
 //!
 //! The controller labels what it manages with `app.kubernetes.io/managed-by`. If a user has created an object with the
 //! same name and without that label, the controller leaves it alone. It also gives up a Service or a budget that a user
@@ -32,6 +32,7 @@
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
 //! | `plain_leader` | marks the job backup as out of date once plain dkron may lead | no |
+//! | `stopped_servers` | records when a cluster has lost its last server | no |
 
 pub mod cluster;
 pub mod diff;
@@ -51,6 +52,7 @@ mod plain_leader;
 mod queue;
 mod read;
 mod run;
+mod stopped_servers;
 mod takeover;
 #[cfg(test)]
 mod test_data;

@@ -48,8 +48,10 @@ pub struct ObservedState {
     pub service_accounts: Vec<ServiceAccount>,
     /// The Secret `dkron-ha-token`, if it exists. It is the only one that the controller may read.
     pub secrets: Vec<Secret>,
-    /// The Lease `dkron-ha-scheduler`, if it exists and a cluster may have a plain leader.
+    /// The Lease `dkron-ha-scheduler`, if it exists, and a cluster may have a plain leader or has no running server.
     pub leases: Vec<Lease>,
+    /// When this controller last saw a server of each cluster run, by the cluster's name.
+    pub last_running: BTreeMap<String, Timestamp>,
     /// When the objects were read.
     pub now: Timestamp,
 }

@@ -22,6 +22,8 @@ const MAX_CAUSE_BYTES: usize = 600;
 pub struct ClusterState {
     pub name: String,
     pub servers: Availability,
+    /// When this controller last saw an injected server run.
+    pub last_running: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -47,14 +49,14 @@ pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<C
         let pods = || cluster.injected_servers();
         // Pods that are not injected, as during an opt-in, only show in the StatefulSet's status.
         let has_ready_pod = set.and_then(|set| set.status.as_ref()?.ready_replicas).is_some_and(|count| count > 0);
+        let earlier = previous.iter().find(|state| state.name == name);
         let servers = match set {
             Some(set) if set.metadata.is_terminating() => return None,
             Some(set) if set.ordinals().is_empty() => Availability::ScaledToZero,
-            _ if has_ready_pod || pods().any(runs_dkron) => Availability::Running,
+            _ if has_ready_pod || pods().any(Pod::runs_dkron) => Availability::Running,
             None if pods().all(|pod| pod.metadata.is_terminating()) => return None,
             _ => {
-                let earlier = previous.iter().find(|state| state.name == name).and_then(ClusterState::outage);
-                let since = earlier.map_or(observed.now, |outage| outage.since);
+                let since = earlier.and_then(ClusterState::outage).map_or(observed.now, |outage| outage.since);
                 let cause = match pods().next() {
                     Some(_) => pods().find_map(describe_obstacle).unwrap_or("its pods are starting or stopping".into()),
                     None => format!(
@@ -66,14 +68,11 @@ pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<C
                 Availability::Down(Box::new(Outage { since, cause, event_target: event_target(cluster) }))
             }
         };
-        Some(ClusterState { name: name.into(), servers })
+        let last_running =
+            if pods().any(Pod::runs_dkron) { Some(observed.now) } else { earlier.and_then(|state| state.last_running) };
+        Some(ClusterState { name: name.into(), servers, last_running })
     };
     observed.managed_clusters().iter().filter_map(state_of).collect()
-}
-
-fn runs_dkron(pod: &Pod) -> bool {
-    pod.dkron_status().and_then(|status| status.state.as_ref()).is_some_and(|state| state.running.is_some())
-        && !pod.has_lost_its_node()
 }
 
 fn describe_obstacle(pod: &Pod) -> Option<String> {

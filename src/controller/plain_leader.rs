@@ -5,7 +5,7 @@
 //! soon as it has made a backup.
 
 use k8s_openapi::api::coordination::v1::Lease;
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 
 use crate::clusters::Cluster;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -21,9 +21,9 @@ pub fn may_have_plain_leader(cluster: &Cluster<'_>) -> bool {
         && !cluster.injected_servers().any(|pod| pod.metadata.is_leader())
 }
 
-/// Returns a merge patch for the scheduler's Lease, unless that needs no change.
-pub fn lease_patch(lease: &Lease, clusters: &[Cluster<'_>]) -> Option<Value> {
-    let mut changes = serde_json::Map::new();
+/// Returns the changes that the annotations of the scheduler's Lease need, as in a merge patch.
+pub fn annotation_changes(lease: &Lease, clusters: &[Cluster<'_>]) -> Map<String, Value> {
+    let mut changes = Map::new();
     for cluster in clusters.iter().filter(|cluster| may_have_plain_leader(cluster)) {
         let heartbeat = format!("{}{}", annotation::HEARTBEAT_PREFIX, cluster.name);
         let mark = format!("{}{}", annotation::OUTDATED_BACKUP_PREFIX, cluster.name);
@@ -39,6 +39,5 @@ pub fn lease_patch(lease: &Lease, clusters: &[Cluster<'_>]) -> Option<Value> {
             changes.insert(heartbeat, Value::Null);
         }
     }
-    let metadata = json!({ "resourceVersion": lease.metadata.resource_version, "annotations": changes });
-    (!changes.is_empty()).then(|| json!({ "metadata": metadata }))
+    changes
 }

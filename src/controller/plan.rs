@@ -8,17 +8,18 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::SignedDuration;
 use kube::Resource;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::cluster::{event_target, services_used_by};
 use super::diff::is_up_to_date;
 use super::observed::{ObservedState, UninjectedSet, is_deletable_budget, is_managed, template_account};
 use super::rollout::Replacement;
-use super::{earlier_role_bindings, plain_leader, takeover};
+use super::{earlier_role_bindings, plain_leader, stopped_servers, takeover};
 use crate::clusters::services::{find_other_owner, find_problems};
 use crate::clusters::{Cluster, DkronSet, NextPods, PlainReason, objects};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
+use crate::common::k8s::backup_heartbeat::ServersStopped;
 use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::selector::budget_selects;
@@ -32,7 +33,7 @@ const RESTORE_TIME: SignedDuration = SignedDuration::from_mins(10);
 /// The changes that one reconcile makes. They are executed in the order of the fields.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
-    /// A merge patch that marks job backups as out of date on the scheduler's Lease.
+    /// A merge patch that records on the scheduler's Lease what a restore of the job backup needs to know.
     pub lease_patch: Option<Value>,
     /// Merge patches that hand objects over to the users who have applied them.
     pub release: Vec<Value>,
@@ -89,8 +90,7 @@ impl PlannedEvent {
 /// `dkron-ha.io/injection=enabled` nor any injected workloads, unless a remaining StatefulSet still uses them.
 pub fn plan(observed: &ObservedState) -> Plan {
     let mut clusters = observed.clusters();
-    let lease_patch = observed.leases.first().and_then(|lease| plain_leader::lease_patch(lease, &clusters));
-    let mut plan = Plan { lease_patch, ..Plan::default() };
+    let mut plan = Plan { lease_patch: lease_patch(observed, &clusters), ..Plan::default() };
     plan.release.extend(observed.services.iter().filter_map(takeover::release_service));
     plan.release.extend(observed.budgets.iter().filter_map(takeover::release));
     if !observed.opted_in && !observed.has_injected_workloads() {
@@ -110,6 +110,24 @@ pub fn plan(observed: &ObservedState) -> Plan {
         plan.events.push(PlannedEvent::warning(set.object_ref(&()), "NotInjected", reason.clone()));
     }
     plan
+}
+
+fn lease_patch(observed: &ObservedState, clusters: &[Cluster<'_>]) -> Option<Value> {
+    let lease = observed.leases.first()?;
+    let mut changes = plain_leader::annotation_changes(lease, clusters);
+    // A conflict with a sidecar's last heartbeat must not delay the record of a stop.
+    let version = lease.metadata.resource_version.as_ref().filter(|_| !changes.is_empty());
+    for cluster in clusters {
+        let last_running = observed.last_running.get(cluster.name).copied();
+        if let Some(record) = stopped_servers::missing_record(&lease.metadata, cluster, last_running, observed.now) {
+            changes.insert(ServersStopped::key(cluster.name), to_json(&record).to_string().into());
+        }
+    }
+    let mut metadata = json!({ "annotations": changes });
+    if let Some(version) = version {
+        metadata["resourceVersion"] = json!(version);
+    }
+    (!changes.is_empty()).then(|| json!({ "metadata": metadata }))
 }
 
 impl Plan {

@@ -148,12 +148,15 @@ impl Controller {
         }
     }
 
-    /// Updates the metrics of the namespace's clusters, and returns the Events about those without a server.
-    fn record_clusters(&self, observed: &ObservedState) -> Vec<PlannedEvent> {
+    /// Updates the metrics of the namespace's clusters, and returns the Events about those without a server. Adds to
+    /// `observed` when their servers last ran.
+    fn record_clusters(&self, observed: &mut ObservedState) -> Vec<PlannedEvent> {
         let mut clusters = lock(&self.clusters);
         let states = clusters.entry(observed.namespace.clone()).or_default();
         let before = std::mem::take(states);
         *states = outage::find_states(observed, &before);
+        observed.last_running =
+            before.iter().filter_map(|state| Some((state.name.clone(), state.last_running?))).collect();
         self.config.metrics.update_clusters(&observed.namespace, &before, states);
         Span::current().record("clusters", list_names(states.iter().map(|state| &*state.name)));
         states.iter().filter_map(|state| state.event(observed.now)).collect()
@@ -172,8 +175,8 @@ impl Controller {
         let ActiveNamespace { name, opted_in, .. } = namespace;
         let explain = |set: &StatefulSet| explain_uninjected(&self.engine, name, set);
         match read::observe(&self.client, name, *opted_in, &self.config.settings.options, explain).await {
-            Ok(observed) => {
-                let events = self.record_clusters(&observed);
+            Ok(mut observed) => {
+                let events = self.record_clusters(&mut observed);
                 let mut outcome = self.executor.execute(name, &plan(&observed)).await;
                 // These are published even if a write has failed. The quota that stops the pods can stop those too.
                 for event in &events {

@@ -9,6 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::pause::Mark;
+use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, ServerLife, ServersStopped};
 
 /// The UIDs of the objects around a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +30,40 @@ pub struct Surroundings {
     pub predecessor_seen_at: Option<Timestamp>,
     /// Whether an earlier cluster has recorded that it could not update the backup.
     pub is_backup_outdated: bool,
+    /// Whether the earlier cluster [may have outlived](Ending::has_outlived) the backup's last heartbeat.
+    pub is_backup_outlived: bool,
+}
+
+/// What shows when the jobs could last be changed.
+#[derive(Clone, Copy, Debug)]
+pub struct Ending<'a> {
+    pub recorded: Option<ServersStopped>,
+    /// The server pods that exist now.
+    pub servers: &'a [ServerLife],
+    /// A time by which the earlier servers had certainly stopped.
+    pub stopped_by: Timestamp,
+}
+
+impl Ending<'_> {
+    /// Returns false only with proof that the servers stopped, or that their nodes fell silent, before `last` expired.
+    pub fn has_outlived(&self, last: BackupHeartbeat) -> bool {
+        let last_sign_of_life = match self.recorded {
+            Some(record) if record.noticed_at >= last.checked_at => Some(record.at),
+            _ => self.last_sign_in_pods(last),
+        };
+        !last.is_final && last_sign_of_life.map_or(self.stopped_by, |time| time.min(self.stopped_by)) > last.expires_at
+    }
+
+    fn last_sign_in_pods(&self, last: BackupHeartbeat) -> Option<Timestamp> {
+        let mut latest = None;
+        for server in self.servers {
+            if server.running_since.is_some_and(|since| since <= last.checked_at) {
+                return None;
+            }
+            latest = latest.max(Some(server.earlier_life_until?));
+        }
+        latest
+    }
 }
 
 /// Why a current backup belongs to this cluster.
@@ -43,6 +78,7 @@ pub enum Proof {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doubt {
     Outdated,
+    Outlived,
     Reinstalled,
 }
 
@@ -50,6 +86,10 @@ impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Outdated => "the backup was out of date, so later changes are lost and deleted jobs are back",
+            Self::Outlived => {
+                "the servers may have run on after the backup was last checked, so later changes may be lost and deleted \
+                 jobs may be back"
+            }
             Self::Reinstalled => "the backup is from a StatefulSet that was deleted together with its data",
         })
     }
@@ -64,10 +104,11 @@ pub fn judge(recorded: Option<&Installation>, backed_up_at: Timestamp, now: &Sur
         return Err(Doubt::Outdated);
     }
     let last_seen = now.predecessor_seen_at.unwrap_or(backed_up_at).max(backed_up_at);
+    let same_set = if now.is_backup_outlived { Err(Doubt::Outlived) } else { Ok(Proof::SameStatefulSet) };
     match recorded {
-        Some(then) if then.set_uid == now.installation.set_uid => Ok(Proof::SameStatefulSet),
+        Some(then) if then.set_uid == now.installation.set_uid => same_set,
         Some(then) if then.secret_uid != now.installation.secret_uid => Ok(Proof::RestoredSecret),
-        None if now.set_created_at.is_none_or(|time| time <= last_seen) => Ok(Proof::SameStatefulSet),
+        None if now.set_created_at.is_none_or(|time| time <= last_seen) => same_set,
         None if now.secret_created_at.is_some_and(|time| time > backed_up_at) => Ok(Proof::RestoredSecret),
         _ => Err(Doubt::Reinstalled),
     }
@@ -105,6 +146,28 @@ mod tests {
             assert_eq!(judge(Some(&recorded), at(0), &now), expected, "{now:?}");
             let now = Surroundings { is_backup_outdated: true, ..now };
             assert_eq!(judge(Some(&recorded), at(0), &now), Err(Doubt::Outdated));
+        }
+    }
+
+    #[test]
+    fn a_backup_is_outlived_unless_something_shows_that_the_servers_stopped_in_time() {
+        let last = BackupHeartbeat { checked_at: at(100), expires_at: at(135), is_final: false };
+        let record = |stop, noticed| Some(ServersStopped { at: at(stop), noticed_at: at(noticed) });
+        let pod = |since, until| ServerLife { running_since: Some(at(since)), earlier_life_until: Some(at(until)) };
+        for (recorded, servers, stopped_by, expected) in [
+            (None, vec![], 135, false),
+            (None, vec![], 136, true),
+            (record(90, 150), vec![pod(900, 890)], 905, false),
+            (record(136, 136), vec![pod(900, 20)], 905, true),
+            (record(50, 50), vec![pod(900, 890)], 905, true),
+            (record(50, 50), vec![pod(900, 110), pod(900, 135)], 905, false),
+            (None, vec![pod(900, 110), pod(900, 136)], 905, true),
+            (None, vec![pod(900, 110), pod(100, 20)], 905, true),
+            (None, vec![pod(900, 110), ServerLife::default()], 905, true),
+        ] {
+            let ending = Ending { recorded, servers: &servers, stopped_by: at(stopped_by) };
+            assert_eq!(ending.has_outlived(last), expected, "{ending:?}");
+            assert!(!ending.has_outlived(BackupHeartbeat { is_final: true, ..last }));
         }
     }
 

@@ -139,7 +139,7 @@ impl LiveCluster {
     }
 }
 
-fn creation_time(cluster_id: &str) -> Option<Timestamp> {
+pub(super) fn creation_time(cluster_id: &str) -> Option<Timestamp> {
     Timestamp::UNIX_EPOCH.checked_add(cluster_id::created_at(cluster_id)?).ok()
 }
 
@@ -243,6 +243,11 @@ impl<'a> ClusterBackup<'a> {
         self.record.versions.get(&Version::Latest).copied()
     }
 
+    /// The ID of the cluster that the most recent backup was made of, or restored to.
+    pub fn cluster_id(&self) -> &str {
+        &self.record.cluster_id
+    }
+
     /// Whether no job remains to be created in the cluster with this ID, so that paused jobs may be enabled.
     pub fn has_created_all_jobs(&self, cluster_id: &str) -> bool {
         self.record.cluster_id == cluster_id && !self.record.restoring
@@ -275,8 +280,10 @@ impl<'a> ClusterBackup<'a> {
             let outage =
                 live.predecessor_stopped_by.zip(creation_time(&live.id)).map(|(start, end)| Outage { start, end });
             let restore = self.prepare_restore(now, outage)?;
-            let verdict =
-                restore_proof::judge(self.record.installation.as_ref(), summary.created_at, &live.surroundings);
+            // A restore that has begun has either had that proof, or has marked the backup as out of date.
+            let is_backup_outlived = live.surroundings.is_backup_outlived && !is_same_cluster;
+            let surroundings = Surroundings { is_backup_outlived, ..live.surroundings.clone() };
+            let verdict = restore_proof::judge(self.record.installation.as_ref(), summary.created_at, &surroundings);
             self.record.cluster_id.clone_from(&live.id);
             self.record.restoring = true;
             self.save_record()?;

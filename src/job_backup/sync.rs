@@ -4,9 +4,10 @@
 //! the next leader, needs in order to continue. All I/O goes through [`Environment`], so that tests can interleave it
 //! with failures.
 //!
-//! A leader that cannot make the backup match its jobs marks it as out of date, and a later restore then
-//! [enables no job](super::restore_proof). That mark is on the scheduler's Lease, because the Secret may be the very thing that
-//! is full or cannot be written. The controller sets the same mark when plain dkron may lead the cluster.
+//! Each round that leaves the backup current renews its [heartbeat](crate::common::k8s::backup_heartbeat), without which
+//! a later restore [enables no job](super::restore_proof). A leader that knows of an unsaved change does not wait for the
+//! heartbeat to expire, but marks the backup as out of date. The controller sets the same mark when plain dkron may lead
+//! the cluster. Both are on the scheduler's Lease, because the Secret may be the very thing that cannot be written.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -20,10 +21,11 @@ use super::list::JobList;
 use super::pause::Mark;
 use super::plan::Origin;
 use super::restore::{self, Target};
-use super::restore_proof::{self, Doubt, Proof, Surroundings};
+use super::restore_proof::{self, Doubt, Ending, Proof, Surroundings};
 use super::source::JobSource;
 use super::store::{self, BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Restore, Retained};
 use crate::common::job_error::JobError;
+use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, ServerLife, ServersStopped};
 use crate::common::names::annotation;
 use crate::job_runs::overview::response::OtherBackup;
 
@@ -43,8 +45,14 @@ pub trait Environment: Target {
     /// Replaces the Secret. Fails if its `resourceVersion` has changed since it was read.
     fn write_secret(&self, secret: Secret) -> impl Future<Output = Result<(), JobError>> + Send;
 
-    /// Reads the ID of the cluster that has marked the backup as out of date, if one has.
-    fn read_outdated(&self) -> impl Future<Output = Result<Option<String>, JobError>> + Send;
+    fn read_lease(&self) -> impl Future<Output = Result<LeaseRecords, JobError>> + Send;
+
+    /// Records that the backup has all changes of `job_count` jobs up to `checked_at`.
+    fn renew_heartbeat(
+        &self,
+        checked_at: Timestamp,
+        job_count: usize,
+    ) -> impl Future<Output = Result<(), JobError>> + Send;
 
     fn write_outdated(&self, cluster_id: Option<&str>) -> impl Future<Output = Result<(), JobError>> + Send;
 
@@ -52,6 +60,16 @@ pub trait Environment: Target {
     fn confirm_leadership(&self) -> impl Future<Output = Result<(), JobError>> + Send;
 
     fn now(&self) -> Timestamp;
+}
+
+/// What the scheduler's Lease says about one cluster's backup.
+#[derive(Clone, Debug, Default)]
+pub struct LeaseRecords {
+    /// The ID of the cluster that has marked the backup as out of date.
+    pub outdated_by: Option<String>,
+    /// `None` if only 0.9.0 or earlier has kept the backup. The mark alone decides then.
+    pub heartbeat: Option<BackupHeartbeat>,
+    pub servers_stopped: Option<ServersStopped>,
 }
 
 /// Identifies the cluster whose jobs are backed up.
@@ -65,6 +83,7 @@ pub struct ClusterIdentity {
     pub bootstrapped: bool,
     /// See [`LiveCluster::predecessor_stopped_by`].
     pub predecessor_stopped_by: Option<Timestamp>,
+    pub servers: Vec<ServerLife>,
     /// A round adds what it reads from the Secret and the Lease.
     pub surroundings: Surroundings,
 }
@@ -127,7 +146,7 @@ struct LastSync {
 }
 
 impl Synchronizer {
-    /// Runs one round with `jobs`, which have just been read from dkron. The last round before a stop is never postponed.
+    /// Runs one round with `jobs`, whose read from dkron began at `listed_at`. The last round before a stop is never postponed.
     ///
     /// # Errors
     /// Fails if a request fails, if the Secret cannot be used, or if the jobs do not fit into it.
@@ -136,6 +155,7 @@ impl Synchronizer {
         env: &impl Environment,
         cluster: &ClusterIdentity,
         jobs: JobList,
+        listed_at: Timestamp,
         is_last: bool,
     ) -> Result<SyncOutcome, JobError> {
         self.job_count = jobs.names.len();
@@ -145,11 +165,10 @@ impl Synchronizer {
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&cluster.id, set_uid, &jobs.compressed));
         self.last_sync = self.last_sync.filter(|sync| sync.hash == hash && !self.is_restoring);
         let is_recent = |sync: LastSync| env.now().duration_since(sync.at).unsigned_abs() < SECRET_RESYNC_INTERVAL;
-        if self.last_sync.is_some_and(is_recent) {
-            return Ok(SyncOutcome::Unchanged);
-        }
         let is_over_budget = self.charged_until > env.now() + WRITE_BURST;
-        let result = if is_over_budget && !is_last && self.last_sync.is_none() {
+        let result = if self.last_sync.is_some_and(is_recent) {
+            Ok(SyncOutcome::Unchanged)
+        } else if is_over_budget && !is_last && self.last_sync.is_none() {
             Ok(SyncOutcome::Postponed)
         } else {
             self.reconcile(env, cluster, jobs, hash).await
@@ -163,7 +182,22 @@ impl Synchronizer {
             let marked = mark_outdated(env, &cluster.id).await;
             return result.and_then(|outcome| marked.map(|()| outcome));
         }
-        result
+        match result? {
+            SyncOutcome::Postponed => Ok(SyncOutcome::Postponed),
+            idle @ (SyncOutcome::Unchanged | SyncOutcome::UpToDate(_)) => {
+                env.renew_heartbeat(listed_at, self.job_count).await.map(|()| idle)
+            }
+            news => {
+                // The news must not be lost, and the next round reports a lasting failure.
+                let _ = env.renew_heartbeat(listed_at, self.job_count).await;
+                Ok(news)
+            }
+        }
+    }
+
+    /// Whether the backup had all changes of the jobs that were last listed.
+    pub fn is_current(&self) -> bool {
+        self.last_sync.is_some()
     }
 
     async fn reconcile(
@@ -175,7 +209,9 @@ impl Synchronizer {
     ) -> Result<SyncOutcome, JobError> {
         let mut secret = env.read_secret().await?;
         // Only a restore needs this answer, so a failure must not hold up a backup.
-        let marked_by = env.read_outdated().await;
+        let lease = env.read_lease().await;
+        let is_outlived = lease.as_ref().is_ok_and(|lease| is_outlived(lease, cluster, env.now()));
+        let marked_by = lease.map(|lease| lease.outdated_by);
         // Confirm leadership after reading the Secret. A successor has then either not written yet, or it makes this
         // round's conditional write fail. So a former leader cannot replace a newer backup with its outdated list.
         env.confirm_leadership().await?;
@@ -185,8 +221,9 @@ impl Synchronizer {
         surroundings.installation.secret_uid.clone_from(&secret.metadata.uid);
         surroundings.secret_created_at = secret.metadata.creation_timestamp.as_ref().map(|time| time.0);
         surroundings.is_backup_outdated = marked_by.as_ref().is_ok_and(|by| by.as_ref().is_some_and(|by| *by != id));
+        surroundings.is_backup_outlived = is_outlived;
         let backup = open(&mut secret, cluster)?;
-        let latest = backup.latest();
+        let (latest, backed_up_id) = (backup.latest(), backup.cluster_id().to_owned());
         if jobs.has_mark(Mark::Automatic) && backup.has_created_all_jobs(&id) {
             // An unreadable backup must not keep the paused jobs disabled.
             let one_off = backup.prepare_restore(env.now(), None).map(|restore| restore.one_off).unwrap_or_default();
@@ -215,6 +252,10 @@ impl Synchronizer {
             BackupAction::Restore(restore, verdict) => {
                 self.is_restoring = true;
                 marked_by?;
+                // The evidence changes with the pods, and an interrupted restore must not come to another verdict.
+                if verdict == Err(Doubt::Outlived) {
+                    env.write_outdated(Some(&backed_up_id)).await?;
+                }
                 env.write_secret(secret).await?;
                 return self.restore(env, cluster, restore, verdict, live.jobs).await;
             }
@@ -273,7 +314,13 @@ impl Synchronizer {
 /// # Errors
 /// Fails if a request fails.
 pub async fn mark_outdated(env: &impl Environment, cluster_id: &str) -> Result<(), JobError> {
-    if env.read_outdated().await?.is_none() { env.write_outdated(Some(cluster_id)).await } else { Ok(()) }
+    if env.read_lease().await?.outdated_by.is_none() { env.write_outdated(Some(cluster_id)).await } else { Ok(()) }
+}
+
+fn is_outlived(lease: &LeaseRecords, cluster: &ClusterIdentity, now: Timestamp) -> bool {
+    let stopped_by = store::creation_time(&cluster.id).unwrap_or(now);
+    let ending = Ending { recorded: lease.servers_stopped, servers: &cluster.servers, stopped_by };
+    lease.heartbeat.is_some_and(|last| ending.has_outlived(last))
 }
 
 fn write_cost(secret: &Secret) -> Duration {

@@ -5,6 +5,7 @@
 //! | --- | --- | --- |
 //! | [`schedule`] | when a schedule is due | no |
 //! | [`zones`] | the time zones for that | no |
+//! | [`scheduled`] | whether a run was started by the scheduler | no |
 //! | [`logs`] | what dkron has logged about runs, on every node | no |
 //! | [`trace`] | what those lines say about one run | no |
 //! | [`audit`] | the due times, and the rule that decides whether a run was missed | no |
@@ -35,6 +36,7 @@ pub mod read_budget;
 pub mod report;
 pub mod requests;
 pub mod schedule;
+pub mod scheduled;
 #[cfg(test)]
 mod test_data;
 pub mod trace;

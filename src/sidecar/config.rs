@@ -37,6 +37,9 @@ const POLL_DELAY_PER_JOB: Duration = Duration::from_micros(4500);
 /// The same for the reads of the job backup. With 1,000 jobs, a change is noticed within 8 s.
 const BACKUP_DELAY_PER_JOB: Duration = Duration::from_millis(3);
 
+/// The same for the checks of the scheduler, because dkron's answer lists all jobs.
+const SCHEDULER_POLL_DELAY_PER_JOB: Duration = Duration::from_millis(1);
+
 /// The sidecar's intervals and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
@@ -70,6 +73,8 @@ pub struct Timing {
     pub backup_failure_delay: Duration,
     /// How long the last backup before a stop may take.
     pub last_backup_timeout: Duration,
+    /// How long Kubernetes may take to show that the servers have stopped.
+    pub stop_notice_delay: Duration,
     /// The base interval at which the leader's dkron is asked whether its scheduler is running.
     pub scheduler_poll_interval: Duration,
     /// The minimum time between two records in the Lease that the scheduler is running.
@@ -98,6 +103,21 @@ impl Timing {
     pub fn backup_interval(&self, jobs: usize) -> Duration {
         self.backup_poll_interval + BACKUP_DELAY_PER_JOB * u32::try_from(jobs).unwrap_or(u32::MAX)
     }
+
+    /// The interval at which a dkron with this many jobs is asked whether its scheduler is running.
+    pub fn scheduler_interval(&self, jobs: usize) -> Duration {
+        self.scheduler_poll_interval + SCHEDULER_POLL_DELAY_PER_JOB * u32::try_from(jobs).unwrap_or(u32::MAX)
+    }
+
+    /// The longest time between two heartbeats of a scheduler. Each follows a check of the scheduler.
+    pub fn longest_heartbeat_interval(&self, jobs: usize) -> Duration {
+        self.heartbeat_interval + self.scheduler_interval(jobs) + 3 * self.leader_poll_interval
+    }
+
+    /// How long after a check of the backup the servers may be seen to stop, without a restore becoming suspicious.
+    pub fn backup_heartbeat_lifetime(&self, jobs: usize) -> Duration {
+        self.backup_interval(jobs) + self.longest_heartbeat_interval(jobs) + self.stop_notice_delay
+    }
 }
 
 impl Default for Timing {
@@ -116,6 +136,7 @@ impl Default for Timing {
             backup_poll_interval: Duration::from_secs(5),
             backup_failure_delay: Duration::from_secs(60),
             last_backup_timeout: Duration::from_secs(8),
+            stop_notice_delay: Duration::from_secs(10),
             scheduler_poll_interval: Duration::from_millis(4500),
             heartbeat_interval: Duration::from_secs(14),
             audit_interval: Duration::from_secs(5),

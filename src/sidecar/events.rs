@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -62,6 +62,8 @@ struct EventSeries {
 /// The fields that the sidecar needs from the JSON document in which the wrapper reports its state.
 #[derive(Deserialize)]
 pub(super) struct WrapperState {
+    /// The leader that dkron knows.
+    pub leader: Option<IgnoredAny>,
     #[serde(default)]
     pub members: Vec<SerfMember>,
     namespace: String,

@@ -3,37 +3,55 @@
 //! The sidecar reports the wrapper's readiness as its own. A pod is ready only while all its containers are, so the pod
 //! is then ready only while the wrapper considers its dkron server a working member of the cluster. The probes that the
 //! user gave the dkron container do not have to be changed for this.
+//!
+//! If dkron's API is closed to the network, the names of jobs are only served to a client that sends the pod's UID. That
+//! takes the right to read the pod, and the API server's proxy forwards no credentials that could show more.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use k8s_openapi::jiff::Timestamp;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::job_metrics::without_job_series;
 use super::metrics::Metrics;
+use super::stateful_set::Snapshot;
 use super::wrapper_client::{self, WrapperResponse};
 use super::{SidecarConfig, api_server};
 use crate::common::names::path;
 use crate::common::{metrics, probe_server};
 use crate::job_runs::overview::response::{JobsStatus, TokenProblem};
 
+/// How long a request for the status waits for the list of jobs that a command has just changed.
+const FRESH_LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// What the routes for metrics and status read.
 #[derive(Clone)]
-struct Reports {
-    metrics: Arc<Metrics>,
-    status: watch::Receiver<JobsStatus>,
-    is_leader: watch::Receiver<bool>,
-    kube_config: Arc<kube::Config>,
+pub(super) struct Reports {
+    pub metrics: Arc<Metrics>,
+    pub status: watch::Sender<JobsStatus>,
+    pub is_leader: watch::Receiver<bool>,
+    pub snapshots: watch::Receiver<Option<Snapshot>>,
+    pub kube_config: Arc<kube::Config>,
 }
 
 impl Reports {
+    fn knows_pod_uid(&self, RawQuery(query): &RawQuery) -> bool {
+        let Some(uid) = self.snapshots.borrow().as_ref().and_then(|snapshot| snapshot.pod.uid.clone()) else {
+            return false;
+        };
+        let mut parameters = query.iter().flat_map(|query| query.split('&'));
+        parameters.any(|parameter| parameter.split_once('=') == Some((path::POD_UID_PARAMETER, &uid)))
+    }
+
     fn token_problem(&self) -> Option<TokenProblem> {
         // A sidecar that runs outside a pod has other credentials.
         self.kube_config.auth_info.token_file.as_ref()?;
@@ -60,18 +78,13 @@ struct ReadinessAnswer {
 /// Serves the sidecar's readiness, metrics and status routes forever. Binding the port can fail, for example with
 /// `hostNetwork` while another pod still holds it. The bind is then retried and the sidecar keeps running, because
 /// maintaining the leader label matters more than these endpoints.
-pub(super) async fn serve(
-    config: SidecarConfig,
-    metrics: Arc<Metrics>,
-    status: watch::Receiver<JobsStatus>,
-    is_leader: watch::Receiver<bool>,
-) {
-    let reports = Reports { metrics, status, is_leader, kube_config: Arc::new(config.kube_config.clone()) };
+pub(super) async fn serve(config: SidecarConfig, reports: Reports) {
     let port = config.port;
     let retry_delay = config.timing.retry_delay;
     let router = Router::new()
         .route(path::READYZ, get(get_readiness).with_state(Arc::new(Readiness { config, latest: Mutex::default() })))
         .route(path::METRICS, get(get_metrics).with_state(reports.clone()))
+        .route(path::JOBS_CHANGED, post(post_jobs_changed).with_state(reports.clone()))
         .route(path::JOBS_STATUS, get(get_jobs_status).with_state(reports));
     // `[::]` accepts both IPv6 and IPv4. `0.0.0.0` is the fallback for nodes without IPv6.
     let addresses = [SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))];
@@ -114,20 +127,36 @@ async fn ask_wrapper(config: &SidecarConfig) -> ReadinessAnswer {
     }
 }
 
-async fn get_jobs_status(State(reports): State<Reports>) -> Response {
+/// Makes the leader read the jobs at once. That is expensive for dkron, so not every client may ask for it.
+async fn post_jobs_changed(State(reports): State<Reports>, query: RawQuery) -> StatusCode {
+    if !reports.knows_pod_uid(&query) {
+        return StatusCode::FORBIDDEN;
+    }
+    reports.status.send_modify(|status| status.changed_at = Some(Timestamp::now()));
+    StatusCode::NO_CONTENT
+}
+
+async fn get_jobs_status(State(reports): State<Reports>, query: RawQuery) -> Response {
     if !*reports.is_leader.borrow() {
         return (StatusCode::SERVICE_UNAVAILABLE, "this server is not the leader\n").into_response();
     }
+    let mut statuses = reports.status.subscribe();
+    let _ = timeout(FRESH_LIST_TIMEOUT, statuses.wait_for(|status| !status.awaits_fresh_list())).await;
     let mut status = reports.status.borrow().clone();
     status.token_problem = reports.token_problem();
+    if status.is_api_closed && !reports.knows_pod_uid(&query) {
+        status = status.without_names();
+    }
     match serde_json::to_string(&status) {
         Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
 
-async fn get_metrics(State(reports): State<Reports>) -> Response {
+async fn get_metrics(State(reports): State<Reports>, query: RawQuery) -> Response {
     reports.metrics.set_token_problem(reports.token_problem().is_some());
     reports.metrics.set_jobs_status(&reports.status.borrow());
-    metrics::to_response(&reports.metrics.registry)
+    let hides_names = reports.status.borrow().is_api_closed && !reports.knows_pod_uid(&query);
+    let page = metrics::render(&reports.metrics.registry);
+    metrics::to_response(if hides_names { page.map(|page| without_job_series(&page)) } else { page })
 }

@@ -15,6 +15,8 @@ use crate::job_runs::schedule::is_one_off;
 const MAX_JOBS: usize = 1000;
 const MAX_NAME_BYTES: usize = 253;
 
+const NAME_LABEL: &str = "job_name";
+
 type TimeByJob = Family<[(&'static str, String); 1], Gauge>;
 
 pub struct JobMetrics {
@@ -53,7 +55,7 @@ impl JobMetrics {
             recurring().filter(|job| job.metadata.is_some()).chain(recurring().filter(|job| job.metadata.is_none()));
         let mut omitted = recurring().count();
         for job in ordered.filter(|job| is_valid_label(job)).take(MAX_JOBS) {
-            let labels = [("job_name", job.name.to_string())];
+            let labels = [(NAME_LABEL, job.name.to_string())];
             self.last_success.get_or_create(&labels).set(job.last_success.map_or(0, Timestamp::as_second));
             self.last_failure.get_or_create(&labels).set(job.last_error.map_or(0, Timestamp::as_second));
             if let Some(time) = next_run(job, &jobs.zones, scheduler_start, jobs.read_at) {
@@ -63,6 +65,11 @@ impl JobMetrics {
         }
         self.omitted.set(omitted.try_into().unwrap_or(i64::MAX));
     }
+}
+
+/// Removes the series that name a job from a page of metrics.
+pub(super) fn without_job_series(page: &str) -> String {
+    page.split_inclusive('\n').filter(|line| !line.contains(NAME_LABEL)).collect()
 }
 
 /// The encoder escapes nothing. dkron itself rejects names with such characters.

@@ -197,7 +197,8 @@ impl Metrics {
         }
         self.waiting_jobs.set(value(audit.map_or(0, |audit| audit.waiting_jobs)));
         self.backup_problem.clear();
-        for problem in status.backup_problems() {
+        let lasting = status.clone().without_recent_failure();
+        for problem in lasting.backup_problems() {
             self.backup_problem.get_or_create(&[("code", problem.code.to_string())]).set(1);
         }
     }

@@ -69,7 +69,14 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
 
     // Dropping the `JoinSet` aborts these tasks when this function returns.
     let mut tasks = JoinSet::new();
-    tasks.spawn(http_server::serve(config.clone(), Arc::clone(&metrics), status.subscribe(), is_leader_tx.subscribe()));
+    let reports = http_server::Reports {
+        metrics: Arc::clone(&metrics),
+        status: status.clone(),
+        is_leader: is_leader_tx.subscribe(),
+        snapshots: snapshots.clone(),
+        kube_config: Arc::new(config.kube_config.clone()),
+    };
+    tasks.spawn(http_server::serve(config.clone(), reports));
     tasks.spawn(stateful_set::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshot_tx));
     tasks.spawn(events::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone()));
     let context =

@@ -29,6 +29,7 @@ use super::metrics::Metrics;
 use crate::common::atomic_file::{self, WriteMode};
 use crate::common::clock;
 use crate::common::config::options::UnblockMode;
+use crate::common::k8s::backup_heartbeat::ServerLife;
 use crate::common::k8s::list::{self, Measured};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
@@ -75,6 +76,8 @@ pub(super) struct Snapshot {
     pub other_labeled_leaders: Vec<String>,
     /// The addresses of the cluster's server pods.
     pub server_ips: Vec<IpAddr>,
+    /// One for each of the cluster's injected server pods.
+    pub server_lives: Vec<ServerLife>,
     /// What this pod tells the agents while it is the leader.
     pub announcement: Option<Announcement>,
     /// A reference to this pod, for Events.
@@ -252,7 +255,9 @@ fn may_get_plain_leader(Objects { pods, set, .. }: &Objects) -> bool {
 fn to_snapshot(objects: &Objects) -> Snapshot {
     let own_pod = &objects.own_pod;
     let annotation = |key| own_pod.metadata.annotation(key);
+    let servers = objects.pods.iter().filter(|pod| pod.metadata.server_of() == own_pod.metadata.server_of());
     Snapshot {
+        server_lives: servers.map(ServerLife::of).collect(),
         read_started: objects.started_instant,
         cluster: own_pod.metadata.server_of().map(str::to_owned),
         leader_label: desired::leader_label(own_pod),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::model::Fault;
 use super::server::{Reason, RestartCause, StartMode};
-use crate::common::protocol::notices::{AsEvent, NoticeKind};
+use crate::common::protocol::notices::{AsEvent, NoticeKind, RUNS_ABANDONED_REASON};
 
 /// How long a server must have waited for the other servers before that is published as a Kubernetes Event. Shorter
 /// waits are not published, because every start waits a few seconds.
@@ -52,7 +52,7 @@ impl AsEvent for Reason {
             Reason::WaitingForQuorum { .. } => warning("StopHeld"),
             Reason::StopForced => warning("StopForced"),
             Reason::TransferFailed => warning("LeadershipTransferFailed"),
-            Reason::RunsAbandoned(_) => warning("RunsAbandoned"),
+            Reason::RunsAbandoned(_) => warning(RUNS_ABANDONED_REASON),
             Reason::LogReplayTimedOut => warning("LogReplayTimedOut"),
             Reason::Hung => warning("DkronHung"),
             Reason::Killing => warning("DkronKilled"),

@@ -12,7 +12,7 @@ use dkron_ha::job_backup::plan::Origin;
 use dkron_ha::job_backup::restore::{self, Target};
 use dkron_ha::job_backup::source::JobSource;
 use dkron_ha::job_backup::store::{self, SecretData, Version};
-use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, SyncOutcome, Synchronizer};
+use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, LeaseRecords, SyncOutcome, Synchronizer};
 use dkron_ha::job_runs::earlier_runs::{ForbidJob, Obstacles};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
@@ -62,7 +62,7 @@ impl Cluster {
             ..ClusterIdentity::default()
         };
         let jobs = restore::read_jobs(self, usize::MAX).await.expect("the cluster's jobs");
-        match Synchronizer::default().sync(self, &identity, jobs, false).await {
+        match Synchronizer::default().sync(self, &identity, jobs, self.now(), false).await {
             Ok(SyncOutcome::Restored { created, doubt: None, .. }) => created,
             other => panic!("expected a restore: {other:?}"),
         }
@@ -91,8 +91,12 @@ impl Environment for Cluster {
         Ok(())
     }
 
-    async fn read_outdated(&self) -> Result<Option<String>, JobError> {
-        Ok(None)
+    async fn read_lease(&self) -> Result<LeaseRecords, JobError> {
+        Ok(LeaseRecords::default())
+    }
+
+    async fn renew_heartbeat(&self, _: Timestamp, _: usize) -> Result<(), JobError> {
+        Ok(())
     }
 
     async fn write_outdated(&self, _: Option<&str>) -> Result<(), JobError> {

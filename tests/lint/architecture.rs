@@ -73,6 +73,7 @@ const PURE: &[&str] = &[
     "common::protocol::announcement",
     "common::protocol::desired",
     "common::protocol::diagnosis",
+    "common::protocol::leave_request",
     "common::protocol::notices",
     "common::protocol::state",
     "common::text",

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use hyper::Method;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -22,7 +23,7 @@ use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::selector::budget_selects;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::names::{path, port};
-use crate::dkron::Dkron;
+use crate::dkron::{Dkron, DkronTransport as _};
 use crate::health::{self, Cluster, JobsReport, PlainServer, PodSummary, Replicas, SharedService, Wrappers};
 use crate::injection::Profile;
 use crate::job_runs::overview::response::JobsStatus;
@@ -150,11 +151,22 @@ async fn find_shared_service(
 /// Fails if the sidecar cannot be reached.
 pub async fn fetch_jobs_status(client: &Client, leader: &Pod) -> Result<JobsStatus, ApiError> {
     let pod = leader.metadata.name();
-    let body = PodProxy::to_sidecar(client, leader).get(path::JOBS_STATUS).await.map_err(|error| ApiError {
+    let path = with_pod_uid(path::JOBS_STATUS, leader);
+    let body = PodProxy::to_sidecar(client, leader).get(&path).await.map_err(|error| ApiError {
         message: format!("cannot query the sidecar of {pod}: {}", error.message),
         ..error
     })?;
     serde_json::from_value(body).map_err(|_| ApiError { status: 0, message: format!("invalid response from {pod}") })
+}
+
+/// Makes the leader's sidecar read the jobs at once. If that fails, `status` shows the change some seconds later.
+pub async fn report_changed_jobs(client: &Client, leader: &Pod) {
+    let (sidecar, path) = (PodProxy::to_sidecar(client, leader), with_pod_uid(path::JOBS_CHANGED, leader));
+    if_answered(sidecar.request(Method::POST, &path, Vec::new())).await;
+}
+
+fn with_pod_uid(path: &str, pod: &Pod) -> String {
+    format!("{path}?{}={}", path::POD_UID_PARAMETER, pod.uid().unwrap_or_default())
 }
 
 /// Leaves out the jobs whose executions cannot be read.

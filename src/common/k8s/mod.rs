@@ -1,7 +1,8 @@
 //! Helpers for Kubernetes: caches, errors, repeated Events, lists, manifest files,
 //! resource quantities, selectors, timeouts, tokens and watches. `metadata`, `pod` and `stateful_set` read the facts that several
-//! components need from those objects.
+//! components need from those objects, and `backup_heartbeat` those on the scheduler's Lease.
 
+pub mod backup_heartbeat;
 pub mod cache;
 pub mod error;
 pub mod event_limiter;

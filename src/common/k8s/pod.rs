@@ -87,6 +87,11 @@ pub trait PodExt {
     /// evicts it.
     fn has_lost_its_node(&self) -> bool;
 
+    fn runs_dkron(&self) -> bool {
+        self.dkron_status().and_then(|status| status.state.as_ref()).is_some_and(|state| state.running.is_some())
+            && !self.has_lost_its_node()
+    }
+
     /// An injected server is normally ready when its dkron is a voter and knows the leader.
     fn is_ready(&self) -> bool {
         self.condition("Ready").is_some_and(|ready| ready.status == "True")

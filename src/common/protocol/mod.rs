@@ -9,6 +9,7 @@ pub mod cluster_id;
 pub mod desired;
 pub mod desired_file;
 pub mod diagnosis;
+pub mod leave_request;
 pub mod notices;
 pub mod run_log;
 pub mod runs;

@@ -11,7 +11,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::state::Name;
+use crate::common::diagnostics::RUNS_ABANDONED;
 use crate::common::moment::Moment;
+
+/// The reason of the only notice that names jobs.
+pub const RUNS_ABANDONED_REASON: &str = "RunsAbandoned";
 
 /// Two log messages with the same Event reason count as one ongoing problem if they are at most this far apart. The
 /// limit is longer than the 10 s interval at which a waiting wrapper repeats its log message.
@@ -101,6 +105,16 @@ impl Notices {
     /// The latest queued log message for each Event reason.
     pub fn all(&self) -> &[Notice] {
         &self.latest
+    }
+
+    /// Replaces the text of the notice that names jobs.
+    pub fn hide_job_names(&mut self) {
+        for notice in self.latest.iter_mut().filter(|notice| notice.reason == RUNS_ABANDONED_REASON) {
+            notice.text = format!(
+                "{RUNS_ABANDONED}: {}; see dkron-ha jobs missed, or the log of this pod",
+                RUNS_ABANDONED.title()
+            );
+        }
     }
 
     /// Queues a log message for the sidecar to publish as a Kubernetes Event. The message is only queued if its

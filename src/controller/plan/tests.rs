@@ -2,6 +2,7 @@
 
 mod at_rest;
 mod plain_leader;
+mod stopped_servers;
 
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::de::DeserializeOwned;

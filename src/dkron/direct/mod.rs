@@ -107,6 +107,11 @@ impl DkronApi {
         self.ca_file.is_some() || self.credentials_file.is_some() || self.pro_uses_tls.is_some()
     }
 
+    /// Whether dkron is called with credentials.
+    pub fn has_login(&self) -> bool {
+        self.authorization().map_or(true, |header| header.is_some())
+    }
+
     /// Sends a request without a body, and waits for the response headers. The caller must apply a timeout.
     pub(crate) async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>, DkronError> {
         self.session().send(&RequestSpec { method, path, json: Bytes::new() }).await

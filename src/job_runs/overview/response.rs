@@ -7,7 +7,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::summary::Survey;
-use crate::common::diagnostics::JOBS_VANISHED;
+use crate::common::diagnostics::{JOBS_VANISHED, RUNS_NOT_CHECKED};
 use crate::common::job_error::JobError;
 use crate::common::protocol::runs::TrialRun;
 use crate::dkron::types::Execution;
@@ -65,6 +65,12 @@ pub struct JobsStatus {
     pub paused_by_restore: Vec<JobError>,
     /// The namespace's backups whose cluster no longer exists. Only a cluster without jobs looks for them.
     pub orphaned_backups: Vec<OtherBackup>,
+    /// Whether dkron's API is closed to the network, or may be.
+    #[serde(skip)]
+    pub is_api_closed: bool,
+    /// When a command last reported that it has changed jobs.
+    #[serde(skip)]
+    pub changed_at: Option<Timestamp>,
 }
 
 /// What is wrong with the sidecar's token.
@@ -96,6 +102,43 @@ impl JobsStatus {
 
     pub fn scheduler_started_at(&self) -> Option<Timestamp> {
         self.audit.as_ref()?.scheduler_started_at
+    }
+
+    /// Whether the survey is from before a command's change, and a new one is on its way.
+    pub fn awaits_fresh_list(&self) -> bool {
+        self.blocked_error.is_none() && self.survey.as_ref().is_some_and(|survey| Some(survey.at) < self.changed_at)
+    }
+
+    /// The status for alerts, which wait until a failure of the backup has lasted.
+    #[must_use]
+    pub fn without_recent_failure(mut self) -> Self {
+        if matches!(self.backup, BackupStatus::Failed { recent: true, .. }) {
+            self.backup = BackupStatus::Pending;
+        }
+        self
+    }
+
+    /// The fields that cannot name a job or a tag. An error says that the others are missing.
+    #[must_use]
+    pub fn without_names(self) -> Self {
+        let hidden = "dkron's API is closed, so the sidecar names jobs only to a client that knows the UID of its pod";
+        let mut backup = self.backup;
+        if let BackupStatus::Failed { error, .. } = &mut backup {
+            error.detail = hidden.into();
+        }
+        Self {
+            scheduler: self.scheduler,
+            waiting_since: self.waiting_since,
+            running_since: self.running_since,
+            count: self.count,
+            last_gap: self.last_gap,
+            last_gap_with_missed_runs: self.last_gap_with_missed_runs,
+            label_error: self.label_error,
+            token_problem: self.token_problem,
+            backup,
+            blocked_error: Some(JobError::new(RUNS_NOT_CHECKED, hidden)),
+            ..Self::default()
+        }
     }
 
     pub fn backup_problems(&self) -> impl Iterator<Item = &JobError> {
@@ -265,6 +308,12 @@ pub enum BackupStatus {
         /// Whether a restore has begun and is still unfinished.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         restoring: bool,
+        /// Whether the failure is too recent for an alert.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        recent: bool,
+        /// Whether this leader has seen the backup match the jobs before, so that it is not going to restore it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        synced: bool,
     },
     /// The leader has not compared the jobs with the backup yet, or is restoring them.
     #[default]

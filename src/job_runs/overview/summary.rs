@@ -1,6 +1,6 @@
 //! Sums up the states of all jobs, and the nodes that can run them. Does no I/O.
 //!
-//! The leader's sidecar serves the survey without a login, so it holds no output or command of a job.
+//! The leader's sidecar may serve the survey without a login, so it holds no output or command of a job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

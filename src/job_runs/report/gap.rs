@@ -7,6 +7,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::JobStamp;
+use crate::common::k8s::backup_heartbeat::BackupHeartbeat;
 use crate::common::names::annotation;
 
 /// A run that was due this shortly before the scheduler was last seen may not have been dispatched.
@@ -31,6 +32,8 @@ pub struct Heartbeat {
     pub cluster_id: Option<String>,
     #[serde(flatten)]
     pub progress: Progress,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupHeartbeat>,
     /// Whether the Lease was created after the scheduler had stopped, as when a tool restores it. Other schedulers may
     /// then have run after this heartbeat.
     #[serde(skip)]

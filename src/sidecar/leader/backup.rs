@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use k8s_openapi::jiff::Timestamp;
 use kube::runtime::events::EventType;
 use tokio::sync::watch;
 
@@ -38,9 +39,12 @@ pub(super) struct Backup<'a> {
 
 /// The result of a round, for the loop that reads the jobs.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the round")]
 pub(super) struct Round {
     /// Whether the round found nothing to save.
     pub is_idle: bool,
+    /// Whether it may have left changes unsaved that a later round can save.
+    pub needs_retry: bool,
     /// Whether the backup works, and so needs to see each change soon.
     pub is_following: bool,
     pub is_restoring: bool,
@@ -66,7 +70,7 @@ impl Loss {
 pub(super) fn report_blocked(context: &Context) {
     if context.snapshots.borrow().as_ref().is_some_and(|snapshot| snapshot.backup_enabled) {
         let problem = JobError::transient("dkron does not answer GET /debug/vars");
-        let backup = BackupStatus::Failed { error: problem, restoring: false };
+        let backup = BackupStatus::Failed { error: problem, restoring: false, recent: false, synced: false };
         context.show(|status| status.backup = backup);
     }
 }
@@ -87,6 +91,7 @@ impl<'a> Backup<'a> {
         &mut self,
         snapshot: &Snapshot,
         jobs: Result<Option<JobList>, JobError>,
+        listed_at: Timestamp,
         job_count: usize,
         is_last: bool,
     ) -> Round {
@@ -94,7 +99,7 @@ impl<'a> Backup<'a> {
         let retry = Round { retry_after: Some(timing.backup_retry_delay), ..Round::default() };
         let is_unlisted = jobs.is_err();
         let result = match jobs {
-            Ok(Some(jobs)) => self.sync(jobs, is_last).await,
+            Ok(Some(jobs)) => Box::pin(self.sync(jobs, listed_at, is_last)).await,
             Err(problem) if snapshot.backup_enabled => Err(problem),
             _ => {
                 self.turn_off(job_count).await;
@@ -109,24 +114,34 @@ impl<'a> Backup<'a> {
         };
         self.report_losses().await;
 
-        // A refusal may be transient too, because the controller grants access only once the first pod exists.
         let is_transient = problem.code == diagnostics::JOBS_INACCESSIBLE;
-        self.failing_since = is_transient.then(|| self.failing_since.unwrap_or_else(Instant::now));
-        let is_recent = self.failing_since.is_some_and(|since| since.elapsed() < timing.backup_failure_delay);
-        // A crashing dkron cannot list its jobs either, and changes none.
-        if is_unlisted && !is_restoring && (is_last || !is_recent) {
-            self.synchronizer.resync();
+        // A list that is too large has changed. A crashing dkron cannot list its jobs either, but changes none.
+        if is_unlisted && !is_transient && !is_restoring {
             PodEnvironment::new(self.context).mark_outdated().await;
         }
-        if is_recent {
+        let may_have_changes = is_unlisted || self.synchronizer.has_synced || job_count > 0;
+        let needs_retry = is_transient && may_have_changes && (is_unlisted || !self.synchronizer.is_current());
+        self.synchronizer.resync();
+        if self.show_failure(problem.clone()) {
             tracing::info!("{problem}");
-            return Round { is_restoring, ..retry };
+            return Round { needs_retry, is_restoring, ..retry };
         }
         self.is_restore_over.send_replace(!is_restoring && job_count > 0);
-        self.set_status(BackupStatus::Failed { error: problem.clone(), restoring: is_restoring });
-        self.synchronizer.resync();
         warn(self.context, &problem).await;
-        Round { is_restoring, ..Round::default() }
+        // The heartbeat has expired by now, so the backup should notice soon that it works again.
+        Round { needs_retry, is_restoring, is_following: is_transient, ..Round::default() }
+    }
+
+    /// Shows a failure in the status. Returns whether it is too recent for an Event or an alert.
+    pub fn show_failure(&mut self, error: JobError) -> bool {
+        // A refusal may be transient too, because the controller grants access only once the first pod exists.
+        let is_transient = error.code == diagnostics::JOBS_INACCESSIBLE;
+        self.failing_since = is_transient.then(|| self.failing_since.unwrap_or_else(Instant::now));
+        let delay = self.context.config.timing.backup_failure_delay;
+        let recent = self.failing_since.is_some_and(|since| since.elapsed() < delay);
+        let Synchronizer { is_restoring: restoring, has_synced: synced, .. } = *self.synchronizer;
+        self.set_status(BackupStatus::Failed { error, restoring, recent, synced });
+        recent
     }
 
     /// An existing backup stays, but no longer follows the jobs.
@@ -156,11 +171,16 @@ impl<'a> Backup<'a> {
         self.report_losses().await;
         // The job monitor is waiting for the restored jobs.
         let retry_after = is_restore.then_some(self.context.config.timing.retry_delay);
-        Round { is_idle, is_following: true, is_restoring: false, retry_after }
+        Round { is_idle, needs_retry: false, is_following: true, is_restoring: false, retry_after }
     }
 
     /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
-    async fn sync(&mut self, jobs: JobList, is_last: bool) -> Result<Option<SyncOutcome>, JobError> {
+    async fn sync(
+        &mut self,
+        jobs: JobList,
+        listed_at: Timestamp,
+        is_last: bool,
+    ) -> Result<Option<SyncOutcome>, JobError> {
         let environment = PodEnvironment::new(self.context);
         let Some(mut cluster) = environment.identify().await? else { return Ok(None) };
         // Only a restore needs to know when the scheduler of an earlier cluster ran.
@@ -173,7 +193,7 @@ impl<'a> Backup<'a> {
             cluster.surroundings.predecessor_seen_at = Some(heartbeat.running_at);
         }
         self.losses.retain(|loss| loss.missing.is_empty() || !loss.missing.iter().all(|job| jobs.names.contains(job)));
-        let outcome = self.synchronizer.sync(&environment, &cluster, jobs, is_last).await;
+        let outcome = self.synchronizer.sync(&environment, &cluster, jobs, listed_at, is_last).await;
         self.context.metrics.set_backup_size(self.synchronizer.compressed_bytes);
         outcome.map(Some)
     }

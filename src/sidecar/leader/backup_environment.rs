@@ -11,8 +11,10 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use serde::de::IgnoredAny;
 
+use super::backup_heartbeats;
 use super::context::Context;
 use crate::common::job_error::JobError;
+use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, ServersStopped};
 use crate::common::k8s::error::root_cause;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::request::within;
@@ -23,7 +25,7 @@ use crate::dkron::{Dkron, DkronError, DkronTransport};
 use crate::health::{PodSummary, RunSearch};
 use crate::job_backup::restore::Target;
 use crate::job_backup::restore_proof::Surroundings;
-use crate::job_backup::sync::{self, ClusterIdentity, Environment};
+use crate::job_backup::sync::{self, ClusterIdentity, Environment, LeaseRecords};
 use crate::job_runs::earlier_runs::{self, ForbidJob, Obstacles};
 use crate::job_runs::report::Stored;
 use crate::sidecar::events;
@@ -57,13 +59,15 @@ impl<'a> PodEnvironment<'a> {
         let state = events::fetch_wrapper_state(&self.context.config).await;
         let state = state.ok_or_else(|| JobError::transient("failed to read the wrapper's state"))?;
         let Some(owner) = state.owner else { return Ok(None) };
-        let mut surroundings = Surroundings::default();
+        let (mut surroundings, mut servers) = (Surroundings::default(), Vec::new());
         if let Some(pod) = &*self.context.snapshots.borrow() {
             surroundings.installation.set_uid.clone_from(&pod.owner_uid);
             surroundings.set_created_at = pod.set_created_at;
+            servers.clone_from(&pod.server_lives);
         }
         Ok(owner.cluster_id.as_ref().map(|id| ClusterIdentity {
             surroundings,
+            servers,
             namespace: self.context.config.namespace.clone(),
             name: owner.cluster.to_string(),
             id: id.to_string(),
@@ -154,10 +158,19 @@ impl Environment for PodEnvironment<'_> {
         self.send(replace).await.map(drop)
     }
 
-    async fn read_outdated(&self) -> Result<Option<String>, JobError> {
-        let key = format!("{}{}", annotation::OUTDATED_BACKUP_PREFIX, self.cluster()?);
+    async fn read_lease(&self) -> Result<LeaseRecords, JobError> {
+        let cluster = self.cluster()?;
         let lease = self.send(self.context.read_lease()).await?;
-        Ok(lease.annotation(&key).filter(|id| !id.is_empty()).map(Into::into))
+        let mark = lease.annotation(&format!("{}{cluster}", annotation::OUTDATED_BACKUP_PREFIX));
+        Ok(LeaseRecords {
+            outdated_by: mark.filter(|id| !id.is_empty()).map(Into::into),
+            heartbeat: BackupHeartbeat::from_lease(&lease, &cluster),
+            servers_stopped: ServersStopped::from_lease(&lease, &cluster),
+        })
+    }
+
+    async fn renew_heartbeat(&self, checked_at: Timestamp, job_count: usize) -> Result<(), JobError> {
+        self.send(backup_heartbeats::renew(self.context, &self.cluster()?, checked_at, job_count)).await
     }
 
     async fn write_outdated(&self, cluster_id: Option<&str>) -> Result<(), JobError> {

@@ -1,18 +1,22 @@
 //! The clients of the loops that run on the leader, and the status and the Events that those loops publish.
 
 use std::net::IpAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use hyper::Method;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::tz::TimeZone;
 use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 
+use super::backup_heartbeats::BackupHeartbeats;
 use super::pods::Pods;
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::k8s::request::within;
@@ -20,6 +24,7 @@ use crate::common::mutex::lock;
 use crate::common::names::{object, path};
 use crate::common::protocol::runs::RunActivity;
 use crate::common::protocol::state::SerfMember;
+use crate::common::protocol::zone::ZoneFile;
 use crate::dkron::direct::DkronApi;
 use crate::dkron::{Dkron, DkronError, escape_name};
 use crate::health::{PodSummary, Wrappers};
@@ -27,6 +32,7 @@ use crate::job_runs::catch_up::Window;
 use crate::job_runs::overview::response::JobsStatus;
 use crate::job_runs::report::Heartbeat;
 use crate::job_runs::requests::Request;
+use crate::job_runs::zones;
 use crate::sidecar::config::SidecarConfig;
 use crate::sidecar::metrics::Metrics;
 use crate::sidecar::stateful_set::Snapshot;
@@ -49,6 +55,9 @@ pub struct Context {
     pub(super) last_backup: Notify,
     /// The backup's latest round in this term, unless a restore was unfinished in it.
     pub(super) backup_round: watch::Sender<Option<BackupRound>>,
+    pub(super) backup_heartbeats: BackupHeartbeats,
+    /// Whether the wrapper has announced a stop that leaves the backup as the only copy of the jobs.
+    pub(super) stop_loses_jobs: AtomicBool,
     status: watch::Sender<JobsStatus>,
     limiter: Mutex<EventLimiter>,
     servers: tokio::sync::Mutex<KnownServers>,
@@ -61,6 +70,8 @@ pub(super) struct BackupRound {
     pub is_last: bool,
     /// Whether it found nothing to save.
     pub is_idle: bool,
+    /// Whether it may have left changes unsaved that a later round can save.
+    pub needs_retry: bool,
 }
 
 /// The servers that this pod's wrapper has last reported.
@@ -86,6 +97,8 @@ impl Context {
             pods: Pods::default(),
             last_backup: Notify::new(),
             backup_round: watch::Sender::new(None),
+            backup_heartbeats: BackupHeartbeats::default(),
+            stop_loses_jobs: AtomicBool::new(false),
             status,
             limiter: Mutex::default(),
             servers: tokio::sync::Mutex::default(),
@@ -100,6 +113,11 @@ impl Context {
     /// The status as `dkron-ha status` would receive it. It is for display, so no decision about a job may depend on it.
     pub(super) fn shown(&self) -> JobsStatus {
         self.status.borrow().clone()
+    }
+
+    /// Waits until a command reports that it has changed jobs after `time`.
+    pub(super) async fn wait_for_changed_jobs(&self, time: Timestamp) {
+        let _ = self.status.subscribe().wait_for(|status| status.changed_at > Some(time)).await;
     }
 
     /// Forgets what has been published during a scheduler's term.
@@ -192,6 +210,12 @@ impl Context {
     /// Asks this pod's wrapper. Returns `None` if it has no answer, as the wrapper of an earlier release may not.
     pub(super) async fn ask_wrapper<V: DeserializeOwned>(&self, path: &str) -> Result<Option<V>, WrapperError> {
         Ok(wrapper_client::get(&self.config, path).await?.json())
+    }
+
+    /// Reads a time zone from dkron's container. Returns `None` if that lacks it.
+    pub(super) async fn read_zone(&self, name: &str) -> Result<Option<TimeZone>, WrapperError> {
+        let file = self.ask_wrapper::<ZoneFile>(&format!("{}{}", path::ZONES, escape_name(name))).await?;
+        Ok(file.and_then(|file| zones::parse_file(name, file.contents().as_deref())))
     }
 
     /// Logs a problem, and publishes it as a warning Event. Returns `false` if the attempt should be retried.

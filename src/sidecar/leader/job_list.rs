@@ -16,11 +16,9 @@ use super::context::{BackupRound, Context};
 use super::paused_jobs::{self, PausedJobs};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
-use crate::common::names::path;
-use crate::common::protocol::zone::ZoneFile;
 use crate::common::text::list_names;
 use crate::dkron::types::{Job, Nodes};
-use crate::dkron::{DkronError, escape_name, parse_listed_job};
+use crate::dkron::{DkronError, parse_listed_job};
 use crate::job_backup::list::{self, JobList, JobListBuilder};
 use crate::job_backup::restore;
 use crate::job_runs::overview::summary::Survey;
@@ -71,6 +69,8 @@ pub(super) struct JobReader<'a> {
     paused: PausedJobs,
     /// When the unblocking and the audit need their next list.
     monitor_at: Instant,
+    /// When the last read for them began.
+    monitored_at: Timestamp,
     survey: Option<Survey>,
     /// The time zones that have been read from dkron's container.
     zones: BTreeMap<Box<str>, Option<TimeZone>>,
@@ -83,6 +83,7 @@ impl<'a> JobReader<'a> {
             latest,
             paused: PausedJobs::default(),
             monitor_at: Instant::now(),
+            monitored_at: Timestamp::now(),
             survey: None,
             zones: BTreeMap::new(),
         }
@@ -104,6 +105,10 @@ impl<'a> JobReader<'a> {
             is_last = tokio::select! {
                 () = self.pause(delay) => false,
                 () = self.context.last_backup.notified() => true,
+                () = self.context.wait_for_changed_jobs(self.monitored_at) => {
+                    self.monitor_at = Instant::now();
+                    false
+                }
             };
         }
     }
@@ -123,17 +128,23 @@ impl<'a> JobReader<'a> {
         let Some(snapshot) = self.context.snapshots.borrow().clone() else {
             let error = "the sidecar cannot read its pod and its StatefulSet; run dkron-ha check";
             self.latest.error.send_replace(Some(DkronError::Failed(error.into())));
+            self.monitored_at = Timestamp::now();
+            backup.show_failure(JobError::transient(error));
             return timing.retry_delay;
         };
         let is_monitored = !is_last && (began_at >= self.monitor_at || snapshot.is_terminating);
+        let listed_at = Timestamp::now();
+        if is_monitored {
+            self.monitored_at = listed_at;
+        }
         let jobs = match (is_monitored, snapshot.backup_enabled) {
             (true, for_backup) => self.read(for_backup).await,
             (false, true) => restore::read_jobs(&self.context.config.dkron, list::MAX_JSON_BYTES).await.map(Some),
             (false, false) => Ok(None),
         };
         let count = self.latest.count();
-        let round = backup.run_round(&snapshot, jobs, count, is_last).await;
-        let finished = BackupRound { began_at, is_last, is_idle: round.is_idle };
+        let round = backup.run_round(&snapshot, jobs, listed_at, count, is_last).await;
+        let finished = BackupRound { began_at, is_last, is_idle: round.is_idle, needs_retry: round.needs_retry };
         self.context.backup_round.send_replace(Some(finished).filter(|_| !round.is_restoring));
         let mut retry_after = round.retry_after;
         if is_monitored {
@@ -223,10 +234,7 @@ impl<'a> JobReader<'a> {
         let names = jobs.iter().map(|job| Zoned::new(&job.schedule, &job.timezone).zone);
         for name in names.chain(jobs.first().map(|_| zones::LOCAL)) {
             if !self.zones.contains_key(name) {
-                let file =
-                    self.context.ask_wrapper::<ZoneFile>(&format!("{}{}", path::ZONES, escape_name(name))).await?;
-                self.zones
-                    .insert(name.into(), file.and_then(|file| zones::parse_file(name, file.contents().as_deref())));
+                self.zones.insert(name.into(), self.context.read_zone(name).await?);
             }
         }
         Ok(())

@@ -6,7 +6,11 @@
 //! | `job_list` | reads dkron's jobs, once for those three |
 //! | `backup` | backs up and restores the jobs |
 //! | `backup_environment` | the backup's access to dkron, the Secret, the Lease and the other nodes |
+//! | `backup_heartbeats` | records that the backup is being kept up |
+//! | `before_leave` | answers the wrapper before dkron leaves, with the next two |
+//! | `unscheduled_runs` | waits for the runs that dkron would abandon |
 //! | `last_backup` | saves the jobs before dkron stops |
+//! | `closed_api` | finds out whether the names of jobs must be hidden |
 //! | `paused_jobs` | reports the jobs that a restore or a command has left disabled, and enables those whose earlier run has ended |
 //! | `orphaned_backups` | finds the backups whose cluster no longer exists |
 //! | `pods` | watches the namespace's dkron pods |
@@ -16,6 +20,9 @@
 mod announcements;
 mod backup;
 mod backup_environment;
+mod backup_heartbeats;
+mod before_leave;
+mod closed_api;
 mod context;
 mod job_list;
 mod job_monitor;
@@ -23,6 +30,7 @@ mod last_backup;
 mod orphaned_backups;
 mod paused_jobs;
 mod pods;
+mod unscheduled_runs;
 
 use tokio::sync::watch;
 
@@ -35,7 +43,8 @@ pub async fn run(context: Context, is_leader: watch::Receiver<bool>) {
     };
     tokio::select! {
         () = context.pods.watch(context.api()) => {}
-        () = last_backup::serve(&context) => {}
+        () = before_leave::serve(&context) => {}
+        () = backup_heartbeats::renew_without_leader(&context, &is_leader) => {}
         _ = tasks => {}
     }
 }

@@ -61,5 +61,5 @@ async fn get_metrics(State(state): State<Arc<AdminState>>) -> Response {
     if let Some(ca) = state.ca_status.as_ref().and_then(|status| status.ca_validity()) {
         state.metrics.set_ca_expiry(ca.not_after);
     }
-    metrics::to_response(&state.metrics.registry)
+    metrics::to_response(metrics::render(&state.metrics.registry))
 }

@@ -1,6 +1,7 @@
 //! The status that the main loop and the pollers publish, and that the HTTP server reads.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -60,6 +61,8 @@ pub struct SharedStatus {
     /// Set in an agent's wrapper only.
     announcements: OnceLock<AnnouncementSink>,
     diagnosis: Mutex<Diagnosis>,
+    /// Whether dkron's API listens on a loopback address, or may need a login.
+    pub is_api_closed: AtomicBool,
     pub runs: RunObserver,
     pub output: Arc<Output>,
 }
@@ -88,6 +91,7 @@ impl SharedStatus {
             gossip_address: OnceLock::new(),
             announcements: OnceLock::new(),
             diagnosis: Mutex::default(),
+            is_api_closed: AtomicBool::new(false),
             runs: RunObserver::default(),
             output: Arc::default(),
         }
@@ -111,8 +115,12 @@ impl SharedStatus {
     }
 
     pub fn set_notices(&self, notices: &Notices) {
+        let mut notices = notices.clone();
+        if self.is_api_closed.load(Ordering::Relaxed) {
+            notices.hide_job_names();
+        }
         let mut outbox = lock(&self.outbox);
-        outbox.notices = Some(Arc::new(notices.clone()));
+        outbox.notices = Some(Arc::new(notices));
         outbox.has_unread = true;
     }
 

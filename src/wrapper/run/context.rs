@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::container::{Container, name_or_empty};
@@ -188,6 +189,7 @@ impl<'a> RunContext<'a> {
             dispatch_retries: self.dkron.dispatch_retries.clone(),
         };
         self.container.status.update_diagnosis(|diagnosis| diagnosis.settings = settings);
+        self.container.status.is_api_closed.store(*api_on_loopback || self.api_proxy().is_some(), Ordering::Relaxed);
         self.container.status.output.hidden_levels.get_or_init(|| hidden_levels(self.dkron.log_level.as_deref()));
         if let Some(node) = &self.dkron.node_name {
             self.container.status.runs.record_node(node.as_str().into());

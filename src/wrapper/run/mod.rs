@@ -14,11 +14,13 @@
 //! | `loopback` | forwards connections from the loopback address to dkron |
 //! | `proxy_check` | tests whether a proxy blocks a server's gRPC calls |
 //! | `requests` | runs a server's slow actions in the background |
+//! | `before_leave` | waits for the sidecar before a leader's dkron leaves |
 //! | `non_server` | the main loop for an agent, and for a dkron that is not managed |
 //! | `agent_requests` | runs an agent's slow actions in the background |
 
 mod addresses;
 mod agent_requests;
+mod before_leave;
 mod container;
 mod context;
 mod events;

@@ -3,15 +3,15 @@
 //! If a thread cannot be spawned, no result is delivered, and the state machine repeats the action later.
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use super::before_leave::wait_for_sidecar;
 use crate::common::clock;
 use crate::common::moment::Moment;
+use crate::common::protocol::leave_request::LeaveRequest;
 use crate::common::protocol::state::Name;
 use crate::wrapper::dkron::local::{LocalDkron, stringify_error};
 use crate::wrapper::dkron::raft_reader::RaftReader;
@@ -26,9 +26,6 @@ use crate::wrapper::sys::threads;
 
 /// The timeout for `/v1/leave`. It is longer than the 11 s after which dkron itself gives up on leaving.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// How long a leader waits for its sidecar's last backup. The sidecar gives up sooner, and marks the backup as out of date.
-const LAST_BACKUP_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// The timeout for listing the job runs. It allows for `/v1/busy`, for which dkron queries every other server.
 const RUNS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,13 +73,12 @@ impl Requests {
         });
     }
 
-    /// Makes the local dkron leave the cluster. That closes its store, so a leader's sidecar first gets to save the jobs,
-    /// on request at `backup_socket`.
-    pub fn leave(&self, backup_socket: Option<PathBuf>) {
+    /// Makes the local dkron leave the cluster. A leader first sends `request` to its sidecar at `socket`.
+    pub fn leave(&self, socket: PathBuf, request: Option<LeaveRequest>) {
         let dkron = Arc::clone(&self.dkron);
         self.spawn(move || {
-            if let Some(mut sidecar) = backup_socket.and_then(|path| UnixStream::connect(path).ok()) {
-                let _ = sidecar.set_read_timeout(Some(LAST_BACKUP_TIMEOUT)).and_then(|()| sidecar.read(&mut [0]));
+            if let Some(request) = request {
+                wait_for_sidecar(&socket, request);
             }
             Input::Left(dkron.leave(LEAVE_TIMEOUT))
         });

@@ -260,7 +260,7 @@ impl<'a> Supervisor<'a> {
             Action::TransferLeadership(target) => self.requests.transfer_leadership(target),
             Action::Leave => {
                 let socket = self.context.settings.desired_file.with_file_name(path::LAST_BACKUP_SOCKET_NAME);
-                self.requests.leave(self.state_machine.state(clock::now()).leads.then_some(socket));
+                self.requests.leave(socket, self.state_machine.leave_request());
             }
             Action::ListRuns { led_until } => self.requests.list_runs(led_until),
             Action::ProbeAgent(address) => self.requests.probe_agent(address),

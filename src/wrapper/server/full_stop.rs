@@ -1,15 +1,19 @@
 //! The shutdown when no server will remain: a single server restarts, all servers stop together, or there is no quorum.
 //!
 //! The leader stops first. If it will be replaced, it keeps scheduling until the runs that were in progress at SIGTERM
-//! have ended. Its `/v1/leave` then stops the scheduler, and waits for the remaining runs before it stops Raft.
+//! have ended. Its sidecar may [delay the leave](LeaveRequest) too. Its `/v1/leave` then stops the scheduler, and waits for the remaining runs before it stops Raft.
 //! Meanwhile the followers keep running, so that there is a quorum to record the results. The followers then exit before
 //! they can elect a new leader, so no voter is removed from the Raft configuration.
 
+use std::time::Duration;
+
 use super::action::Action;
 use super::cluster_view::{ClusterView, Peer};
+use super::input::Storage;
 use super::reason::Reason;
 use super::{Stage, StateMachine, times};
 use crate::common::moment::Moment;
+use crate::common::protocol::leave_request::LeaveRequest;
 use crate::common::protocol::state::Phase;
 
 /// The progress of a shutdown in which no server remains.
@@ -33,11 +37,28 @@ impl FullStop {
 }
 
 impl StateMachine {
+    /// What to ask of the sidecar before dkron leaves. `None` unless this server is the leader.
+    pub fn leave_request(&self) -> Option<LeaveRequest> {
+        let request = match &self.stage {
+            Stage::Stopping(shutdown) if shutdown.full_stop.is_some() => LeaveRequest {
+                max_wait: self.scheduling_limit().saturating_sub(self.view.now.at.since(shutdown.since)),
+                loses_jobs: self.view.local.storage == Storage::Ephemeral,
+            },
+            _ => LeaveRequest::default(),
+        };
+        self.view.is_leader().then_some(request)
+    }
+
+    /// How long after SIGTERM the leader may keep its scheduler running. A run that starts just before the scheduler stops
+    /// needs as much time as those that are running now.
+    fn scheduling_limit(&self) -> Duration {
+        self.wait_limit().min(self.view.grace_period() / 2)
+    }
+
     /// Advances a shutdown in which no server remains. If `out_of_time` is true, the grace period is almost over, and
     /// job runs are no longer waited for.
     pub(super) fn advance_full_stop(&mut self, out_of_time: bool) {
-        // A run that starts just before the scheduler stops needs as much time as those that are running now.
-        let wait_limit = self.wait_limit().min(self.view.grace_period() / 2);
+        let wait_limit = self.scheduling_limit();
         let Stage::Stopping(shutdown) = &mut self.stage else { return };
         let Some(full_stop) = &mut shutdown.full_stop else { return };
         let view = &self.view;

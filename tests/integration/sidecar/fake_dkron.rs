@@ -24,6 +24,7 @@ pub enum Scheduler {
 }
 
 /// The state of a fake that serves both dkron's API and the wrapper's on one port.
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub struct FakeDkron {
     pub cluster_id: String,
     pub version: &'static str,
@@ -57,6 +58,7 @@ pub struct FakeDkron {
     pub failing_paths: Vec<&'static str>,
     /// The polls of the sidecar get no usable answer, although the scheduler may be running.
     pub are_polls_failing: bool,
+    pub is_api_on_loopback: bool,
 }
 
 impl FakeDkron {
@@ -82,6 +84,7 @@ impl FakeDkron {
             is_job_list_failing: false,
             failing_paths: Vec::new(),
             are_polls_failing: false,
+            is_api_on_loopback: false,
         }
     }
 
@@ -130,6 +133,7 @@ impl FakeDkron {
                 "namespace": "jobs", "node": "dkron-0", "now": now * 1000, "since": 1, "until": now * 1000,
                 "lines": self.run_log,
             }),
+            ["v1", "diagnosis"] => json!({"settings": {"apiOnLoopback": self.is_api_on_loopback}}),
             ["v1", "trial-run"] => json!({"opensRunSockets": false, "logsReceivedRuns": true}),
             ["v1", "zones", ""] => json!({"file": null}),
             ["v1", "runs", ..] if self.processes.is_some() => json!({

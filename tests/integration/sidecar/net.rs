@@ -26,11 +26,16 @@ pub async fn listen_on_loopback() -> (TcpListener, SocketAddr) {
 
 /// Sends a GET request to a port of 127.0.0.1, as soon as that port accepts connections.
 pub async fn get(port: u16, path: &str) -> Response {
+    request(port, "GET", path).await
+}
+
+/// Like [`get`], for any method. The request has no body.
+pub async fn request(port: u16, method: &str, path: &str) -> Response {
     let connect = move || {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         stream.set_read_timeout(Some(DEFAULT_TIMEOUT)).map(|()| stream)
     };
-    send(connect, format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")).await
+    send(connect, format!("{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")).await
 }
 
 /// Sends a request without a body to the sidecar's API proxy. `request_line` is the method and the path.

@@ -33,6 +33,7 @@ pub fn fast_timing() -> Timing {
         backup_poll_interval: Duration::from_millis(50),
         backup_failure_delay: Duration::from_millis(300),
         last_backup_timeout: DEFAULT_TIMEOUT,
+        stop_notice_delay: DEFAULT_TIMEOUT,
         scheduler_poll_interval: Duration::from_millis(50),
         heartbeat_interval: Duration::from_millis(200),
         findings_interval: Duration::from_millis(200),

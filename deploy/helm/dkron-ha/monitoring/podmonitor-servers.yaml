@@ -29,4 +29,6 @@ spec:
     - {sourceLabels: [__meta_kubernetes_pod_ip], targetLabel: __address__, replacement: "$1:8948"}
     - {sourceLabels: [__meta_kubernetes_pod_ip], regex: "(.*:.*)", targetLabel: __address__, replacement: "[$1]:8948"}
     - {sourceLabels: [__meta_kubernetes_pod_label_dkron_ha_io_server_of], targetLabel: dkron_cluster}
+    # If dkron's API is closed, the series for each job are only served to a client that knows the pod's UID.
+    - {sourceLabels: [__meta_kubernetes_pod_uid], targetLabel: __param_pod_uid}
     - {targetLabel: job, replacement: dkron-ha-label-updater}

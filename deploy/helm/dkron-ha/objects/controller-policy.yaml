@@ -205,8 +205,9 @@ spec:
       variables.resource != 'leases' || oldObject == null || (variables.keepsLabelsAndOwners && object.?spec == oldObject.?spec &&
       [variables.annotations, variables.oldAnnotations].all(m, m.all(k, variables.annotations[?k] == variables.oldAnnotations[?k] ||
       (k.startsWith('outdated-backup.dkron-ha.io/') && variables.annotations[?k].orValue('') == 'plain-dkron') ||
+      k.startsWith('stopped.dkron-ha.io/') ||
       (k.startsWith('scheduler.dkron-ha.io/') && !(k in variables.annotations))))) || !variables.isDkronHa
-    message: dkron-ha may only mark a backup as out of date on this Lease, and remove a heartbeat
+    message: dkron-ha may only mark a backup as out of date on this Lease, record that servers have stopped, and remove a heartbeat
     reason: Forbidden
   - expression: >-
       variables.resource != 'mutatingwebhookconfigurations' || (variables.keepsLabelsAndOwners &&

@@ -123,9 +123,11 @@ async fn try_read(client: &Client, pod: &Pod) -> anyhow::Result<Result<JobList, 
         _ if jobs.has_mark(Mark::Automatic) => true,
         Some(BackupStatus::Saved { .. } | BackupStatus::Empty | BackupStatus::Disabled) => false,
         Some(BackupStatus::Failed { restoring: true, .. }) => true,
-        Some(BackupStatus::Failed { error, .. }) if error.code != JOBS_INACCESSIBLE => false,
+        Some(BackupStatus::Failed { error, synced, .. }) if synced || error.code != JOBS_INACCESSIBLE => false,
         // The sidecar cannot say, or has yet to decide. It only ever restores jobs that the cluster lacks.
-        Some(BackupStatus::Pending) => lacks_backed_up_job(client, pod, &jobs).await.unwrap_or(true),
+        Some(BackupStatus::Pending | BackupStatus::Failed { recent: true, .. }) => {
+            lacks_backed_up_job(client, pod, &jobs).await.unwrap_or(true)
+        }
         _ => jobs.names.is_empty() && lacks_backed_up_job(client, pod, &jobs).await.unwrap_or(false),
     };
     if may_restore {

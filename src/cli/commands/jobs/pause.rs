@@ -16,6 +16,7 @@ use super::record::{Record, parse_owner};
 use super::request::annotate;
 use super::{place, zones};
 use crate::cli::cluster::leader_pod::find_leader_pod;
+use crate::cli::cluster::observe_health::report_changed_jobs;
 use crate::cli::exit::describe_error;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS};
@@ -69,6 +70,7 @@ impl PauseTarget {
             let mut pauses = pauses_of(&jobs);
             maintenance::begin(&mut pauses, &pause);
             let saved = save(writer, &listed, &pauses).await?;
+            report_changed_jobs(client, &writer.dkron.pod).await;
             let count = count_of(saved.len(), "job");
             writeln!(io::stdout(), "paused {count}; an alert fires unless you resume by {:.0}", pause.until)?;
             let reasons =
@@ -82,9 +84,11 @@ impl PauseTarget {
             }
             let waiting = waiting.into_iter().map(|job| &*job.name);
             note(waiting, "not paused, because it has just been enabled through dkron; repeat this in a minute")?;
-            wait_for_backup(writer.dkron, |backup| Ok(find_pauses(backup, &pauses)? == saved))
-                .await
-                .context("the jobs are paused, but a restore could end the pause")?;
+            let has_pauses = |backup: &JobSource| Ok(find_pauses(backup, &pauses)? == saved);
+            // A restore holds the jobs of a backup that has fallen behind, so they would not run.
+            if let Err(error) = wait_for_backup(writer.dkron, has_pauses).await {
+                writeln!(io::stderr(), "Warning: a restore could lose the pause: {}", describe_error(&error))?;
+            }
             let awaited: Vec<_> = plan::with_descendants(&listed.jobs, &selected).into_iter().cloned().collect();
             Ok((awaited, pause.until))
         };
@@ -142,8 +146,9 @@ impl PauseTarget {
         remaining.take(1).try_for_each(|_| writeln!(io::stderr(), "Note: {advice}"))?;
         if leader.is_injected {
             // Without the annotation, a `jobs run` that follows at once may find the job still paused.
-            _ = annotate(leader.client, leader.pod.metadata.name(), annotation::RESUMED_AT, Some(now.to_string()))
-                .await;
+            let name = leader.pod.metadata.name();
+            let annotated = annotate(leader.client, name, annotation::RESUMED_AT, Some(now.to_string()));
+            _ = tokio::join!(annotated, report_changed_jobs(leader.client, &leader.pod));
             let zones = Zones::BuiltIn { local: local.or(Zones::UTC.get("UTC")) };
             let due = DueInPause::count(&resumed.collect::<Vec<_>>(), &zones, now);
             writeln!(

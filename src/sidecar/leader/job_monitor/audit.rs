@@ -46,6 +46,7 @@ struct Opened {
 }
 
 struct Heartbeats<'a> {
+    context: &'a Context,
     records: Records<'a>,
     interval: Duration,
     started_by: Timestamp,
@@ -76,8 +77,8 @@ impl<'a> AuditLoop<'a> {
             };
             let interval = context.config.timing.heartbeat_interval;
             let (started_by, sighting) = (term.start.started_by, term.sighting.subscribe());
-            let heartbeats = self.heartbeats.insert(Heartbeats { records, interval, started_by, sighting, progress });
-            heartbeats.run(&heartbeat_error_tx).await;
+            let heartbeats = Heartbeats { context, records, interval, started_by, sighting, progress };
+            self.heartbeats.insert(heartbeats).run(&heartbeat_error_tx).await;
         };
         tokio::join!(steps.run(&mut self.opened, &progress_tx), heartbeats);
     }
@@ -114,12 +115,16 @@ impl Heartbeats<'_> {
             stopped_by: seen.at + self.interval + seen.next_within + DISPATCH_DELAY,
             cluster_id: self.records.cluster_id.clone(),
             progress: *self.progress.borrow(),
+            backup: self.context.backup_heartbeats.latest(),
             ..Heartbeat::default()
         }
     }
 
     async fn write(&self, heartbeat: Heartbeat) -> Option<AuditError> {
-        self.records.write_heartbeat(&heartbeat).await.err()
+        let result = self.records.write_heartbeat(&heartbeat).await;
+        let has_carried_backup = result.is_ok() && heartbeat.backup.is_some();
+        self.context.backup_heartbeats.record_write(has_carried_backup.then(Timestamp::now));
+        result.err()
     }
 }
 

@@ -63,7 +63,7 @@ async fn observe(context: &Context) -> Option<Cluster> {
     };
     let replicas = context.snapshots.borrow().as_ref().and_then(|snapshot| snapshot.replicas);
     let leader_endpoints = leader_service::read_endpoints(&context.client, &context.config.namespace, &name).await;
-    let status = context.shown();
+    let status = context.shown().without_recent_failure();
     Some(Cluster {
         namespace: context.config.namespace.clone(),
         replicas,

@@ -18,6 +18,7 @@ mod term;
 mod trials;
 mod unblock;
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::jiff::Timestamp;
@@ -28,7 +29,7 @@ use tracing::{Instrument as _, error_span};
 use super::backup::{self, Backup};
 use super::context::Context;
 use super::job_list::JobReader;
-use super::last_backup;
+use super::{backup_heartbeats, closed_api, last_backup};
 use crate::dkron::DkronError;
 use crate::job_backup::sync::Synchronizer;
 use crate::job_runs::overview::response::SchedulerState;
@@ -36,10 +37,6 @@ use crate::job_runs::report::SchedulerStart;
 use audit::AuditLoop;
 use term::{Sighting, Term};
 use unblock::Unblocker;
-
-/// Each job lengthens the interval between two checks of the scheduler by this much, because dkron's answer lists all
-/// jobs.
-const SCHEDULER_POLL_DELAY_PER_JOB: Duration = Duration::from_millis(1);
 
 /// The number of consecutive polls that may fail to show this server as the leader before monitoring stops.
 const TOLERATED_LEADER_POLLS: u32 = 6;
@@ -73,8 +70,13 @@ async fn monitor(context: &Context, is_leader: &mut watch::Receiver<bool>) {
             () = wait_for_lost_leadership(context, is_leader), if has_seen_stop => {}
             else => {}
         }
+        if synchronizer.is_current() {
+            backup_heartbeats::write_final(context).await;
+        }
     };
     tokio::join!(async { audit.record_stop(has_seen_stop || has_scheduler_stopped(context).await).await }, follow_jobs);
+    context.backup_heartbeats.clear();
+    context.stop_loses_jobs.store(false, Ordering::Relaxed);
 }
 
 /// Whether dkron shows that its scheduler is not running. A term also ends if polls time out, or if the sidecar was frozen.
@@ -111,6 +113,7 @@ async fn run_term(
     tokio::select! {
         () = unblocker.run(&term.jobs, &term.unfinished) => false,
         () = audit.run(&term) => false,
+        () = closed_api::detect(context) => false,
         () = trials::run(context, &term.jobs) => false,
         () = JobReader::new(context, &term.jobs).run(backup, is_leader.clone()) => false,
         has_seen_stop = follow_scheduler(context, &term, is_leader) => has_seen_stop,
@@ -154,8 +157,7 @@ async fn follow_scheduler(context: &Context, term: &Term, mut is_leader: watch::
     let mut expected_by: Option<Instant> = None;
     loop {
         let (at, asked_at) = (Timestamp::now(), Instant::now());
-        let jobs = u32::try_from(term.jobs.count()).unwrap_or(0);
-        let interval = timing.scheduler_poll_interval + SCHEDULER_POLL_DELAY_PER_JOB * jobs;
+        let interval = timing.scheduler_interval(term.jobs.count());
         match check_scheduler(context).await {
             Some(SchedulerState::Stopped) => return true,
             Some(_) if expected_by.is_some_and(|time| asked_at > time) => return false,

@@ -206,3 +206,16 @@ fn writes_the_status_line_and_headers() {
     let refused = text(handle(b"PUT /metrics HTTP/1.1\r\n\r\n", &status_with(snapshot())));
     assert!(refused.contains("\r\nAllow: GET\r\n"), "{refused}");
 }
+
+#[test]
+fn the_notices_name_no_job_if_dkrons_api_is_closed() {
+    let mut notices = Notices::new("jobs".into(), "dkron-0".into(), Moment(0));
+    notices.record(&Reason::RunsAbandoned(vec!["payroll".into()]), Moment(0));
+    for is_closed in [false, true] {
+        let status = SharedStatus::new(snapshot());
+        status.is_api_closed.store(is_closed, std::sync::atomic::Ordering::Relaxed);
+        status.set_notices(&notices);
+        let body = String::from_utf8(handle(b"GET /v1/notices HTTP/1.1\r\n\r\n", &status).body).unwrap();
+        assert!(body.contains("DKHA-607") && body.contains("payroll") != is_closed, "{body}");
+    }
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::oracle::Property;
 use super::server::{Server, lock};
-use super::world::{Defect, World};
+use super::world::{Defect, Sidecars, World};
 
 const STEPS: usize = 300;
 
@@ -33,13 +33,15 @@ enum Event {
     /// Another cluster in the namespace writes to the Secret.
     TouchSecret,
     ChangeLeader,
+    /// The sidecars fail, or work again.
+    ChangeSidecars,
     LoseDisks,
     TakeSnapshot,
     RollBack,
 }
 
 /// The range of each event's weight. Every case draws its own weights, so that some are calm and others are not.
-const WEIGHTS: [(Event, std::ops::Range<usize>); 13] = [
+const WEIGHTS: [(Event, std::ops::Range<usize>); 14] = [
     (Event::LeaderRequest, 60..140),
     (Event::FormerLeaderRequest, 10..70),
     (Event::ManualRestoreRequest, 0..140),
@@ -50,6 +52,7 @@ const WEIGHTS: [(Event, std::ops::Range<usize>); 13] = [
     (Event::AdvanceClock, 2..10),
     (Event::TouchSecret, 0..4),
     (Event::ChangeLeader, 0..6),
+    (Event::ChangeSidecars, 0..5),
     (Event::LoseDisks, 1..4),
     (Event::TakeSnapshot, 1..4),
     (Event::RollBack, 0..4),
@@ -113,10 +116,12 @@ impl<'a> Case<'a> {
         }
         self.world().log("the failures stop");
         self.world().failure_percent = 0;
+        self.world().sidecars = Sidecars::Working;
         self.former_leader = None;
         self.settle();
         // Whatever has happened, the backup must now be good for a complete restore.
         if !self.has_failed() {
+            self.world().was_kept_up = true;
             self.apply(Event::LoseDisks);
             self.settle();
         }
@@ -124,6 +129,7 @@ impl<'a> Case<'a> {
 
     fn apply(&mut self, event: Event) {
         match event {
+            Event::LeaderRequest | Event::FormerLeaderRequest if self.world().sidecars == Sidecars::Frozen => {}
             Event::LeaderRequest => answer_one_request(self.world, &mut self.leader),
             Event::FormerLeaderRequest if self.world().step() < self.frozen_until => {}
             Event::FormerLeaderRequest => answer_one_request(self.world, &mut self.former_leader),
@@ -144,6 +150,12 @@ impl<'a> Case<'a> {
                 let frozen_steps = self.world().random.usize(..60).saturating_sub(15);
                 self.frozen_until = self.world().step() + frozen_steps;
                 self.elect_leader();
+            }
+            Event::ChangeSidecars => {
+                let world = &mut *self.world();
+                let fault = if world.random.bool() { Sidecars::CutOff } else { Sidecars::Frozen };
+                world.sidecars = if world.sidecars == Sidecars::Working { fault } else { Sidecars::Working };
+                world.log(format!("the sidecars are {:?}", world.sidecars));
             }
             Event::LoseDisks => {
                 self.world().lose_disks();

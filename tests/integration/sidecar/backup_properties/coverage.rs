@@ -21,9 +21,10 @@ pub enum Situation {
     RestoredParentRan,
     DisabledJobRestored,
     JobsHeld,
+    BackupOutlived,
 }
 
-const ALL: [Situation; 16] = [
+const ALL: [Situation; 17] = [
     Situation::RestoreBesideClientJobs,
     Situation::ClientWriteDuringRestore,
     Situation::FirstPassInterrupted,
@@ -40,6 +41,7 @@ const ALL: [Situation; 16] = [
     Situation::RestoredParentRan,
     Situation::DisabledJobRestored,
     Situation::JobsHeld,
+    Situation::BackupOutlived,
 ];
 
 #[derive(Debug, Default)]

@@ -69,6 +69,8 @@ fn every_property_detects_a_deliberate_defect() {
         (Defect::FormerLeaderIsConfirmed, Property::NoJobIsLost),
         (Defect::SecretReadsAreOutdated, Property::NoDeletionIsUndone),
         (Defect::LeaseReadsAreEmpty, Property::OutdatedJobsAreHeld),
+        (Defect::HeartbeatsAreIgnored, Property::DeletedJobsAreHeld),
+        (Defect::StopsAreNotRecorded, Property::KeptUpJobsNeedNoPerson),
         (Defect::ClientJobsAreHidden, Property::NoWriteIsOverwritten),
         (Defect::PausedJobsRun, Property::OneOffJobsRunOnce),
         (Defect::PausedJobsRun, Property::ParentsRunWithChildren),

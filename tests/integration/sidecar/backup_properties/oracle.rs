@@ -11,6 +11,9 @@ use super::secret::StoredSecret;
 
 const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
+/// That of the real sidecar with a few jobs.
+pub const HEARTBEAT_LIFETIME: Duration = Duration::from_secs(35);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Property {
     /// A job that reached a backup ends up in the cluster, unless it was deleted. It may instead stay in `kept` for 7
@@ -20,6 +23,11 @@ pub enum Property {
     NoDeletionIsUndone,
     /// An automatic restore holds every job of a backup that another cluster has marked as out of date.
     OutdatedJobsAreHeld,
+    /// An automatic restore holds a deleted job, unless the servers stopped before the heartbeat from before that deletion
+    /// had expired. A sidecar that fails so shortly before the servers leaves the same records as a power loss.
+    DeletedJobsAreHeld,
+    /// A backup that was being kept up is enabled without a person, however long the outage lasts.
+    KeptUpJobsNeedNoPerson,
     /// A restore never replaces what a client has written. dkron has no conditional write, so there is one exception: a
     /// write between the restore's GET of that job, or its listing before an upload, and its POST.
     NoWriteIsOverwritten,
@@ -69,6 +77,10 @@ pub struct Oracle {
     /// The jobs that were deleted, and not created again since.
     deleted: BTreeSet<String>,
     backed_up_deletions: BTreeSet<String>,
+    /// When each job was deleted since the servers last stopped.
+    deleted_at: BTreeMap<String, Duration>,
+    /// The deleted jobs that the servers have outlived by more than a heartbeat.
+    old_deletions: BTreeSet<String>,
     /// The revisions of the one-off jobs that have run in this cluster.
     finished: BTreeSet<u64>,
     /// The revisions that a user has asked to restore, and that this restore has not created yet.
@@ -109,7 +121,8 @@ impl Oracle {
     }
 
     /// Records that a client deleted a job, or that a one-off job deleted itself.
-    pub fn job_deleted(&mut self, name: &str, step: usize) {
+    pub fn job_deleted(&mut self, name: &str, step: usize, now: Duration) {
+        self.deleted_at.insert(name.into(), now);
         self.changed_at.insert(name.into(), step);
         self.deleted.insert(name.into());
         self.protected.remove(name);
@@ -117,7 +130,14 @@ impl Oracle {
         self.release_from_restore(name);
     }
 
+    pub fn servers_stopped(&mut self, now: Duration) {
+        let deletions = std::mem::take(&mut self.deleted_at).into_iter();
+        self.old_deletions.extend(deletions.filter(|(_, at)| *at + HEARTBEAT_LIFETIME < now).map(|(name, _)| name));
+    }
+
     fn job_exists(&mut self, name: &str) {
+        self.deleted_at.remove(name);
+        self.old_deletions.remove(name);
         self.deleted.remove(name);
         self.backed_up_deletions.remove(name);
     }
@@ -154,6 +174,8 @@ impl Oracle {
         self.require(!(may_run && write.is_source_outdated), Property::OutdatedJobsAreHeld, || {
             jobs::describe(write.job)
         });
+        let is_old_deletion = self.old_deletions.contains(name);
+        self.require(!(may_run && is_old_deletion), Property::DeletedJobsAreHeld, || jobs::describe(write.job));
         self.job_exists(name);
         if is_race && !write.job.disabled {
             // The POST was meant to enable the job that a client has just deleted, so it does not come from the backup.

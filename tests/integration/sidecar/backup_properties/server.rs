@@ -8,14 +8,16 @@ use std::task::Poll;
 use axum::body::Body;
 use axum::http::{Method, Response};
 use dkron_ha::common::job_error::JobError;
+use dkron_ha::common::k8s::backup_heartbeat::BackupHeartbeat;
 use dkron_ha::dkron::{DkronError, DkronTransport};
 use dkron_ha::job_backup::apply::{Distance, Progress, Writer};
 use dkron_ha::job_backup::pause::Mark;
 use dkron_ha::job_backup::plan::Origin;
 use dkron_ha::job_backup::restore::{self, ManualRestore, Target};
+use dkron_ha::job_backup::restore_proof::Doubt;
 use dkron_ha::job_backup::source::JobSource;
 use dkron_ha::job_backup::store::Retained;
-use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, SyncOutcome, Synchronizer};
+use dkron_ha::job_backup::sync::{ClusterIdentity, Environment, LeaseRecords, SyncOutcome, Synchronizer};
 use dkron_ha::job_runs::earlier_runs::{ForbidJob, Obstacles};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
@@ -23,8 +25,8 @@ use test_support::job_api::{Job, JobApi, parse_upload, upload_answer};
 
 use super::coverage::Situation;
 use super::jobs::{self, Jobs};
-use super::oracle::RestoreWrite;
-use super::world::{Defect, World};
+use super::oracle::{HEARTBEAT_LIFETIME, Property, RestoreWrite};
+use super::world::{Defect, Sidecars, World};
 
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("an unpoisoned lock")
@@ -73,15 +75,22 @@ impl<'a> Server<'a> {
         };
         let mut synchronizer = Synchronizer::default();
         loop {
-            let round =
-                async { synchronizer.sync(&self, &cluster, restore::read_jobs(&self, usize::MAX).await?, false).await };
+            let listed_at = self.now();
+            let round = async {
+                synchronizer.sync(&self, &cluster, restore::read_jobs(&self, usize::MAX).await?, listed_at, false).await
+            };
             let result = round.await;
             let mut world = lock(self.world);
             self.log(&mut world, &format!("ends a round: {:?}", result.as_ref().map_err(|error| &error.detail)));
             let is_idle =
                 matches!(result, Ok(SyncOutcome::Unchanged | SyncOutcome::UpToDate(_) | SyncOutcome::Postponed));
             world.idle_rounds += usize::from(is_idle);
+            if let Ok(SyncOutcome::Restored { doubt: Some(doubt), .. }) = &result {
+                let holds = !world.was_kept_up;
+                world.oracle.require(holds, Property::KeptUpJobsNeedNoPerson, || doubt.to_string());
+            }
             let situation = match result {
+                Ok(SyncOutcome::Restored { doubt: Some(Doubt::Outlived), .. }) => Situation::BackupOutlived,
                 Ok(SyncOutcome::Restored { doubt: Some(_), .. }) => Situation::JobsHeld,
                 Ok(SyncOutcome::Resumed { .. }) => Situation::SecondPassResumed,
                 Ok(SyncOutcome::Saved { retained: Some(Retained::Vanished(_)), .. }) => Situation::JobsVanished,
@@ -148,6 +157,12 @@ impl<'a> Server<'a> {
             })
         })
         .await
+    }
+
+    /// Like [`Self::wait_for_turn`], for a request to the API server.
+    async fn wait_for_api_server(&self) -> Delivery {
+        let delivery = self.wait_for_turn().await;
+        if lock(self.world).sidecars == Sidecars::CutOff { Delivery::Fails } else { delivery }
     }
 
     fn is_leader(&self, world: &World) -> bool {
@@ -254,7 +269,7 @@ impl Target for Server<'_> {
 
 impl Environment for Server<'_> {
     async fn read_secret(&self) -> Result<Secret, JobError> {
-        let delivery = self.wait_for_turn().await;
+        let delivery = self.wait_for_api_server().await;
         let mut world = lock(self.world);
         self.log(&mut world, &format!("reads the Secret: {delivery:?}"));
         let is_outdated =
@@ -263,7 +278,7 @@ impl Environment for Server<'_> {
     }
 
     async fn write_secret(&self, secret: Secret) -> Result<(), JobError> {
-        let delivery = self.wait_for_turn().await;
+        let delivery = self.wait_for_api_server().await;
         let world = &mut *lock(self.world);
         // A conflict does the most harm during a restore, so it is more frequent then.
         if world.secret.record.restoring && world.failure_percent > 0 && world.random.u8(..5) == 0 {
@@ -291,15 +306,31 @@ impl Environment for Server<'_> {
         result_of(delivery)
     }
 
-    async fn read_outdated(&self) -> Result<Option<String>, JobError> {
-        let delivery = self.wait_for_turn().await;
+    async fn read_lease(&self) -> Result<LeaseRecords, JobError> {
+        let delivery = self.wait_for_api_server().await;
         let mut world = lock(self.world);
         self.log(&mut world, &format!("reads the Lease: {delivery:?}"));
-        result_of(delivery).map(|()| world.outdated_by.clone().filter(|_| !world.has(Defect::LeaseReadsAreEmpty)))
+        result_of(delivery).map(|()| LeaseRecords {
+            outdated_by: world.outdated_by.clone().filter(|_| !world.has(Defect::LeaseReadsAreEmpty)),
+            heartbeat: world.heartbeat.filter(|_| !world.has(Defect::HeartbeatsAreIgnored)),
+            servers_stopped: world.servers_stopped.filter(|_| !world.has(Defect::StopsAreNotRecorded)),
+        })
+    }
+
+    /// The real sidecar runs no round once its dkron says that it does not lead.
+    async fn renew_heartbeat(&self, checked_at: Timestamp, _: usize) -> Result<(), JobError> {
+        let delivery = self.wait_for_api_server().await;
+        let mut world = lock(self.world);
+        if delivery != Delivery::Fails && self.is_leader(&world) {
+            let expires_at = checked_at + HEARTBEAT_LIFETIME;
+            world.heartbeat = Some(BackupHeartbeat { checked_at, expires_at, is_final: false });
+        }
+        self.log(&mut world, &format!("renews the heartbeat: {delivery:?}"));
+        result_of(delivery)
     }
 
     async fn write_outdated(&self, cluster_id: Option<&str>) -> Result<(), JobError> {
-        let delivery = self.wait_for_turn().await;
+        let delivery = self.wait_for_api_server().await;
         let mut world = lock(self.world);
         if delivery != Delivery::Fails {
             world.outdated_by = cluster_id.map(Into::into);

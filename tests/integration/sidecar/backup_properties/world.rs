@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use dkron_ha::common::k8s::backup_heartbeat::{BackupHeartbeat, ServersStopped};
 use dkron_ha::common::protocol::cluster_id;
 use fastrand::Rng;
+use k8s_openapi::jiff::Timestamp;
 use test_support::job_api::{Job, JobApi};
 
 use super::coverage::{Coverage, Situation};
@@ -13,6 +15,7 @@ use super::secret::StoredSecret;
 
 const START_TIME: Duration = Duration::from_secs(1_800_000_000);
 const BOOTSTRAP_TIME: Duration = Duration::from_secs(10);
+const POWER_LOSS: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// A deliberate flaw in the model, which the oracle must detect.
@@ -24,10 +27,23 @@ pub enum Defect {
     SecretReadsAreOutdated,
     SecretWritesAreDropped,
     LeaseReadsAreEmpty,
+    HeartbeatsAreIgnored,
+    StopsAreNotRecorded,
     /// A GET of a single job only finds paused jobs.
     ClientJobsAreHidden,
     PausedJobsRun,
     MarksAreDropped,
+}
+
+/// Whether the sidecars can keep the backup up. dkron and its clients go on in any case.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Sidecars {
+    #[default]
+    Working,
+    /// Their token is revoked, or they cannot reach the API server.
+    CutOff,
+    /// They are frozen or dead.
+    Frozen,
 }
 
 /// The contents of the cluster's volumes.
@@ -61,6 +77,11 @@ pub struct World {
     pub secret: StoredSecret,
     /// The ID of the cluster that has marked the backup as out of date.
     pub outdated_by: Option<String>,
+    pub heartbeat: Option<BackupHeartbeat>,
+    pub servers_stopped: Option<ServersStopped>,
+    pub sidecars: Sidecars,
+    /// Whether nothing had failed for a while when the disks were last lost.
+    pub was_kept_up: bool,
     pub manual_restore: Option<ManualRestore>,
     /// The jobs at the end of each past Raft term. The leader of that term still sees them.
     pub past_terms: Vec<JobApi>,
@@ -135,7 +156,7 @@ impl World {
 
     fn remove(&mut self, job: &Job) {
         self.disks.api.delete(&job.name);
-        self.oracle.job_deleted(&job.name, self.step());
+        self.oracle.job_deleted(&job.name, self.step(), self.now);
         self.note_removed_mark(job);
     }
 
@@ -191,7 +212,16 @@ impl World {
     }
 
     pub fn lose_disks(&mut self) {
-        self.advance_clock(BOOTSTRAP_TIME);
+        self.oracle.servers_stopped(self.now);
+        // The controller can miss an outage, but only one that it has seen can be told from a broken sidecar.
+        if self.was_kept_up || self.random.bool() {
+            let at = Timestamp::UNIX_EPOCH + self.now;
+            self.servers_stopped = Some(ServersStopped { at, noticed_at: at });
+        } else {
+            self.servers_stopped = None;
+        }
+        let outage = if self.random.u8(..4) == 0 { POWER_LOSS } else { BOOTSTRAP_TIME };
+        self.advance_clock(outage);
         let random_uuid = format!("00000000-0000-4000-8000-{:012x}", self.step());
         let cluster_id = cluster_id::new(&random_uuid, self.now).expect("a cluster ID");
         self.log(format!("all disks are lost, and cluster {cluster_id} bootstraps"));
@@ -213,6 +243,7 @@ impl World {
         let Some(newest) = self.snapshots.len().checked_sub(1) else { return false };
         let index = if self.random.bool() { newest } else { self.random.usize(..=newest) };
         self.log(format!("the volumes are rolled back to snapshot {index}"));
+        self.oracle.servers_stopped(self.now);
         self.replace_disks(self.snapshots[index].clone());
         self.oracle.allow_missing_in_kept(&self.disks.api.jobs.keys().cloned().collect(), self.now);
         true

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use dkron_ha::common::k8s::backup_heartbeat::BackupHeartbeat;
 use dkron_ha::job_backup::list;
 use dkron_ha::job_runs::overview::response::{JobsStatus, SchedulerState};
 use dkron_ha::sidecar::{SidecarConfig, Timing};
@@ -19,6 +20,8 @@ use crate::sidecar::{TestSidecar, fast_timing, test_config};
 
 /// Long enough for the sidecar to read the jobs several times.
 pub const SEVERAL_POLLS: Duration = Duration::from_millis(600);
+
+pub const LEASE_PATH: &str = "/apis/coordination.k8s.io/v1/namespaces/jobs/leases/dkron-ha-scheduler";
 
 /// A sidecar next to a fake dkron that is the leader and starts with 20 jobs.
 pub struct Fixture {
@@ -118,6 +121,11 @@ impl Fixture {
             String::from_utf8(STANDARD.decode(record.as_str().expect("a record")).expect("base64")).expect("text");
         assert!(text.contains(original), "{text}");
         *record = STANDARD.encode(text.replace(original, replacement)).into();
+    }
+
+    pub fn backup_heartbeat(&self) -> Option<BackupHeartbeat> {
+        let lease = self.kubernetes.state().applied.get(LEASE_PATH)?["metadata"].clone();
+        BackupHeartbeat::from_lease(&serde_json::from_value(lease).expect("metadata"), "dkron")
     }
 
     pub fn is_marked_outdated(&self) -> bool {

@@ -6,7 +6,7 @@ use test_support::wait::asynchronous::wait_until;
 use super::fixture::Fixture;
 use crate::fake_dkron::{FakeDkron, make_jobs};
 
-async fn expect_held(fixture: &Fixture, cause: &str) {
+pub async fn expect_held(fixture: &Fixture, cause: &str) {
     *fixture.dkron() = FakeDkron::empty("second");
     fixture.wait_for_event("JobsHeld", cause).await;
     fixture.wait_for_problem("DKHA-411", true).await;
@@ -14,7 +14,7 @@ async fn expect_held(fixture: &Fixture, cause: &str) {
     assert_eq!(fixture.dkron().enabled_count, 0);
 }
 
-async fn expect_enabled(fixture: &Fixture) {
+pub async fn expect_enabled(fixture: &Fixture) {
     *fixture.dkron() = FakeDkron::empty("second");
     fixture.wait_for_event("JobsRestored", "restored 20 jobs").await;
     assert_eq!(fixture.dkron().api.jobs, make_jobs(20, "billing"));

@@ -136,6 +136,7 @@ fn each_field_of_the_sidecars_status_has_one_writer() {
         }
     }
     let status = serde_json::to_value(examples::healthy().jobs_status()).expect("JSON");
-    assert_eq!(Some(writers.len()), status.as_object().map(serde_json::Map::len), "{writers:?}");
+    let unserved = ["changed_at", "is_api_closed"].len();
+    assert_eq!(Some(writers.len() - unserved), status.as_object().map(serde_json::Map::len), "{writers:?}");
     assert!(writers.values().all(|files| files.len() == 1), "{writers:?}");
 }

@@ -115,6 +115,8 @@ impl Fixture<'_> {
         self.store(&lease.clone().with(&annotations(json!({heartbeat: "{}", mark: "an-id"}))))?;
         let patch = |patch| ApiRequest::merge_patch(lease.path(), patch);
         self.allows(&patch(annotations(json!({heartbeat: null, mark: "plain-dkron"}))))?;
+        self.allows(&patch(annotations(json!({"stopped.dkron-ha.io/cron": "{}"}))))?;
+        self.refuses(&patch(annotations(json!({"backup.dkron-ha.io/cron": "{}"}))), "may only mark a backup")?;
         let others = [json!({heartbeat: "forged"}), json!({mark: ""}), json!({mark: null})].map(annotations);
         let mut others = others.into_iter().chain([json!({"spec": {"holderIdentity": "x"}})]);
         others.try_for_each(|other| self.refuses(&patch(other), "may only mark a backup"))

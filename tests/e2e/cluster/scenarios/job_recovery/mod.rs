@@ -227,8 +227,10 @@ fn wait_for_gap(servers: &Servers<'_>, ended_after: Duration, timeout: Duration)
 
 /// Waits until the leader's sidecar has recorded that the scheduler runs. No gap can be reported before that.
 pub fn wait_for_heartbeat(servers: &Servers<'_>) -> Result<()> {
-    let find_lease = || servers.kubectl.find("lease", &servers.namespace, "dkron-ha-scheduler");
-    wait_until("the scheduler's heartbeat", STARTUP_TIMEOUT, find_lease).map(drop)
+    wait_until("the scheduler's heartbeat", STARTUP_TIMEOUT, || {
+        let lease = servers.kubectl.find("lease", &servers.namespace, "dkron-ha-scheduler")?.unwrap_or_default();
+        Ok(lease["metadata"]["annotations"].to_string().contains("scheduler.dkron-ha.io/").then_some(()))
+    })
 }
 
 /// Waits until the job backup holds this many jobs.

@@ -13,6 +13,7 @@ mod older_volumes;
 mod own_account;
 mod restore_speed;
 mod routine;
+pub mod unproven;
 mod usage;
 mod withdrawn;
 

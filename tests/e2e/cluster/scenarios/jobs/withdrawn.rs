@@ -28,7 +28,7 @@ pub fn with_one_and_three_servers(manifest: &str, scenario: impl Fn(&str, usize)
     scenario(manifest, 3)
 }
 
-fn tick(name: &str) -> Value {
+pub fn tick(name: &str) -> Value {
     custom_job(name, &json!({"schedule": EACH_SECOND}))
 }
 
@@ -39,7 +39,7 @@ impl<'c> BackedUpCluster<'c> {
         Ok(fixture)
     }
 
-    fn delete_job(&self, name: &str) -> Result<()> {
+    pub fn delete_job(&self, name: &str) -> Result<()> {
         let leader = wait_for_leader(&self.servers)?;
         self.servers.run_shell(&format!("curl -sSf -X DELETE http://{leader}:{DKRON_HTTP}/v1/jobs/{name}")).map(drop)
     }
@@ -51,13 +51,13 @@ impl<'c> BackedUpCluster<'c> {
         wait_for_leader(&self.servers).map(drop)
     }
 
-    fn wait_for_more_runs(&self, job: &str) -> Result<()> {
+    pub fn wait_for_more_runs(&self, job: &str) -> Result<()> {
         let earlier = self.run_times(job).len();
         wait_until(&format!("three runs of {job}"), seconds(120), || Ok(self.run_times(job).get(earlier + 2).map(drop)))
     }
 
     /// Waits until `status` has the finding about held jobs, or no longer has it.
-    fn wait_for_finding(&self, is_expected: bool) -> Result<()> {
+    pub fn wait_for_finding(&self, is_expected: bool) -> Result<()> {
         wait_until(&format!("DKHA-411 to be {is_expected}"), seconds(120), || {
             thread::sleep(seconds(1));
             let status = run_cli(&self.servers, &["status"])?.stdout;

@@ -1,0 +1,43 @@
+//! Records on the scheduler's Lease when a cluster has lost its last running server. Does no I/O.
+//!
+//! A restore compares that time with the [backup's last heartbeat](crate::common::k8s::backup_heartbeat). The pods that
+//! could show it may be gone by then.
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::jiff::Timestamp;
+
+use crate::clusters::Cluster;
+use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, ServerLife, ServersStopped};
+use crate::common::k8s::pod::PodExt as _;
+use crate::common::k8s::stateful_set::StatefulSetExt as _;
+
+/// The StatefulSet's status does not count here. It lags, and makes a cluster whose pods have just gone look plain.
+pub fn has_stopped(cluster: &Cluster<'_>) -> bool {
+    let is_injected = cluster.is_injected() || cluster.set().is_some_and(|set| set.next_pods.are_injected());
+    is_injected && !cluster.injected_servers().any(Pod::runs_dkron)
+}
+
+/// Returns the record that `lease` lacks. `last_running` is when this controller last saw a server of the cluster run.
+pub fn missing_record(
+    lease: &ObjectMeta,
+    cluster: &Cluster<'_>,
+    last_running: Option<Timestamp>,
+    now: Timestamp,
+) -> Option<ServersStopped> {
+    let heartbeat = BackupHeartbeat::from_lease(lease, cluster.name).filter(|_| has_stopped(cluster))?;
+    let known_running = last_running.unwrap_or(heartbeat.checked_at).max(heartbeat.checked_at);
+    if ServersStopped::from_lease(lease, cluster.name).is_some_and(|record| record.noticed_at >= known_running) {
+        return None;
+    }
+    // The clock of the sidecar may be ahead, and the next reconcile must find this record recent enough.
+    Some(ServersStopped { at: last_sign_of_life(cluster).unwrap_or(now), noticed_at: now.max(known_running) })
+}
+
+/// Returns `None` if a server may have run until now, as one whose pod is gone may have.
+fn last_sign_of_life(cluster: &Cluster<'_>) -> Option<Timestamp> {
+    let signs: Vec<_> =
+        cluster.injected_servers().map(|pod| ServerLife::of(pod).earlier_life_until).collect::<Option<_>>()?;
+    let replicas = cluster.set().map_or(0, |set| set.object.ordinals().count());
+    if signs.len() < replicas { None } else { signs.into_iter().max() }
+}

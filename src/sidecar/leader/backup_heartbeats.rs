@@ -1,0 +1,117 @@
+//! Writes the [heartbeats of the backup](crate::common::k8s::backup_heartbeat). The scheduler's heartbeat usually carries
+//! them, so they only cost a write of their own in the first and last seconds of a term, and while there is no leader.
+
+use std::sync::Mutex;
+use std::sync::atomic::Ordering;
+
+use k8s_openapi::jiff::Timestamp;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::context::Context;
+use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, ServersStopped};
+use crate::common::k8s::request::within;
+use crate::common::mutex::lock;
+use crate::job_backup::restore_proof::Ending;
+use crate::sidecar::events;
+
+/// The heartbeats of one scheduler's term.
+#[derive(Default)]
+pub(super) struct BackupHeartbeats(Mutex<State>);
+
+#[derive(Clone, Copy, Default)]
+struct State {
+    latest: Option<BackupHeartbeat>,
+    /// When one was last written, unless a write has failed since.
+    written_at: Option<Timestamp>,
+}
+
+impl BackupHeartbeats {
+    pub fn latest(&self) -> Option<BackupHeartbeat> {
+        lock(&self.0).latest
+    }
+
+    pub fn record_write(&self, written_at: Option<Timestamp>) {
+        lock(&self.0).written_at = written_at;
+    }
+
+    pub fn clear(&self) {
+        *lock(&self.0) = State::default();
+    }
+}
+
+/// Takes note that the backup has all changes of `job_count` jobs up to `checked_at`. Writes that, unless the scheduler's
+/// heartbeat will.
+pub(super) async fn renew(
+    context: &Context,
+    cluster: &str,
+    checked_at: Timestamp,
+    job_count: usize,
+) -> kube::Result<()> {
+    let heartbeat = new_heartbeat(context, checked_at, job_count);
+    let written_at = {
+        let mut state = lock(&context.backup_heartbeats.0);
+        state.latest = Some(heartbeat);
+        state.written_at
+    };
+    if written_at.is_some_and(|time| checked_at < time + context.config.timing.longest_heartbeat_interval(job_count)) {
+        return Ok(());
+    }
+    write(context, cluster, heartbeat).await
+}
+
+/// Writes the final heartbeat if a stop that loses the jobs has ended this term. The backup must be current.
+pub(super) async fn write_final(context: &Context) {
+    let cluster = context.snapshots.borrow().as_ref().and_then(|pod| pod.cluster.clone());
+    let Some((cluster, latest)) = cluster.zip(context.backup_heartbeats.latest()) else { return };
+    let has_followed_to_the_end = Timestamp::now() <= latest.checked_at + context.config.timing.last_backup_timeout;
+    if !context.stop_loses_jobs.load(Ordering::Relaxed) || !has_followed_to_the_end || context.is_leader().await {
+        return;
+    }
+    if let Err(error) = write(context, &cluster, BackupHeartbeat { is_final: true, ..latest }).await {
+        tracing::warn!(%error, "failed to record that the backup is complete");
+    }
+}
+
+/// Renews the heartbeat while the cluster has no leader, because no job can change then. Otherwise a server that waits
+/// for lost disks would make the backup look abandoned. Runs forever.
+pub(super) async fn renew_without_leader(context: &Context, is_leader: &watch::Receiver<bool>) {
+    loop {
+        sleep(context.config.timing.backup_poll_interval).await;
+        let is_enabled = context.snapshots.borrow().as_ref().is_some_and(|pod| pod.backup_enabled);
+        if !is_enabled || *is_leader.borrow() {
+            continue;
+        }
+        let state = events::fetch_wrapper_state(&context.config).await;
+        if let Some(state) = state.filter(|state| state.leader.is_none())
+            && let Err(error) = extend(context, &state.cluster).await
+        {
+            tracing::debug!(%error, "failed to renew the heartbeat of the backup");
+        }
+    }
+}
+
+async fn extend(context: &Context, cluster: &str) -> kube::Result<()> {
+    let (lease, now) = (context.read_lease().await?, Timestamp::now());
+    let Some(last) = BackupHeartbeat::from_lease(&lease, cluster) else { return Ok(()) };
+    let servers = context.snapshots.borrow().as_ref().map(|pod| pod.server_lives.clone()).unwrap_or_default();
+    let ending = Ending { recorded: ServersStopped::from_lease(&lease, cluster), servers: &servers, stopped_by: now };
+    let is_due = last.checked_at + context.config.timing.heartbeat_interval <= now;
+    if is_due && !last.is_final && !ending.has_outlived(last) {
+        write(context, cluster, new_heartbeat(context, now, 0)).await?;
+    }
+    Ok(())
+}
+
+fn new_heartbeat(context: &Context, checked_at: Timestamp, job_count: usize) -> BackupHeartbeat {
+    let expires_at = checked_at + context.config.timing.backup_heartbeat_lifetime(job_count);
+    BackupHeartbeat { checked_at, expires_at, is_final: false }
+}
+
+async fn write(context: &Context, cluster: &str, heartbeat: BackupHeartbeat) -> kube::Result<()> {
+    let json = serde_json::to_string(&heartbeat).map_err(kube::Error::SerdeError)?;
+    let (manager, key) = (format!("dkron-ha-backup-heartbeat-{cluster}"), BackupHeartbeat::key(cluster));
+    let result = within(context.config.timing.api_timeout, context.annotate_lease(&manager, key, json)).await;
+    context.backup_heartbeats.record_write(result.is_ok().then_some(heartbeat.checked_at));
+    result
+}

@@ -16,7 +16,7 @@ use crate::common::protocol::leave_request::LeaveRequest;
 use crate::sidecar::api_proxy;
 
 const MAX_REQUEST_BYTES: u64 = 1024;
-const MAX_WAIT: Duration = Duration::from_hours(24);
+const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 /// Runs forever.
 pub async fn serve(context: &Context) {

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::clusters::Cluster;
-use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, ServerLife, ServersStopped};
+use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, NODE_TIMEOUT, ServerLife, ServersStopped};
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 
@@ -25,13 +25,23 @@ pub fn missing_record(
     last_running: Option<Timestamp>,
     now: Timestamp,
 ) -> Option<ServersStopped> {
-    let heartbeat = BackupHeartbeat::from_lease(lease, cluster.name).filter(|_| has_stopped(cluster))?;
+    let heartbeat = BackupHeartbeat::from_lease(lease, cluster.name)?;
+    let recorded = ServersStopped::from_lease(lease, cluster.name);
+    if !has_stopped(cluster) {
+        let record =
+            recorded.filter(|record| record.resumed_at.is_none() && record.noticed_at >= heartbeat.checked_at)?;
+        let started_at = cluster.injected_servers().filter_map(|pod| ServerLife::of(pod).running_since).max()?;
+        return Some(ServersStopped { resumed_at: Some(started_at), ..record });
+    }
     let known_running = last_running.unwrap_or(heartbeat.checked_at).max(heartbeat.checked_at);
-    if ServersStopped::from_lease(lease, cluster.name).is_some_and(|record| record.noticed_at >= known_running) {
+    if recorded.is_some_and(|record| record.noticed_at >= known_running && record.resumed_at.is_none()) {
         return None;
     }
+    // After a reboot, a pod no longer shows how long it ran. But a dead node's pods seem to run only for a limited time.
+    let seen_alive_at = last_running.map_or(Timestamp::MIN, |time| time - NODE_TIMEOUT);
+    let at = last_sign_of_life(cluster).unwrap_or(now).max(seen_alive_at);
     // The clock of the sidecar may be ahead, and the next reconcile must find this record recent enough.
-    Some(ServersStopped { at: last_sign_of_life(cluster).unwrap_or(now), noticed_at: now.max(known_running) })
+    Some(ServersStopped { at, noticed_at: now.max(known_running), resumed_at: None })
 }
 
 /// Returns `None` if a server may have run until now, as one whose pod is gone may have.

@@ -48,10 +48,18 @@ impl Ending<'_> {
     /// Returns false only with proof that the servers stopped, or that their nodes fell silent, before `last` expired.
     pub fn has_outlived(&self, last: BackupHeartbeat) -> bool {
         let last_sign_of_life = match self.recorded {
-            Some(record) if record.noticed_at >= last.checked_at => Some(record.at),
+            Some(record) if record.noticed_at >= last.checked_at && !self.has_had_a_later_stop(record) => {
+                Some(record.at)
+            }
             _ => self.last_sign_in_pods(last),
         };
         !last.is_final && last_sign_of_life.map_or(self.stopped_by, |time| time.min(self.stopped_by)) > last.expires_at
+    }
+
+    /// Whether the servers that ran after the recorded stop have since been replaced, without a new record.
+    fn has_had_a_later_stop(&self, record: ServersStopped) -> bool {
+        let first_start = self.servers.iter().filter_map(|server| server.running_since).min();
+        record.resumed_at.zip(first_start).is_some_and(|(resumed_at, first_start)| resumed_at < first_start)
     }
 
     fn last_sign_in_pods(&self, last: BackupHeartbeat) -> Option<Timestamp> {
@@ -152,12 +160,15 @@ mod tests {
     #[test]
     fn a_backup_is_outlived_unless_something_shows_that_the_servers_stopped_in_time() {
         let last = BackupHeartbeat { checked_at: at(100), expires_at: at(135), is_final: false };
-        let record = |stop, noticed| Some(ServersStopped { at: at(stop), noticed_at: at(noticed) });
+        let record = |stop, noticed| Some(ServersStopped { at: at(stop), noticed_at: at(noticed), resumed_at: None });
+        let resumed = |second| record(90, 150).map(|it| ServersStopped { resumed_at: Some(at(second)), ..it });
         let pod = |since, until| ServerLife { running_since: Some(at(since)), earlier_life_until: Some(at(until)) };
         for (recorded, servers, stopped_by, expected) in [
             (None, vec![], 135, false),
             (None, vec![], 136, true),
             (record(90, 150), vec![pod(900, 890)], 905, false),
+            (resumed(900), vec![pod(900, 890)], 905, false),
+            (resumed(200), vec![pod(900, 890)], 905, true),
             (record(136, 136), vec![pod(900, 20)], 905, true),
             (record(50, 50), vec![pod(900, 890)], 905, true),
             (record(50, 50), vec![pod(900, 110), pod(900, 135)], 905, false),

@@ -59,6 +59,7 @@ pub(super) fn desired_state(set: &StatefulSet, pods: &[Pod], own_name: &str) -> 
         set_deleting: set.metadata.is_terminating(),
         ordered_ready: spec.pod_management_policy.as_deref().is_none_or(|policy| policy == ORDERED_READY),
         grace_seconds: own_pod.metadata.deletion_grace_period_seconds.and_then(|seconds| u64::try_from(seconds).ok()),
+        backup_off: !own_pod.metadata.has_job_backup(),
         pods: controlled_pods(set, pods).filter_map(to_desired_pod).collect(),
     })
 }
@@ -188,6 +189,7 @@ mod tests {
             set_uid: "set-1".into(),
             set_deleting: true,
             ordered_ready: true,
+            backup_off: true,
             grace_seconds: Some(300),
             pods: vec![
                 DesiredPod {

@@ -15,7 +15,7 @@ use super::pod::PodExt as _;
 use crate::common::names::annotation;
 
 /// By default, Kubernetes marks the pods of a silent node as not ready within this time.
-const NODE_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
+pub const NODE_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
 /// The reasons that the kubelet gives for a container whose end it has not seen, as after a reboot.
 const UNSEEN_EXITS: [&str; 2] = ["Unknown", "ContainerStatusUnknown"];
@@ -61,6 +61,9 @@ pub struct ServersStopped {
     /// Nothing shows that a server ran after this time.
     pub at: Timestamp,
     pub noticed_at: Timestamp,
+    /// When servers began to run again. The record says nothing about how those have ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resumed_at: Option<Timestamp>,
 }
 
 impl ServersStopped {

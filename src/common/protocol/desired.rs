@@ -28,6 +28,9 @@ pub struct DesiredState {
     /// The `deletionGracePeriodSeconds` of the sidecar's own pod, once that pod is terminating.
     #[serde(default)]
     pub grace_seconds: Option<u64>,
+    /// Whether the job backup is turned off, so that a stop need not wait for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backup_off: bool,
     /// All existing pods of the StatefulSet.
     pub pods: Vec<DesiredPod>,
 }

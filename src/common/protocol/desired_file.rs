@@ -120,6 +120,7 @@ mod tests {
             set_uid: "s".into(),
             set_deleting: false,
             ordered_ready: true,
+            backup_off: false,
             grace_seconds: Some(300),
             pods: vec![pod],
         }

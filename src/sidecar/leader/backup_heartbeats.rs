@@ -1,9 +1,11 @@
 //! Writes the [heartbeats of the backup](crate::common::k8s::backup_heartbeat). The scheduler's heartbeat usually carries
 //! them, so they only cost a write of their own in the first and last seconds of a term, and while there is no leader.
 
-use std::sync::Mutex;
+use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 
+use futures_util::future::join_all;
+use hyper::Method;
 use k8s_openapi::jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -11,34 +13,11 @@ use tokio::time::sleep;
 use super::context::Context;
 use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, ServersStopped};
 use crate::common::k8s::request::within;
-use crate::common::mutex::lock;
+use crate::common::names::path;
+use crate::common::protocol::state::WrapperState;
 use crate::job_backup::restore_proof::Ending;
 use crate::sidecar::events;
-
-/// The heartbeats of one scheduler's term.
-#[derive(Default)]
-pub(super) struct BackupHeartbeats(Mutex<State>);
-
-#[derive(Clone, Copy, Default)]
-struct State {
-    latest: Option<BackupHeartbeat>,
-    /// When one was last written, unless a write has failed since.
-    written_at: Option<Timestamp>,
-}
-
-impl BackupHeartbeats {
-    pub fn latest(&self) -> Option<BackupHeartbeat> {
-        lock(&self.0).latest
-    }
-
-    pub fn record_write(&self, written_at: Option<Timestamp>) {
-        lock(&self.0).written_at = written_at;
-    }
-
-    pub fn clear(&self) {
-        *lock(&self.0) = State::default();
-    }
-}
+use crate::sidecar::wrapper_client;
 
 /// Takes note that the backup has all changes of `job_count` jobs up to `checked_at`. Writes that, unless the scheduler's
 /// heartbeat will.
@@ -49,11 +28,7 @@ pub(super) async fn renew(
     job_count: usize,
 ) -> kube::Result<()> {
     let heartbeat = new_heartbeat(context, checked_at, job_count);
-    let written_at = {
-        let mut state = lock(&context.backup_heartbeats.0);
-        state.latest = Some(heartbeat);
-        state.written_at
-    };
+    let written_at = context.backup_heartbeats.replace(heartbeat);
     if written_at.is_some_and(|time| checked_at < time + context.config.timing.longest_heartbeat_interval(job_count)) {
         return Ok(());
     }
@@ -97,10 +72,26 @@ async fn extend(context: &Context, cluster: &str) -> kube::Result<()> {
     let servers = context.snapshots.borrow().as_ref().map(|pod| pod.server_lives.clone()).unwrap_or_default();
     let ending = Ending { recorded: ServersStopped::from_lease(&lease, cluster), servers: &servers, stopped_by: now };
     let is_due = last.checked_at + context.config.timing.heartbeat_interval <= now;
-    if is_due && !last.is_final && !ending.has_outlived(last) {
+    if is_due && !last.is_final && !ending.has_outlived(last) && lacks_leader(context).await {
         write(context, cluster, new_heartbeat(context, now, 0)).await?;
     }
     Ok(())
+}
+
+/// This server also knows no leader if only its own dkron is down or cut off, so the others are asked.
+async fn lacks_leader(context: &Context) -> bool {
+    let Some(pod) = context.snapshots.borrow().clone() else { return false };
+    let ask = async |ip: &IpAddr| {
+        let response = wrapper_client::request(&context.config, *ip, Method::GET, path::STATE).await.ok()?;
+        let state = response.json::<WrapperState>()?;
+        (*state.namespace == *context.config.namespace && pod.cluster.as_deref() == Some(&state.cluster))
+            .then_some(state)
+    };
+    let states: Vec<_> = join_all(pod.server_ips.iter().map(ask)).await.into_iter().flatten().collect();
+    let running = pod.server_lives.iter().filter(|server| server.running_since.is_some()).count();
+    // A server without a StatefulSet has no addresses, but has asked its own wrapper.
+    let silent = running.saturating_sub(states.len().max(1));
+    states.iter().all(|state| state.leader.is_none()) && silent <= pod.server_lives.len() / 2
 }
 
 fn new_heartbeat(context: &Context, checked_at: Timestamp, job_count: usize) -> BackupHeartbeat {

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::jiff::Timestamp;
@@ -15,8 +15,9 @@ use kube::runtime::events::EventType;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
 
-use super::backup_heartbeats::BackupHeartbeats;
+use super::backup_heartbeat_state::BackupHeartbeats;
 use super::pods::Pods;
 use crate::common::k8s::event_limiter::EventLimiter;
 use crate::common::k8s::request::within;
@@ -38,6 +39,9 @@ use crate::sidecar::metrics::Metrics;
 use crate::sidecar::stateful_set::Snapshot;
 use crate::sidecar::wrapper_client::WrapperError;
 use crate::sidecar::{events, wrapper_client};
+
+/// The number of consecutive polls that may fail to show this server as the leader before it counts as a follower.
+pub(super) const TOLERATED_LEADER_POLLS: u32 = 6;
 
 /// The `action` of the Events about blocked jobs, missed runs and findings.
 pub(super) const MONITORING: &str = "MonitoringJobs";
@@ -140,6 +144,17 @@ impl Context {
     /// Asks dkron whether it is the leader. A failed request counts as "no".
     pub(super) async fn is_leader(&self) -> bool {
         self.config.dkron.is_leader(self.config.timing.local_request_timeout).await
+    }
+
+    /// Like [`Self::is_leader`], but a busy dkron gets several chances to answer.
+    pub(super) async fn still_leads(&self) -> bool {
+        for _ in 0..TOLERATED_LEADER_POLLS {
+            match self.config.dkron.session().leader_status(self.config.timing.local_request_timeout).await {
+                Ok(status) => return status == StatusCode::OK.as_u16(),
+                Err(_) => sleep(self.config.timing.leader_poll_interval).await,
+            }
+        }
+        false
     }
 
     /// Fails unless this server is still the leader, with a running scheduler.

@@ -32,7 +32,7 @@ pub async fn save(context: &Context, deadline: Option<tokio::time::Instant>) {
     tracing::warn!("delaying the stop, because the backup may lack changes of the jobs, and the server has no volume");
     let retry = async {
         // Without leadership, the jobs can be neither changed nor saved.
-        while context.is_leader().await && !attempt().await {
+        while context.still_leads().await && !attempt().await {
             sleep(timing.retry_delay).await;
         }
     };
@@ -74,7 +74,7 @@ pub async fn follow_leaving_leader(context: &Context, synchronizer: &mut Synchro
                 return;
             }
             // A busy dkron can fail a request too.
-            Err(_) if context.is_leader().await => {
+            Err(_) if context.still_leads().await => {
                 sleep(context.config.timing.leader_poll_interval).await;
                 continue;
             }

@@ -20,6 +20,7 @@
 mod announcements;
 mod backup;
 mod backup_environment;
+mod backup_heartbeat_state;
 mod backup_heartbeats;
 mod before_leave;
 mod closed_api;

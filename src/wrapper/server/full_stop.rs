@@ -42,7 +42,7 @@ impl StateMachine {
         let request = match &self.stage {
             Stage::Stopping(shutdown) if shutdown.full_stop.is_some() => LeaveRequest {
                 max_wait: self.scheduling_limit().saturating_sub(self.view.now.at.since(shutdown.since)),
-                loses_jobs: self.view.local.storage == Storage::Ephemeral,
+                loses_jobs: self.view.local.storage == Storage::Ephemeral && !self.view.is_backup_off(),
             },
             _ => LeaveRequest::default(),
         };

@@ -199,6 +199,7 @@ impl TestPod {
             set_uid: "s".into(),
             set_deleting: false,
             ordered_ready,
+            backup_off: false,
             grace_seconds: None,
             pods: ordinals.iter().map(desired_pod).collect(),
         };

@@ -71,6 +71,7 @@ impl World {
             set_deleting: set.deleting,
             ordered_ready: set.ordered_ready,
             grace_seconds: is_terminating.then_some(self.params.grace_seconds),
+            backup_off: false,
             pods,
         }
     }

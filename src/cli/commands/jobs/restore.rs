@@ -93,9 +93,11 @@ pub async fn discard_held(client: &Client, set: Option<&str>) -> anyhow::Result<
         let staying = held.into_iter().filter(|job| !is_deleted(job));
         let staying: Vec<_> = staying.map(|job| JobSummary { disabled: true, ..job.clone() }).collect();
         let unmarked = plan::change_marks(&listed.jobs, &staying.iter().collect::<Vec<_>>(), |_| None);
-        report_rejected(&writer.apply_all(&unmarked, &listed).await.context(advice)?)?;
+        let still_held = writer.apply_all(&unmarked, &listed).await.context(advice)?.rejected;
         note(retired.keys().map(String::as_str), RETIRED_NOTE)?;
-        restore::delete(writer, &listed, is_deleted).await.context(advice)
+        let mut applied = restore::delete(writer, &listed, is_deleted).await.context(advice)?;
+        applied.rejected.extend(still_held);
+        Ok(applied)
     })
     .await?;
     writeln!(io::stdout(), "{} deleted", count_of(applied.count, "held job"))?;

@@ -7,6 +7,10 @@ use crate::controller::test_data::{NOW, seconds_ago, timestamp};
 
 /// Each of the `states` is that of a server's dkron container. The times are in seconds ago, and so is the result.
 fn recorded_stop(states: &[Value], recorded: Option<i64>, last_running: Option<i64>) -> Option<i64> {
+    Some(NOW - new_record(states, recorded, last_running)?.at.as_second())
+}
+
+fn new_record(states: &[Value], recorded: Option<i64>, last_running: Option<i64>) -> Option<ServersStopped> {
     let mut observed = namespace_with_mixed_servers(true);
     let mut server = observed.pods.remove(0);
     observed.sets[0].spec.as_mut().unwrap().replicas = Some(2);
@@ -24,7 +28,7 @@ fn recorded_stop(states: &[Value], recorded: Option<i64>, last_running: Option<i
     observed.last_running.extend(last_running.map(|ago| ("dkron".to_owned(), timestamp(NOW - ago))));
     observed.now = timestamp(NOW);
     let patch = plan(&observed).lease_patch?;
-    Some(NOW - ServersStopped::from_lease(&from_json(patch["metadata"].clone()), "dkron")?.at.as_second())
+    ServersStopped::from_lease(&from_json(patch["metadata"].clone()), "dkron")
 }
 
 fn exited(ago: i64) -> Value {
@@ -45,4 +49,19 @@ fn records_each_outage_once() {
     assert_eq!(recorded_stop(&[], Some(880), Some(890)), None);
     assert_eq!(recorded_stop(&[], Some(950), None), Some(0), "the backup has had a heartbeat since");
     assert_eq!(recorded_stop(&[], Some(880), Some(10)), Some(0), "a server has run since, without a heartbeat");
+}
+
+#[test]
+fn a_reboot_does_not_hide_that_a_server_was_seen_running() {
+    let rebooted = json!({"terminated": {"exitCode": 255, "reason": "Unknown", "startedAt": seconds_ago(5000)}});
+    let servers = [rebooted.clone(), rebooted];
+    assert_eq!(recorded_stop(&servers, None, Some(10)), Some(70));
+    assert_eq!(recorded_stop(&servers, None, None), Some(5000));
+}
+
+#[test]
+fn records_that_servers_run_again_until_they_renew_the_heartbeat() {
+    let running = [json!({"running": {"startedAt": seconds_ago(5)}})];
+    assert_eq!(new_record(&running, Some(880), None).unwrap().resumed_at, Some(timestamp(NOW - 5)));
+    assert_eq!(new_record(&running, Some(950), None), None);
 }

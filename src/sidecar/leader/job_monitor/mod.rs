@@ -28,6 +28,7 @@ use tracing::{Instrument as _, error_span};
 
 use super::backup::{self, Backup};
 use super::context::Context;
+use super::context::TOLERATED_LEADER_POLLS;
 use super::job_list::JobReader;
 use super::{backup_heartbeats, closed_api, last_backup};
 use crate::dkron::DkronError;
@@ -37,9 +38,6 @@ use crate::job_runs::report::SchedulerStart;
 use audit::AuditLoop;
 use term::{Sighting, Term};
 use unblock::Unblocker;
-
-/// The number of consecutive polls that may fail to show this server as the leader before monitoring stops.
-const TOLERATED_LEADER_POLLS: u32 = 6;
 
 /// If the scheduler is seen this much later than planned, the pod may have been frozen in between.
 const MAX_SIGHTING_DELAY: Duration = Duration::from_secs(10);

@@ -53,6 +53,11 @@ impl ClusterView {
         (self.now.at.since(snapshot.written_at) < times::DESIRED_STATE_MAX_AGE).then_some(&snapshot.desired)
     }
 
+    /// The report may be old, because this matters when the sidecar is dead.
+    pub fn is_backup_off(&self) -> bool {
+        self.desired.as_ref().is_some_and(|snapshot| snapshot.desired.backup_off)
+    }
+
     /// Whether the sidecar's latest report of the StatefulSet's state (`desired.json`) was written after `moment`.
     pub fn has_desired_newer_than(&self, moment: Moment) -> bool {
         self.desired.as_ref().is_some_and(|snapshot| snapshot.written_at > moment)

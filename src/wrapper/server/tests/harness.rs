@@ -276,6 +276,7 @@ impl Harness {
             set_uid: "set".into(),
             set_deleting: false,
             ordered_ready: false,
+            backup_off: false,
             grace_seconds: None,
             pods: pods.iter().map(pod).collect(),
         });

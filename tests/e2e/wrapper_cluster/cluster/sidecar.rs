@@ -65,6 +65,7 @@ impl FakeSidecar {
             set_uid: set_uid.into(),
             set_deleting: false,
             ordered_ready,
+            backup_off: false,
             grace_seconds: None,
             pods: Vec::new(),
         };

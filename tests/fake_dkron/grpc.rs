@@ -245,14 +245,28 @@ fn call(node: &Arc<Node>, path: &str, frame: &[u8]) -> Result<Vec<u8>, Status> {
     if method == "GetActiveExecutions" {
         return Ok(encode_executions(node.active_executions().values()));
     }
+    if method == "ExecutionDone" {
+        let request = decode::<ExecutionDoneMessage>(frame).ok_or_else(undecodable)?;
+        let reply = rpc_server::handle_request(node, rpc::Request::ExecutionDone(request.execution.into()));
+        return reply.map(|_| Vec::new()).map_err(|message| Status { code: CODE_UNKNOWN, message });
+    }
     if method != "SetExecution" {
         let message = format!("unknown method {method} for service {service}");
         return Err(Status { code: CODE_UNIMPLEMENTED, message });
     }
-    let message = decode::<ExecutionMessage>(frame)
-        .ok_or_else(|| Status { code: CODE_INTERNAL, message: "grpc: error unmarshalling request".to_owned() })?;
+    let message = decode::<ExecutionMessage>(frame).ok_or_else(undecodable)?;
     let reply = rpc_server::handle_request(node, rpc::Request::SetExecution(message.into()));
     reply.map(|_| Vec::new()).map_err(|message| Status { code: CODE_UNKNOWN, message })
+}
+
+fn undecodable() -> Status {
+    Status { code: CODE_INTERNAL, message: "grpc: error unmarshalling request".to_owned() }
+}
+
+#[derive(Message)]
+struct ExecutionDoneMessage {
+    #[prost(message, required, tag = "1")]
+    execution: ExecutionMessage,
 }
 
 /// Decodes a frame: a compression flag of 0, a 4-byte big-endian length, and a message of that length.

@@ -201,11 +201,15 @@ fn run_shell_job(job: &Job) -> JobResult {
     };
     let Some((program, args)) = argv.split_first() else { return JobResult::failure("No command found") };
     let mut command = Command::new(program);
-    command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).env_remove(COOKIE_VARIABLE);
+    command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command.envs(job.executor_option("env").split(',').filter_map(|pair| pair.split_once('=')));
     command.env("ENV_JOB_NAME", &job.name).env_remove(SOCKET_VARIABLE);
     if !job.executor_option("cwd").is_empty() {
         command.current_dir(job.executor_option("cwd"));
+    }
+    if !job.executor_option("su").is_empty() {
+        let Some(id) = find_user(job.executor_option("su")) else { return JobResult::failure("user: unknown user") };
+        command.uid(id).gid(id);
     }
     let mut child = match command.spawn() {
         Ok(child) => child,
@@ -226,6 +230,11 @@ fn run_shell_job(job: &Job) -> JobResult {
         None => JobResult { success: true, output },
         Some(error) => JobResult { success: false, output: format!("{error}\n{output}") },
     }
+}
+
+fn find_user(name: &str) -> Option<u32> {
+    let users = std::fs::read_to_string("/etc/passwd").ok()?;
+    users.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(":x:")?.split(':').next()?.parse().ok())
 }
 
 /// Waits for `child` to exit. If `timeout` expires first, kills the child and returns an error.

@@ -46,6 +46,11 @@ impl Release {
         self >= Self::Numbered([4, 1, 0])
     }
 
+    /// Whether a result has no effect if the execution already has one that ends later.
+    pub fn ignores_earlier_results(self) -> bool {
+        self >= Self::Numbered([4, 2, 0])
+    }
+
     /// Whether a follower that has forwarded a result answers with success. Such a release also takes the older answer,
     /// "not leader", for a failure, and sends the result again.
     pub fn confirms_forwarded_results(self) -> bool {

@@ -1,4 +1,4 @@
-//! Parses the wrapper's command line. With three subcommands and two flags, it needs no argument parsing library.
+//! Parses the wrapper's command line. With four subcommands and two flags, it needs no argument parsing library.
 
 use std::ffi::OsString;
 use std::iter::once;
@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::common::dkron_args::DKRON_BINARY;
 use crate::common::names::join_probe;
+use crate::common::protocol::stop_runs;
 
 pub const HELP: &str = "\
 PID 1 of the dkron container: starts, watches and stops dkron.
@@ -15,6 +16,7 @@ Usage:
   dkron-ha-init run -- COMMAND [ARGS...]      run and supervise COMMAND
   dkron-ha-init run --find-dkron -- ARGS...   find dkron in the image and run it with ARGS
   dkron-ha-init dkron PATH ARGS...            internal: exec dkron from a command that `run` rewrote
+  dkron-ha-init stop-runs                     internal: end the runs that `dkron-ha jobs stop` names
   dkron-ha-init --version --after-join        internal: a probe that waits for a new agent to join
   dkron-ha-init --help | --version
 
@@ -34,6 +36,8 @@ pub enum Invocation {
     },
     /// Replace this process with dkron, given its path and arguments.
     ExecDkron(Vec<OsString>),
+    /// End the runs that the request on standard input names.
+    StopRuns,
     Help,
     Version,
     /// Print the version once this container's agent has joined its cluster, or the wait for that is over.
@@ -70,6 +74,7 @@ impl Invocation {
                     Ok(Self::ExecDkron(args))
                 }
             }
+            Some(stop_runs::SUBCOMMAND) => Ok(Self::StopRuns),
             Some("--help" | "-h" | "help") => Ok(Self::Help),
             Some("--version") if arguments.next().is_some_and(|arg| arg == join_probe::ARGS[1]) => {
                 Ok(Self::VersionAfterJoin)
@@ -121,6 +126,7 @@ mod tests {
         assert_eq!(parse(&["run", "--", "dkron", "--", "--find-dkron"]), run(false));
         assert_eq!(parse(&["run", "--find-dkron", "--", "dkron", "--", "--find-dkron"]), run(true));
         assert_eq!(parse(&["dkron", "/d", "agent"]), Ok(Invocation::ExecDkron(vec!["/d".into(), "agent".into()])));
+        assert_eq!(parse(&["stop-runs"]), Ok(Invocation::StopRuns));
         assert_eq!(parse(&["--help"]), Ok(Invocation::Help));
         assert_eq!(parse(&["--version"]), Ok(Invocation::Version));
         assert_eq!(parse(&join_probe::ARGS), Ok(Invocation::VersionAfterJoin));

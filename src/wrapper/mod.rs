@@ -22,6 +22,7 @@
 //! | [`output`] | relays dkron's output, and records what it says about job runs | pipes |
 //! | `crash` | finds out why dkron has crashed | files |
 //! | `join_probe` | keeps a new agent's pod unready until the agent has joined | files |
+//! | `stop_runs` | ends the runs of a job for `dkron-ha jobs stop` | processes, sockets |
 //! | `sys` | helpers for threads, socket deadlines and random values | threads, sockets, files |
 //! | `exit`, `fatal_error` | exit codes, and the errors that cause them | stderr |
 //! | `log` | log output | clock, stderr |
@@ -45,6 +46,7 @@ mod process;
 mod run;
 pub mod server;
 pub mod settings;
+mod stop_runs;
 mod sys;
 pub mod unmanaged;
 
@@ -73,6 +75,13 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             run::run(find_dkron, args)
         }
         Ok(Invocation::ExecDkron(args)) => process::shim::exec_dkron(args),
+        Ok(Invocation::StopRuns) => match stop_runs::run() {
+            Ok(report) => print(&report),
+            Err(error) => {
+                print_error(&error);
+                Exit::SystemError
+            }
+        },
         Ok(Invocation::Help) => print(HELP),
         Ok(Invocation::Version) => print(VERSION),
         Ok(Invocation::VersionAfterJoin) => {

@@ -14,4 +14,5 @@ pub mod notices;
 pub mod run_log;
 pub mod runs;
 pub mod state;
+pub mod stop_runs;
 pub mod zone;

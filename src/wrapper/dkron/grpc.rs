@@ -45,6 +45,9 @@ pub const RAFT_GET_CONFIGURATION: GrpcMethod =
 pub const GET_ACTIVE_EXECUTIONS: GrpcMethod =
     GrpcMethod { path: "/types.v1.Dkron/GetActiveExecutions", former_path: "/types.Dkron/GetActiveExecutions" };
 
+pub const EXECUTION_DONE: GrpcMethod =
+    GrpcMethod { path: "/types.v1.Dkron/ExecutionDone", former_path: "/types.Dkron/ExecutionDone" };
+
 pub const AGENT_RUN: GrpcMethod =
     GrpcMethod { path: "/types.v1.AgentService/AgentRun", former_path: "/types.Agent/AgentRun" };
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -37,10 +37,14 @@ pub fn path(pid: Pid, file: &str) -> PathBuf {
 /// Leaves out the wrapper's own dkron commands. Returns `None` if `/proc` does not even list the wrapper.
 pub fn read_table() -> Option<ProcessTable> {
     fs::metadata(path(getpid(), "stat")).ok()?;
-    let entries = fs::read_dir("/proc").ok()?.flatten();
-    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-    let processes = pids.filter_map(read_process).filter(|process| !lock(&RUNNING_PIDS).contains(&process.id.pid));
+    let processes =
+        list_pids().ok()?.filter_map(read_process).filter(|process| !lock(&RUNNING_PIDS).contains(&process.id.pid));
     Some(ProcessTable::new(getpid(), processes, add_details))
+}
+
+pub fn list_pids() -> io::Result<impl Iterator<Item = Pid>> {
+    let entries = fs::read_dir("/proc")?.flatten();
+    Ok(entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)))
 }
 
 /// Reads a process without its details. Returns `None` if it has exited.
@@ -72,21 +76,26 @@ pub fn is_running(id: ProcessId) -> bool {
 }
 
 /// Reads a file of a process. `fs::read` would take many calls, because `/proc` reports no sizes.
-fn read_file(pid: Pid, file: &str) -> Option<Vec<u8>> {
+pub fn read_file(pid: Pid, file: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(READ_BUFFER_SIZE);
     File::open(path(pid, file)).ok()?.take(u64::MAX).read_to_end(&mut bytes).ok()?;
     Some(bytes)
 }
 
-fn add_details(process: Process) -> Process {
-    let pid = process.id.pid;
+/// Reads only those details that the environment shows.
+pub fn read_environment(pid: Pid) -> Details {
     let variables = read_file(pid, "environ").unwrap_or_default();
-    let mut details = Details {
+    Details {
         has_plugin_variable: find_variable(&variables, PLUGIN_VARIABLE).is_some(),
         has_script_variable: find_variable(&variables, LAUNCH_ENV_VAR).is_some(),
         job: find_variable(&variables, JOB_NAME_VARIABLE),
         ..Details::default()
-    };
+    }
+}
+
+fn add_details(process: Process) -> Process {
+    let pid = process.id.pid;
+    let mut details = read_environment(pid);
     if !details.is_job() {
         let pipe = |descriptor| inode(&path(pid, descriptor), "pipe:[");
         details.argv = read_list(pid, "cmdline").iter().flatten().map(|arg| arg.to_string_lossy().into()).collect();
@@ -97,7 +106,7 @@ fn add_details(process: Process) -> Process {
 }
 
 /// Reads a file whose entries each end in a NUL byte.
-fn read_list(pid: Pid, file: &str) -> Option<Vec<OsString>> {
+pub fn read_list(pid: Pid, file: &str) -> Option<Vec<OsString>> {
     let entry = |bytes: &[u8]| OsString::from_vec(bytes.strip_suffix(&[0]).unwrap_or(bytes).to_vec());
     Some(read_file(pid, file)?.split_inclusive(|byte| *byte == 0).map(entry).collect())
 }
@@ -116,7 +125,7 @@ fn find_variable(environ: &[u8], name: &str) -> Option<String> {
     Some(String::from_utf8_lossy(value).into())
 }
 
-fn inode(descriptor: &Path, prefix: &str) -> Option<u64> {
+pub fn inode(descriptor: &Path, prefix: &str) -> Option<u64> {
     fs::read_link(descriptor).ok()?.to_str()?.strip_prefix(prefix)?.strip_suffix(']')?.parse().ok()
 }
 

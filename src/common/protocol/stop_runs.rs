@@ -1,0 +1,64 @@
+//! What `dkron-ha jobs stop` and `dkron-ha-init stop-runs` tell each other, as one line of JSON each. The request goes to
+//! the standard input of an `exec`, so it needs that right in Kubernetes, and stays out of the API server's audit log.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+pub const SUBCOMMAND: &str = "stop-runs";
+
+/// The time between SIGTERM and SIGKILL.
+pub const GRACE_PERIOD: Duration = Duration::from_secs(10);
+
+/// The recorded end of a stopped run is the last nanosecond of a second. That marks it even if its output is not read.
+pub const STOPPED_AT_NANOS: i32 = 999_999_999;
+
+/// The record of a run has to fit into one HTTP/2 frame.
+pub const MAX_OUTPUT_BYTES: usize = 8 * 1024;
+
+/// The runs of one job on one node. All times are Unix nanoseconds on that node's clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StopRequest {
+    pub job: String,
+    pub node: String,
+    /// The job's `retries`.
+    pub retries: u32,
+    pub runs: Vec<RunToStop>,
+    /// The job's other runs on this node. Their processes are left alone.
+    pub other_runs: Vec<OtherRun>,
+    /// The leader's gRPC port, if its dkron ignores a second result for an execution.
+    pub leader: Option<SocketAddr>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunToStop {
+    pub started_at: i64,
+    pub group: i64,
+    pub attempt: u32,
+    /// Whether dkron would start another attempt after a failure.
+    pub would_be_retried: bool,
+    /// What the run has written last.
+    pub last_output: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OtherRun {
+    pub started_at: i64,
+    pub ended_at: Option<i64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StopReport {
+    /// The `started_at` of each run that had a process. The others were not touched.
+    pub signalled: Vec<i64>,
+    pub has_killed: bool,
+    /// The processes that have outlasted SIGKILL.
+    pub survivors: Vec<i32>,
+    /// The detached processes that name the job, but may be from another of its runs.
+    pub spared: Vec<i32>,
+}

@@ -1,13 +1,17 @@
 //! Reads the files and directories that `--filename` names, or standard input.
 
-use std::io::{self, Read as _};
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 
 use crate::common::k8s::manifest::{self, Document};
 
 pub const MANIFEST_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+
+/// An export of 50,000 ordinary jobs fits. Parsing takes over ten times this much memory.
+const MAX_INPUT_MIB: u64 = 48;
 
 /// Reads all documents from the files and directories, in order.
 pub fn read_documents(paths: &[PathBuf]) -> anyhow::Result<Vec<Document>> {
@@ -56,11 +60,13 @@ pub struct InputFile {
 /// Reads a file, or stdin if the path is `-`.
 pub fn read_input(file: &Path) -> anyhow::Result<InputFile> {
     let name = input_name(file);
-    let mut bytes = Vec::new();
-    if file.as_os_str() == "-" {
-        io::stdin().read_to_end(&mut bytes).with_context(|| name.clone())?;
+    let source: Box<dyn Read> = if file.as_os_str() == "-" {
+        Box::new(io::stdin())
     } else {
-        bytes = std::fs::read(file).with_context(|| name.clone())?;
-    }
+        Box::new(File::open(file).with_context(|| name.clone())?)
+    };
+    let (mut bytes, mut limited) = (Vec::new(), source.take((MAX_INPUT_MIB << 20) + 1));
+    limited.read_to_end(&mut bytes).with_context(|| name.clone())?;
+    ensure!(limited.limit() > 0, "{name}: the input is over the limit of {MAX_INPUT_MIB} MiB");
     Ok(InputFile { name, bytes })
 }

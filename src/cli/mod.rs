@@ -14,6 +14,7 @@ pub mod offline;
 mod terminal;
 
 use std::ffi::OsString;
+use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
@@ -22,6 +23,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{certs, check, demo, explain, inject, jobs, manifests, opt_in_out, serve, sidecar, status, uninject};
 use exit::Exit;
+
+const POD_COMMANDS: [&str; 2] = ["serve", "label"];
 
 /// dkron-ha turns plain dkron manifests into a highly available cluster on Kubernetes
 #[derive(Debug, Parser)]
@@ -66,13 +69,28 @@ pub fn command() -> clap::Command {
     Cli::command()
 }
 
+/// clap has only one heading for all subcommands, so the second group is a text of its own.
+fn with_grouped_help(command: clap::Command) -> clap::Command {
+    let styles = command.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let width = command.get_subcommands().map(|it| it.get_name().len()).max().unwrap_or(0);
+    let mut in_pods = format!("{header}Commands that pods run:{header:#}");
+    for subcommand in POD_COMMANDS.iter().filter_map(|name| command.find_subcommand(name)) {
+        let (name, about) = (subcommand.get_name(), subcommand.get_about().cloned().unwrap_or_default());
+        _ = write!(in_pods, "\n  {literal}{name:width$}{literal:#}  {about}");
+    }
+    let hide = |command: clap::Command, name| command.mut_subcommand(name, |subcommand| subcommand.hide(true));
+    POD_COMMANDS.into_iter().fold(command, hide).after_help(in_pods)
+}
+
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
     // Detect whether this program runs as a kubectl plugin, so that usage messages show the right command. kubectl runs
     // the executable `kubectl-dkron_ha` for both `kubectl dkron-ha` and `kubectl dkron_ha`.
     let is_plugin = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("kubectl-dkron_ha"));
     let name = if is_plugin { "kubectl dkron-ha" } else { "dkron-ha" };
-    let matches = command().bin_name(name).get_matches_from(move_command_first(std::env::args_os().collect()));
+    let matches =
+        with_grouped_help(command()).bin_name(name).get_matches_from(move_command_first(std::env::args_os().collect()));
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let result = match cli.command {
         Command::Demo(command) => command.run(),
@@ -129,6 +147,17 @@ mod tests {
     #[test]
     fn command_definitions_pass_claps_consistency_checks() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_lists_what_pods_run_apart_from_what_people_type() {
+        let help = with_grouped_help(command()).render_help().to_string();
+        let (typed, in_pods) = help.split_once("Commands that pods run:").unwrap();
+        assert!(
+            typed.contains("\n  jobs ") && !typed.contains("\n  serve ") && !typed.contains("\n  label "),
+            "{help}"
+        );
+        assert!(in_pods.contains("\n  serve ") && in_pods.contains("\n  label "), "{help}");
     }
 
     #[test]

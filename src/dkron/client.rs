@@ -187,6 +187,11 @@ impl<T: DkronTransport> Dkron<'_, T> {
         self.get_list(&format!("{}/executions?output_size_limit={max_bytes}", job_path(job))).await
     }
 
+    /// Reads one stored execution again, with all of its output.
+    pub async fn execution_with_output(&self, run: &Execution) -> Result<ExecutionWithOutput, DkronError> {
+        self.get_json(&format!("{}/executions/{}", job_path(&run.job_name), escape_name(&run.id()))).await
+    }
+
     /// Reads the end of the output of a job's latest failed execution, if dkron still has one.
     pub async fn last_error(&self, job: &str, max_bytes: usize) -> Result<Option<String>, DkronError> {
         let all: Vec<ExecutionWithOutput> = self.executions_with_output(job, max_bytes).await?;
@@ -198,6 +203,12 @@ impl<T: DkronTransport> Dkron<'_, T> {
     /// not among them, although it may still be in progress.
     pub async fn dispatched_executions(&self) -> Result<Vec<Execution>, DkronError> {
         self.get_list("/v1/busy").await
+    }
+
+    /// Like [`Self::dispatched_executions`] for one job. The output is only the piece that the run has written last.
+    pub async fn dispatched_with_output(&self, job: &str) -> Result<Vec<ExecutionWithOutput>, DkronError> {
+        let all: Vec<ExecutionWithOutput> = self.get_list("/v1/busy").await?;
+        Ok(all.into_iter().filter(|run| run.execution.job_name == job).collect())
     }
 
     pub async fn members(&self) -> Result<Vec<Member>, DkronError> {

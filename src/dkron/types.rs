@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 
 use crate::common::dkron_release::Release;
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY, annotation};
+use crate::common::protocol::stop_runs::STOPPED_AT_NANOS;
 
 /// The [mark](Job::restore_mark) of a job that [awaits a result](Job::awaits_result).
 const AWAITING_RESULT: &str = "awaiting-result";
@@ -344,6 +345,11 @@ impl Execution {
     /// Whether dkron-ha has [closed](super::grpc::close_execution) the execution, so that its real end is unknown.
     pub fn was_closed(&self) -> bool {
         !self.success && self.finished_at == Some(self.started_at)
+    }
+
+    /// Whether `dkron-ha jobs stop` has recorded this failure. The run has then ended up to 14 s before `finished_at`.
+    pub fn was_stopped(&self) -> bool {
+        !self.success && self.finished_at.is_some_and(|end| end.subsec_nanosecond() == STOPPED_AT_NANOS)
     }
 
     pub fn dispatched_at(&self) -> Timestamp {

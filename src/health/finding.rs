@@ -2,7 +2,7 @@
 
 use serde::{Serialize, Serializer};
 
-use crate::common::diagnostics::Code;
+use crate::common::diagnostics::{API_ON_LOOPBACK, Code, LONG_EVERY_PERIOD};
 use crate::common::text::Names;
 
 /// The length at which a finding cuts a text from elsewhere.
@@ -47,6 +47,11 @@ impl Finding {
 
     pub(super) fn about(self, subjects: Names) -> Self {
         Self { subjects, ..self }
+    }
+
+    /// Whether a cluster can have this finding for months, while all of its jobs run.
+    pub fn is_advice(&self) -> bool {
+        self.severity == Severity::Warning && [LONG_EVERY_PERIOD, API_ON_LOOPBACK].contains(&self.code)
     }
 
     /// Whether this is an error that names the pod or job.

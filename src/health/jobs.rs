@@ -107,8 +107,11 @@ fn check_long_runs(cluster: &Cluster, runs: &[LongRun]) -> Vec<Finding> {
         let effect = if *has_caused_skip { ", so dkron skips the job" } else { "" };
         let problem = format!("the run of {subject} on {node} has not finished after {age:#}{effect}");
         let fix = format!(
-            "to end it, kill its process on {node} and that process's children, or the child job that it waits for; if it is healthy, raise \
-             dkron-ha.io/expected-duration in the job's metadata; if it no longer exists, see `{}`",
+            "to end it: `dkron-ha jobs stop -n {} {} {}`; if it is healthy, waits for a child job or no longer exists, see \
+             `{}`",
+            cluster.namespace,
+            as_argument(job),
+            cluster.name,
             explain(RUN_TOO_LONG)
         );
         Finding::new(Warning, RUN_TOO_LONG, problem, fix).about(subject)
@@ -161,8 +164,8 @@ fn describe_missing_node(TagGroup { tags, jobs, hint, .. }: &TagGroup, survey: &
 fn check_failing(cluster: &Cluster, survey: &Survey) -> Vec<Finding> {
     let faults = cluster.faults().filter(|(_, fault)| [PLUGIN_EXITED, RESTART_NEEDED].contains(&fault.code));
     let faulty: Names = faults.map(|(pod, _)| &*pod.name).collect();
-    let fix = match faulty.count {
-        0 => "correct the job, or disable it".into(),
+    let fix = |job: &str| match faulty.count {
+        0 => format!("dkron-ha jobs logs --failed -n {} {} {}", cluster.namespace, as_argument(job), cluster.name),
         _ => format!("first check whether it runs on {faulty}, where dkron needs a restart"),
     };
     let describe = |FailingJob { job, failures, last_success }: &FailingJob| {
@@ -175,7 +178,7 @@ fn check_failing(cluster: &Cluster, survey: &Survey) -> Vec<Finding> {
         let output = output.map(|output| format!("; its last output ends with: {output}")).unwrap_or_default();
         let subject = Names::from_iter([&**job]);
         let problem = format!("{subject} is failing: {history}{output}");
-        Finding::new(Warning, JOBS_FAILING, problem, &fix).about(subject)
+        Finding::new(Warning, JOBS_FAILING, problem, fix(job)).about(subject)
     };
     let mut findings: Vec<_> = survey.failing.iter().map(describe).collect();
     if let count @ 1.. = survey.failing_count.saturating_sub(findings.len()) {

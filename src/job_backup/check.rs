@@ -15,19 +15,22 @@ use crate::job_runs::catch_up::parse_window;
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mistake {
     pub file: String,
+    /// `None` for a job that is in no file.
+    pub line: Option<u64>,
     pub job: String,
     pub text: String,
 }
 
 impl Mistake {
     pub fn new(job: &FileJob, text: impl Into<String>) -> Self {
-        Self { file: job.file.clone(), job: job.text("name").into(), text: text.into() }
+        Self { file: job.file.clone(), line: Some(job.line), job: job.text("name").into(), text: text.into() }
     }
 }
 
 impl fmt::Display for Mistake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: job {}: {}", self.file, list_names([&*self.job]), self.text)
+        let line = self.line.map(|line| format!(":{line}")).unwrap_or_default();
+        write!(f, "{}{line}: job {}: {}", self.file, list_names([&*self.job]), self.text)
     }
 }
 
@@ -36,8 +39,9 @@ impl fmt::Display for Mistake {
 pub fn check_keys(jobs: &[FileJob], is_new_key: impl Fn(&str) -> bool) -> Vec<Mistake> {
     let (mut mistakes, mut files) = (Vec::new(), BTreeMap::new());
     for job in jobs {
-        if let Some(other) = files.insert(job.text("name"), &job.file) {
-            mistakes.push(Mistake::new(job, format!("{other} already has a job of this name; keep one of them")));
+        if let Some(other) = files.insert(job.text("name"), job) {
+            let FileJob { file, line, .. } = other;
+            mistakes.push(Mistake::new(job, format!("{file}:{line} already has a job of this name; keep one of them")));
         }
         for key in job.fields.keys().filter(|key| known_keys().all(|known| known != *key)) {
             let similar = closest_name(key, known_keys());

@@ -5,7 +5,9 @@ use std::fmt;
 
 use k8s_openapi::jiff::Timestamp;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
+use serde_saphyr::Spanned;
 
 use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD, RUNTIME_FIELDS};
 use super::source::JobSource;
@@ -13,32 +15,34 @@ use crate::common::job_error::JobError;
 use crate::common::k8s::manifest::describe_yaml_error;
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY};
 use crate::common::text::list_names;
+use crate::dkron::types::Job;
 
 /// A job, with its keys in lower case and without the values that are `null`, as dkron reads it.
 pub type Fields = Map<String, Value>;
 
 #[derive(Clone, Copy)]
-enum Kind {
+pub(super) enum Kind {
     Text,
     Texts,
     TextMap,
     TextMaps,
-    Other,
+    Flag,
+    Count,
 }
 
 /// The fields that a user can set, in the order in which they are written.
-const FIELDS: [(&str, Kind); 20] = [
+pub(super) const FIELDS: [(&str, Kind); 20] = [
     ("name", Kind::Text),
     ("displayname", Kind::Text),
-    ("disabled", Kind::Other),
+    ("disabled", Kind::Flag),
     ("schedule", Kind::Text),
     ("timezone", Kind::Text),
     ("parent_job", Kind::Text),
     ("starts_at", Kind::Text),
     ("expires_at", Kind::Text),
-    ("ephemeral", Kind::Other),
+    ("ephemeral", Kind::Flag),
     ("concurrency", Kind::Text),
-    ("retries", Kind::Other),
+    ("retries", Kind::Count),
     ("tags", Kind::TextMap),
     ("executor", Kind::Text),
     ("executor_config", Kind::TextMap),
@@ -58,6 +62,8 @@ pub fn known_keys() -> impl Iterator<Item = &'static str> {
 #[derive(Clone, Debug)]
 pub struct FileJob {
     pub file: String,
+    /// The line of its name in YAML, and its first line in JSON.
+    pub line: u64,
     pub fields: Fields,
 }
 
@@ -66,6 +72,17 @@ impl FileJob {
     pub fn text(&self, key: &str) -> &str {
         self.fields.get(key).and_then(Value::as_str).unwrap_or_default()
     }
+
+    /// Returns `None` if a field has the wrong type.
+    pub fn to_job(&self) -> Option<Job> {
+        Job::from_definition(&serde_json::to_string(&self.fields).ok()?).ok()
+    }
+}
+
+/// What stands in the place of a job in a file.
+struct Item {
+    line: u64,
+    value: Value,
 }
 
 /// Reads a job, a list of jobs, or several documents of those.
@@ -80,7 +97,7 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
     }
     let is_yaml = matches!(file.rsplit('.').next(), Some("yaml" | "yml")) || !text.trim_start().starts_with(['{', '[']);
     // YAML would accept a comment or a missing quote in JSON, and take it for a part of a key or a value.
-    let documents: Vec<Value> = if is_yaml {
+    let items: Vec<Item> = if is_yaml {
         let options = serde_saphyr::options! {
             with_snippet: false,
             reject_unsupported_tags: true,
@@ -97,16 +114,12 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
                 serde_saphyr::Error::Budget { .. } => describe_yaml_error(&error),
                 _ => format!("the file is not valid YAML for jobs: {error}; {advice}"),
             })?;
-        documents.into_iter().map(|document| document.0).collect()
+        documents.into_iter().flat_map(Yaml::into_items).collect()
     } else {
-        let invalid = |error| format!("the file is not valid JSON: {error}");
-        let documents = || serde_json::Deserializer::from_str(text);
-        documents().into_iter().try_for_each(|document| document.map(|UniqueKeys| ())).map_err(invalid)?;
-        documents().into_iter().collect::<Result<_, _>>().map_err(invalid)?
+        read_json(text).map_err(|error| format!("the file is not valid JSON: {error}"))?
     };
-    let items = documents.into_iter().flat_map(|value| if let Value::Array(list) = value { list } else { vec![value] });
-    let to_job = |(position, item): (usize, Value)| {
-        let Value::Object(mut fields) = item else { return Err(format!("item {position} is not a job")) };
+    let to_job = |(position, Item { line, value }): (usize, Item)| {
+        let Value::Object(mut fields) = value else { return Err(format!("item {position} is not a job")) };
         let mut keys = BTreeSet::new();
         if let Some(key) = fields.keys().find(|key| !keys.insert(key.to_lowercase())) {
             return Err(format!("item {position} has the key {} twice, in different case", list_names([&**key])));
@@ -118,12 +131,33 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
             }
         }
         let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
-        let job =
-            FileJob { file: file.into(), fields: fields.map(|(key, value)| (key.to_lowercase(), value)).collect() };
+        let job = FileJob {
+            file: file.into(),
+            line,
+            fields: fields.map(|(key, value)| (key.to_lowercase(), value)).collect(),
+        };
         let has_name = !job.text("name").is_empty();
         has_name.then_some(job).ok_or_else(|| format!("item {position} is not a job: it needs a name"))
     };
-    (1..).zip(items.filter(|item| !item.is_null())).map(to_job).collect()
+    (1..).zip(items.into_iter().filter(|item| !item.value.is_null())).map(to_job).collect()
+}
+
+fn read_json(text: &str) -> serde_json::Result<Vec<Item>> {
+    let documents = || serde_json::Deserializer::from_str(text);
+    documents().into_iter().try_for_each(|document| document.map(|UniqueKeys| ()))?;
+    let (mut items, mut line, mut counted) = (Vec::new(), 1, 0);
+    for document in documents().into_iter::<&RawValue>() {
+        let document = document?;
+        let is_list = document.get().starts_with('[');
+        for item in if is_list { serde_json::from_str(document.get())? } else { vec![document] } {
+            // A raw value is a slice of the text.
+            let offset = item.get().as_ptr().addr() - text.as_ptr().addr();
+            line += text[counted..offset].matches('\n').count() as u64;
+            counted = offset;
+            items.push(Item { line, value: serde_json::from_str(item.get())? });
+        }
+    }
+    Ok(items)
 }
 
 /// # Errors
@@ -218,11 +252,29 @@ impl<'de> Visitor<'de> for UniqueKeys {
 
 /// A job or a list of jobs. Where dkron expects text, a value stays as it was typed, so `0644`, `1.10` and `no` are not
 /// changed by being read as a number or a boolean.
-struct Yaml(Value);
+enum Yaml {
+    One(Item),
+    List(Vec<Self>),
+}
+
+impl Yaml {
+    const NULL: Self = Self::One(Item { line: 0, value: Value::Null });
+
+    fn into_items(self) -> Vec<Item> {
+        let to_item = |element| match element {
+            Self::One(item) => item,
+            Self::List(_) => Item { line: 0, value: json!([]) },
+        };
+        match self {
+            Self::One(item) => vec![item],
+            Self::List(list) => list.into_iter().map(to_item).collect(),
+        }
+    }
+}
 
 impl<'de> Deserialize<'de> for Yaml {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Self(Value::Null))
+        deserializer.deserialize_any(Self::NULL)
     }
 }
 
@@ -239,23 +291,28 @@ impl<'de> Visitor<'de> for Yaml {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self, A::Error> {
         let items = std::iter::from_fn(|| list.next_element::<Self>().transpose());
-        items.map(|item| Ok(item?.0)).collect::<Result<_, _>>().map(Self)
+        items.collect::<Result<_, _>>().map(Self::List)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
         type TextMap = Option<BTreeMap<String, Option<String>>>;
-        let mut fields = Fields::new();
+        let (mut fields, mut line) = (Fields::new(), 0);
         while let Some(key) = map.next_key::<String>()? {
             let kind = FIELDS.iter().find(|(known, _)| known.eq_ignore_ascii_case(&key)).map(|(_, kind)| *kind);
-            let value = match kind.unwrap_or(Kind::Other) {
-                Kind::Text => json!(map.next_value::<Option<String>>()?),
-                Kind::Texts => json!(map.next_value::<Option<Vec<String>>>()?),
-                Kind::TextMap => json!(map.next_value::<TextMap>()?),
-                Kind::TextMaps => json!(map.next_value::<Option<BTreeMap<String, TextMap>>>()?),
-                Kind::Other => map.next_value()?,
+            let value = match kind {
+                _ if key.eq_ignore_ascii_case("name") => {
+                    let name = map.next_value::<Spanned<Option<String>>>()?;
+                    line = name.referenced.line();
+                    json!(name.value)
+                }
+                Some(Kind::Text) => json!(map.next_value::<Option<String>>()?),
+                Some(Kind::Texts) => json!(map.next_value::<Option<Vec<String>>>()?),
+                Some(Kind::TextMap) => json!(map.next_value::<TextMap>()?),
+                Some(Kind::TextMaps) => json!(map.next_value::<Option<BTreeMap<String, TextMap>>>()?),
+                Some(Kind::Flag | Kind::Count) | None => map.next_value()?,
             };
             fields.insert(key, value);
         }
-        Ok(Self(fields.into()))
+        Ok(Self::One(Item { line, value: fields.into() }))
     }
 }

@@ -164,10 +164,12 @@ impl Input<'_> {
         let sample = self.existing.fields(self.existing.jobs.iter().take(1))?;
         let mut mistakes = check::check_keys(self.files, |key| sample.values().any(|job| job.contains_key(key)));
         mistakes.extend(self.changed_files(wanted).flat_map(|file| check::check_values(file, &has_zone)));
-        let files: BTreeMap<_, _> = self.files.iter().map(|job| (job.text("name"), &*job.file)).collect();
+        let files: BTreeMap<_, _> = self.files.iter().map(|job| (job.text("name"), job)).collect();
         for Rejected { job, cause, .. } in &plan.rejected {
-            let file = files.get(job.as_str()).copied().unwrap_or("--prune");
-            mistakes.push(Mistake { file: file.into(), job: job.clone(), text: cause.clone() });
+            mistakes.push(match files.get(job.as_str()) {
+                Some(file) => Mistake::new(file, cause),
+                None => Mistake { file: "--prune".into(), line: None, job: job.clone(), text: cause.clone() },
+            });
         }
         mistakes.sort();
         Ok(mistakes)

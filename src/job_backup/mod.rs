@@ -12,6 +12,8 @@
 //! | [`definition`] | reads one job as dkron does | no |
 //! | [`file`](mod@file) | reads and writes the jobs of a JSON or YAML file | no |
 //! | [`check`] | finds the mistakes in such a job | no |
+//! | [`warnings`] | finds what is valid, but almost always a mistake | no |
+//! | [`schema`] | the JSON Schema of such a file | no |
 //! | [`syntax`] | the schedules, times and limits that dkron accepts | no |
 //! | [`owners`] | who has applied which job, and what an interrupted apply has begun | no |
 //! | [`managed`] | which jobs `dkron-ha jobs apply` wants, and which it may delete | no |
@@ -38,10 +40,12 @@ pub mod pause;
 pub mod plan;
 pub mod restore;
 pub mod restore_proof;
+pub mod schema;
 pub mod source;
 pub mod store;
 pub mod sync;
 pub mod syntax;
+pub mod warnings;
 
 use std::collections::BTreeMap;
 

@@ -5,6 +5,7 @@
 //! | --- | --- | --- |
 //! | [`schedule`] | when a schedule is due | no |
 //! | [`zones`] | the time zones for that | no |
+//! | [`upcoming`] | a job's next runs, for display | no |
 //! | [`scheduled`] | whether a run was started by the scheduler | no |
 //! | [`logs`] | what dkron has logged about runs, on every node | no |
 //! | [`trace`] | what those lines say about one run | no |
@@ -37,10 +38,12 @@ pub mod report;
 pub mod requests;
 pub mod schedule;
 pub mod scheduled;
+pub mod stop;
 #[cfg(test)]
 mod test_data;
 pub mod trace;
 pub mod unblock;
+pub mod upcoming;
 pub mod zones;
 
 pub use jobs::Jobs;

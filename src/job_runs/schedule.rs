@@ -102,7 +102,7 @@ fn one_off_arguments(schedule: &str) -> Option<&str> {
 /// A schedule, divided into the name of its time zone and the rest.
 pub struct Zoned<'a> {
     pub zone: &'a str,
-    expression: &'a str,
+    pub expression: &'a str,
 }
 
 impl<'a> Zoned<'a> {

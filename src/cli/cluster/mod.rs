@@ -1,5 +1,6 @@
 //! How the commands reach a Kubernetes cluster, and the dkron pods in it.
 
+pub mod all_namespaces;
 pub mod api_client;
 mod http_proxy;
 pub mod kubeconfig;

@@ -37,7 +37,7 @@ async fn a_mistake_names_the_file_the_job_and_the_fix_and_changes_nothing() {
         (json!({"metadata": {"dkron-ha.io/catch-up": "soon"}}), "a duration up to 30d"),
     ] {
         let output = cluster.run(&APPLY, json!([job("good", &json!({})), job("bad", &fields)]).to_string()).await;
-        let names_it = |line: &str| line.contains("standard input: job bad: ") && line.contains(fix);
+        let names_it = |line: &str| line.contains("standard input:1: job bad: ") && line.contains(fix);
         assert!(output.code == 1 && output.stderr.lines().any(names_it), "{fields}: {output:?}");
     }
     for (line, fix) in [

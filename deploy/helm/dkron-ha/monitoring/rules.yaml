@@ -109,7 +109,7 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: The last run of a job of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} has failed.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs and their last output. For the next steps, run "dkron-ha explain DkronJobsFailing".
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the jobs, and "dkron-ha jobs logs -n {{ $labels.namespace }} JOB --failed" for the output of one. For the next steps, run "dkron-ha explain DkronJobsFailing".
     # max_over_time keeps the alert firing until a new leader has found the run again.
     - alert: DkronRunTooLong
       expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_findings{code="DKHA-623"}[2m])) > 0
@@ -117,7 +117,7 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: A run of dkron cluster {{ $labels.namespace }}/{{ $labels.dkron_cluster }} takes too long. If its job forbids overlapping runs, dkron skips that job.
-        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the job and its node. For the next steps, run "dkron-ha explain DkronRunTooLong".
+        description: Run "dkron-ha status -n {{ $labels.namespace }}" to see the job and its node, and "dkron-ha jobs stop -n {{ $labels.namespace }} JOB" to end the run. For the next steps, run "dkron-ha explain DkronRunTooLong".
     # Only the leader that has found an overlap reports it, so the range keeps the alert firing for a while after that leader.
     - alert: DkronRunsOverlapped
       expr: max by (namespace, dkron_cluster) (max_over_time(dkron_ha_label_findings{code="DKHA-627"}[15m])) > 0

@@ -2,6 +2,7 @@
 //! commands need no network route to the pods.
 
 pub mod collections;
+mod exec;
 pub mod installation;
 mod list;
 mod pod_proxy;
@@ -19,6 +20,7 @@ use serde_json::Value;
 use crate::common::k8s::request::{api_resource, within};
 use crate::dkron;
 
+pub use exec::exec;
 pub use list::{ByNamespace, list, list_by_namespace, list_in};
 pub use pod_proxy::{POD_TIMEOUT, PodProxy, list_servers};
 pub use response::{ApiError, ApiResult, optional_object, parse_items};

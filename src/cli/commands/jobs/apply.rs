@@ -10,7 +10,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 
 use super::apply_steps::Transaction;
-use super::files::{self, ensure_no_mistakes};
+use super::files::{self, ensure_no_mistakes, report_warnings};
 use super::leader::{Session, change_jobs, note, read_jobs};
 use super::record::parse_owner;
 use super::{diff, parse_period, zones};
@@ -18,14 +18,15 @@ use crate::cli::exit::Exit;
 use crate::cli::terminal::confirm::confirm;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::text::{count_of, list_names};
+use crate::dkron::Dkron;
 use crate::job_backup::check::{self, Mistake};
-use crate::job_backup::file::{self, FileJob};
+use crate::job_backup::file::FileJob;
 use crate::job_backup::joined_pauses;
-use crate::job_backup::list::RUNTIME_FIELDS;
 use crate::job_backup::managed::{Checked, Input, find_owned};
 use crate::job_backup::owners::{DEFAULT_OWNER, Owners};
 use crate::job_backup::plan::{Action, Step};
 use crate::job_backup::source::JobSource;
+use crate::job_backup::warnings;
 
 #[derive(Debug, Args)]
 pub struct JobFiles {
@@ -43,6 +44,9 @@ pub struct JobFiles {
     /// Take the jobs of the files away from any other owner
     #[arg(long)]
     take_over: bool,
+    /// Fail on a warning, before any job is changed
+    #[arg(long)]
+    strict: bool,
 }
 
 #[derive(Debug, Args)]
@@ -114,13 +118,7 @@ impl JobFiles {
     }
 
     fn read(&self) -> anyhow::Result<Vec<FileJob>> {
-        let mut jobs = if self.prune { files::read_completely(&self.filename) } else { files::read(&self.filename) }?;
-        ensure!(!jobs.is_empty(), "the input has no job");
-        for job in &mut jobs {
-            job.fields = file::without_marks(std::mem::take(&mut job.fields));
-            job.fields.retain(|key, _| !RUNTIME_FIELDS.contains(&key.as_str()));
-        }
-        Ok(jobs)
+        files::read_wanted(&self.filename, self.prune)
     }
 
     /// Plans the changes, and passes them to `act` unless it finds a mistake.
@@ -140,9 +138,11 @@ impl JobFiles {
         let input = Input { files: joined.as_deref().unwrap_or(files), ..input };
         let wanted = if joined.is_some() { input.wanted()? } else { wanted };
         let plan = input.plan(&wanted);
-        let has_zone = zones::ask(writer.dkron, input.changed_files(&wanted).flat_map(check::zones_of).collect()).await;
+        let (zones, dkron) = (input.changed_files(&wanted).flat_map(check::zones_of).collect(), Dkron(writer.dkron));
+        let (has_zone, nodes) = tokio::join!(zones::ask(writer.dkron, zones), dkron.nodes());
         mistakes.extend(input.check(&wanted, &plan, has_zone)?);
         ensure_no_mistakes(&mistakes)?;
+        report_warnings(&warnings::find(files, nodes.ok().as_ref(), input.now), self.strict)?;
         let finished = wanted.finished.iter().map(String::as_str).chain(plan.finished.iter().copied());
         note(finished, "not created, because this ephemeral job has probably run; to run it, give it a new schedule")?;
         note(plan.not_children.iter().copied(), "listed as a dependent, but only parent_job makes a job a child")?;

@@ -164,7 +164,7 @@ impl Transaction<'_> {
         let repeating = repeating.into_iter().map(|job| &*job.name);
         note(repeating, "keeps its new definition, because saving the old @after job could repeat its run")?;
         let old = checked.input.existing.fields(reverted.into_iter())?;
-        let files: Vec<_> = old.into_values().map(|fields| FileJob { file: String::new(), fields }).collect();
+        let files: Vec<_> = old.into_values().map(|fields| FileJob { file: String::new(), line: 0, fields }).collect();
         let input = Input { files: &files, existing: listed, owned, prunes: false, now };
         let wanted = input.wanted()?;
         self.save(&input, &wanted, &input.plan(&wanted)).await.map(drop)

@@ -134,12 +134,19 @@ pub(super) async fn require_status(client: &Client, pod: &Pod) -> Result<JobsSta
 }
 
 pub(super) async fn read_job(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
-    let list = format!("dkron-ha jobs list -n {}", client.default_namespace());
-    let not_found = || JobError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `{list}`"));
-    // dkron allows no other characters in a name. Checking them also keeps `..` out of the URL.
+    ensure_valid_name(client, name)?;
+    if_found(dkron.job(name).await)?.ok_or_else(|| not_found(client, name).into())
+}
+
+/// dkron allows no other characters in a name. Checking them also keeps `..` out of a URL.
+pub(super) fn ensure_valid_name(client: &Client, name: &str) -> Result<(), JobError> {
     let is_valid = !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter));
-    ensure!(is_valid, not_found());
-    if_found(dkron.job(name).await)?.ok_or_else(|| not_found().into())
+    if is_valid { Ok(()) } else { Err(not_found(client, name)) }
+}
+
+pub(super) fn not_found(client: &Client, name: &str) -> JobError {
+    let list = format!("dkron-ha jobs list -n {}", client.default_namespace());
+    JobError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `{list}`"))
 }
 
 pub(super) fn describe(execution: &Execution) -> String {

@@ -8,16 +8,23 @@ use serde_json::Value;
 use crate::cli::exit::Exit;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::names::DOMAIN;
+use crate::dkron::types::Job;
 use crate::job_backup::file::{self, Fields};
 use crate::job_backup::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD};
 use crate::job_backup::managed::Checked;
+use crate::job_runs::upcoming::{SHOWN_RUNS, Upcoming};
+use crate::job_runs::zones::Zones;
 
 /// The settings of dkron's executors that never hold a password. A command, a URL, a header or a body can.
 const HARMLESS_SETTINGS: [&str; 8] =
     ["shell", "cwd", "timeout", "mem_limit", "method", "expectCode", "debug", "tlsNoVerifyPeer"];
 
+pub const HIDDEN: &str = "(hidden)";
+
+const SCHEDULE_FIELDS: [&str; 4] = ["schedule", "timezone", "starts_at", "expires_at"];
+
 /// A job's values by their path, such as `tags.pool`.
-type Values = BTreeMap<String, Value>;
+pub type Values = BTreeMap<String, Value>;
 
 pub fn print(checked: &Checked<'_>, shows_secrets: bool) -> anyhow::Result<Exit> {
     let Checked { input, wanted, plan, .. } = checked;
@@ -27,6 +34,7 @@ pub fn print(checked: &Checked<'_>, shows_secrets: bool) -> anyhow::Result<Exit>
     let mut new = wanted.source.fields(wanted.source.jobs.iter().filter(|job| saved.contains(&*job.name)))?;
     let mut stdout = io::BufWriter::new(io::stdout());
     for &name in saved.union(&unmarked) {
+        let job = new.get(name).and_then(|job| Job::from_definition(&serde_json::to_string(job).ok()?).ok());
         let [before, after] = [live.remove(name), new.remove(name)].map(|job| job.map(flatten).unwrap_or_default());
         let mut lines = vec![format!("--- live/{name}"), format!("+++ files/{name}")];
         lines.extend(unmarked.contains(name).then(|| "-# disabled by a restore or an unfinished command".into()));
@@ -35,9 +43,13 @@ pub fn print(checked: &Checked<'_>, shows_secrets: bool) -> anyhow::Result<Exit>
             let sides = [('-', before.get(path)), ('+', after.get(path))];
             for (sign, value) in sides.into_iter().filter(|_| before.get(path) != after.get(path)) {
                 lines.extend(
-                    value.map(|it| format!("{sign}{path}: {}", if is_hidden { "(hidden)".into() } else { show(it) })),
+                    value.map(|it| format!("{sign}{path}: {}", if is_hidden { HIDDEN.into() } else { show(it) })),
                 );
             }
+        }
+        let is_rescheduled = SCHEDULE_FIELDS.iter().any(|field| before.get(*field) != after.get(*field));
+        if let Some(job) = job.filter(|_| is_rescheduled) {
+            lines.push(format!(" # runs: {}", Upcoming::of(&job, &Zones::UTC, input.now, SHOWN_RUNS)));
         }
         lines.iter().try_for_each(|line| writeln!(stdout, "{}", printable(line)))?;
     }
@@ -45,7 +57,7 @@ pub fn print(checked: &Checked<'_>, shows_secrets: bool) -> anyhow::Result<Exit>
     Ok(if saved.is_empty() && unmarked.is_empty() { Exit::Success } else { Exit::Failure })
 }
 
-fn flatten(job: Fields) -> Values {
+pub fn flatten(job: Fields) -> Values {
     let mut left: Vec<_> = file::readable(file::without_marks(job)).into_iter().collect();
     left.retain(|(key, _)| key != DEPENDENTS_FIELD && key != BACKUP_DEPENDENTS_FIELD);
     let mut values = Values::new();
@@ -60,7 +72,7 @@ fn flatten(job: Fields) -> Values {
     values
 }
 
-fn may_be_secret(path: &str) -> bool {
+pub fn may_be_secret(path: &str) -> bool {
     match path.split_once('.') {
         Some(("executor_config", key)) => !HARMLESS_SETTINGS.contains(&key),
         Some(("metadata", key)) => !key.starts_with(DOMAIN),
@@ -71,7 +83,7 @@ fn may_be_secret(path: &str) -> bool {
 }
 
 /// Quotes a text only if its beginning, its end or a line break would not be seen otherwise.
-fn show(value: &Value) -> String {
+pub fn show(value: &Value) -> String {
     match value {
         Value::String(text) if !text.is_empty() && text.trim() == text && !text.contains(char::is_control) => {
             text.clone()

@@ -1,6 +1,7 @@
 //! Reads the job files that `--filename` names.
 
 use std::collections::BTreeSet;
+use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
@@ -13,6 +14,7 @@ use crate::common::k8s::manifest;
 use crate::common::text::count_of;
 use crate::job_backup::check::Mistake;
 use crate::job_backup::file::{self, FileJob};
+use crate::job_backup::list::RUNTIME_FIELDS;
 
 const MAX_SHOWN_MISTAKES: usize = 30;
 
@@ -24,14 +26,23 @@ pub fn read(paths: &[PathBuf]) -> anyhow::Result<Vec<FileJob>> {
     Ok(jobs)
 }
 
-/// Like [`read`], for `--prune`, which would delete the jobs of an input that is skipped or has lost its contents.
-pub fn read_completely(paths: &[PathBuf]) -> anyhow::Result<Vec<FileJob>> {
-    ensure_nothing_is_skipped(paths)?;
+/// Reads the jobs that a cluster should have. A prune would delete the jobs of an input that is skipped or has lost its
+/// contents.
+pub fn read_wanted(paths: &[PathBuf], prunes: bool) -> anyhow::Result<Vec<FileJob>> {
+    if prunes {
+        ensure_nothing_is_skipped(paths)?;
+    }
     let mut jobs = Vec::new();
     for input in read_inputs(paths)? {
         let found = parse(&input)?;
-        ensure!(!found.is_empty(), "{}: the input has no job; to prune its jobs, remove it", printable(&input.name));
+        let name = printable(&input.name);
+        ensure!(!prunes || !found.is_empty(), "{name}: the input has no job; to prune its jobs, remove it");
         jobs.extend(found);
+    }
+    ensure!(!jobs.is_empty(), "the input has no job");
+    for job in &mut jobs {
+        job.fields = file::without_marks(std::mem::take(&mut job.fields));
+        job.fields.retain(|key, _| !RUNTIME_FIELDS.contains(&key.as_str()));
     }
     Ok(jobs)
 }
@@ -86,5 +97,17 @@ pub fn ensure_no_mistakes(mistakes: &[Mistake]) -> anyhow::Result<()> {
     let lines: Vec<_> = mistakes.iter().take(MAX_SHOWN_MISTAKES).map(|it| printable(&it.to_string())).collect();
     let problem = JobError::new(JOB_FILE_INVALID, format!("found {}", count_of(mistakes.len(), "mistake")));
     ensure!(mistakes.is_empty(), "{problem}\n  {}", lines.join("\n  "));
+    Ok(())
+}
+
+pub fn report_warnings(warnings: &[Mistake], is_strict: bool) -> anyhow::Result<()> {
+    for warning in warnings.iter().take(MAX_SHOWN_MISTAKES) {
+        writeln!(io::stderr(), "Warning: {}", printable(&warning.to_string()))?;
+    }
+    let found = format!("found {}", count_of(warnings.len(), "warning"));
+    ensure!(!is_strict || warnings.is_empty(), JobError::new(JOB_FILE_INVALID, format!("{found}, with --strict")));
+    if warnings.len() > MAX_SHOWN_MISTAKES {
+        writeln!(io::stderr(), "Warning: {found} in all")?;
+    }
     Ok(())
 }

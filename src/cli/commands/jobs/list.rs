@@ -8,10 +8,12 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use serde::Serialize;
 
+use super::all_clusters::{AllClusters, ClusterAnswer};
 use super::record::Record;
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::cli::terminal::table::format_table;
 use crate::clusters::cluster_name;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::annotation;
@@ -31,6 +33,8 @@ use crate::job_runs::{Jobs, catch_up};
 /// The lengths at which the table cuts a name, and any other text of a job. The JSON output cuts nothing.
 const MAX_NAME_BYTES: usize = 60;
 const MAX_CELL_BYTES: usize = 30;
+
+const HEADER: [&str; 8] = ["NAME", "STATE", "SCHEDULE", "NEXT RUN", "LAST RESULT", "NODES", "RUNS", "CATCH-UP"];
 
 /// A failing job is shown as running once its next run has lasted this long. One that fails at once stays `failing`.
 const RETRY_AGE: SignedDuration = SignedDuration::from_secs(5);
@@ -183,19 +187,26 @@ impl List {
         if self.jobs.is_empty() {
             return Ok("The cluster has no jobs.\n".into());
         }
-        let header =
-            ["NAME", "STATE", "SCHEDULE", "NEXT RUN", "LAST RESULT", "NODES", "RUNS", "CATCH-UP"].map(String::from);
-        let rows: Vec<_> = [header].into_iter().chain(self.jobs.iter().map(ListedJob::cells)).collect();
-        let widths: [usize; 8] =
-            std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
-        let mut text = String::new();
-        for row in rows {
-            let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-            writeln!(text, "{}", cells.join("  ").trim_end())?;
-        }
+        let header = HEADER.map(String::from).to_vec();
+        let rows: Vec<_> = [header].into_iter().chain(self.jobs.iter().map(|job| job.cells().into())).collect();
+        let mut text = format_table(&rows);
         self.pauses.iter().try_for_each(|paused| write!(text, "\nPaused: {paused}\n"))?;
         Ok(text)
     }
+}
+
+/// One table for all clusters.
+pub fn format_all(all: &AllClusters<List>) -> Result<String, fmt::Error> {
+    let mut rows = vec![["NAMESPACE", "CLUSTER"].into_iter().chain(HEADER).map(String::from).collect()];
+    let mut pauses = String::new();
+    for ClusterAnswer { namespace, name, answer, .. } in &all.clusters {
+        let Some(list) = answer else { continue };
+        for job in &list.jobs {
+            rows.push([namespace.clone(), name.clone()].into_iter().chain(job.cells()).collect());
+        }
+        list.pauses.iter().try_for_each(|paused| write!(pauses, "\nPaused in {namespace}/{name}: {paused}\n"))?;
+    }
+    Ok(format_table(&rows) + &pauses)
 }
 
 impl ListedJob {

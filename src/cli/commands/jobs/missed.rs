@@ -11,6 +11,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use serde::Serialize;
 
+use super::all_clusters::{AllClusters, ClusterAnswer};
 use crate::cli::cluster::api_client::{self, ApiResult};
 use crate::cli::cluster::select::{find_clusters, select_name};
 use crate::cli::terminal::text_wrap::{printable, wrap};
@@ -91,6 +92,16 @@ pub async fn read_keys(client: &Client) -> ApiResult<BTreeMap<String, ByteString
         response => response?,
     };
     Ok(stored.binary_data.unwrap_or_default())
+}
+
+pub fn format_all(all: &AllClusters<Missed>) -> Result<String, fmt::Error> {
+    let mut sections = Vec::new();
+    for ClusterAnswer { namespace, name, answer, .. } in &all.clusters {
+        if let Some(missed) = answer {
+            sections.push(format!("{namespace}/{name}:\n{}", missed.format()?));
+        }
+    }
+    Ok(sections.join("\n"))
 }
 
 impl Missed {

@@ -1,10 +1,12 @@
 //! `dkron-ha jobs`: the commands for a dkron cluster's jobs and their runs.
 
+mod all_clusters;
 mod apply;
 mod apply_steps;
 mod backup;
 mod backup_wait;
 mod control;
+mod describe;
 mod diff;
 mod dismiss;
 mod due_in_pause;
@@ -13,24 +15,31 @@ mod files;
 pub(super) mod leader;
 mod list;
 mod lock;
+mod logs;
 mod missed;
+mod node_pod;
 mod pause;
 mod pruned_runs;
 mod record;
 mod request;
 mod restore;
 mod run;
+mod run_in_turn;
 mod run_missed;
+mod stop;
 mod unblock;
+mod validate;
 mod wait;
 mod zones;
 
+use std::fmt;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use k8s_openapi::jiff::SignedDuration;
 use kube::Client;
+use serde::Serialize;
 
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::exit::{self, Exit};
@@ -38,13 +47,17 @@ use crate::cli::terminal::output::OutputFormat;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::config::options::parse_duration;
 use crate::job_backup::store::Version;
+use all_clusters::AllClusters;
 use apply::{Apply, JobFiles};
 use backup::ExportFormat;
+use logs::Logs;
 use pause::PauseTarget;
 use record::parse_owner;
 use run::RunArgs;
+use stop::Stop;
+use validate::Validate;
 
-/// List, apply, export, pause or start the jobs of a dkron cluster, or deal with missed runs
+/// List, apply, export, pause, start or stop the jobs of a dkron cluster, or deal with missed runs
 ///
 /// Reaches dkron through the Kubernetes API server.
 #[derive(Debug, Args)]
@@ -65,10 +78,32 @@ enum JobsCommand {
         /// Only the jobs that were applied with this --owner
         #[arg(long, value_name = "NAME", value_parser = parse_owner)]
         owner: Option<String>,
+        /// List the jobs of all injected clusters in all namespaces
+        #[arg(short = 'A', long, conflicts_with_all = ["set", "owner"])]
+        all_namespaces: bool,
         /// Output format
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
         output: OutputFormat,
     },
+    /// Show one job's schedule, owner and state, and its recent runs and misses
+    #[command(after_long_help = include_str!("../../../../docs/help/jobs-describe.txt"))]
+    Describe {
+        /// Name of the job
+        job: String,
+        /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
+        set: Option<String>,
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: OutputFormat,
+    },
+    /// Print the output of a job's latest run, or of another one
+    ///
+    /// dkron keeps the last 100 runs of a job, and the last 256 KB of each one's output.
+    Logs(Logs),
+    /// End a shell job's runs in progress with SIGTERM, and after 10 s with SIGKILL
+    ///
+    /// The runs are recorded as failed, no retry follows, and the job stays scheduled. Needs the right to exec into their pods.
+    Stop(Stop),
     /// Print all jobs without their executions, including any passwords in them
     Export {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
@@ -83,6 +118,10 @@ enum JobsCommand {
         #[arg(short, long, value_name = "FORMAT", default_value = "json")]
         output: ExportFormat,
     },
+    /// Check JSON or YAML files of jobs without a cluster, and print each job's next runs
+    ///
+    /// Exits with 1 if a file has a mistake. A schedule without a time zone is shown in UTC, which dkron's image uses.
+    Validate(Validate),
     /// Create and update jobs from JSON or YAML files
     ///
     /// Checks all jobs before it changes any, saves only those that differ, and undoes its changes if dkron rejects one. It is
@@ -142,6 +181,9 @@ enum JobsCommand {
         /// Only list the runs that were due within this time, such as 90m or 48h [default: all that are stored]
         #[arg(long, value_name = "DURATION", value_parser = parse_period)]
         since: Option<SignedDuration>,
+        /// List the runs of all injected clusters in all namespaces
+        #[arg(short = 'A', long, conflicts_with = "set")]
+        all_namespaces: bool,
         /// Output format
         #[arg(short, long, value_name = "FORMAT", default_value = "text")]
         output: OutputFormat,
@@ -187,27 +229,30 @@ enum JobsCommand {
 impl Jobs {
     pub fn run(self) -> anyhow::Result<Exit> {
         match &self.command {
-            JobsCommand::List { set, owner, output } => {
+            JobsCommand::List { all_namespaces: true, output, .. } => {
+                let read = async |client: &Client, set: &str| Box::pin(list::read(client, Some(set), None)).await;
+                return self.print_all(read, *output, list::format_all);
+            }
+            JobsCommand::List { set, owner, output, .. } => {
                 let read = async |client| {
                     with_progress("Reading the jobs", list::read(&client, set.as_deref(), owner.as_deref())).await
                 };
-                let list = self.cluster.with_client(read)?;
-                match output {
-                    OutputFormat::Text => write!(io::stdout(), "{}", list.format()?)?,
-                    OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&list)?)?,
-                }
+                print(&self.cluster.with_client(read)?, *output, list::List::format)?;
+            }
+            JobsCommand::Describe { job, set, output } => {
+                let read = async |client| Box::pin(describe::read(&client, set.as_deref(), job)).await;
+                print(&self.cluster.with_client(read)?, *output, describe::Description::format)?;
+            }
+            JobsCommand::Stop(stop) => {
+                return self.cluster.with_client(async |client| Box::pin(stop.run(&client)).await);
             }
             JobsCommand::Export { set, copy, owner, output } => {
                 backup::export(&self.cluster, set.as_deref(), *copy, owner.as_deref(), *output)?;
             }
+            JobsCommand::Logs(logs) => self.cluster.with_client(async |client| Box::pin(logs.run(&client)).await)?,
+            JobsCommand::Validate(validate) => validate.run()?,
             JobsCommand::Apply(apply) => self.cluster.with_client(async |client| Box::pin(apply.run(&client)).await)?,
-            JobsCommand::Diff { files, show_secrets } => {
-                let result = self.cluster.with_client(async |client| files.diff(&client, *show_secrets).await);
-                return Ok(result.unwrap_or_else(|error| {
-                    exit::report(Err(error));
-                    Exit::Trouble
-                }));
-            }
+            JobsCommand::Diff { files, show_secrets } => return Ok(self.diff(files, *show_secrets)),
             JobsCommand::Pause { target, period, wait } => {
                 self.cluster.with_client(async |client| target.pause(&client, *period, *wait).await)?;
             }
@@ -220,13 +265,13 @@ impl Jobs {
                     _ => restore::from_files(&client, set, &files, *missing).await,
                 })?;
             }
-            JobsCommand::Missed { set, since, output } => {
-                let missed =
-                    self.cluster.with_client(async |client| missed::read(&client, set.as_deref(), *since).await)?;
-                match output {
-                    OutputFormat::Text => write!(io::stdout(), "{}", missed.format()?)?,
-                    OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(&missed)?)?,
-                }
+            JobsCommand::Missed { all_namespaces: true, since, output, .. } => {
+                let read = async |client: &Client, set: &str| missed::read(client, Some(set), *since).await;
+                return self.print_all(read, *output, missed::format_all);
+            }
+            JobsCommand::Missed { set, since, output, .. } => {
+                let read = async |client| missed::read(&client, set.as_deref(), *since).await;
+                print(&self.cluster.with_client(read)?, *output, missed::Missed::format)?;
             }
             JobsCommand::Run(run) => return self.cluster.with_client(async |client| run.run(&client).await),
             JobsCommand::Dismiss { jobs, set, .. } => {
@@ -241,6 +286,39 @@ impl Jobs {
         }
         Ok(Exit::Success)
     }
+
+    /// Like `kubectl diff`, it keeps the exit code 1 for a difference.
+    fn diff(&self, files: &JobFiles, shows_secrets: bool) -> Exit {
+        let result = self.cluster.with_client(async |client| files.diff(&client, shows_secrets).await);
+        result.unwrap_or_else(|error| {
+            exit::report(Err(error));
+            Exit::Trouble
+        })
+    }
+
+    fn print_all<T: Serialize>(
+        &self,
+        read: impl AsyncFn(&Client, &str) -> anyhow::Result<T>,
+        output: OutputFormat,
+        format: fn(&AllClusters<T>) -> Result<String, fmt::Error>,
+    ) -> anyhow::Result<Exit> {
+        let read = async |client| with_progress("Querying the clusters", AllClusters::read(&client, read)).await;
+        let all = self.cluster.with_client(read)?;
+        print(&all, output, format)?;
+        Ok(all.report_errors()?)
+    }
+}
+
+fn print<T: Serialize>(
+    value: &T,
+    output: OutputFormat,
+    format: fn(&T) -> Result<String, fmt::Error>,
+) -> anyhow::Result<()> {
+    match output {
+        OutputFormat::Text => write!(io::stdout(), "{}", format(value)?)?,
+        OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(value)?)?,
+    }
+    Ok(())
 }
 
 pub(super) fn parse_period(text: &str) -> Result<SignedDuration, &'static str> {

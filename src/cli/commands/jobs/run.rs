@@ -40,15 +40,20 @@ pub struct RunArgs {
     /// Start a job with `concurrency: forbid` even if dkron or the leader's sidecar cannot be asked whether it is running
     #[arg(long, conflicts_with = "missed")]
     force: bool,
-    /// Wait for the run and its retries, print its output, and exit with 1 if it fails
-    #[arg(long, conflicts_with = "missed")]
+    /// Wait for the run and its retries, print its output, and exit with 1 if it fails. With --missed, start each job when the one before has succeeded
+    #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
 }
 
 impl RunArgs {
     pub async fn run(&self, client: &Client) -> anyhow::Result<Exit> {
-        let run_missed =
-            |set, jobs| RunMissed { set, jobs, since: self.since.unwrap_or(DEFAULT_PERIOD), is_dry_run: self.dry_run };
+        let run_missed = |set, jobs| RunMissed {
+            set,
+            jobs,
+            since: self.since.unwrap_or(DEFAULT_PERIOD),
+            is_dry_run: self.dry_run,
+            waits: self.wait,
+        };
         match (&self.names[..], self.set.as_deref()) {
             ([name], None) if self.missed && is_cluster(client, name).await? => {
                 run_missed(Some(name), &[]).run(client).await

@@ -9,6 +9,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 
 use super::request::{Posted, wait_until_checked};
+use super::run_in_turn::InTurn;
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::exit::Exit;
 use crate::cli::terminal::progress::with_progress;
@@ -24,6 +25,7 @@ pub struct RunMissed<'a> {
     pub jobs: &'a [String],
     pub since: SignedDuration,
     pub is_dry_run: bool,
+    pub waits: bool,
 }
 
 impl RunMissed<'_> {
@@ -33,13 +35,16 @@ impl RunMissed<'_> {
             .await?
             .checked_until;
         let since = until.checked_sub(self.since).unwrap_or(Timestamp::UNIX_EPOCH);
-        let action = match (self.jobs, self.is_dry_run) {
+        let action = match (self.jobs, self.is_dry_run || self.waits) {
             ([], true) => Action::Plan { since },
             ([], false) => Action::RunMissed { since },
             (jobs, is_plan) => Action::Named { since, jobs: jobs.iter().cloned().collect(), is_plan },
         };
         let mut answers = None;
-        let result = Posted::new(client, self.set, until, action).complete(&mut answers).await;
+        let mut result = Posted::new(client, self.set, until, action).complete(&mut answers).await;
+        if let Some(plan) = answers.as_mut().filter(|_| self.waits && result.is_ok()) {
+            result = Box::pin(InTurn { client, set: self.set, since, until }.start_all(plan)).await;
+        }
 
         let place = super::place(client, self.set);
         if let Some(answers) = &answers {

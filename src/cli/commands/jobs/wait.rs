@@ -83,6 +83,15 @@ fn is_last_attempt<'a>(run: &Execution, mut all: impl Iterator<Item = &'a Execut
     !all.any(|other| other.is_same_run(run) && other.attempt > run.attempt)
 }
 
+/// A pipe gets the output unchanged, and a terminal gets it without control characters.
+pub fn print_output(output: &str) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    if !stdout.is_terminal() {
+        return stdout.write_all(output.as_bytes()).and_then(|()| stdout.flush());
+    }
+    output.lines().try_for_each(|line| writeln!(stdout, "{}", printable(&line.replace('\t', "    "))))
+}
+
 /// Prints the output of each attempt on stdout, and its result on stderr.
 pub fn print(mut attempts: Vec<ExecutionWithOutput>) -> anyhow::Result<Exit> {
     if attempts.is_empty() {
@@ -91,9 +100,7 @@ pub fn print(mut attempts: Vec<ExecutionWithOutput>) -> anyhow::Result<Exit> {
     attempts.sort_by_key(|attempt| attempt.execution.started_at);
     let mut exit = Exit::Success;
     for ExecutionWithOutput { execution, output } in &attempts {
-        for line in output.lines() {
-            writeln!(io::stdout(), "{}", if io::stdout().is_terminal() { printable(line) } else { line.into() })?;
-        }
+        print_output(output)?;
         let result = if execution.success { "succeeded" } else { "failed" };
         writeln!(io::stderr(), "attempt {} on {} {result}", execution.attempt, printable(&execution.node_name))?;
         if !execution.success && is_last_attempt(execution, attempts.iter().map(|other| &other.execution)) {

@@ -8,7 +8,7 @@ use clap::Args;
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::observe_health::SETTLE_TIME;
 use crate::cli::commands::status::fetch::{fetch_all_clusters, fetch_clusters};
-use crate::cli::commands::status::json;
+use crate::cli::commands::status::{json, overview};
 use crate::cli::exit::{Exit, describe_error};
 use crate::cli::terminal::output::OutputFormat;
 use crate::cli::terminal::progress::with_progress;
@@ -26,7 +26,7 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 pub struct Status {
     /// Name of the StatefulSet, or the cluster name of bare pods [default: all clusters in the namespace]
     set: Option<String>,
-    /// Show the clusters of all namespaces
+    /// Show one row for each cluster of all namespaces, and then only the problems
     #[arg(short = 'A', long, conflicts_with = "set")]
     all_namespaces: bool,
     /// Refresh every two seconds until interrupted
@@ -61,6 +61,7 @@ impl Status {
                 let all_have_leader = report.clusters.iter().all(|cluster| cluster.leader().is_some());
                 let exit = if all_have_leader { Exit::Success } else { Exit::Failure };
                 let output = match self.output {
+                    OutputFormat::Text if self.all_namespaces => overview::format(&report),
                     OutputFormat::Text => report.to_string(),
                     OutputFormat::Json => serde_json::to_string_pretty(&json::Output::new(&report))? + "\n",
                 };

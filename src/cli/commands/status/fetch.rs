@@ -3,17 +3,15 @@
 
 mod webhook;
 
-use std::collections::BTreeSet;
-
-use anyhow::{anyhow, ensure};
-use futures_util::future::{join, join3, try_join3};
+use anyhow::anyhow;
+use futures_util::future::{join, join3};
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Client;
 
-use crate::cli::cluster::api_client::{PodProxy, list, list_by_namespace, list_in};
+use crate::cli::cluster::all_namespaces::AllNamespaces;
+use crate::cli::cluster::api_client::{PodProxy, list_in};
 use crate::cli::cluster::observe_health::{self, if_answered};
 use crate::cli::cluster::select::{find_clusters, select, strip_kind_prefix};
 use crate::cli::commands::status::restarts::{NamespaceDetails, Workloads};
@@ -22,7 +20,6 @@ use crate::cli::offline::MAX_PODS;
 use crate::clusters::{Cluster, NamespaceObjects};
 use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
-use crate::common::names::label;
 use crate::dkron::Dkron;
 use crate::health;
 use webhook::{fetch_restarts, fetch_webhook};
@@ -35,40 +32,11 @@ const MAX_CONCURRENT_QUERIES: usize = 8;
 /// # Errors
 /// Fails if there is no cluster, or if the StatefulSets or pods cannot be listed.
 pub async fn fetch_all_clusters(client: &Client) -> anyhow::Result<StatusReport> {
-    let list_pods = async |selector: &str| list_by_namespace(client, "/api/v1/pods", selector, |_| true).await;
-    let opted_in = format!("{}={}", label::INJECTION, label::INJECTION_ENABLED);
-    let agents = format!("{},!{}", label::INJECTED, label::SERVER_OF);
-    let list_sets = list_by_namespace(client, "/apis/apps/v1/statefulsets", "", |_| true);
-    let objects = Box::pin(try_join3(list_sets, list_pods(label::SERVER_OF), list_pods(&agents)));
-    let (objects, opted_in) = join(objects, list::<Namespace>(client, "/api/v1/namespaces", &opted_in)).await;
-    let (sets, mut pods, agents) = objects?;
-    // A user who may not list namespaces sees only the StatefulSets that have pods.
-    let opted_in: BTreeSet<_> = opted_in.iter().flatten().map(|namespace| namespace.metadata.name()).collect();
-    for (namespace, agents) in agents {
-        pods.entry(namespace).or_default().extend(agents);
-    }
-    let names = sets.keys().filter(|name| opted_in.contains(name.as_str()) || sets[*name].iter().any(is_labelled));
-    let names: BTreeSet<_> = names.chain(pods.keys()).collect();
-    let namespaces = names.into_iter().map(|namespace| {
-        let objects = NamespaceObjects {
-            is_opted_in: opted_in.contains(namespace.as_str()),
-            sets: sets.get(namespace).map_or(&[], Vec::as_slice),
-            pods: pods.get(namespace).map_or(&[], Vec::as_slice),
-        };
-        Shown::new(namespace, objects)
-    });
+    let all = AllNamespaces::read(client).await?;
+    let namespaces = all.names().into_iter().map(|namespace| Shown::new(namespace, all.objects(namespace)));
     let namespaces: Vec<_> =
         namespaces.filter(|it| !it.workloads.pods.is_empty() || it.clusters().next().is_some()).collect();
-    ensure!(
-        namespaces.iter().any(|it| it.clusters().next().is_some()),
-        "found no injected dkron cluster in any namespace"
-    );
     Ok(fetch_report(client, &namespaces).await)
-}
-
-/// The StatefulSets that 0.8.0 or an earlier release has injected stay so in any namespace.
-fn is_labelled(set: &StatefulSet) -> bool {
-    set.metadata.is_injected()
 }
 
 /// What to show of one namespace.

@@ -98,8 +98,8 @@ fn describe_audit(audit: &AuditStatus, status: &JobsStatus, arguments: &str, now
 }
 
 fn format_gaps(status: &JobsStatus, arguments: &str, now: Timestamp) -> String {
-    let last = status.last_gap.map_or_else(|| "none recorded".into(), |gap| describe_gap(gap, arguments, now));
-    let mut text = wrap(&format!("Last gap: {last}"), "");
+    let Some(last) = status.last_gap else { return String::new() };
+    let mut text = wrap(&format!("Last gap: {}", describe_gap(last, arguments, now)), "");
     if let Some(gap) = status.last_gap_with_missed_runs.filter(|gap| Some(*gap) != status.last_gap) {
         text += &wrap(&format!("earlier: {}", describe_gap(gap, arguments, now)), "  ");
     }

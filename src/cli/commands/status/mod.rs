@@ -7,6 +7,7 @@ pub mod command;
 pub mod fetch;
 mod jobs;
 mod json;
+mod overview;
 mod restarts;
 pub(super) mod webhook;
 
@@ -218,14 +219,8 @@ impl ClusterStatus {
         Some(sentences.join(". "))
     }
 
-    fn format_findings(&self) -> String {
-        let format = |Finding { code, severity, problem, fix, .. }: &Finding| {
-            let label = if *severity == Severity::Error { "ERROR" } else { severity.text() };
-            let first_line = wrap(&format!("{label} {code}: {problem}"), "  ");
-            // The fix is not word-wrapped, because it is often a command to copy.
-            format!("\n{}  fix: {}\n", first_line.trim_start(), printable(fix))
-        };
-        self.findings.iter().map(format).collect()
+    fn problems(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|finding| !finding.is_advice())
     }
 
     fn row(&self, server: &ServerStatus) -> TableRow {
@@ -253,14 +248,25 @@ impl ClusterStatus {
         // The rollout is complete if every existing pod has the new revision. Missing pods are not counted, because a
         // missing pod does not mean that a rollout is in progress.
         if updated.len() == existing.count() {
-            let oldest = updated.iter().filter_map(|pod| pod.creation_timestamp.as_ref()).min()?.0;
-            return Some(format!("Rollout: all pods are at revision {revision} (oldest created {oldest})"));
+            return None;
         }
         let status = set.metadata.annotation(annotation::ROLLOUT_STATUS).map(ReportedStatus::parse);
         let status = status.filter(|status| !status.is_done() && !status.note.is_empty());
         let note = status.map(|status| format!("; {}", status.note)).unwrap_or_default();
         Some(format!("Rollout: {} of {} pods are at revision {revision}{note}", updated.len(), self.servers.len()))
     }
+}
+
+fn format_finding(finding: &Finding) -> String {
+    let Finding { code, severity, problem, fix, .. } = finding;
+    let label = match severity {
+        Severity::Error => "ERROR",
+        _ if finding.is_advice() => "advice",
+        _ => severity.text(),
+    };
+    let first_line = wrap(&format!("{label} {code}: {problem}"), "  ");
+    // The fix is not word-wrapped, because it is often a command to copy.
+    format!("\n{}  fix: {}\n", first_line.trim_start(), printable(fix))
 }
 
 impl ServerStatus {
@@ -372,7 +378,7 @@ impl TableRow {
 impl fmt::Display for ClusterStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Cluster { namespace, name, now, .. } = &self.observed;
-        let problems = match self.findings.len() {
+        let problems = match self.problems().count() {
             0 => String::new(),
             count => format!("; see {} below", count_of(count, "problem").to_uppercase()),
         };
@@ -392,6 +398,7 @@ impl fmt::Display for ClusterStatus {
         }
 
         match self.agent_count() {
+            Some(0) => writeln!(f)?,
             Some(count) => writeln!(f, "\nAgents: {count} joined")?,
             None => writeln!(f, "\nAgents: unknown (could not get the member list from dkron)")?,
         }
@@ -399,7 +406,7 @@ impl fmt::Display for ClusterStatus {
         f.write_str(&format_jobs(self.jobs(), self.dispatched.as_deref().unwrap_or_default(), &arguments, *now))?;
         f.write_str(&wrap(&self.rollout_summary().unwrap_or_default(), ""))?;
         f.write_str(&wrap(&self.version_note().unwrap_or_default(), ""))?;
-        f.write_str(&self.format_findings())
+        self.findings.iter().try_for_each(|finding| f.write_str(&format_finding(finding)))
     }
 }
 

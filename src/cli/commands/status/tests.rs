@@ -3,6 +3,7 @@
 use serde_json::{Value, from_value, json};
 
 use super::*;
+use crate::common::diagnostics::{Code, JOBS_FAILING, LONG_EVERY_PERIOD};
 
 /// Builds a running voter of a three-server cluster. `overrides` is merged into its wrapper's state.
 fn server(name: &str, overrides: &Value) -> ServerStatus {
@@ -73,16 +74,13 @@ fn fits_long_values_into_the_terminal_and_strips_escape_characters() {
 fn reports_a_rollout_for_an_outdated_pod_but_not_for_a_missing_pod() {
     let noon = "2026-06-01T12:00:00Z";
     let pod = |hash| json!({"metadata": {"creationTimestamp": noon, "labels": {"controller-revision-hash": hash}}});
-    let cases = [
-        (pod("old"), "Rollout: 1 of 2 pods are at revision new"),
-        (Value::Null, "Rollout: all pods are at revision new (oldest created 2026-06-01T12:00:00Z)"),
-    ];
+    let cases = [(pod("old"), Some("Rollout: 1 of 2 pods are at revision new")), (Value::Null, None)];
     for (second_pod, expected) in cases {
         let servers = [pod("new"), second_pod]
             .map(|pod| ServerStatus { pod: from_value(pod).unwrap(), ..server("d-0", &json!({})) });
         let set = from_value(json!({"status": {"updateRevision": "new"}})).unwrap();
         let table = ClusterStatus { set, ..cluster(servers) }.to_string();
-        assert!(table.contains(expected), "{table}");
+        assert_eq!(table.lines().find(|line| line.starts_with("Rollout")), expected);
     }
 }
 
@@ -121,4 +119,35 @@ fn shows_what_it_may_not_read_as_unknown() {
 
     let status = cluster([refused("d-0"), server("d-1", &json!({}))]);
     assert_eq!(status.is_voter(&status.servers[0]), Some(true), "another server knows the voters");
+}
+
+fn led_cluster(code: Code) -> ClusterStatus {
+    let (problem, fix) = ("something".into(), "act".into());
+    let finding = Finding { code, severity: Severity::Warning, subjects: Names::default(), problem, fix };
+    let mut status = ClusterStatus { findings: vec![finding], ..cluster([server("d-0", &json!({"leads": true}))]) };
+    status.observed.jobs = JobsReport::Received(from_value(json!({"scheduler": "running", "count": 7})).unwrap());
+    status
+}
+
+#[test]
+fn advice_is_no_problem() {
+    let [advised, failing] = [LONG_EVERY_PERIOD, JOBS_FAILING].map(|code| led_cluster(code).to_string());
+    assert!(!advised.contains("PROBLEM") && advised.contains("advice DKHA-604"), "{advised}");
+    assert!(failing.contains("see 1 PROBLEM below"), "{failing}");
+}
+
+#[test]
+fn the_overview_has_a_row_for_each_cluster_and_then_only_problems() {
+    let clusters = [LONG_EVERY_PERIOD, JOBS_FAILING].map(led_cluster).into();
+    let expected = "\
+NAMESPACE  NAME  LEADER  SERVERS  AGENTS   JOBS  STATE
+n          d     d-0     1/1      unknown  7     ok, with advice
+n          d     d-0     1/1      unknown  7     1 PROBLEM
+
+n/d: d-0 is the leader; 1 of 3 voters are up (quorum is 2)
+
+warning DKHA-617: something
+  fix: act
+";
+    assert_eq!(overview::format(&StatusReport { clusters, ..StatusReport::default() }), expected);
 }

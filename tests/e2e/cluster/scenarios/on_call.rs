@@ -57,7 +57,7 @@ pub fn status_shows_each_state(cluster: &Cluster) -> Result<()> {
     servers.run_shell("kubectl delete quota few; kubectl annotate statefulset dkron example.com/try=again")?;
     let headline = "is the leader; 3 of 3 voters are up";
     let agents = "Agents: 2 joined";
-    wait_for_status(&servers, &[headline, "persistent  4.", agents, "Rollout: all pods are at revision", "exit 0"])?;
+    wait_for_status(&servers, &[headline, "persistent  4.", agents, "exit 0"])?;
 
     // A partition holds the rollout after one pod. Otherwise that state could pass between two calls of `status`.
     set_partition(&servers, 2)?;

@@ -84,7 +84,7 @@ pub fn misplaced_settings(cluster: &Cluster) -> Result<()> {
     let warnings = servers.kubectl.apply(&manifest, &[])?.ok()?.stderr;
     ensure!(warnings.contains("DKHA-126") && warnings.contains("DKHA-127"), "apply printed: {warnings}");
     let findings = ["DKHA-126", "DKHA-127", "set --data-dir=/data"];
-    wait_for_output(&servers, "status", 0, &[&findings[..], &["Scheduler: running", "Agents: 0 joined"]].concat())?;
+    wait_for_output(&servers, "status", 0, &[&findings[..], &["Scheduler: running"]].concat())?;
     wait_for_output(&servers, "check", 0, &findings)?;
     for command in ["jobs export", "jobs list", "jobs run bill"] {
         wait_for_output(&servers, command, 1, &["--http-addr is a loopback address"])?;

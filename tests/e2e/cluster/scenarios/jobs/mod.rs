@@ -10,6 +10,7 @@ mod interrupted;
 mod log_replay;
 mod manual;
 mod older_volumes;
+pub mod one_job;
 mod own_account;
 mod restore_speed;
 mod routine;

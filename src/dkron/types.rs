@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use crate::common::dkron_release::Release;
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY, annotation};
-use crate::common::protocol::stop_runs::STOPPED_AT_NANOS;
+use crate::common::protocol::stop_runs::{END_DELAY, mark_as_stopped};
 
 /// The [mark](Job::restore_mark) of a job that [awaits a result](Job::awaits_result).
 const AWAITING_RESULT: &str = "awaiting-result";
@@ -69,7 +69,7 @@ pub struct Job {
     pub metadata: Option<Box<Metadata>>,
     #[serde(deserialize_with = "optional_time")]
     pub last_success: Option<Timestamp>,
-    #[serde(deserialize_with = "optional_time")]
+    #[serde(deserialize_with = "failure_time")]
     pub last_error: Option<Timestamp>,
     /// Older releases of dkron do not have this field.
     #[serde(default, deserialize_with = "start_time")]
@@ -329,7 +329,8 @@ impl Execution {
     /// `None` while the run is in progress, and also if its result was lost. A running retry still has the `finished_at`
     /// of the attempt before it.
     pub fn ended_at(&self) -> Option<Timestamp> {
-        self.finished_at.filter(|end| self.attempt <= 1 || *end >= self.started_at)
+        let end = self.finished_at.filter(|end| self.attempt <= 1 || *end >= self.started_at)?;
+        time_of_stop(end).filter(|_| !self.success).or(Some(end))
     }
 
     /// Whether the node's own result is missing, so that dkron's record does not show that the run has ended.
@@ -347,9 +348,9 @@ impl Execution {
         !self.success && self.finished_at == Some(self.started_at)
     }
 
-    /// Whether `dkron-ha jobs stop` has recorded this failure. The run has then ended up to 14 s before `finished_at`.
+    /// Whether `dkron-ha jobs stop` has recorded this failure. [`Self::ended_at`] is then the time of the stop.
     pub fn was_stopped(&self) -> bool {
-        !self.success && self.finished_at.is_some_and(|end| end.subsec_nanosecond() == STOPPED_AT_NANOS)
+        !self.success && self.finished_at.and_then(time_of_stop).is_some()
     }
 
     pub fn dispatched_at(&self) -> Timestamp {
@@ -470,6 +471,16 @@ fn expiry_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Time
     Ok(Option::<String>::deserialize(deserializer)?.and_then(|text| text.parse().ok()))
 }
 
+/// `dkron-ha jobs stop` records an end in the future, which would outrank the success of a run that follows at once.
+fn time_of_stop(end: Timestamp) -> Option<Timestamp> {
+    let nanos = end.subsec_nanosecond();
+    end.checked_sub(END_DELAY).ok().filter(|_| nanos == mark_as_stopped(nanos))
+}
+
+fn failure_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
+    Ok(optional_time(deserializer)?.map(|end| time_of_stop(end).unwrap_or(end)))
+}
+
 /// Parses a time that dkron may leave unset: as `null`, or as Go's zero time in the year 1. A time that is out of
 /// range, such as the last day of the year 9999, also counts as unset.
 fn optional_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
@@ -537,5 +548,14 @@ mod tests {
     fn the_fingerprint_is_stable() {
         let job = Job { name: "bill".into(), schedule: "@daily".into(), ..Job::default() };
         assert_eq!(job.fingerprint(), 419_180_039);
+    }
+
+    #[test]
+    fn a_stopped_run_counts_as_having_ended_at_its_stop() {
+        let (recorded, real) = ("2026-01-01T00:00:23.299999999Z", "2026-01-01T00:00:10.299999999Z".parse().ok());
+        let job = Job::from_definition(&json!({"last_error": recorded}).to_string()).unwrap();
+        let run = Execution { finished_at: recorded.parse().ok(), ..Execution::default() };
+        assert_eq!([job.last_error, run.ended_at()], [real; 2]);
+        assert!(run.was_stopped() && !Execution { success: true, ..run }.was_stopped());
     }
 }

@@ -95,7 +95,8 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
     if text.trim().is_empty() {
         return Err("the file is empty".into());
     }
-    let is_yaml = matches!(file.rsplit('.').next(), Some("yaml" | "yml")) || !text.trim_start().starts_with(['{', '[']);
+    let is_yaml =
+        matches!(file.rsplit('.').next(), Some("yaml" | "yml")) || !text.trim_start().starts_with(['{', '[', '/']);
     // YAML would accept a comment or a missing quote in JSON, and take it for a part of a key or a value.
     let items: Vec<Item> = if is_yaml {
         let options = serde_saphyr::options! {
@@ -118,11 +119,14 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
     } else {
         read_json(text).map_err(|error| format!("the file is not valid JSON: {error}"))?
     };
-    let to_job = |(position, Item { line, value }): (usize, Item)| {
-        let Value::Object(mut fields) = value else { return Err(format!("item {position} is not a job")) };
+    let to_job = |Item { line, value }| {
+        let Value::Object(mut fields) = value else { return Err(format!("the item at line {line} is not a job")) };
         let mut keys = BTreeSet::new();
         if let Some(key) = fields.keys().find(|key| !keys.insert(key.to_lowercase())) {
-            return Err(format!("item {position} has the key {} twice, in different case", list_names([&**key])));
+            return Err(format!(
+                "the job at line {line} has the key {} twice, in different case",
+                list_names([&**key])
+            ));
         }
         // dkron reads fewer forms of a time than people write.
         for (_, value) in fields.iter_mut().filter(|(key, _)| ["starts_at", "expires_at"].contains(&key.as_str())) {
@@ -137,9 +141,9 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
             fields: fields.map(|(key, value)| (key.to_lowercase(), value)).collect(),
         };
         let has_name = !job.text("name").is_empty();
-        has_name.then_some(job).ok_or_else(|| format!("item {position} is not a job: it needs a name"))
+        has_name.then_some(job).ok_or_else(|| format!("the job at line {line} needs a name"))
     };
-    (1..).zip(items.into_iter().filter(|item| !item.value.is_null())).map(to_job).collect()
+    items.into_iter().filter(|item| !item.value.is_null()).map(to_job).collect()
 }
 
 fn read_json(text: &str) -> serde_json::Result<Vec<Item>> {

@@ -11,8 +11,16 @@ pub const SUBCOMMAND: &str = "stop-runs";
 /// The time between SIGTERM and SIGKILL.
 pub const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// The recorded end of a stopped run is the last nanosecond of a second. That marks it even if its output is not read.
-pub const STOPPED_AT_NANOS: i32 = 999_999_999;
+/// How far after the stop the recorded end of a run lies. The run's own result has to end before that.
+pub const END_DELAY: Duration = Duration::from_secs(13);
+
+/// A recorded end is the last nanosecond of such a period. That marks it in a job's `last_error` too.
+const MARK_PERIOD_NANOS: i32 = 100_000_000;
+
+/// Rounds the fraction of a second up to the next mark.
+pub fn mark_as_stopped(nanos: i32) -> i32 {
+    nanos - nanos % MARK_PERIOD_NANOS + MARK_PERIOD_NANOS - 1
+}
 
 /// The record of a run has to fit into one HTTP/2 frame.
 pub const MAX_OUTPUT_BYTES: usize = 8 * 1024;

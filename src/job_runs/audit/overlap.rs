@@ -40,7 +40,9 @@ impl JobAudit<'_> {
                 && (is_running || dispatched.iter().any(|other| other.is_same(run)))
         };
         let has_ended_later = |run: &Execution| {
-            !run.was_closed() && run.ended_at().is_some_and(|end| due.at.duration_since(end) <= history.clock_lag(run))
+            // A stopped run can last until its recorded end.
+            let latest_end = run.ended_at().and(run.finished_at);
+            !run.was_closed() && latest_end.is_some_and(|end| due.at.duration_since(end) <= history.clock_lag(run))
         };
         // A child can start after the due time and still belong to the previous run, unless the leader has changed.
         let next_start = own().map(Execution::dispatched_at).filter(|start| *start >= due.at).min();

@@ -210,8 +210,7 @@ impl Watchlist {
     fn find_recorded_overlaps(&mut self, stored: &[Execution]) {
         let first_start = self.first_start();
         for retry in stored.iter().filter(|run| run.attempt > 1 && run.dispatched_at() < first_start) {
-            let has_real_end = !retry.lacks_result() && !retry.was_stopped();
-            let next_start = next_dispatch(retry, stored).filter(|at| *at >= first_start && has_real_end);
+            let next_start = next_dispatch(retry, stored).filter(|at| *at >= first_start && !retry.lacks_result());
             if let Some((next_start, end)) = next_start.zip(retry.ended_at())
                 && end.duration_since(next_start) >= MIN_RECORDED_OVERLAP
             {

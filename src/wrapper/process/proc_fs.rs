@@ -134,11 +134,11 @@ pub fn dkron_variable(name: &str) -> Option<String> {
     find_variable(&read_file(read_table()?.find_dkron()?.id().pid, "environ")?, name)
 }
 
-/// Returns the inodes of the sockets that dkron's plugins have open, as far as they can be read.
-pub fn sockets_of_plugins(table: &ProcessTable) -> BTreeSet<u64> {
-    let plugins = table.all().filter(|process| table.is_plugin(process));
-    let descriptors = plugins.filter_map(|plugin| fs::read_dir(path(plugin.id.pid, "fd")).ok()).flatten();
-    descriptors.flatten().filter_map(|descriptor| inode(&descriptor.path(), "socket:[")).collect()
+/// Returns the inodes of the sockets that a process has open, unless Linux hides them.
+pub fn read_sockets(pid: Pid) -> Option<BTreeSet<u64>> {
+    fs::read_link(path(pid, "cwd")).ok()?;
+    let descriptors = fs::read_dir(path(pid, "fd")).ok()?.flatten();
+    Some(descriptors.filter_map(|descriptor| inode(&descriptor.path(), "socket:[")).collect())
 }
 
 /// How a running dkron was executed. The optional fields are unreadable for a process of another user.

@@ -18,7 +18,20 @@ pub fn list(processes: &ProcessTable) -> io::Result<Vec<PathBuf>> {
     let table = fs::read(UNIX_SOCKET_TABLE)?;
     let table = String::from_utf8_lossy(&table);
     // Each plugin listens on a socket of its own for as long as it lives. Only dkron's sockets belong to runs.
-    Ok(plugin_sockets(&table, &proc_fs::sockets_of_plugins(processes)).into_iter().map(Path::to_owned).collect())
+    let plugins = processes.all().filter(|process| processes.is_plugin(process));
+    let of_plugins: Vec<_> = plugins.map(|plugin| proc_fs::read_sockets(plugin.id.pid)).collect();
+    // Linux hides those of a plugin that has started a job as another user. They are then the ones that dkron lacks.
+    let of_dkrons: Option<Vec<_>> = if of_plugins.contains(&None) && processes.find_dkron().is_some() {
+        processes.dkrons().map(|dkron| proc_fs::read_sockets(dkron.id().pid)).collect()
+    } else {
+        None
+    };
+    let has = |sockets: &BTreeSet<u64>, inode| sockets.contains(&inode);
+    let may_be_of_a_run = |inode| match &of_dkrons {
+        Some(dkrons) => dkrons.iter().any(|sockets| has(sockets, inode)),
+        None => !of_plugins.iter().flatten().any(|sockets| has(sockets, inode)),
+    };
+    Ok(plugin_sockets(&table, may_be_of_a_run).into_iter().map(Path::to_owned).collect())
 }
 
 /// Like [`list`], but reads the processes itself.
@@ -29,15 +42,15 @@ pub fn list_now() -> io::Result<Vec<PathBuf>> {
     list(&proc_fs::read_table().ok_or(io::ErrorKind::NotFound)?)
 }
 
-/// Returns the paths of the listening sockets that are named `plugin<digits>`, except those with an `excluded` inode.
+/// Returns the paths of the listening sockets that are named `plugin<digits>`, and whose inode `is_wanted`.
 /// Each line of `table` has the form `SLOT: REFERENCES PROTOCOL FLAGS TYPE STATE INODE PATH`.
-fn plugin_sockets<'a>(table: &'a str, excluded: &BTreeSet<u64>) -> Vec<&'a Path> {
+fn plugin_sockets(table: &str, is_wanted: impl Fn(u64) -> bool) -> Vec<&Path> {
     let listening = table.lines().filter(|line| line.split_whitespace().nth(3) == Some(LISTENING));
     let paths = listening.filter_map(|line| {
         let inode = line.split_whitespace().nth(6)?.parse().ok()?;
         let path = Path::new(line.get(line.find('/')?..)?);
         let number = path.file_name()?.to_str()?.strip_prefix("plugin")?;
-        (number.parse::<u64>().is_ok() && !excluded.contains(&inode)).then_some(path)
+        (number.parse::<u64>().is_ok() && is_wanted(inode)).then_some(path)
     });
     paths.collect()
 }
@@ -57,6 +70,6 @@ mod tests {
             "0000000000000000: 00000002 00000000 00010000 0001 01 15\n",
             "0000000000000000: 00000002 00000000 00010000 0001 01 16 /tmp/plugin5\n",
         );
-        assert_eq!(plugin_sockets(table, &BTreeSet::from([16])), ["/tmp/plugin123", "/my dir/plugin4"].map(Path::new));
+        assert_eq!(plugin_sockets(table, |inode| inode != 16), ["/tmp/plugin123", "/my dir/plugin4"].map(Path::new));
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use rustix::process::Signal;
 
 use crate::common::clock;
-use crate::common::protocol::stop_runs::{GRACE_PERIOD, StopReport, StopRequest};
+use crate::common::protocol::stop_runs::{END_DELAY, GRACE_PERIOD, StopReport, StopRequest};
 use processes::{Reading, Target};
 use select::{Container, OpenRun, Selection};
 
@@ -29,7 +29,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(50);
 const MAX_SEARCHES: usize = 20;
 
 /// The time that a killed run has to end before its recorded end.
-const KILL_TIMEOUT: Duration = Duration::from_secs(3);
+const KILL_TIMEOUT: Duration = END_DELAY.saturating_sub(GRACE_PERIOD);
 
 /// Reads the request from standard input, and returns the report as JSON.
 pub fn run() -> io::Result<String> {
@@ -101,7 +101,7 @@ impl Stop {
 
     /// A run that fails for certain, and for the last time, needs no record. Its own result then has all of its output.
     fn record_failures(&self, selection: &Selection) -> io::Result<()> {
-        let ends_at = (unix_time() + GRACE_PERIOD + KILL_TIMEOUT).as_secs().try_into().unwrap_or(i64::MAX);
+        let ends_at = (unix_time() + END_DELAY).as_nanos().try_into().unwrap_or(i64::MAX);
         let record = |open: &OpenRun| {
             let run = self.request.runs.iter().find(|run| run.started_at == open.started_at);
             let Some(run) = run.filter(|run| run.would_be_retried || open.may_succeed) else { return Ok(()) };

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use prost::Message;
 
 use crate::common::dkron_proto::{Execution, Timestamp};
-use crate::common::protocol::stop_runs::{RunToStop, STOPPED_AT_NANOS, StopRequest};
+use crate::common::protocol::stop_runs::{RunToStop, StopRequest, mark_as_stopped};
 use crate::wrapper::dkron::grpc::{self, Call};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,9 +23,10 @@ struct ExecutionDoneRequest {
     execution: Execution,
 }
 
-/// `ends_at` is in Unix seconds.
+/// `ends_at` is in Unix nanoseconds.
 pub fn fail(leader: SocketAddr, request: &StopRequest, run: &RunToStop, ends_at: i64) -> io::Result<()> {
     let note = format!("dkron-ha jobs stop has ended attempt {}. Of its output, dkron keeps only this:", run.attempt);
+    let end = to_timestamp(ends_at);
     let execution = Execution {
         job_name: request.job.clone(),
         success: false,
@@ -33,11 +34,8 @@ pub fn fail(leader: SocketAddr, request: &StopRequest, run: &RunToStop, ends_at:
         node_name: request.node.clone(),
         group: run.group,
         attempt: run.attempt.max(request.retries.saturating_add(1)),
-        started_at: Some(Timestamp {
-            seconds: run.started_at / NANOS_PER_SECOND,
-            nanos: (run.started_at % NANOS_PER_SECOND).try_into().unwrap_or(0),
-        }),
-        finished_at: Some(Timestamp { seconds: ends_at, nanos: STOPPED_AT_NANOS }),
+        started_at: Some(to_timestamp(run.started_at)),
+        finished_at: Some(Timestamp { nanos: mark_as_stopped(end.nanos), ..end }),
     };
     let message = ExecutionDoneRequest { execution }.encode_to_vec();
     let send = || {
@@ -46,4 +44,8 @@ pub fn fail(leader: SocketAddr, request: &StopRequest, run: &RunToStop, ends_at:
     };
     // The call also fails if a notification does, after the result has been stored. The second call then succeeds.
     send().or_else(|_| send())
+}
+
+fn to_timestamp(nanos: i64) -> Timestamp {
+    Timestamp { seconds: nanos / NANOS_PER_SECOND, nanos: (nanos % NANOS_PER_SECOND).try_into().unwrap_or(0) }
 }

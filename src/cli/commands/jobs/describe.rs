@@ -310,7 +310,7 @@ mod tests {
     fn shows_runs_and_misses_in_one_timeline_and_hides_the_command() {
         let description = describe(vec![
             run("07:00:00", Some("07:00:01.5"), 2),
-            run("09:00:00", Some("09:30:00.999999999"), 2),
+            run("09:00:00", Some("09:30:13.999999999"), 2),
             run("11:00:00", None, 1),
         ]);
         let text = description.format().unwrap();

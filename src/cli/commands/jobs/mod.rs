@@ -12,6 +12,7 @@ mod dismiss;
 mod due_in_pause;
 mod event;
 mod files;
+mod interrupts;
 pub(super) mod leader;
 mod list;
 mod lock;

@@ -9,9 +9,9 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
+use super::interrupts::Interrupts;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::exit::describe_error;
@@ -76,17 +76,7 @@ impl<'a> Posted<'a> {
 
     /// Keeps `answers` up to date until all are final, or a signal ends the command, and then withdraws the request.
     pub async fn complete(mut self, answers: &mut Option<Vec<JobAnswer>>) -> anyhow::Result<()> {
-        // This must be read before a handler replaces the setting.
-        let is_under_nohup = ignores_hangup();
-        let [interrupt, terminate, hangup] =
-            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
-        let (mut interrupt, mut terminate, mut hangup) = (interrupt?, terminate?, hangup?);
-        let result = tokio::select! {
-            result = follow(&mut self, answers) => result,
-            _ = interrupt.recv() => Err(anyhow!("interrupted")),
-            _ = terminate.recv() => Err(anyhow!("terminated")),
-            _ = hangup.recv(), if !is_under_nohup => Err(anyhow!("the terminal was closed")),
-        };
+        let result = Interrupts::new()?.watch(Box::pin(follow(&mut self, answers))).await;
         self.withdraw().await;
         result.map_err(|error| anyhow!("{}; it is safe to repeat the command", describe_error(&error)))
     }
@@ -111,13 +101,6 @@ impl<'a> Posted<'a> {
             let _ = annotate(self.client, pod, &self.request.annotation(), None).await;
         }
     }
-}
-
-/// Only Linux shows that. SIGHUP is the lowest bit of the mask.
-fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & 1 == 1)
 }
 
 /// Keeps `answers` up to date until all are final. Prints a count on stderr.

@@ -8,6 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use tokio::time::sleep;
 
+use super::interrupts::Interrupts;
 use super::request::{POLL_INTERVAL, Posted};
 use super::wait;
 use crate::cli::cluster::api_client::PodProxy;
@@ -28,25 +29,27 @@ pub struct InTurn<'a> {
 impl InTurn<'_> {
     /// Updates the answers of `plan`. A later job may need the work of an earlier one, so a failure ends the command.
     pub async fn start_all(&self, plan: &mut [JobAnswer]) -> anyhow::Result<()> {
+        let mut interrupts = Interrupts::new()?;
         for entry in plan {
             let job = printable(&entry.job);
             let advice = || format!("the jobs after {job} were not started; to go on with them, repeat the command");
             if entry.answer == Answer::WouldStart {
-                self.start(entry).await.with_context(advice)?;
+                self.start(entry, &mut interrupts).await.with_context(advice)?;
             }
             // An interrupted command may have left its run going.
             if matches!(entry.answer, Answer::Started | Answer::AlreadyStarted) {
-                with_progress("Waiting for the run and its children", self.wait_for_dispatches(&entry.job)).await?;
+                let wait = with_progress("Waiting for the run and its children", self.wait_for_dispatches(&entry.job));
+                interrupts.watch(wait).await.with_context(advice)?;
             }
         }
         Ok(())
     }
 
-    async fn start(&self, entry: &mut JobAnswer) -> anyhow::Result<()> {
+    async fn start(&self, entry: &mut JobAnswer, interrupts: &mut Interrupts) -> anyhow::Result<()> {
         let leader = PodProxy::to_dkron(self.client, &find_leader_pod(self.client, self.set).await?);
         let (dkron, name) = (Dkron(&leader), printable(&entry.job));
         let before = dkron.executions_or_empty(&entry.job).await?;
-        let job = dkron.job(&entry.job).await?;
+        let job = interrupts.watch(async { Ok(dkron.job(&entry.job).await?) }).await?;
         let action = Action::Named { since: self.since, jobs: [entry.job.clone()].into(), is_plan: false };
         let mut answers = None;
         let result = Posted::new(self.client, self.set, self.until, action).complete(&mut answers).await;
@@ -63,7 +66,8 @@ impl InTurn<'_> {
         new.retain(|run| !before.iter().any(|old| old.is_same(run)));
         // dkron deletes an ephemeral job when it succeeds.
         let Some(first) = new.iter().min_by_key(|run| run.group) else { return Ok(()) };
-        let attempts = with_progress("Waiting for the run", wait::for_end(self.client, self.set, &job, first)).await?;
+        let wait = with_progress("Waiting for the run", wait::for_end(self.client, self.set, &job, first));
+        let attempts = interrupts.watch(Box::pin(wait)).await?;
         ensure!(wait::print(attempts)? == Exit::Success, "{name} has failed");
         Ok(())
     }

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::control::{describe, read_job};
+use super::control::{describe, ensure_valid_name, not_found};
 use super::request::POLL_INTERVAL;
 use super::{node_pod, place};
 use crate::cli::cluster::api_client::{PodProxy, exec};
@@ -24,8 +24,8 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::path;
 use crate::common::protocol::stop_runs::{GRACE_PERIOD, SUBCOMMAND, StopReport, StopRequest};
-use crate::dkron::Dkron;
 use crate::dkron::types::{Execution, Job, Member, Work};
+use crate::dkron::{Dkron, if_found};
 use crate::job_runs::stop::{JobRuns, start_nanos};
 
 /// The wrapper's program stops the runs of one command at a time, and each takes up to 20 s.
@@ -33,6 +33,8 @@ const EXEC_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long to wait for dkron to store the result of a run that has ended.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+const BY_HAND: &str = "kill the processes on its node whose environment has the job's name in ENV_JOB_NAME";
 
 #[derive(Debug, Args)]
 pub struct Stop {
@@ -104,10 +106,18 @@ impl Stop {
 }
 
 async fn read_runs(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<JobRuns> {
-    let job = read_job(client, dkron, name).await?;
-    let (stored, dispatched) = tokio::join!(dkron.executions_with_causes(name), dkron.dispatched_with_output(name));
+    ensure_valid_name(client, name)?;
+    let (job, stored, dispatched) =
+        tokio::join!(dkron.job(name), dkron.executions_with_causes(name), dkron.dispatched_with_output(name));
     // dkron cannot list its runs for some seconds after a server has died.
-    Ok(JobRuns { job, stored: stored?, dispatched: dispatched.unwrap_or_default() })
+    let dispatched = dispatched.unwrap_or_default();
+    match (if_found(job)?, dispatched.first()) {
+        (Some(job), _) => Ok(JobRuns { job, stored: stored?, dispatched }),
+        (None, Some(run)) => {
+            bail!("{name} was deleted, but {} goes on; to end it, {BY_HAND}", describe(&run.execution))
+        }
+        (None, None) => Err(not_found(client, name).into()),
+    }
 }
 
 fn ensure_shell_job(job: &Job) -> anyhow::Result<()> {
@@ -131,7 +141,7 @@ async fn find_node(client: &Client, members: &[Member], name: &str) -> anyhow::R
     let pod = node_pod::find(client, member).await?.with_context(|| {
         format!(
             "the node {shown} is not in an injected pod that you may list, so nothing was stopped; pause the job so that \
-             no retry follows, and on that node kill the processes whose environment has its name in ENV_JOB_NAME"
+             no retry follows, and {BY_HAND}"
         )
     })?;
     Ok(Node { name: name.into(), pod })
@@ -148,8 +158,8 @@ async fn send(client: &Client, node: &Node, request: &StopRequest) -> anyhow::Re
     let output = output.with_context(|| format!("{pod} does not answer; it is safe to repeat the command"))??;
     ensure!(
         !output.stderr.contains("unknown subcommand"),
-        "the wrapper in {pod} is from a release that cannot stop a run; pause the job so that no retry follows, and use \
-         `kubectl exec` to kill the processes whose environment has its name in ENV_JOB_NAME"
+        "the wrapper in {pod} is from a release that cannot stop a run; pause the job so that no retry follows, and \
+         {BY_HAND}"
     );
     let cause = output.stderr.trim().trim_start_matches("dkron-ha: ");
     ensure!(output.has_succeeded, "the run on {pod} goes on: {}", printable(cause));
@@ -169,14 +179,17 @@ async fn conclude(
     run: &Execution,
     report: &StopReport,
 ) -> anyhow::Result<String> {
-    let has_succeeded = wait_for_result(dkron, run).await?;
+    let result = wait_for_result(dkron, run).await?;
+    let (has_succeeded, was_stopped) =
+        (result.as_ref().map(|it| it.success), result.is_some_and(|it| it.was_stopped()));
     let (text, signal) = (describe(run), if report.has_killed { "SIGKILL" } else { "SIGTERM" });
     match (report.signalled.contains(&start_nanos(run)), has_succeeded) {
         (true, Some(false)) => Ok(format!("stopped {text} with {signal}; it is recorded as failed")),
         (true, Some(true)) => bail!("{text} exited with 0 on SIGTERM, and dkron has recorded a success"),
         (true, None) => bail!("sent {signal} to {text}, but dkron has no result for it yet"),
         (false, Some(true)) => Ok(format!("{text} has succeeded meanwhile, so it got no signal")),
-        (false, Some(false)) => Ok(format!("{text} has failed meanwhile, so it got no signal, and a retry may follow")),
+        (false, Some(false)) if was_stopped => Ok(format!("{text} has already been stopped")),
+        (false, Some(false)) => Ok(format!("{text} has failed meanwhile, so it got no signal from this command")),
         (false, None) => bail!(
             "no process in {} is proven to belong to {text}, so none got a signal. If the run has ended and blocks the \
              job, see `dkron-ha jobs unblock`. If its command clears its environment, use `kubectl exec` to end it",
@@ -185,14 +198,15 @@ async fn conclude(
     }
 }
 
-/// Returns whether the run has succeeded, or `None` if it has no result in time.
-async fn wait_for_result(dkron: &Dkron<'_, PodProxy<'_>>, run: &Execution) -> anyhow::Result<Option<bool>> {
+/// Returns `None` if the run has no result in time.
+async fn wait_for_result(dkron: &Dkron<'_, PodProxy<'_>>, run: &Execution) -> anyhow::Result<Option<Execution>> {
     let deadline = Instant::now() + RESULT_TIMEOUT;
     while Instant::now() < deadline {
         match dkron.executions_with_causes(&run.job_name).await?.iter().find(|other| other.is_same(run)) {
             Some(stored) if stored.lacks_result() => sleep(POLL_INTERVAL / 5).await,
+            Some(stored) => return Ok(Some(stored.clone())),
             // dkron deletes the executions together with an ephemeral job that has succeeded.
-            stored => return Ok(Some(stored.is_none_or(|stored| stored.success))),
+            None => return Ok(Some(Execution { success: true, ..run.clone() })),
         }
     }
     Ok(None)

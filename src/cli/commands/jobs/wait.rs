@@ -102,7 +102,12 @@ pub fn print(mut attempts: Vec<ExecutionWithOutput>) -> anyhow::Result<Exit> {
     for ExecutionWithOutput { execution, output } in &attempts {
         print_output(output)?;
         let result = if execution.success { "succeeded" } else { "failed" };
-        writeln!(io::stderr(), "attempt {} on {} {result}", execution.attempt, printable(&execution.node_name))?;
+        let node = printable(&execution.node_name);
+        if execution.was_stopped() {
+            writeln!(io::stderr(), "the run on {node} was stopped")?;
+        } else {
+            writeln!(io::stderr(), "attempt {} on {node} {result}", execution.attempt)?;
+        }
         if !execution.success && is_last_attempt(execution, attempts.iter().map(|other| &other.execution)) {
             exit = Exit::Failure;
         }

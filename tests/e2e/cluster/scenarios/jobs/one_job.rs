@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
+use dkron_ha::common::names::port::WRAPPER;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
+use test_support::http;
 use test_support::report::Row;
 use test_support::wait::wait_until;
 
@@ -102,6 +104,10 @@ pub fn stop_ends_only_the_named_runs(cluster: &Cluster) -> Result<()> {
         .check(output.contains("waiting"), "the output of the stopped run is lost")
         .check(repeated.contains("no such run in progress"), "a second stop does not say that no run is left");
     servers.run_shell("dkron-ha jobs stop twin-2 --yes")?;
+    wait_until("the wrapper to show no run, although a job has changed its user", seconds(30), || {
+        let activity = http::get((wait_for_leader(servers)?, WRAPPER), "/v1/runs/any.job", seconds(5))?;
+        Ok(activity.body.contains(r#""sockets":[]"#).then_some(()))
+    })?;
     row.finish()
 }
 
@@ -132,7 +138,7 @@ pub fn missed_jobs_run_in_turn(cluster: &Cluster) -> Result<()> {
     let servers = &start_servers(cluster, &single_server(MANIFEST_WITH_VOLUMES))?;
     let first_due = Timestamp::from_second(Timestamp::now().as_second() + 30)?;
     for (delay, name, result) in [(0, "extract", "true"), (1, "load", "false"), (2, "announce", "true")] {
-        let command = format!("echo {name} begins >> /tmp/order; sleep 2; echo {name} ends >> /tmp/order; {result}");
+        let command = format!("echo {name} begins >> /tmp/order; sleep 5; echo {name} ends >> /tmp/order; {result}");
         let mut job = shell_job(name, &command, 0);
         job["schedule"] = format!("@at {}", first_due + seconds(delay)).into();
         job["tags"] = json!({"pool": "absent"});
@@ -145,6 +151,11 @@ pub fn missed_jobs_run_in_turn(cluster: &Cluster) -> Result<()> {
     })?;
     servers.run_shell("dkron-ha jobs export | jq 'map(.tags = null)' | dkron-ha jobs apply -f -")?;
     let run_missed = || run_cli(servers, &["jobs", "run", "--missed", "--wait"]);
+    servers.run_shell(
+        "dkron-ha jobs run --missed --wait & \
+         until dkron-ha jobs describe extract | grep -q ' running '; do sleep 0.1; done; kill $!; wait $! || true",
+    )?;
+    ensure!(!in_container(servers, "cat /tmp/order")?.contains("load"), "the command has ignored SIGTERM");
     let (first, order_after_failure) = (run_missed()?, in_container(servers, "cat /tmp/order")?);
     let (_, order) = (run_missed()?, in_container(servers, "cat /tmp/order")?);
     let expected = "extract begins\nextract ends\nload begins\nload ends\n";

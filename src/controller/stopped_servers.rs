@@ -5,7 +5,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::clusters::Cluster;
 use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, NODE_TIMEOUT, ServerLife, ServersStopped};
@@ -26,10 +26,9 @@ pub fn missing_record(
     now: Timestamp,
 ) -> Option<ServersStopped> {
     let heartbeat = BackupHeartbeat::from_lease(lease, cluster.name)?;
-    let recorded = ServersStopped::from_lease(lease, cluster.name);
+    let recorded = ServersStopped::from_lease(lease, cluster.name).filter(|it| it.noticed_at >= heartbeat.checked_at);
     if !has_stopped(cluster) {
-        let record =
-            recorded.filter(|record| record.resumed_at.is_none() && record.noticed_at >= heartbeat.checked_at)?;
+        let record = recorded.filter(|record| record.resumed_at.is_none())?;
         let started_at = cluster.injected_servers().filter_map(|pod| ServerLife::of(pod).running_since).max()?;
         return Some(ServersStopped { resumed_at: Some(started_at), ..record });
     }
@@ -41,7 +40,17 @@ pub fn missing_record(
     let seen_alive_at = last_running.map_or(Timestamp::MIN, |time| time - NODE_TIMEOUT);
     let at = last_sign_of_life(cluster).unwrap_or(now).max(seen_alive_at);
     // The clock of the sidecar may be ahead, and the next reconcile must find this record recent enough.
-    Some(ServersStopped { at, noticed_at: now.max(known_running), resumed_at: None })
+    let noticed_at = now.max(known_running);
+    let Some(first) = recorded else {
+        return Some(ServersStopped { at, noticed_at, ran_again_for: SignedDuration::ZERO, resumed_at: None });
+    };
+    let latest_run = at.duration_since(first.resumed_at.unwrap_or(first.noticed_at)).max(SignedDuration::ZERO);
+    Some(ServersStopped {
+        noticed_at,
+        ran_again_for: first.ran_again_for.saturating_add(latest_run),
+        resumed_at: None,
+        ..first
+    })
 }
 
 /// Returns `None` if a server may have run until now, as one whose pod is gone may have.

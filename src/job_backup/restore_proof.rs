@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::pause::Mark;
@@ -45,21 +45,22 @@ pub struct Ending<'a> {
 }
 
 impl Ending<'_> {
-    /// Returns false only with proof that the servers stopped, or that their nodes fell silent, before `last` expired.
+    /// Returns false only with proof that the servers stopped, or that their nodes fell silent, before `last` expired. The
+    /// time in which no server ran does not count.
     pub fn has_outlived(&self, last: BackupHeartbeat) -> bool {
-        let last_sign_of_life = match self.recorded {
-            Some(record) if record.noticed_at >= last.checked_at && !self.has_had_a_later_stop(record) => {
-                Some(record.at)
-            }
-            _ => self.last_sign_in_pods(last),
+        let end_in_pods = self.last_sign_in_pods(last).map_or(self.stopped_by, |time| time.min(self.stopped_by));
+        let Some(record) = self.recorded.filter(|record| record.noticed_at >= last.checked_at) else {
+            return !last.is_final && end_in_pods > last.expires_at;
         };
-        !last.is_final && last_sign_of_life.map_or(self.stopped_by, |time| time.min(self.stopped_by)) > last.expires_at
-    }
-
-    /// Whether the servers that ran after the recorded stop have since been replaced, without a new record.
-    fn has_had_a_later_stop(&self, record: ServersStopped) -> bool {
+        let first_end = if last.is_final { last.checked_at } else { record.at.min(self.stopped_by) };
+        // The controller has missed a stop if the servers that it last saw starting have been replaced.
         let first_start = self.servers.iter().filter_map(|server| server.running_since).min();
-        record.resumed_at.zip(first_start).is_some_and(|(resumed_at, first_start)| resumed_at < first_start)
+        let unrecorded_run = match record.resumed_at.zip(first_start) {
+            Some((resumed_at, first_start)) if resumed_at < first_start => end_in_pods.duration_since(resumed_at),
+            _ => SignedDuration::ZERO,
+        };
+        let later_runs = record.ran_again_for.saturating_add(unrecorded_run.max(SignedDuration::ZERO));
+        later_runs > last.expires_at.duration_since(first_end)
     }
 
     fn last_sign_in_pods(&self, last: BackupHeartbeat) -> Option<Timestamp> {
@@ -160,15 +161,19 @@ mod tests {
     #[test]
     fn a_backup_is_outlived_unless_something_shows_that_the_servers_stopped_in_time() {
         let last = BackupHeartbeat { checked_at: at(100), expires_at: at(135), is_final: false };
-        let record = |stop, noticed| Some(ServersStopped { at: at(stop), noticed_at: at(noticed), resumed_at: None });
-        let resumed = |second| record(90, 150).map(|it| ServersStopped { resumed_at: Some(at(second)), ..it });
+        let record = |stop, noticed| {
+            Some(ServersStopped {
+                at: at(stop),
+                noticed_at: at(noticed),
+                ran_again_for: SignedDuration::ZERO,
+                resumed_at: None,
+            })
+        };
         let pod = |since, until| ServerLife { running_since: Some(at(since)), earlier_life_until: Some(at(until)) };
         for (recorded, servers, stopped_by, expected) in [
             (None, vec![], 135, false),
             (None, vec![], 136, true),
             (record(90, 150), vec![pod(900, 890)], 905, false),
-            (resumed(900), vec![pod(900, 890)], 905, false),
-            (resumed(200), vec![pod(900, 890)], 905, true),
             (record(136, 136), vec![pod(900, 20)], 905, true),
             (record(50, 50), vec![pod(900, 890)], 905, true),
             (record(50, 50), vec![pod(900, 110), pod(900, 135)], 905, false),
@@ -179,6 +184,27 @@ mod tests {
             let ending = Ending { recorded, servers: &servers, stopped_by: at(stopped_by) };
             assert_eq!(ending.has_outlived(last), expected, "{ending:?}");
             assert!(!ending.has_outlived(BackupHeartbeat { is_final: true, ..last }));
+        }
+    }
+
+    #[test]
+    fn later_servers_without_a_heartbeat_use_up_what_was_left_of_the_last_one() {
+        let servers = &[ServerLife { running_since: Some(at(900)), earlier_life_until: Some(at(890)) }];
+        // The first result is for a heartbeat that had 15 s left at the stop, and the second for a final one.
+        for (ran_again_for, resumed_at, expected) in [
+            (15, None, [false, false]),
+            (16, None, [true, false]),
+            (36, None, [true, true]),
+            (0, Some(900), [false, false]),
+            (0, Some(880), [false, false]),
+            (10, Some(880), [true, false]),
+            (0, Some(200), [true, true]),
+        ] {
+            let (ran_again_for, resumed_at) = (SignedDuration::from_secs(ran_again_for), resumed_at.map(at));
+            let recorded = Some(ServersStopped { at: at(120), noticed_at: at(150), ran_again_for, resumed_at });
+            let ending = Ending { recorded, servers, stopped_by: at(905) };
+            let last = |is_final| BackupHeartbeat { checked_at: at(100), expires_at: at(135), is_final };
+            assert_eq!([false, true].map(|is_final| ending.has_outlived(last(is_final))), expected, "{ending:?}");
         }
     }
 

@@ -28,7 +28,7 @@ pub struct BackupHeartbeat {
     pub checked_at: Timestamp,
     /// A working sidecar writes the next heartbeat before this time.
     pub expires_at: Timestamp,
-    /// Whether the sidecar has followed the only copy of the jobs until dkron closed it. Such a heartbeat never expires.
+    /// Whether the sidecar has followed the only copy of the jobs until dkron closed it, however late that was.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_final: bool,
 }
@@ -54,14 +54,17 @@ impl BackupHeartbeat {
     }
 }
 
-/// The controller's record of the latest time at which a cluster lost its last running server.
+/// The controller's record of when a cluster lost its last running server, for the first time since the latest heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServersStopped {
-    /// Nothing shows that a server ran after this time.
+    /// Nothing shows that one of those servers ran after this time.
     pub at: Timestamp,
     pub noticed_at: Timestamp,
-    /// When servers began to run again. The record says nothing about how those have ended.
+    /// How long later servers have run, and stopped again, without a heartbeat.
+    #[serde(default)]
+    pub ran_again_for: SignedDuration,
+    /// When servers began to run again, if their end is not recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resumed_at: Option<Timestamp>,
 }

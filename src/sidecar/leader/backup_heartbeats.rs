@@ -71,8 +71,12 @@ async fn extend(context: &Context, cluster: &str) -> kube::Result<()> {
     let Some(last) = BackupHeartbeat::from_lease(&lease, cluster) else { return Ok(()) };
     let servers = context.snapshots.borrow().as_ref().map(|pod| pod.server_lives.clone()).unwrap_or_default();
     let ending = Ending { recorded: ServersStopped::from_lease(&lease, cluster), servers: &servers, stopped_by: now };
-    let is_due = last.checked_at + context.config.timing.heartbeat_interval <= now;
-    if is_due && !last.is_final && !ending.has_outlived(last) && lacks_leader(context).await {
+    let interval = context.config.timing.heartbeat_interval;
+    let is_due = last.checked_at + interval <= now;
+    // A final heartbeat stays while the servers that it is about are stopping, and during an ordinary start of the next.
+    let first_start = servers.iter().filter_map(|server| server.running_since).min();
+    let is_start_slow = first_start.is_some_and(|start| start > last.checked_at && start + interval <= now);
+    if is_due && (!last.is_final || is_start_slow) && !ending.has_outlived(last) && lacks_leader(context).await {
         write(context, cluster, new_heartbeat(context, now, 0)).await?;
     }
     Ok(())

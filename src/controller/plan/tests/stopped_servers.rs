@@ -48,7 +48,8 @@ fn records_each_outage_once() {
     assert_eq!(recorded_stop(&[], Some(880), None), None);
     assert_eq!(recorded_stop(&[], Some(880), Some(890)), None);
     assert_eq!(recorded_stop(&[], Some(950), None), Some(0), "the backup has had a heartbeat since");
-    assert_eq!(recorded_stop(&[], Some(880), Some(10)), Some(0), "a server has run since, without a heartbeat");
+    let again = new_record(&[], Some(880), Some(10)).unwrap();
+    assert_eq!((again.at, again.ran_again_for.as_secs()), (timestamp(NOW - 880), 880), "a server has run since");
 }
 
 #[test]

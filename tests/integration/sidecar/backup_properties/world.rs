@@ -216,7 +216,12 @@ impl World {
         // The controller can miss an outage, but only one that it has seen can be told from a broken sidecar.
         if self.was_kept_up || self.random.bool() {
             let at = Timestamp::UNIX_EPOCH + self.now;
-            self.servers_stopped = Some(ServersStopped { at, noticed_at: at, resumed_at: None });
+            self.servers_stopped = Some(ServersStopped {
+                at,
+                noticed_at: at,
+                ran_again_for: k8s_openapi::jiff::SignedDuration::ZERO,
+                resumed_at: None,
+            });
         } else {
             self.servers_stopped = None;
         }

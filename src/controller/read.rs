@@ -18,7 +18,7 @@ use super::earlier_role_bindings;
 use super::limited_list::{ReadError, Reader};
 use super::observed::{ObservedState, UninjectedSet, has_managed_label, template_account};
 use super::plain_leader::may_have_plain_leader;
-use super::stopped_servers::has_stopped;
+use super::stopped_servers::may_need_record;
 use crate::clusters::rollout::is_leader_last;
 use crate::clusters::{Cluster, DkronSet, objects};
 use crate::common::config::options::Options;
@@ -130,7 +130,9 @@ async fn read_plain_clusters(reader: &mut Reader<'_>, observed: &mut ObservedSta
         plain_servers.extend(read_members(reader, set.object, is_needed).await?);
     }
     observed.pods.extend(plain_servers);
-    if observed.clusters().iter().any(|cluster| may_have_plain_leader(cluster) || has_stopped(cluster)) {
+    let needs_lease =
+        |cluster: &Cluster<'_>| may_have_plain_leader(cluster) || may_need_record(cluster, Timestamp::now());
+    if observed.clusters().iter().any(needs_lease) {
         reader.add_if_missing(&mut observed.leases, object::SCHEDULER_LEASE).await?;
     }
     Ok(())

@@ -12,8 +12,17 @@ use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, NODE_TIMEOUT, Server
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 
+/// How long after a server's start the controller looks for a record that lacks that start.
+const START_PERIOD: SignedDuration = SignedDuration::from_secs(60);
+
+/// Whether the Lease has to be read for [`missing_record`].
+pub fn may_need_record(cluster: &Cluster<'_>, now: Timestamp) -> bool {
+    let mut starts = cluster.injected_servers().filter_map(|pod| ServerLife::of(pod).running_since);
+    has_stopped(cluster) || starts.any(|start| now.duration_since(start) < START_PERIOD)
+}
+
 /// The StatefulSet's status does not count here. It lags, and makes a cluster whose pods have just gone look plain.
-pub fn has_stopped(cluster: &Cluster<'_>) -> bool {
+fn has_stopped(cluster: &Cluster<'_>) -> bool {
     let is_injected = cluster.is_injected() || cluster.set().is_some_and(|set| set.next_pods.are_injected());
     is_injected && !cluster.injected_servers().any(Pod::runs_dkron)
 }

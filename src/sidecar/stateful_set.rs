@@ -32,6 +32,7 @@ use crate::common::config::options::UnblockMode;
 use crate::common::k8s::backup_heartbeat::ServerLife;
 use crate::common::k8s::list::{self, Measured};
 use crate::common::k8s::metadata::MetadataExt as _;
+use crate::common::k8s::pod::PodExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::k8s::watch::watch_forever;
 use crate::common::moment::Moment;
@@ -78,6 +79,8 @@ pub(super) struct Snapshot {
     pub server_ips: Vec<IpAddr>,
     /// One for each of the cluster's injected server pods.
     pub server_lives: Vec<ServerLife>,
+    /// Whether this pod is terminating, and a server that is not runs dkron. That one may carry the jobs on.
+    pub has_successor: bool,
     /// What this pod tells the agents while it is the leader.
     pub announcement: Option<Announcement>,
     /// A reference to this pod, for Events.
@@ -257,6 +260,8 @@ fn to_snapshot(objects: &Objects) -> Snapshot {
     let annotation = |key| own_pod.metadata.annotation(key);
     let servers = objects.pods.iter().filter(|pod| pod.metadata.server_of() == own_pod.metadata.server_of());
     Snapshot {
+        has_successor: own_pod.metadata.is_terminating()
+            && servers.clone().any(|pod| pod.runs_dkron() && !pod.metadata.is_terminating()),
         server_lives: servers.map(ServerLife::of).collect(),
         read_started: objects.started_instant,
         cluster: own_pod.metadata.server_of().map(str::to_owned),

@@ -43,7 +43,8 @@ pub(super) async fn write_final(context: &Context) {
     if !context.stop_loses_jobs.load(Ordering::Relaxed) || !has_followed_to_the_end || context.is_leader().await {
         return;
     }
-    if let Err(error) = write(context, &cluster, BackupHeartbeat { is_final: true, ..latest }).await {
+    let is_final = context.snapshots.borrow().as_ref().is_some_and(|pod| !pod.has_successor);
+    if let Err(error) = write(context, &cluster, BackupHeartbeat { is_final, ..latest }).await {
         tracing::warn!(%error, "failed to record that the backup is complete");
     }
 }

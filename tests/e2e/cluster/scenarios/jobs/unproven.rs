@@ -155,6 +155,31 @@ pub fn a_crash_and_a_long_outage_need_no_person(cluster: &Cluster) -> Result<()>
         .finish()
 }
 
+/// Stops the only server, and after a long outage crashes the next one, whose sidecar is frozen for `run_time`.
+fn crash_after_a_stop(cluster: &Cluster, run_time: u64) -> Result<BackedUpCluster<'_>> {
+    let fixture = one_server_without_a_volume(cluster, "invoices")?;
+    let servers = &fixture.servers;
+    scale(servers, 0)?;
+    wait_until_stopped(servers)?;
+    thread::sleep(seconds(OUTLIVING_SECONDS));
+    scale(servers, 1)?;
+    wait_until("the wrapper", STARTUP_TIMEOUT, || Ok(servers.find_process("dkron-0", "ha-init\0run").ok()))?;
+    servers.run_shell(&format!("kill -STOP {}", servers.find_process("dkron-0", "ha-sidecar\0label")?))?;
+    thread::sleep(seconds(run_time));
+    fixture.crash_all_pods()?;
+    Ok(fixture)
+}
+
+pub fn a_crash_during_the_next_start_needs_no_person(cluster: &Cluster) -> Result<()> {
+    let fixture = crash_after_a_stop(cluster, 3)?;
+    fixture.wait_for_jobs()?;
+    fixture.wait_for_more_runs("invoices").map(drop)
+}
+
+pub fn a_final_heartbeat_does_not_cover_the_next_servers(cluster: &Cluster) -> Result<()> {
+    crash_after_a_stop(cluster, OUTLIVING_SECONDS)?.wait_for_finding(true).map(drop)
+}
+
 pub fn a_stop_waits_for_a_run_by_hand(cluster: &Cluster) -> Result<()> {
     let command = format!("{}; sleep 20", record_run("export"));
     let job = custom_job("export", &json!({"schedule": "@manually", "executor_config": {"command": command}}));

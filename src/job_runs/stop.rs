@@ -14,6 +14,16 @@ pub struct JobRuns {
 }
 
 impl JobRuns {
+    /// dkron erases the execution of a run in progress when it deletes the job, or one whose name is a prefix of its name.
+    pub fn new(job: Job, mut stored: Vec<Execution>, dispatched: Vec<ExecutionWithOutput>) -> Self {
+        for run in dispatched.iter().map(|run| &run.execution) {
+            if !stored.iter().any(|other| other.is_same(run)) {
+                stored.push(run.clone());
+            }
+        }
+        Self { job, stored, dispatched }
+    }
+
     /// The run with this ID, or else all, that may be in progress. One that dkron has given up usually is not, so it
     /// counts only until the next run.
     pub fn in_progress(&self, id: Option<&str>) -> Vec<Execution> {
@@ -128,6 +138,14 @@ mod tests {
         assert_eq!(request.other_runs.iter().map(|run| run.ended_at).collect::<Vec<_>>(), [Some(nanos(at(25))), None]);
         assert!(request.runs[0].would_be_retried && request.leader.is_some());
         assert_eq!(current.request("a", &planned, &leader("4.1.3")).leader, None);
+    }
+
+    #[test]
+    fn a_run_whose_execution_was_erased_is_still_in_progress() {
+        let dispatched =
+            [10, 20].map(|it| ExecutionWithOutput { execution: run("a", it, None), output: String::new() });
+        let runs = JobRuns::new(runs(Vec::new()).job, vec![run("a", 20, None)], dispatched.into());
+        assert_eq!(runs.in_progress(None).len(), 2);
     }
 
     #[test]

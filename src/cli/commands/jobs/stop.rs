@@ -112,7 +112,7 @@ async fn read_runs(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str)
     // dkron cannot list its runs for some seconds after a server has died.
     let dispatched = dispatched.unwrap_or_default();
     match (if_found(job)?, dispatched.first()) {
-        (Some(job), _) => Ok(JobRuns { job, stored: stored?, dispatched }),
+        (Some(job), _) => Ok(JobRuns::new(job, stored?, dispatched)),
         (None, Some(run)) => {
             bail!("{name} was deleted, but {} goes on; to end it, {BY_HAND}", describe(&run.execution))
         }
@@ -203,10 +203,12 @@ async fn wait_for_result(dkron: &Dkron<'_, PodProxy<'_>>, run: &Execution) -> an
     let deadline = Instant::now() + RESULT_TIMEOUT;
     while Instant::now() < deadline {
         match dkron.executions_with_causes(&run.job_name).await?.iter().find(|other| other.is_same(run)) {
-            Some(stored) if stored.lacks_result() => sleep(POLL_INTERVAL / 5).await,
-            Some(stored) => return Ok(Some(stored.clone())),
+            Some(stored) if !stored.lacks_result() => return Ok(Some(stored.clone())),
             // dkron deletes the executions together with an ephemeral job that has succeeded.
-            None => return Ok(Some(Execution { success: true, ..run.clone() })),
+            None if dkron.job_json(&run.job_name).await?.is_none() => {
+                return Ok(Some(Execution { success: true, ..run.clone() }));
+            }
+            _ => sleep(POLL_INTERVAL / 5).await,
         }
     }
     Ok(None)

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
+use std::panic::resume_unwind;
 use std::path::PathBuf;
+use std::thread;
 
 use clap::Args;
 use k8s_openapi::jiff::Timestamp;
@@ -12,6 +14,7 @@ use super::files::{self, ensure_no_mistakes, report_warnings};
 use super::zones;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::text::list_names;
+use crate::dkron::types::Job;
 use crate::job_backup::check::Mistake;
 use crate::job_backup::file::FileJob;
 use crate::job_backup::managed::Input;
@@ -48,21 +51,31 @@ impl Validate {
         let parents: Vec<_> = parents.into_iter().map(|name| json!({ "name": name })).collect();
         let existing = JobSource::from_json(serde_json::to_vec(&parents)?)?;
         let input = Input { files: &files, existing: &existing, owned: &Owned::default(), prunes: false, now };
-        let wanted = input.wanted()?;
-        ensure_no_mistakes(&input.check(&wanted, &input.plan(&wanted), zones::is_built_in)?)?;
-
-        let mut stdout = io::BufWriter::new(io::stdout());
-        for job in files.iter().filter_map(FileJob::to_job) {
-            let state = if job.disabled { " (disabled)" } else { "" };
-            let upcoming = Upcoming::of(&job, &Zones::UTC, now, SHOWN_RUNS);
-            writeln!(stdout, "{}{state}: {upcoming}", printable(&job.name))?;
-        }
-        stdout.flush()?;
-        let mut warnings = warnings::find(&files, None, now);
+        // Evaluating the schedules takes about as long as all checks together.
+        let (mistakes, evaluated) = thread::scope(|scope| {
+            let evaluation = scope.spawn(|| (format_next_runs(&files, now), warnings::find(&files, None, now)));
+            (find_mistakes(&input), evaluation.join())
+        });
+        ensure_no_mistakes(&mistakes?)?;
+        let (next_runs, mut warnings) = evaluated.unwrap_or_else(|panic| resume_unwind(panic));
+        io::stdout().write_all(next_runs.as_bytes())?;
         for job in files.iter().filter(is_orphan) {
             let parent = list_names([job.text("parent_job")]);
             warnings.push(Mistake::new(job, format!("its parent {parent} is in none of these files")));
         }
         report_warnings(&warnings, self.strict)
     }
+}
+
+fn find_mistakes(input: &Input<'_>) -> anyhow::Result<Vec<Mistake>> {
+    let wanted = input.wanted()?;
+    Ok(input.check(&wanted, &input.plan(&wanted), zones::is_built_in)?)
+}
+
+fn format_next_runs(files: &[FileJob], now: Timestamp) -> String {
+    let format = |job: Job| {
+        let state = if job.disabled { " (disabled)" } else { "" };
+        format!("{}{state}: {}\n", printable(&job.name), Upcoming::of(&job, &Zones::UTC, now, SHOWN_RUNS))
+    };
+    files.iter().filter_map(FileJob::to_job).map(format).collect()
 }

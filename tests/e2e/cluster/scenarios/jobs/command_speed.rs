@@ -13,7 +13,7 @@ use test_support::report::{Row, Times};
 use crate::cluster::Cluster;
 use crate::ledger::MANIFEST_WITH_VOLUMES;
 use crate::report::RowExt as _;
-use crate::scenarios::job_recovery::wait_for_heartbeat;
+use crate::scenarios::job_recovery::{wait_for_backup, wait_for_heartbeat};
 use crate::scenarios::{millis, seconds, time};
 use crate::servers::Servers;
 use crate::slow_link;
@@ -28,6 +28,15 @@ const REPEATS: usize = 5;
 
 pub fn command_speed(cluster: &Cluster) -> Result<()> {
     [100, 1000].map(|count| Benchmark::start(cluster, count)?.run()).into_iter().collect()
+}
+
+pub fn one_job_speed(cluster: &Cluster) -> Result<()> {
+    let run = |count| {
+        let mut benchmark = Benchmark::start(cluster, count)?;
+        benchmark.time_one_job()?;
+        benchmark.finish()
+    };
+    [100, 5000].map(run).into_iter().collect()
 }
 
 struct Benchmark<'c> {
@@ -49,6 +58,10 @@ impl<'c> Benchmark<'c> {
         self.time_job_commands()?;
         self.time_cluster_commands()?;
         self.time_local_commands()?;
+        self.finish()
+    }
+
+    fn finish(self) -> Result<()> {
         self.servers.run_kubectl(&["delete", "statefulset/dkron", "--cascade=foreground"])?;
         let results: Vec<_> = self.rows.into_iter().map(Row::finish).collect();
         results.into_iter().collect()
@@ -88,6 +101,30 @@ impl<'c> Benchmark<'c> {
         self.add("jobs pause --all", pause, saving, seconds(10).min(3 * saving));
         let resume = self.cli("jobs resume --all")?;
         self.add("jobs resume --all", resume, saving, 3 * saving);
+        Ok(())
+    }
+
+    /// kubectl has to find the leader too, because a follower may lag behind.
+    fn time_one_job(&mut self) -> Result<()> {
+        let job = |number| custom_job(&format!("task-{number}"), &json!({}));
+        let file = self.write("jobs.json", &(0..self.count).map(job).collect::<Value>().to_string())?;
+        self.servers.run_shell(&format!("dkron-ha jobs apply -f {file} && dkron-ha jobs run task-7 --wait"))?;
+        wait_for_backup(&self.servers, self.count)?;
+        let job = format!("{}/v1/jobs/task-7", self.leader_path(8080)?);
+        let output = self.median(|it| {
+            Ok(it.kubectl("get pods -l dkron-ha.io/leader=true")?
+                + it.kubectl(&format!("get --raw {job}/executions"))?)
+        })?;
+        let definition = self.median(|it| it.kubectl(&format!("get --raw {job}")))?;
+        for (command, floor) in [("jobs logs task-7", output), ("jobs describe task-7", output + definition)] {
+            self.add(command, self.median(|it| it.cli(command))?, floor, 2 * floor);
+        }
+        let time = self.median(|it| it.cli(&format!("jobs validate -f {file}")))?;
+        self.rows.push(
+            Row::new(self.servers.cluster, &format!("`jobs validate`, {} jobs", self.count), "0.5 s")
+                .measure("time", millis(time))
+                .at_most(time, Duration::from_millis(500), "jobs validate"),
+        );
         Ok(())
     }
 

@@ -18,7 +18,7 @@ pub mod unproven;
 mod usage;
 mod withdrawn;
 
-pub use command_speed::command_speed;
+pub use command_speed::{command_speed, one_job_speed};
 pub use data_loss::{restores_after_losing_all_pods, restores_while_a_client_writes, survives_losing_two_volumes};
 pub use definitions::{custom_job, names};
 pub use earlier_runs::a_restored_forbid_job_waits_for_its_run;

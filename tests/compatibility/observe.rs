@@ -116,7 +116,7 @@ impl Build {
 }
 
 fn subcommands(help: &str) -> impl Iterator<Item = &str> {
-    let list = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let list = help.split("\n\n").filter(|section| section.starts_with("Commands")).flat_map(str::lines);
     let names = list.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names.filter(|name| !["", "help"].contains(name))
 }

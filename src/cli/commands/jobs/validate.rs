@@ -51,14 +51,13 @@ impl Validate {
         let parents: Vec<_> = parents.into_iter().map(|name| json!({ "name": name })).collect();
         let existing = JobSource::from_json(serde_json::to_vec(&parents)?)?;
         let input = Input { files: &files, existing: &existing, owned: &Owned::default(), prunes: false, now };
-        // Evaluating the schedules takes about as long as all checks together.
-        let (mistakes, evaluated) = thread::scope(|scope| {
-            let evaluation = scope.spawn(|| (format_next_runs(&files, now), warnings::find(&files, None, now)));
-            (find_mistakes(&input), evaluation.join())
+        // Finding the next runs takes about as long as all checks together.
+        let (mistakes, mut warnings, next_runs) = thread::scope(|scope| {
+            let next_runs = scope.spawn(|| format_next_runs(&files, now));
+            (find_mistakes(&input), warnings::find(&files, None, now), next_runs.join())
         });
         ensure_no_mistakes(&mistakes?)?;
-        let (next_runs, mut warnings) = evaluated.unwrap_or_else(|panic| resume_unwind(panic));
-        io::stdout().write_all(next_runs.as_bytes())?;
+        io::stdout().write_all(next_runs.unwrap_or_else(|panic| resume_unwind(panic)).as_bytes())?;
         for job in files.iter().filter(is_orphan) {
             let parent = list_names([job.text("parent_job")]);
             warnings.push(Mistake::new(job, format!("its parent {parent} is in none of these files")));

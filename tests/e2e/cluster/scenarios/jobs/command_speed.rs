@@ -33,6 +33,7 @@ pub fn command_speed(cluster: &Cluster) -> Result<()> {
 pub fn one_job_speed(cluster: &Cluster) -> Result<()> {
     let run = |count| {
         let mut benchmark = Benchmark::start(cluster, count)?;
+        benchmark.time_validation()?;
         benchmark.time_one_job()?;
         benchmark.finish()
     };
@@ -119,12 +120,16 @@ impl<'c> Benchmark<'c> {
         for (command, floor) in [("jobs logs task-7", output), ("jobs describe task-7", output + definition)] {
             self.add(command, self.median(|it| it.cli(command))?, floor, 2 * floor);
         }
+        Ok(())
+    }
+
+    /// This comes first, because a cluster with many jobs keeps the processors busy.
+    fn time_validation(&mut self) -> Result<()> {
+        let jobs = (0..2 * self.count).map(|number| custom_job(&format!("task-{number}"), &json!({})));
+        let file = self.write("validated.json", &jobs.collect::<Value>().to_string())?;
         let time = self.median(|it| it.cli(&format!("jobs validate -f {file}")))?;
-        self.rows.push(
-            Row::new(self.servers.cluster, &format!("`jobs validate`, {} jobs", self.count), "0.5 s")
-                .measure("time", millis(time))
-                .at_most(time, Duration::from_millis(500), "jobs validate"),
-        );
+        let row = Row::new(self.servers.cluster, &format!("`jobs validate`, {} jobs", 2 * self.count), "1 s");
+        self.rows.push(row.measure("time", millis(time)).at_most(time, seconds(1), "jobs validate"));
         Ok(())
     }
 

@@ -49,12 +49,16 @@ impl Fixture {
     /// Returns the final answers, by due time.
     async fn ask(&self, id: u32, action: Action) -> Vec<(String, Answer)> {
         self.post(&Request { id, until: Timestamp::now(), action });
-        let find = |status: &JobsStatus| {
-            let replies = status.audit.as_ref()?.replies.clone();
-            replies.into_iter().find(|reply| reply.id == id && reply.jobs.iter().all(|job| job.answer.is_final()))
-        };
-        self.wait_for_status(|status| find(status).is_some()).await;
-        find(&self.status().await).expect("a reply").jobs.into_iter().map(|job| (job.job, job.answer)).collect()
+        let find = |status: &JobsStatus| status.audit.as_ref()?.replies.iter().find(|reply| reply.id == id).cloned();
+        // Like the command, this limits the time without progress, because a busy machine starts many jobs slowly.
+        let mut reply = None;
+        loop {
+            self.wait_for_status(|status| find(status).is_some_and(|latest| Some(latest) != reply)).await;
+            reply = find(&self.status().await);
+            if let Some(reply) = reply.take_if(|reply| reply.jobs.iter().all(|job| job.answer.is_final())) {
+                return reply.jobs.into_iter().map(|job| (job.job, job.answer)).collect();
+            }
+        }
     }
 
     async fn audit(&self) -> AuditStatus {

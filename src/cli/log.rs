@@ -30,7 +30,7 @@ enum LogFormat {
     Json,
 }
 
-/// Validates a `--log` filter, and replaces module names from earlier dkron-ha releases with the current names.
+/// Validates a `--log` filter.
 ///
 /// A directive without `=` must be a level. [`EnvFilter`] would take any other word as a module name, so a misspelled
 /// level would silence all logs.
@@ -40,7 +40,7 @@ fn parse_filter(filter: &str) -> Result<String, String> {
         return Err(format!("unknown log level {level:?}; expected one of {}", LEVELS.join(", ")));
     }
     EnvFilter::builder().parse(filter).map_err(|error| error.to_string())?;
-    Ok(super::log_targets::translate(filter))
+    Ok(filter.into())
 }
 
 impl LogFlags {

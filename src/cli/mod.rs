@@ -9,7 +9,6 @@ mod exit;
 mod flags;
 mod input;
 mod log;
-pub mod log_targets;
 pub mod offline;
 mod terminal;
 

@@ -31,7 +31,7 @@ impl Code {
     /// Finds the code that is written as `text`, such as `DKHA-301`.
     pub fn parse(text: &str) -> Option<Self> {
         let number: u16 = text.strip_prefix("DKHA-")?.parse().ok()?;
-        ALL.iter().chain(RETIRED).copied().find(|code| code.number == number)
+        ALL.iter().copied().find(|code| code.number == number)
     }
 
     /// The number after `DKHA-`.
@@ -203,15 +203,5 @@ codes! {
 /// Warnings that need no action. They appear in `inject --explain` and in the audit log, but not in `kubectl apply`.
 pub const INFORMATIONAL: &[Code] = &[EXPECT_BELOW_REPLICAS, LEAVE_DISABLED, ORDERED_READY_KEPT, ROLE_AT_RUN_TIME];
 
-/// Codes that only earlier releases report. Their numbers must never be reused.
-pub const RETIRED: &[Code] = &[
-    Code { number: 104, title: "the pod's ServiceAccount token was replaced or is no longer mounted" },
-    Code { number: 105, title: "the pod keeps its own ServiceAccount, which needs the dkron-ha role" },
-    Code { number: 114, title: "the agent needs a ServiceAccount token to discover its servers, but none is mounted" },
-    Code { number: 117, title: "the initial cluster size exceeds the replica count" },
-    Code { number: 123, title: "podManagementPolicy was changed from OrderedReady to Parallel" },
-    Code { number: 124, title: "the jobs are not backed up unless you allow them to read the backup" },
-    Code { number: 125, title: "jobs can read the job backup with the token of the pod's ServiceAccount" },
-    Code { number: 404, title: "job backup is disabled because jobs can read the ServiceAccount token" },
-    Code { number: 510, title: "an image cannot be pulled" },
-];
+/// The numbers of the codes that only 0.8.0 and older releases report. They must never be reused.
+pub const RETIRED: [u16; 9] = [104, 105, 114, 117, 123, 124, 125, 404, 510];

@@ -27,7 +27,6 @@
 //! | `observed` | the observed state of a namespace | no |
 //! | [`cluster`] | the object for a cluster's Events | no |
 //! | [`outage`] | which clusters have no running server | no |
-//! | `earlier_role_bindings` | the roles that pods of earlier releases still need | no |
 //! | `takeover` | hands a Service or a budget over to the user who has applied it | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
@@ -43,7 +42,6 @@ pub mod rollout;
 pub mod token_renewal;
 
 mod act;
-mod earlier_role_bindings;
 mod failure;
 mod lease;
 mod limited_list;

@@ -34,8 +34,8 @@ pub struct ObservedState {
     /// The pods, injected or not, of each StatefulSet that uses leader-last rollouts, keyed by the StatefulSet's UID.
     /// The pods are read before `sets`, so no pod has a newer revision than its StatefulSet in `sets`.
     pub leader_last_pods: BTreeMap<String, Vec<Pod>>,
-    /// The injected pods, except those in a terminal phase. Of the agents, it has one example for each StatefulSet, one for
-    /// each account that `earlier_role_bindings` has to know about, and one of all the rest. It also has one plain server of
+    /// The injected pods, except those in a terminal phase. Of the agents, it has one example for each StatefulSet,
+    /// and one of all the rest. It also has one plain server of
     /// each StatefulSet that has any.
     pub pods: Vec<Pod>,
     /// The managed Services, and those of users that have the name of one that a cluster needs.

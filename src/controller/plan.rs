@@ -14,7 +14,7 @@ use super::cluster::{event_target, services_used_by};
 use super::diff::is_up_to_date;
 use super::observed::{ObservedState, UninjectedSet, is_deletable_budget, is_managed, template_account};
 use super::rollout::Replacement;
-use super::{earlier_role_bindings, plain_leader, stopped_servers, takeover};
+use super::{plain_leader, stopped_servers, takeover};
 use crate::clusters::services::{find_other_owner, find_problems};
 use crate::clusters::{Cluster, DkronSet, NextPods, PlainReason, objects};
 use crate::common::diagnostics;
@@ -192,11 +192,8 @@ impl Plan {
             self.ensure(&observed.service_accounts, install::service_account(name, namespace));
         }
         for role in object::BOUND_ROLES {
-            let binding = install::role_binding(role, namespace, earlier_role_bindings::kept_accounts(observed, role));
-            self.ensure(&observed.role_bindings, binding);
+            self.ensure(&observed.role_bindings, install::role_binding(role, namespace));
         }
-        let retired = find_by_name(&observed.role_bindings, earlier_role_bindings::RETIRED_BINDING);
-        self.superseded.extend(retired.filter(|binding| is_managed(*binding)).map(to_json));
         if has_sidecars {
             self.ensure(&observed.secrets, install::token_secret(namespace));
         } else {

@@ -14,7 +14,6 @@ use kube::core::Selector;
 use kube::{Client, ResourceExt as _};
 
 use super::cluster::services_used_by;
-use super::earlier_role_bindings;
 use super::limited_list::{ReadError, Reader};
 use super::observed::{ObservedState, UninjectedSet, has_managed_label, template_account};
 use super::plain_leader::may_have_plain_leader;
@@ -67,9 +66,8 @@ pub async fn observe(
 async fn read_pods(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
     let mut agents = BTreeSet::new();
     let is_needed = |pod: &mut Pod| {
-        let kind =
-            [earlier_role_bindings::dependent_account(pod), pod.metadata.owning_set()].map(|it| it.map(str::to_owned));
-        !pod.has_finished() && (pod.metadata.server_of().is_some() || agents.insert(kind))
+        let set = pod.metadata.owning_set().map(str::to_owned);
+        !pod.has_finished() && (pod.metadata.server_of().is_some() || agents.insert(set))
     };
     observed.pods = reader.list(&ListParams::default().labels(&format!("{}=true", label::INJECTED)), is_needed).await?;
     Ok(())

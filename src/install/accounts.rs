@@ -14,12 +14,12 @@ use crate::common::names::object::{
 pub fn namespace_objects(namespace: &str) -> Vec<(&'static str, Value)> {
     vec![
         ("server-serviceaccount", service_account(SERVER_ACCOUNT, namespace)),
-        ("server-rolebinding", role_binding(SERVER_ACCOUNT, namespace, [])),
+        ("server-rolebinding", role_binding(SERVER_ACCOUNT, namespace)),
         ("agent-serviceaccount", service_account(AGENT_ACCOUNT, namespace)),
-        ("agent-rolebinding", role_binding(AGENT_ACCOUNT, namespace, [])),
+        ("agent-rolebinding", role_binding(AGENT_ACCOUNT, namespace)),
         ("token-secret", token_secret(namespace)),
         ("jobs-secret", jobs_secret(namespace)),
-        ("jobs-rolebinding", role_binding(JOB_BACKUP_SECRET, namespace, [])),
+        ("jobs-rolebinding", role_binding(JOB_BACKUP_SECRET, namespace)),
     ]
 }
 
@@ -42,19 +42,18 @@ pub fn service_account(name: &str, namespace: &str) -> Value {
     account
 }
 
-/// Builds a `RoleBinding` that grants the `ClusterRole` of the same name to dkron-ha's account for it, and to `others`.
+/// Builds a `RoleBinding` that grants the `ClusterRole` of the same name to dkron-ha's account for it.
 ///
 /// All namespaces share one `ClusterRole`. The controller can then grant it with the `bind` verb, without holding the
 /// role's permissions itself.
-pub fn role_binding<'a>(name: &str, namespace: &str, others: impl IntoIterator<Item = &'a str>) -> Value {
+pub fn role_binding(name: &str, namespace: &str) -> Value {
     let own = if name == AGENT_ACCOUNT { AGENT_ACCOUNT } else { SERVER_ACCOUNT };
-    let subject = |name| json!({ "kind": "ServiceAccount", "name": name, "namespace": namespace });
     json!({
         "apiVersion": "rbac.authorization.k8s.io/v1",
         "kind": "RoleBinding",
         "metadata": metadata(name, namespace),
         "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name },
-        "subjects": std::iter::once(own).chain(others).map(subject).collect::<Value>(),
+        "subjects": [{ "kind": "ServiceAccount", "name": own, "namespace": namespace }],
     })
 }
 

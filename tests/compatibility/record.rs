@@ -54,11 +54,6 @@ fn record_source(release: &Build) {
     write_list("names.txt", names.filter(|name| !name.is_empty() && !name.contains([' ', '{'])));
     let names = read(release.checkout.join("src/common/names.rs"));
     write_list("ports.txt", names.lines().filter_map(|line| line.split_once(": u16 = ")?.1.strip_suffix(';')));
-    let logs = |module: &&source::Module| module.uses("tracing");
-    write_list(
-        "log-targets.txt",
-        modules.iter().filter(logs).map(|module| module.name.replacen("crate", "dkron_ha", 1)),
-    );
 
     let manual = NAMING_PAGES.map(|name| page(release, name)).concat();
     let help = ["status", "jobs-list", "jobs-missed"].map(|name| page(release, &format!("help/{name}.txt"))).concat();

@@ -94,7 +94,6 @@ const WITHOUT_IO: &[&str] = &[
     "cli::commands::opt_in_out::owners",
     "clusters",
     "common::json_array",
-    "controller::earlier_role_bindings",
     "controller::outage",
     "controller::plain_leader",
     "controller::queue",

@@ -220,7 +220,6 @@ fn fake_empty_peer(world: &World, slot: Slot, pod: &Name) -> WrapperState {
         owner: None,
         formed: false,
         expecting: false,
-        complete: false,
         required_replicas: None,
         reason: None,
         up: false,

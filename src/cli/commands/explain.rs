@@ -15,6 +15,8 @@ const RECOVERY_PAGE: &str = include_str!("../../../docs/recovery.md");
 /// Only the alert itself knows its namespace and its pod.
 const FIRST_STEP: &str = "First step: Run the commands in the alert's description. Add the same -n to any command below that is about your cluster.";
 
+const RETIRED_TEXT: &str = "Only dkron-ha 0.8.0 and older report this. Upgrade to 0.9.0, and restart the dkron pods.";
+
 /// The pages with the tables of Event reasons and of alerts.
 const PAGES_WITH_NAMES: [Page; 2] = [
     Page { file: "monitoring.md", text: include_str!("../../../docs/monitoring.md") },
@@ -43,7 +45,7 @@ impl Explain {
         let mut out = io::stdout().lock();
         let Some(code) = self.code else {
             diagnostics::ALL.iter().try_for_each(|code| writeln!(out, "{code}  {}", code.title()))?;
-            diagnostics::RETIRED.iter().try_for_each(|code| writeln!(out, "{code}  retired: {}", code.title()))?;
+            diagnostics::RETIRED.iter().try_for_each(|number| writeln!(out, "DKHA-{number:03}  retired"))?;
             return Ok(Exit::Success);
         };
         let text = explain(&code).with_context(|| {
@@ -88,6 +90,9 @@ fn find_recovery_section(link: &str) -> Option<String> {
 /// Finds the section for a code as a user might type it: `DKHA-301`, `dkha-301:` or `301`.
 fn find_code_section(code: &str) -> Option<String> {
     let number: u16 = code.to_uppercase().trim_start_matches("DKHA").trim_matches(['-', ':']).parse().ok()?;
+    if diagnostics::RETIRED.contains(&number) {
+        return Some(format!("DKHA-{number:03}: {RETIRED_TEXT}"));
+    }
     let heading = format!("DKHA-{number:03}\n");
     let section = CODES_PAGE.split("\n## ").find(|section| section.starts_with(&heading))?;
     // The section starts with the code and its title as two paragraphs. Print them as one.

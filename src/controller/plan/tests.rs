@@ -274,33 +274,6 @@ fn uses_min_available_in_the_budget_of_bare_servers() {
 }
 
 #[test]
-fn a_users_account_keeps_a_role_only_while_a_pod_of_an_earlier_release_uses_it() {
-    let binding = |role: &str, account| {
-        let mut binding = install::role_binding(role, "billing", [account]);
-        binding["metadata"]["labels"][label::MANAGED_BY] = object::CONTROLLER.into();
-        binding
-    };
-    let agent = json!({ "spec": { "containers": [], "serviceAccountName": "workers" } });
-    let bindings = vec![
-        binding("dkron-ha-server-no-patch", "chart"),
-        binding("dkron-ha-agent", "workers"),
-        binding("dkron-ha-jobs", "gone"),
-    ];
-    let users_accounts = |annotations: Value| {
-        let mut observed = empty_namespace(true);
-        for mut pod in [bare_server("chart"), bare_server("never-bound"), agent.clone()] {
-            pod["metadata"]["annotations"] = annotations.clone();
-            observed.pods.push(from_json(pod));
-        }
-        store(&mut observed, bindings.clone());
-        assert_eq!(kind_and_name(&plan(&observed).superseded[0]), "RoleBinding/dkron-ha-server-no-patch");
-        object::BOUND_ROLES.map(|role| Vec::from_iter(earlier_role_bindings::kept_accounts(&observed, role)).join(","))
-    };
-    assert_eq!(users_accounts(json!({})), ["chart", "workers", ""]);
-    assert_eq!(users_accounts(json!({ "stamp.dkron-ha.io/own-rights": "true" })), ["", "", ""]);
-}
-
-#[test]
 fn deletes_the_token_when_the_last_server_is_gone() {
     let secrets = vec![managed_object(object::TOKEN_SECRET, &Value::Null)];
     for opted_in in [true, false] {

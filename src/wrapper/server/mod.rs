@@ -299,7 +299,6 @@ impl StateMachine {
             owner: has_raft_state.then(|| view.marker.owner.clone()),
             formed: has_raft_state || self.dkron.has_known_leader,
             expecting: self.dkron.is_bootstrapping() && !matches!(self.stage, Stage::Waiting(_)),
-            complete: false,
             required_replicas: self.current_reason.reason.required_replicas(),
             reason: Some(self.current_reason.text.clone()),
             up: local_dkron.is_some(),

@@ -25,9 +25,8 @@ fn sections() -> Vec<Section> {
 #[test]
 fn every_code_has_its_section_and_every_section_its_code() {
     let line = |heading: String, title: &str| format!("{heading}: {title}");
-    let mut codes: Vec<_> = diagnostics::ALL.iter().chain(diagnostics::RETIRED).collect();
-    codes.sort();
-    let codes: Vec<_> = codes.iter().map(|code| line(code.to_string(), &format!("**{}**", code.title()))).collect();
+    let codes: Vec<_> =
+        diagnostics::ALL.iter().map(|code| line(code.to_string(), &format!("**{}**", code.title()))).collect();
     let written = sections().into_iter();
     let written: Vec<_> =
         written.map(|Section { heading, text }| line(heading, text.trim().lines().next().unwrap_or(""))).collect();
@@ -36,7 +35,7 @@ fn every_code_has_its_section_and_every_section_its_code() {
 
 #[test]
 fn explain_prints_the_section_of_every_code_without_markdown() {
-    for code in diagnostics::ALL.iter().chain(diagnostics::RETIRED) {
+    for code in diagnostics::ALL {
         let mut explain = Command::new(env!("CARGO_BIN_EXE_dkron-ha"));
         let output = explain.args(["explain", &code.to_string()]).output().expect("runs");
         let text = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
@@ -49,6 +48,7 @@ fn explain_prints_the_section_of_every_code_without_markdown() {
 #[test]
 fn numbers_ascend_and_titles_differ() {
     assert!(diagnostics::ALL.windows(2).all(|pair| pair[0].number() < pair[1].number()));
+    assert!(diagnostics::ALL.iter().all(|code| !diagnostics::RETIRED.contains(&code.number())));
     let titles: BTreeSet<_> = diagnostics::ALL.iter().map(|code| code.title()).collect();
     assert_eq!(titles.len(), diagnostics::ALL.len());
 }

@@ -33,7 +33,6 @@ pub fn snapshot() -> Snapshot {
             owner: None,
             formed: true,
             expecting: false,
-            complete: false,
             required_replicas: None,
             reason: Some("leader: a-1".into()),
             up: true,

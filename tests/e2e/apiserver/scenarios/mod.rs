@@ -88,7 +88,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, rights::controller_writes_only_the_shapes_that_it_creates),
     scenario!(Default, rights::controller_gets_only_the_sidecars_token),
     scenario!(Default, rights::own_account_is_bound_to_nothing),
-    scenario!(Default, rights::earlier_grant_lasts_as_long_as_its_pod),
+    scenario!(Default, rights::another_account_cannot_abuse_the_servers_role),
     scenario!(Release, rights::policies_do_not_affect_other_users),
     scenario!(Default, rights::pod_that_outlives_its_namespace_can_be_deleted),
     scenario!(Release, rights::allowed_writes_cause_no_further_authorization),

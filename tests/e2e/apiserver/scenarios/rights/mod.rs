@@ -21,7 +21,7 @@ use crate::dedicated_cluster::DedicatedCluster;
 
 pub use foreign_objects::ForeignObject;
 pub use others::{pod_that_outlives_its_namespace_can_be_deleted, policies_do_not_affect_other_users};
-pub use own_account::{earlier_grant_lasts_as_long_as_its_pod, own_account_is_bound_to_nothing};
+pub use own_account::{another_account_cannot_abuse_the_servers_role, own_account_is_bound_to_nothing};
 pub use shapes::{allowed_writes_cause_no_further_authorization, controller_writes_only_the_shapes_that_it_creates};
 pub use tokens::controller_gets_only_the_sidecars_token;
 pub use writes::every_write_to_a_foreign_object_is_refused_or_documented;

@@ -16,9 +16,6 @@ use crate::scenarios::controller::{new_controller_managed_namespace, wait_for_ma
 use crate::scenarios::permissions::{ensure_permissions, user_name};
 use crate::scenarios::samples::{SERVERS, agent_pod, server_pod, web_pod};
 
-/// 0.8.0 bound this role to the servers' account if its owner had already allowed it to patch pods.
-const RETIRED_ROLE: &str = "dkron-ha-server-no-patch";
-
 /// The bindings of a namespace in which no user's account has one of dkron-ha's roles.
 const ONLY_OUR_ACCOUNTS: [(&str, &[&str]); 3] =
     [(AGENT_ACCOUNT, &[AGENT_ACCOUNT]), (JOB_BACKUP_SECRET, &[SERVER_ACCOUNT]), (SERVER_ACCOUNT, &[SERVER_ACCOUNT])];
@@ -53,38 +50,20 @@ pub fn own_account_is_bound_to_nothing(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// An account that an earlier release has bound keeps its role while a pod of that release uses it. The policy
-/// `dkron-ha-server` still restricts it. It loses the role with that pod, even though a newer pod uses the account.
-pub fn earlier_grant_lasts_as_long_as_its_pod(cluster: &Cluster) -> Result<()> {
-    let namespace = new_controller_managed_namespace(cluster, "earlier-grant")?;
-    let old_pods = [("old-0", "server"), ("old-1", "patching"), ("old-2", "never-bound"), ("old-agent", "agent")];
-    for (name, account) in old_pods {
-        let manifest = if account == "agent" { agent } else { server_pod };
-        namespace.run(&["create", "serviceaccount", account])?;
-        create_pod(&namespace, &manifest(name), account)?;
-        create_pod(&namespace, &manifest(&name.replace("old", "new")), account)?;
-        namespace.run(&["annotate", "pod", name, &format!("{}-", annotation::OWN_RIGHTS)])?;
-    }
+/// The controller removes a user's account from its own bindings. The policy `dkron-ha-server` restricts one that
+/// another binding gives the role.
+pub fn another_account_cannot_abuse_the_servers_role(cluster: &Cluster) -> Result<()> {
+    let namespace = new_controller_managed_namespace(cluster, "other-account")?;
+    namespace.run(&["create", "serviceaccount", "own"])?;
+    create_pod(&namespace, &server_pod("solo-0"), "own")?;
     namespace.apply(&web_pod("neighbour"))?;
     wait_for_bindings(&namespace, &ONLY_OUR_ACCOUNTS)?;
+    bind_as_the_controller(&namespace, SERVER_ACCOUNT, &[SERVER_ACCOUNT, "own"])?;
+    wait_for_bindings(&namespace, &ONLY_OUR_ACCOUNTS)?;
 
-    // No pod uses the account `unused`. Its removal shows that the controller has judged each binding.
-    bind_as_earlier_release(&namespace, SERVER_ACCOUNT, &[SERVER_ACCOUNT, "server", "unused"])?;
-    bind_as_earlier_release(&namespace, RETIRED_ROLE, &["patching", "unused"])?;
-    bind_as_earlier_release(&namespace, JOB_BACKUP_SECRET, &["server", "unused"])?;
-    bind_as_earlier_release(&namespace, AGENT_ACCOUNT, &[AGENT_ACCOUNT, "agent", "unused"])?;
-    let agents = (AGENT_ACCOUNT, &[AGENT_ACCOUNT, "agent"][..]);
-    let backup = (JOB_BACKUP_SECRET, &[SERVER_ACCOUNT, "server"][..]);
-    wait_for_bindings(&namespace, &[agents, backup, (SERVER_ACCOUNT, &[SERVER_ACCOUNT, "patching", "server"])])?;
-    for account in ["server", "patching"] {
-        ensure_may_only_label_servers(cluster, &namespace, account)
-            .with_context(|| format!("the account {account}"))?;
-    }
-
-    namespace.run(&["delete", "pod", "old-1"])?;
-    wait_for_bindings(&namespace, &[agents, backup, (SERVER_ACCOUNT, &[SERVER_ACCOUNT, "server"])])?;
-    namespace.run(&["delete", "pod", "old-0", "old-agent"])?;
-    wait_for_bindings(&namespace, &ONLY_OUR_ACCOUNTS)
+    let subject = format!("--serviceaccount={}:own", namespace.name);
+    namespace.run(&["create", "rolebinding", "by-hand", &format!("--clusterrole={SERVER_ACCOUNT}"), &subject])?;
+    ensure_may_only_label_servers(cluster, &namespace, "own")
 }
 
 fn agent(name: &str) -> String {
@@ -99,7 +78,7 @@ fn create_pod(namespace: &Namespace, manifest: &str, account: &str) -> Result<()
     ensure_json_eq("the stamp", &pod["metadata"]["annotations"][annotation::OWN_RIGHTS], "true")
 }
 
-fn bind_as_earlier_release(namespace: &Namespace, role: &str, accounts: &[&str]) -> Result<()> {
+fn bind_as_the_controller(namespace: &Namespace, role: &str, accounts: &[&str]) -> Result<()> {
     let subject = |name| json!({"kind": "ServiceAccount", "namespace": namespace.name, "name": name});
     let fields = json!({"roleRef": {"name": role}, "subjects": accounts.iter().map(subject).collect::<Value>()});
     let binding = managed("rbac.authorization.k8s.io", "rolebindings", &namespace.name, role)?.with(&fields);
@@ -124,22 +103,21 @@ fn ensure_may_only_label_servers(cluster: &Cluster, namespace: &Namespace, accou
     let patch = |pod, change: &Value| patch_pod(namespace, pod, change.clone());
     let leader_label = json!({"metadata": {"labels": {(label::LEADER): "true"}}});
     let formed = json!({"metadata": {"annotations": {(annotation::FORMED): "true"}}});
-    for request in [patch("old-0", &leader_label), patch("old-0", &formed), patch("old-0/status", &leader_label)] {
+    for request in [patch("solo-0", &leader_label), patch("solo-0", &formed), patch("solo-0/status", &leader_label)] {
         let verdict = dry_run(&client, &request)?;
         ensure!(verdict == Verdict::Allowed, "{request:?}: {verdict:?}");
     }
     let other_label = json!({"metadata": {"labels": {"app": "other"}}});
-    // Without the stamp, a newer pod would keep the grant alive.
-    let remove_stamp = json!({"metadata": {"annotations": {(annotation::OWN_RIGHTS): null}}});
+    let other_annotation = json!({"metadata": {"annotations": {(annotation::OWN_RIGHTS): null}}});
     for request in [
         change_image(namespace, "neighbour"),
-        change_image(namespace, "old-0"),
+        change_image(namespace, "solo-0"),
         patch("neighbour", &leader_label),
         patch("neighbour/status", &leader_label),
-        patch("old-0/status", &json!({"status": {"phase": "Failed"}})),
-        patch("old-0/status", &other_label),
-        patch("old-0", &other_label),
-        patch("new-0", &remove_stamp),
+        patch("solo-0/status", &json!({"status": {"phase": "Failed"}})),
+        patch("solo-0/status", &other_label),
+        patch("solo-0", &other_label),
+        patch("solo-0", &other_annotation),
     ] {
         let verdict = dry_run(&client, &request)?;
         let is_refused = matches!(&verdict, Verdict::Refused(message) if message.contains("Policy 'dkron-ha-server'"));

@@ -1,6 +1,8 @@
 //! Splits a JSON array into its items while it arrives in chunks, so that a long list is never in memory as a whole.
 //! Does no I/O.
 
+use std::ops::Range;
+
 use serde_json::value::RawValue;
 
 /// The size limit of one item. Before they are written as JSON, dkron limits a job to 4 MiB, and etcd a Kubernetes
@@ -48,6 +50,14 @@ struct Scan {
     is_too_large: bool,
 }
 
+enum Item {
+    Incomplete,
+    /// It is over the limit, whether or not its end has arrived.
+    Skipped,
+    /// Its place in the buffer.
+    Complete(Range<usize>),
+}
+
 impl Scan {
     /// Continues the search in `item`. Returns whether it has reached the closing brace.
     fn finds_end(&mut self, item: &[u8]) -> bool {
@@ -81,39 +91,63 @@ impl JsonArray {
     /// Returns the next item, or `None` if it has not arrived completely. An item over the limit is skipped, so that the
     /// others can be read. The end of the array then fails.
     pub fn next_item(&mut self) -> Result<Option<&RawValue>, ArrayError> {
-        while let Some(byte) = self.buffer.get(self.position) {
-            if let Some(scan) = &mut self.scan {
-                let (start, has_ended) = (self.position, scan.finds_end(&self.buffer[self.position..]));
-                scan.is_too_large |= scan.length > MAX_ITEM_BYTES && !self.accepts_any_size;
-                let is_skipped = scan.is_too_large;
-                if !has_ended && !is_skipped {
-                    break;
+        while let Some(&byte) = self.buffer.get(self.position) {
+            if let Some(scan) = self.scan.take() {
+                match self.continue_item(scan) {
+                    Item::Incomplete => break,
+                    Item::Skipped => {}
+                    Item::Complete(range) => {
+                        return serde_json::from_slice(&self.buffer[range]).map_err(|_| ArrayError::Invalid);
+                    }
                 }
-                self.position += std::mem::take(&mut scan.length);
-                self.has_skipped_item |= is_skipped;
-                if has_ended {
-                    (self.scan, self.expected) = (None, Expected::CommaOrClosingBracket);
-                }
-                if !is_skipped {
-                    return serde_json::from_slice(&self.buffer[start..self.position]).map_err(|_| ArrayError::Invalid);
-                }
-                continue;
+            } else if self.expected == Expected::Nothing {
+                break;
+            } else {
+                self.read_between_items(byte)?;
             }
-            self.expected = match (self.expected, byte) {
-                (Expected::Nothing, _) => break,
-                (expected, byte) if byte.is_ascii_whitespace() => expected,
-                (Expected::OpeningBracket, b'[') => Expected::ItemOrClosingBracket,
-                (Expected::ItemOrClosingBracket | Expected::CommaOrClosingBracket, b']') => Expected::Nothing,
-                (Expected::CommaOrClosingBracket, b',') => Expected::Item,
-                (Expected::ItemOrClosingBracket | Expected::Item, b'{') => {
-                    self.scan = Some(Scan::default());
-                    continue;
-                }
-                _ => return Err(ArrayError::Invalid),
-            };
-            self.position += 1;
         }
         Ok(None)
+    }
+
+    fn continue_item(&mut self, mut scan: Scan) -> Item {
+        let start = self.position;
+        let has_ended = scan.finds_end(&self.buffer[start..]);
+        scan.is_too_large |= scan.length > MAX_ITEM_BYTES && !self.accepts_any_size;
+        let item = if scan.is_too_large {
+            // The searched bytes count as parsed, so that the next chunk replaces them.
+            self.position += scan.length;
+            scan.length = 0;
+            self.has_skipped_item = true;
+            Item::Skipped
+        } else if has_ended {
+            self.position += scan.length;
+            Item::Complete(start..self.position)
+        } else {
+            Item::Incomplete
+        };
+        if has_ended {
+            self.expected = Expected::CommaOrClosingBracket;
+        } else {
+            self.scan = Some(scan);
+        }
+        item
+    }
+
+    /// Consumes a bracket, a comma or a space, or begins an item.
+    fn read_between_items(&mut self, byte: u8) -> Result<(), ArrayError> {
+        self.expected = match (self.expected, byte) {
+            (expected, byte) if byte.is_ascii_whitespace() => expected,
+            (Expected::OpeningBracket, b'[') => Expected::ItemOrClosingBracket,
+            (Expected::ItemOrClosingBracket | Expected::CommaOrClosingBracket, b']') => Expected::Nothing,
+            (Expected::CommaOrClosingBracket, b',') => Expected::Item,
+            (Expected::ItemOrClosingBracket | Expected::Item, b'{') => {
+                self.scan = Some(Scan::default());
+                return Ok(());
+            }
+            _ => return Err(ArrayError::Invalid),
+        };
+        self.position += 1;
+        Ok(())
     }
 
     /// Returns the text that follows the array. Fails unless the whole array has been read.

@@ -95,6 +95,9 @@ pub mod annotation {
     pub const SERVERS_STOPPED_PREFIX: &str = "stopped.dkron-ha.io/";
     /// Like [`HEARTBEAT_PREFIX`], for the ID of a cluster that could not update its job backup. It is otherwise empty.
     pub const OUTDATED_BACKUP_PREFIX: &str = "outdated-backup.dkron-ha.io/";
+    /// All prefixes of a cluster's annotations on the scheduler's Lease.
+    pub const LEASE_PREFIXES: [&str; 4] =
+        [HEARTBEAT_PREFIX, BACKUP_HEARTBEAT_PREFIX, SERVERS_STOPPED_PREFIX, OUTDATED_BACKUP_PREFIX];
     /// The value that the controller writes in place of such an ID, once plain dkron may lead the cluster.
     pub const OUTDATED_BY_PLAIN_DKRON: &str = "plain-dkron";
     /// The version of the default options that a server pod template was first injected with. dkron-ha's first release

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::failure::Failure;
 use super::observed::has_managed_label;
+use crate::common::k8s::list::named;
 use crate::common::k8s::list::{self, MAX_OBJECT_BYTES, Measured};
 use crate::common::k8s::metadata::find_by_name;
 
@@ -92,10 +93,4 @@ impl<'a> Reader<'a> {
             ))),
         }
     }
-}
-
-/// Selects one object. Unlike a `get` request, this needs no permission beyond `list`.
-pub fn named(name: &str) -> ListParams {
-    let escaped = name.replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=");
-    ListParams::default().fields(&format!("metadata.name={escaped}"))
 }

@@ -23,11 +23,10 @@
 //! | `queue` | which namespace is next, and when to retry one | no |
 //! | `failure`, `metrics` | how reconciles are reported | no |
 //! | `lease` | elects the replica that runs the controller | yes |
-//! | [`token_renewal`] | keeps the sidecars' token valid, in every replica and even with `--controller=never` | yes |
 //! | `observed` | the observed state of a namespace | no |
 //! | [`cluster`] | the object for a cluster's Events | no |
 //! | [`outage`] | which clusters have no running server | no |
-//! | `takeover` | hands a Service or a budget over to the user who has applied it | no |
+//! | `release` | hands a Service or a budget over to the user who has applied it | no |
 //! | [`rollout`] | the next step of a leader-last rollout | no |
 //! | [`diff`] | whether an object needs to be applied | no |
 //! | `plain_leader` | marks the job backup as out of date once plain dkron may lead | no |
@@ -39,7 +38,6 @@ pub mod observed;
 pub mod outage;
 pub mod plan;
 pub mod rollout;
-pub mod token_renewal;
 
 mod act;
 mod failure;
@@ -49,9 +47,9 @@ mod metrics;
 mod plain_leader;
 mod queue;
 mod read;
+mod release;
 mod run;
 mod stopped_servers;
-mod takeover;
 #[cfg(test)]
 mod test_data;
 mod watches;

@@ -10,7 +10,7 @@ use k8s_openapi::api::rbac::v1::RoleBinding;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
 
-use super::takeover::is_taken_over;
+use super::release::is_taken_over;
 use crate::clusters::objects::budget_name;
 use crate::clusters::{self, Cluster, DkronSet, NamespaceObjects};
 use crate::common::config::options::Options;

@@ -14,7 +14,7 @@ use super::cluster::{event_target, services_used_by};
 use super::diff::is_up_to_date;
 use super::observed::{ObservedState, UninjectedSet, is_deletable_budget, is_managed, template_account};
 use super::rollout::Replacement;
-use super::{plain_leader, stopped_servers, takeover};
+use super::{plain_leader, release, stopped_servers};
 use crate::clusters::services::{find_other_owner, find_problems};
 use crate::clusters::{Cluster, DkronSet, NextPods, PlainReason, objects};
 use crate::common::diagnostics;
@@ -91,8 +91,8 @@ impl PlannedEvent {
 pub fn plan(observed: &ObservedState) -> Plan {
     let mut clusters = observed.clusters();
     let mut plan = Plan { lease_patch: lease_patch(observed, &clusters), ..Plan::default() };
-    plan.release.extend(observed.services.iter().filter_map(takeover::release_service));
-    plan.release.extend(observed.budgets.iter().filter_map(takeover::release));
+    plan.release.extend(observed.services.iter().filter_map(release::release_service));
+    plan.release.extend(observed.budgets.iter().filter_map(release::release));
     if !observed.opted_in && !observed.has_injected_workloads() {
         plan.clean_up(observed);
         return plan;

@@ -1,4 +1,4 @@
-//! Decides which namespace is reconciled next, and when each is due again.
+//! Decides which namespace is reconciled next, and when each is due again. Does no I/O.
 //!
 //! kube's own controller queue has no priorities. After a restart, a new namespace would wait there behind all existing
 //! ones, and its first pod would be rejected for lack of a ServiceAccount.

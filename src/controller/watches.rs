@@ -14,11 +14,11 @@ use kube::runtime::watcher::Event;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use tokio::sync::Notify;
 
-use super::limited_list::named;
 use super::observed::has_managed_label;
 use super::queue::{Priority, Queue};
 use crate::common::clock;
 use crate::common::k8s::cache::Cache;
+use crate::common::k8s::list::named;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::k8s::watch::watch_forever;

@@ -1,5 +1,5 @@
 //! dkron's jobs, executions and members. The types have only the fields that are needed, so that a list of 10,000 jobs
-//! takes little memory.
+//! takes little memory. Does no I/O.
 //!
 //! A field is required unless dkron omits it. With a default, a field that a new dkron has renamed would go unnoticed.
 

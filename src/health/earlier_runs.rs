@@ -46,38 +46,45 @@ impl RunSearch<'_> {
         obstacles
     }
 
+    /// A pod of this cluster has to answer. Another node, for which `is_pod` is false, may be gone or not injected.
     async fn ask(&self, wrappers: &impl Wrappers, pod: &PodSummary, is_pod: bool, jobs: &[ForbidJob<'_>]) -> Obstacles {
-        let running = Obstacle::Running { node: pod.name.clone() };
-        let mut obstacles = Obstacles::new();
         // dkron allows no job of this name, so the answer has all sockets.
-        let mut first_error = match read_activity(wrappers, pod, "any.job").await {
+        match read_activity(wrappers, pod, "any.job").await {
             // The address of a node that is gone may belong to another pod by now.
-            Ok(activity) if !is_pod && activity.node.as_deref() != Some(&pod.name) => return obstacles,
-            Ok(activity) if !earlier_runs::has_unknown_run(&activity, self.dispatched) => return obstacles,
-            Ok(_) => None,
-            Err(_) if !is_pod => return obstacles,
-            Err(error) => Some(error),
-        };
-        for job in jobs {
-            let answer = match &first_error {
-                Some(error) => Err(error.clone()),
-                None if job.is_shell => {
-                    read_activity(wrappers, pod, job.name).await.map(|it| earlier_runs::has_process(&it))
-                }
-                // Nothing shows which job another executor is running.
-                None => Ok(true),
-            };
-            let obstacle = match answer {
-                Ok(false) => continue,
-                Ok(true) => running.clone(),
-                Err(error) => {
-                    Obstacle::Unknown { cause: format!("{} does not answer: {}", pod.name, first_error.insert(error)) }
-                }
-            };
-            obstacles.insert(job.name.into(), obstacle);
+            Ok(activity) if !is_pod && activity.node.as_deref() != Some(&pod.name) => Obstacles::new(),
+            Ok(activity) if earlier_runs::has_unknown_run(&activity, self.dispatched) => {
+                find_running_jobs(wrappers, pod, jobs).await
+            }
+            Err(error) if is_pod => unanswered(pod, jobs, &error),
+            _ => Obstacles::new(),
         }
-        obstacles
     }
+}
+
+/// Asks a node that has a run of some job about each of `jobs`.
+async fn find_running_jobs(wrappers: &impl Wrappers, pod: &PodSummary, jobs: &[ForbidJob<'_>]) -> Obstacles {
+    let mut obstacles = Obstacles::new();
+    for (index, job) in jobs.iter().enumerate() {
+        // Nothing shows which job another executor is running.
+        let mut may_be_running = true;
+        if job.is_shell {
+            match read_activity(wrappers, pod, job.name).await {
+                Ok(activity) => may_be_running = earlier_runs::has_process(&activity),
+                Err(error) => {
+                    obstacles.extend(unanswered(pod, &jobs[index..], &error));
+                    break;
+                }
+            }
+        }
+        if may_be_running {
+            obstacles.insert(job.name.into(), Obstacle::Running { node: pod.name.clone() });
+        }
+    }
+    obstacles
+}
+
+fn unanswered(pod: &PodSummary, jobs: &[ForbidJob<'_>], error: &str) -> Obstacles {
+    earlier_runs::all_unknown(jobs, &format!("{} does not answer: {error}", pod.name))
 }
 
 async fn read_activity(wrappers: &impl Wrappers, pod: &PodSummary, job: &str) -> Result<RunActivity, String> {

@@ -3,6 +3,8 @@
 //! `dkron-ha status` and `dkron-ha check` print that list. The leader's sidecar derives it in the same way, and turns it
 //! into metrics for the alerts, and into Events. A healthy cluster has no findings, even during a rollout.
 //!
+//! Does no I/O. The column below marks the modules that send requests through a client that the caller passes in.
+//!
 //! | module | contents | I/O |
 //! | --- | --- | --- |
 //! | `pod` | what a pod's spec and status say | no |

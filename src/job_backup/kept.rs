@@ -7,10 +7,10 @@ use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::items::Items;
-use super::list::{self, JobList, JobListBuilder};
-use super::one_off::Unobserved;
 use crate::common::job_error::JobError;
+use crate::job_definitions::items::Items;
+use crate::job_definitions::list::{self, JobList, JobListBuilder};
+use crate::job_definitions::one_off::Unobserved;
 
 /// The minimum time for which a job stays in the `kept` list.
 pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);

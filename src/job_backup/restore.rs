@@ -1,6 +1,6 @@
 //! Restores jobs in two passes that are both safe to interrupt and repeat.
 //!
-//! 1. [`create`] creates the missing jobs, [paused](super::pause). No restored job runs during this pass.
+//! 1. [`create`] creates the missing jobs, [paused](crate::job_definitions::restore_mark). No restored job runs during this pass.
 //! 2. [`enable`] enables the paused jobs, children first. It never creates a job, so a job that has already run and
 //!    deleted itself does not come back.
 //!
@@ -9,15 +9,15 @@
 
 use std::collections::BTreeSet;
 
-use super::apply::{Applied, Writer};
-use super::definition::JobSummary;
-use super::list::{JobList, JobListBuilder};
-use super::pause::Mark;
-use super::plan::{self, Goal, Origin, Scope};
-use super::source::JobSource;
 use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::{Dkron, DkronTransport};
+use crate::job_definitions::apply::{Applied, Writer};
+use crate::job_definitions::definition::JobSummary;
+use crate::job_definitions::list::{JobList, JobListBuilder};
+use crate::job_definitions::plan::{self, Goal, Origin, Scope};
+use crate::job_definitions::restore_mark::Mark;
+use crate::job_definitions::source::JobSource;
 use crate::job_runs::earlier_runs::{ForbidJob, Obstacles};
 
 /// A cluster's dkron, and the nodes that may still be running its jobs.
@@ -113,7 +113,7 @@ pub async fn enable(
     }
     // The API server's pod proxy answers 404 once the leader's pod is gone, which looks like a job that was deleted.
     if applied.count < applied.planned {
-        let paused = read_jobs(writer.dkron, usize::MAX).await?.paused;
+        let paused = read_jobs(writer.dkron, usize::MAX).await?.marks;
         if selected.iter().any(|job| job.mark != new_mark(job) && paused.get(&*job.name).copied() == job.mark) {
             return Err(JobError::transient("some restored jobs are still disabled"));
         }

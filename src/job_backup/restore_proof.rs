@@ -8,8 +8,8 @@ use std::fmt;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::pause::Mark;
 use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, ServerLife, ServersStopped};
+use crate::job_definitions::restore_mark::Mark;
 
 /// The UIDs of the objects around a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

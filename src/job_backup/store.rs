@@ -24,7 +24,7 @@
 //! 3. **In every other case the cause is unknown,** so the job moves to `kept` and is not restored. That covers a
 //!    change of leader, a job that dkron rejects, and a cluster that has another ID but is not new. The jobs also move
 //!    to `kept` when all of them are deleted.
-//! 4. **A [one-off job](super::one_off) that may have run must not run again.** It is restored as disabled, and does not
+//! 4. **A [one-off job](crate::job_definitions::one_off) that may have run must not run again.** It is restored as disabled, and does not
 //!    move to `kept`.
 //!
 //! If the Secret would exceed its size limit, lists are dropped: first `kept`, provided that the cluster has all of that
@@ -40,13 +40,13 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::kept;
-use super::list::{self, JobList};
-use super::one_off::{Outage, Unobserved};
 use super::restore_proof::{self, Doubt, Installation, Proof, Surroundings};
-use super::source::JobSource;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::protocol::cluster_id;
+use crate::job_definitions::list::{self, JobList};
+use crate::job_definitions::one_off::{Outage, Unobserved};
+use crate::job_definitions::source::JobSource;
 use crate::job_runs::overview::response::OtherBackup;
 
 /// The format version of `<cluster>_record.json` and of the job lists in the Secret. Adding a field does not change the
@@ -196,6 +196,11 @@ pub fn list_key(cluster: &str, version: Version) -> String {
         Version::Kept => "kept",
     };
     format!("{cluster}_{version}.json.gz").to_lowercase()
+}
+
+/// Whether this key of the Secret is a part of the backup of `cluster`.
+pub fn is_key_of(key: &str, cluster: &str) -> bool {
+    key.split_once('_').is_some_and(|(owner, _)| owner == cluster)
 }
 
 fn record_key(cluster: &str) -> String {

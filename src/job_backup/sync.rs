@@ -16,17 +16,17 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 
-use super::apply::{Applied, Distance, Progress, Writer};
-use super::list::JobList;
-use super::pause::Mark;
-use super::plan::Origin;
 use super::restore::{self, Target};
 use super::restore_proof::{self, Doubt, Ending, Proof, Surroundings};
-use super::source::JobSource;
 use super::store::{self, BackupAction, ClusterBackup, ListSummary, LiveCluster, Losses, Restore, Retained};
 use crate::common::job_error::JobError;
 use crate::common::k8s::backup_heartbeat::{BackupHeartbeat, ServerLife, ServersStopped};
 use crate::common::names::annotation;
+use crate::job_definitions::apply::{Applied, Distance, Progress, Writer};
+use crate::job_definitions::list::JobList;
+use crate::job_definitions::plan::Origin;
+use crate::job_definitions::restore_mark::Mark;
+use crate::job_definitions::source::JobSource;
 use crate::job_runs::overview::response::OtherBackup;
 
 /// How often the Secret is read even though no job has changed. It may have been deleted, and old jobs in it expire.

@@ -1,4 +1,4 @@
-//! A job's stored executions, and whether dkron has erased any.
+//! A job's stored executions, and whether dkron has erased any. Does no I/O.
 //!
 //! Deleting a job or clearing its history erases the executions of every job whose name begins with its name. dkron also
 //! keeps only 100 for each job. Both always take the oldest executions.

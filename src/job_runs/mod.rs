@@ -17,7 +17,7 @@
 //! | [`unblock`] | which executions have lost their result, and whether to close them | no |
 //! | [`requests`] | the requests of `dkron-ha jobs run`, and their answers | no |
 //! | [`report`] | the stored list of missed runs, and how far the audit has come | no |
-//! | [`maintenance`] | the pause of `dkron-ha jobs pause` | no |
+//! | [`pause`] | the pause of `dkron-ha jobs pause` | no |
 //! | [`overview`] | whether each job is going to run, and what the leader's sidecar serves about that | no |
 //! | [`read_budget`] | how much of dkron's time the reads of executions may take | no |
 //! | [`audit_loop`] | reads from dkron, stores the report, and starts jobs | yes |
@@ -31,8 +31,8 @@ pub mod history;
 mod jobs;
 pub mod logs;
 pub mod long_runs;
-pub mod maintenance;
 pub mod overview;
+pub mod pause;
 pub mod read_budget;
 pub mod report;
 pub mod requests;

@@ -1,4 +1,5 @@
 //! Limits the time that dkron spends on listing executions for the sidecar. It scans its whole store for each job.
+//! Does no I/O.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 

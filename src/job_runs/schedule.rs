@@ -1,5 +1,5 @@
 //! Works out when a job is due, the way dkron's scheduler does. The library `croner` evaluates cron expressions, and
-//! this module adds dkron's own syntax and its handling of time zones.
+//! this module adds dkron's own syntax and its handling of time zones. Does no I/O.
 
 use chrono::DateTime;
 use croner::Cron;

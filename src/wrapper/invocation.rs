@@ -1,4 +1,5 @@
 //! Parses the wrapper's command line. With four subcommands and two flags, it needs no argument parsing library.
+//! Does no I/O.
 
 use std::ffi::OsString;
 use std::iter::once;

@@ -31,7 +31,7 @@ fn marker_files_survive_a_round_trip() {
         let directory = tempfile::tempdir().expect("a directory");
         fs::copy(file(name), directory.path().join(marker::FILE)).expect("a copy");
         let marker = marker::read(directory.path()).expect("no error").expect("a marker");
-        assert_eq!((&*marker.owner.namespace, marker.members.len()), ("billing", members));
+        assert_eq!((&*marker.owner.namespace, marker.members.len(), marker.complete), ("billing", members, false));
         assert_same_fields(&serde_json::to_value(&marker).expect("JSON"), &read(name));
     }
 }

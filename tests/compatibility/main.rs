@@ -119,12 +119,12 @@ fn default_ports() {
     assert_nothing_removed("ports.txt", ports.map(|port| port.to_string()));
 }
 
-/// A label that asked for what is now the default. It is still accepted, and the changelog says so.
-const RETIRED_NAMES: [&str; 1] = ["dkron-ha.io/allow-backup-access"];
+/// A label that asked for what is now the default, and is still accepted; and a role that 0.9.0 has removed.
+const RETIRED_NAMES: [&str; 2] = ["dkron-ha.io/allow-backup-access", "dkron-ha-server-no-patch"];
 
 #[test]
 fn labels_variables_routes_and_object_names() {
-    assert_nothing_removed("names.txt", string_literals().chain(RETIRED_NAMES.map(String::from)));
+    assert_nothing_removed("names.txt", names_in_use().chain(RETIRED_NAMES.map(String::from)));
 }
 
 /// Only 0.8.0 and older releases publish these.
@@ -132,7 +132,7 @@ const RETIRED_EVENTS: [&str; 2] = ["AccountReplaced", "VotersDropped"];
 
 #[test]
 fn event_reasons() {
-    assert_nothing_removed("event-reasons.txt", string_literals().chain(RETIRED_EVENTS.map(String::from)));
+    assert_nothing_removed("event-reasons.txt", strings_beside_events().chain(RETIRED_EVENTS.map(String::from)));
 }
 
 #[test]
@@ -144,8 +144,37 @@ fn explanations_of_events_and_alerts() {
     }
 }
 
-/// The binaries cannot list their labels, environment variables, routes, object names and Event reasons. So the tests
-/// only check that each such name is still a string literal in the source. Other suites test their behaviour.
-fn string_literals() -> impl Iterator<Item = String> {
-    MODULES.iter().flat_map(|module| module.strings.iter().cloned())
+/// The binaries cannot list their labels, routes and object names. A name counts if `common::names` defines it and the
+/// program refers to that constant. A variable may also be defined where it is read.
+fn names_in_use() -> impl Iterator<Item = String> {
+    let (shared, others): (Vec<_>, Vec<_>) = MODULES.iter().partition(|module| module.name == "crate::common::names");
+    let mut names = shared[0].strings.clone();
+    let text = read(Build::current().checkout.join("src/common/names.rs"));
+    let code: Vec<_> = text.lines().map(str::trim).filter(|line| !line.starts_with("//")).collect();
+    let is_used = |constant: &str| {
+        let is_imported =
+            others.iter().flat_map(|module| &module.references).any(|path| path.ends_with(&format!("::{constant}")));
+        let words = code.iter().flat_map(|line| line.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
+        is_imported || words.filter(|word| *word == constant).count() > 1
+    };
+    let definitions = code.iter().filter_map(|line| line.strip_prefix("pub const ")?.split_once(": &str = \""));
+    let (used, unused): (Vec<_>, Vec<_>) = definitions.partition(|(constant, _)| is_used(constant));
+    for (_, value) in unused.iter().filter(|(_, value)| used.iter().all(|(_, other)| other != value)) {
+        names.remove(value.trim_end_matches("\";"));
+    }
+    let variables = others.iter().flat_map(|module| &module.strings).filter(|text| text.starts_with("DKRON_HA_"));
+    names.extend(variables.cloned());
+    // The manifests in `deploy` name some objects by themselves.
+    let manifests = Build::current().stdout("dkron-ha manifests --guard=deny");
+    names.extend(manifests.lines().filter_map(|line| line.strip_prefix("  name: ")).map(String::from));
+    names.into_iter()
+}
+
+/// Nor can they list their Events. A reason counts if it is a string in a module that handles Events.
+fn strings_beside_events() -> impl Iterator<Item = String> {
+    let handles_events = |module: &&source::Module| {
+        let is_named_so = ["events", "notices", "findings"].iter().any(|name| module.name.ends_with(name));
+        is_named_so || module.references.iter().any(|path| path.contains("Event"))
+    };
+    MODULES.iter().filter(handles_events).flat_map(|module| module.strings.iter().cloned())
 }

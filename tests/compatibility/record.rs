@@ -28,7 +28,8 @@ const JSON_EXAMPLES: [[&str; 2]; 6] = [
 #[test]
 #[ignore = "rewrites the recorded files; see README.md"]
 fn record() {
-    let checkout = directory("DKRON_HA_RELEASED");
+    // The archive is in `target/image` of the release's checkout.
+    let checkout = directory("DKRON_HA_PREVIOUS_IMAGE_TAR").ancestors().nth(3).expect("a checkout").to_owned();
     let release = Build { programs: checkout.join("target/image/amd64"), checkout };
     write_list("command-line.txt", release.command_line());
     write_list("exit-codes.txt", release.exit_codes());

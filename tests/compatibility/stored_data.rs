@@ -13,8 +13,8 @@ use dkron_ha::common::protocol::desired_file;
 use dkron_ha::common::protocol::diagnosis::Diagnosis;
 use dkron_ha::common::protocol::notices::Notices;
 use dkron_ha::common::protocol::state::{RaftServer, WrapperState};
-use dkron_ha::job_backup::list;
 use dkron_ha::job_backup::store::{self, Version};
+use dkron_ha::job_definitions::list;
 use dkron_ha::pki::ca::ca_set::{self, CaSet};
 use dkron_ha::pki::issue::{CertificateAuthority, LONG_CA_LIFETIME};
 use dkron_ha::wrapper::agent::MemberReport;
@@ -78,7 +78,10 @@ fn the_desired_state_from_the_sidecar() {
 fn the_responses_of_the_wrapper() {
     fn assert_round_trips<T: Serialize + DeserializeOwned>(name: &str) {
         for file in recorded(name) {
-            assert_keeps(&read_json(&file), &read_json::<T>(&file));
+            let mut released: Value = read_json(&file);
+            // The state's key `complete` was always false.
+            released.as_object_mut().expect("an object").shift_remove("complete");
+            assert_keeps(&released, &read_json::<T>(&file));
         }
     }
     assert_round_trips::<WrapperState>("state.json");

@@ -17,7 +17,7 @@ struct Part {
 }
 
 /// All top-level modules of the crate. Each may only use modules that come later in this list.
-const PARTS: [Part; 14] = [
+const PARTS: [Part; 16] = [
     Part {
         name: "cli",
         may_use: &[
@@ -30,19 +30,23 @@ const PARTS: [Part; 14] = [
             "health",
             "job_runs",
             "job_backup",
+            "job_definitions",
+            "token_renewal",
             "dkron",
             "install",
         ],
     },
     Part { name: "controller", may_use: &["clusters", "injection", "install"] },
+    Part { name: "token_renewal", may_use: &[] },
     Part { name: "webhook", may_use: &["injection", "pki"] },
-    Part { name: "sidecar", may_use: &["health", "job_runs", "job_backup", "dkron"] },
+    Part { name: "sidecar", may_use: &["health", "job_runs", "job_backup", "job_definitions", "dkron"] },
     Part { name: "wrapper", may_use: &[] },
     Part { name: "clusters", may_use: &["injection"] },
     Part { name: "injection", may_use: &[] },
     Part { name: "pki", may_use: &[] },
     Part { name: "health", may_use: &["job_runs", "dkron"] },
-    Part { name: "job_backup", may_use: &["job_runs", "dkron"] },
+    Part { name: "job_backup", may_use: &["job_definitions", "job_runs", "dkron"] },
+    Part { name: "job_definitions", may_use: &["job_runs", "dkron"] },
     Part { name: "job_runs", may_use: &["dkron"] },
     Part { name: "dkron", may_use: &[] },
     Part { name: "install", may_use: &[] },
@@ -87,61 +91,19 @@ const PURE: &[&str] = &[
     "wrapper::unmanaged",
 ];
 
-/// Modules that must do no I/O themselves. Unlike those in `PURE`, they may share types with modules that do I/O.
-const WITHOUT_IO: &[&str] = &[
-    "cli::cluster::pod_owner",
-    "cli::cluster::select",
-    "cli::commands::opt_in_out::owners",
-    "clusters",
-    "common::json_array",
-    "controller::outage",
-    "controller::plain_leader",
-    "controller::queue",
-    "dkron::types",
-    "health",
-    "job_backup::definition",
-    "job_backup::kept",
-    "job_backup::one_off",
-    "job_backup::pause",
-    "job_backup::plan",
-    "job_backup::restore_proof",
-    "job_backup::source",
-    "job_backup::store",
-    "job_runs::activity",
-    "job_runs::stop",
-    "wrapper::stop_runs::select",
-    "job_runs::audit",
-    "job_runs::audit_loop::events",
-    "job_runs::read_budget",
-    "job_runs::catch_up",
-    "job_runs::earlier_runs",
-    "job_runs::history",
-    "job_runs::logs",
-    "job_runs::long_runs",
-    "job_runs::requests",
-    "job_runs::schedule",
-    "job_runs::overview::job_state",
-    "job_runs::overview::summary",
-    "job_runs::trace",
-    "job_runs::unblock",
-    "wrapper::settings::command",
-    "wrapper::settings::config_file::format",
-    "wrapper::settings::config_file::merge",
-    "wrapper::settings::config_file::search",
-    "wrapper::settings::config_file::values",
-    "wrapper::dkron::storage_error",
-    "wrapper::invocation",
-    "wrapper::output::error_line",
-    "wrapper::output::log_line",
-    "wrapper::output::origin",
-    "wrapper::process::table",
-    "wrapper::process::tracker",
-];
+/// A module whose comment has this sentence must do no I/O, and nor must its submodules. Unlike those in `PURE`, they may
+/// share types with modules that do I/O.
+const NO_IO_CLAIM: &str = "Does no I/O.";
 
 const IO: &[&str] = &[
     "std::env",
     "std::fs",
-    "std::io",
+    "std::io::stderr",
+    "std::io::stdin",
+    "std::io::stdout",
+    "io::stderr",
+    "io::stdin",
+    "io::stdout",
     "std::net::TcpListener",
     "std::net::TcpStream",
     "std::net::ToSocketAddrs",
@@ -153,6 +115,9 @@ const IO: &[&str] = &[
 ];
 
 const IO_CRATES: &[&str] = &["axum", "hyper", "kube", "nix", "rustix", "rustls", "signal_hook", "tokio", "ureq"];
+
+/// These only read the metadata of an object.
+const OBJECT_TRAITS: [&str; 2] = ["kube::Resource", "kube::ResourceExt"];
 
 /// Crates that the wrapper must not use. Updating the wrapper restarts dkron, and a security advisory against one of
 /// these crates must never force users to do that.
@@ -186,6 +151,7 @@ const KUBERNETES_CLIENTS: &[&str] = &[
     "controller",
     "pki::ca",
     "sidecar",
+    "token_renewal",
     "webhook::cluster_cache",
 ];
 
@@ -220,7 +186,7 @@ fn assert_no_reference(applies: impl Fn(&str) -> bool, is_forbidden: impl Fn(&st
 #[test]
 fn the_rules_name_existing_modules_and_cover_all() {
     let names: BTreeSet<_> = modules().iter().map(|module| &module.name).collect();
-    for name in [PURE, WITHOUT_IO, KUBERNETES_CLIENTS].concat() {
+    for name in [PURE, KUBERNETES_CLIENTS].concat() {
         assert!(names.contains(&format!("crate::{name}")), "there is no module {name}");
     }
     let top_level: BTreeSet<_> = names.iter().filter_map(|name| name.split("::").nth(1)).collect();
@@ -267,9 +233,11 @@ fn commands_print_errors_only_through_describe_error() {
 
 #[test]
 fn decisions_do_no_io() {
+    let claims: Vec<_> = modules().iter().filter(|module| module.comment.contains(NO_IO_CLAIM)).collect();
+    assert!(claims.iter().any(|module| module.name == "crate::job_definitions::plan"), "the claims are not read");
     assert_no_reference(
-        |module| is_in(module, PURE) || is_in(module, WITHOUT_IO),
-        |path| IO.iter().any(|io| is_within(path, io)) || is_from(path, IO_CRATES),
+        |module| is_in(module, PURE) || claims.iter().any(|claim| is_within(module, &claim.name)),
+        |path| IO.iter().any(|io| is_within(path, io)) || (is_from(path, IO_CRATES) && !OBJECT_TRAITS.contains(&path)),
     );
     assert_no_reference(|module| is_in(module, PURE), |path| is_within(path, "crate") && !is_in(path, PURE));
 }

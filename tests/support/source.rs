@@ -13,6 +13,8 @@ use syn::{Attribute, Item, UseTree};
 pub struct Module {
     /// The module's full path, such as `crate::controller::plan`.
     pub name: String,
+    /// The comment at the top of the file, as one line.
+    pub comment: String,
     /// Every path of two or more segments that the file refers to. Paths that start with `super` or `self` are resolved
     /// to start with `crate`.
     pub references: BTreeSet<String>,
@@ -50,7 +52,8 @@ pub fn is_within(path: &str, prefix: &str) -> bool {
 
 impl Module {
     pub fn parse(name: &str, text: &str) -> Self {
-        let mut module = Self { name: name.to_owned(), ..Self::default() };
+        let comment: Vec<_> = text.lines().map_while(|line| line.strip_prefix("//!")).map(str::trim).collect();
+        let mut module = Self { name: name.to_owned(), comment: comment.join(" "), ..Self::default() };
         module.visit_file(&syn::parse_file(text).unwrap_or_else(|error| panic!("{name}: {error}")));
         module
     }

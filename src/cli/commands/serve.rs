@@ -23,6 +23,7 @@ use crate::controller::{self, ControllerConfig};
 use crate::injection::{ClusterLookup, Engine, NoClusters};
 use crate::pki::ca::{BuiltInCa, Reconciler, Rotation, TrustStatus};
 use crate::pki::{CertSource, Jitter, install_provider, service_names};
+use crate::token_renewal;
 use crate::webhook::cluster_cache::ClusterCache;
 use crate::webhook::server::{Config, Drain, Limits, Shutdown};
 
@@ -111,7 +112,7 @@ impl Serve {
         config.limits = Limits { max_connections: self.connections, ..Limits::default() };
         let shutdown = Shutdown::on_signals()?;
         if let Some(client) = &client {
-            tokio::spawn(controller::token_renewal::run(client.clone()));
+            tokio::spawn(token_renewal::run(client.clone()));
         }
         let controller_task = self.spawn_controller(&settings, client.clone(), &mut config.registry, shutdown.clone());
         let clusters = self.watch_clusters(client.clone(), &settings).await;

@@ -18,6 +18,12 @@ use serde_json::value::RawValue;
 use super::request::within;
 use crate::common::json_array::{ArrayError, JsonArray};
 
+/// Selects one object. Unlike a `get` request, this needs no permission beyond `list`.
+pub fn named(name: &str) -> ListParams {
+    let escaped = name.replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=");
+    ListParams::default().fields(&format!("metadata.name={escaped}"))
+}
+
 /// The [`Measured::bytes`] above which only the metadata and the status of an object are parsed.
 pub const MAX_OBJECT_BYTES: usize = 16 << 20;
 

@@ -28,32 +28,47 @@ impl Patch {
     /// # Errors
     /// Returns the first path that cannot be resolved.
     pub fn check_applies_to(&self, object: &dyn Node) -> Result<(), &str> {
-        // Cache the path and the node of the previous operation's parent, because the next operation usually has the
-        // same parent or one below it.
-        let mut cached_path = "";
-        let mut cached_node = Some(object);
+        let mut parents = Lookup { root: object, path: "", node: Some(object) };
         for (index, (operation, path)) in self.operations().enumerate() {
             let slash = memchr::memrchr(b'/', path.as_bytes()).ok_or(path)?;
-            let parent_path = &path[..slash];
-            let last_token = &path[slash + 1..];
-            if parent_path != cached_path {
-                let below_cached = parent_path.strip_prefix(cached_path).and_then(|rest| rest.strip_prefix('/'));
-                let (tokens, start) =
-                    below_cached.zip(cached_node).unwrap_or((parent_path.trim_start_matches('/'), object));
-                cached_path = parent_path;
-                cached_node = tokens.split_terminator('/').try_fold(start, |node, token| node.child(token));
-            }
-            let is_parent_added_earlier = || {
-                let mut earlier = self.operations().take(index);
-                earlier.any(|(operation, added)| operation == Operation::Add && parent_path.starts_with(added))
-            };
-            let applies = cached_node.is_some_and(|parent| can_apply(operation, parent, last_token));
-            if !applies && !is_parent_added_earlier() {
+            let (parent_path, last_token) = (&path[..slash], &path[slash + 1..]);
+            let applies = parents.find(parent_path).is_some_and(|parent| can_apply(operation, parent, last_token));
+            if !applies && !self.adds_before(index, parent_path) {
                 return Err(path);
             }
         }
         Ok(())
     }
+
+    /// Whether one of the first `count` operations adds `path`, or a value above it.
+    fn adds_before(&self, count: usize, path: &str) -> bool {
+        self.operations().take(count).any(|(operation, added)| operation == Operation::Add && path.starts_with(added))
+    }
+}
+
+/// Resolves paths, and remembers the last one. The next operation usually has the same parent, or one below it.
+struct Lookup<'a> {
+    root: &'a dyn Node,
+    path: &'a str,
+    node: Option<&'a dyn Node>,
+}
+
+impl<'a> Lookup<'a> {
+    fn find(&mut self, path: &'a str) -> Option<&'a dyn Node> {
+        if path != self.path {
+            let below_last = path.strip_prefix(self.path).and_then(|rest| rest.strip_prefix('/'));
+            self.node = match (self.node, below_last) {
+                (Some(last), Some(tokens)) => descend(last, tokens),
+                _ => descend(self.root, path.trim_start_matches('/')),
+            };
+            self.path = path;
+        }
+        self.node
+    }
+}
+
+fn descend<'a>(start: &'a dyn Node, tokens: &str) -> Option<&'a dyn Node> {
+    tokens.split_terminator('/').try_fold(start, |node, token| node.child(token))
 }
 
 /// Whether `operation` can be applied to the member or item `token` of `parent`.

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::job_backup::list::tests::job_list;
+use crate::job_definitions::list::tests::job_list;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -221,7 +221,7 @@ fn drops_the_kept_list_for_space_only_if_its_jobs_exist_again() {
 #[test]
 fn drops_the_previous_list_for_space_but_never_the_latest() {
     let cluster_of_size = |bytes| LiveCluster {
-        jobs: JobList { compressed: vec![0; bytes], names: ["a".into()].into(), paused: BTreeMap::new() },
+        jobs: JobList { compressed: vec![0; bytes], names: ["a".into()].into(), marks: BTreeMap::new() },
         ..cluster("first", "")
     };
     let mut secret = FakeSecret::default();

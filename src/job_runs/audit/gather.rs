@@ -12,7 +12,7 @@ use crate::common::protocol::run_log::LineKind;
 use crate::dkron::types::Execution;
 use crate::job_runs::history::History;
 use crate::job_runs::logs::{Dispatch, Line};
-use crate::job_runs::maintenance::Pauses;
+use crate::job_runs::pause::Pauses;
 use crate::job_runs::report::{DISPATCH_DELAY, Doubt, Gap, NeverRuns, Stay, Trigger};
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::trace::{CONNECT_TIMEOUT, Trace, Tracer, would_receivers_have_logged};

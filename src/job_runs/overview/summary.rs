@@ -12,7 +12,7 @@ use super::job_state::JobState;
 use crate::common::text::{Names, excerpt};
 use crate::dkron::types::{Job, JobTag, Member, Nodes};
 use crate::job_runs::Jobs;
-use crate::job_runs::maintenance::PausedGroup;
+use crate::job_runs::pause::PausedGroup;
 
 /// The jobs without a node are grouped by their tags. The last group takes all that do not fit into the others.
 const MAX_TAG_GROUPS: usize = 5;

@@ -77,7 +77,7 @@ pub enum Cause {
     ParentRetried,
     /// The job forbids overlapping runs, and dkron failed to list the runs in progress although no server was gone.
     OverlapUnchecked,
-    /// The job was [paused](crate::job_runs::maintenance). Such a run fires no alert, and is not caught up.
+    /// The job was [paused](crate::job_runs::pause). Such a run fires no alert, and is not caught up.
     Paused,
     #[serde(other)]
     Unknown,

@@ -16,9 +16,9 @@ use crate::common::job_error::JobError;
 use crate::common::k8s::event_limiter::REPEAT_INTERVAL;
 use crate::common::names::object;
 use crate::common::text::{count_of, list_names};
-use crate::job_backup::list::JobList;
 use crate::job_backup::store::{ListSummary, Retained};
 use crate::job_backup::sync::{SyncOutcome, Synchronizer};
+use crate::job_definitions::list::JobList;
 use crate::job_runs::overview::response::BackupStatus;
 use crate::sidecar::stateful_set::Snapshot;
 

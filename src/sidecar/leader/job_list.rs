@@ -13,14 +13,14 @@ use tokio::time::{sleep, timeout};
 
 use super::backup::Backup;
 use super::context::{BackupRound, Context};
-use super::paused_jobs::{self, PausedJobs};
+use super::marked_jobs::{self, MarkedJobs};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::types::{Job, Nodes};
 use crate::dkron::{DkronError, parse_listed_job};
-use crate::job_backup::list::{self, JobList, JobListBuilder};
 use crate::job_backup::restore;
+use crate::job_definitions::list::{self, JobList, JobListBuilder};
 use crate::job_runs::overview::summary::Survey;
 use crate::job_runs::schedule::Zoned;
 use crate::job_runs::zones::{self, Zones};
@@ -66,7 +66,7 @@ impl LatestJobs {
 pub(super) struct JobReader<'a> {
     context: &'a Context,
     latest: &'a LatestJobs,
-    paused: PausedJobs,
+    marked: MarkedJobs,
     /// When the unblocking and the audit need their next list.
     monitor_at: Instant,
     /// When the last read for them began.
@@ -81,7 +81,7 @@ impl<'a> JobReader<'a> {
         Self {
             context,
             latest,
-            paused: PausedJobs::default(),
+            marked: MarkedJobs::default(),
             monitor_at: Instant::now(),
             monitored_at: Timestamp::now(),
             survey: None,
@@ -148,7 +148,7 @@ impl<'a> JobReader<'a> {
         self.context.backup_round.send_replace(Some(finished).filter(|_| !round.is_restoring));
         let mut retry_after = round.retry_after;
         if is_monitored {
-            let is_early = self.paused.follow_up(self.context).await;
+            let is_early = self.marked.follow_up(self.context).await;
             retry_after = retry_after.or(is_early.then(|| timing.backup_interval(count)));
             self.monitor_at = Instant::now() + timing.job_list_interval(count);
         }
@@ -215,8 +215,8 @@ impl<'a> JobReader<'a> {
         read_at: Timestamp,
         nodes: Option<Nodes>,
     ) -> Result<(), DkronError> {
-        self.paused.record(&jobs);
-        paused_jobs::treat_waiting_as_enabled(&mut jobs);
+        self.marked.record(&jobs);
+        marked_jobs::treat_waiting_as_enabled(&mut jobs);
         let result = self.read_zones(&jobs).await;
         let jobs = Arc::new(Jobs::new(jobs, read_at).observed_with(Zones::OfDkron(self.zones.clone()), nodes));
         // The audit would pass over the runs in the missing zones, so it has to wait for the next list.

@@ -12,8 +12,9 @@ use tokio::time::{sleep, timeout, timeout_at};
 use super::backup_environment::PodEnvironment;
 use super::context::Context;
 use crate::common::diagnostics::BACKUP_TOO_LARGE;
+use crate::job_backup::restore;
 use crate::job_backup::sync::Synchronizer;
-use crate::job_backup::{list, restore};
+use crate::job_definitions::list;
 
 /// A client can change a job while a round writes the Secret, so rounds are repeated until one finds nothing to save.
 const MAX_ROUNDS: usize = 4;

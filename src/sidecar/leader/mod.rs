@@ -11,7 +11,7 @@
 //! | `unscheduled_runs` | waits for the runs that dkron would abandon |
 //! | `last_backup` | saves the jobs before dkron stops |
 //! | `closed_api` | finds out whether the names of jobs must be hidden |
-//! | `paused_jobs` | reports the jobs that a restore or a command has left disabled, and enables those whose earlier run has ended |
+//! | `marked_jobs` | reports the jobs that a restore or a command has left disabled, and enables those whose earlier run has ended |
 //! | `orphaned_backups` | finds the backups whose cluster no longer exists |
 //! | `pods` | watches the namespace's dkron pods |
 //! | `context` | the clients that these tasks share, and the status and Events that they publish |
@@ -28,8 +28,8 @@ mod context;
 mod job_list;
 mod job_monitor;
 mod last_backup;
+mod marked_jobs;
 mod orphaned_backups;
-mod paused_jobs;
 mod pods;
 mod unscheduled_runs;
 

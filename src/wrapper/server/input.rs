@@ -93,6 +93,9 @@ pub struct Marker {
     /// volumes. This list then prevents the bootstrap of a second cluster.
     #[serde(rename = "elsewhere", default, skip_serializing_if = "Vec::is_empty")]
     pub peers_with_state: Vec<Name>,
+    /// A stored key that has no effect.
+    #[serde(default)]
+    pub complete: bool,
     /// dkron has merged a snapshot from the leader into older state, so the Raft state must be discarded.
     #[serde(rename = "merged", default, skip_serializing_if = "std::ops::Not::not")]
     pub has_merged_snapshot: bool,

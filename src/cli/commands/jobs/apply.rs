@@ -19,14 +19,14 @@ use crate::cli::terminal::confirm::confirm;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::text::{count_of, list_names};
 use crate::dkron::Dkron;
-use crate::job_backup::check::{self, Mistake};
-use crate::job_backup::file::FileJob;
-use crate::job_backup::joined_pauses;
-use crate::job_backup::managed::{Checked, Input, find_owned};
-use crate::job_backup::owners::{DEFAULT_OWNER, Owners};
-use crate::job_backup::plan::{Action, Step};
-use crate::job_backup::source::JobSource;
-use crate::job_backup::warnings;
+use crate::job_definitions::files::check::{self, Mistake};
+use crate::job_definitions::files::file::FileJob;
+use crate::job_definitions::files::joined_pauses;
+use crate::job_definitions::files::owners::{DEFAULT_OWNER, Owners};
+use crate::job_definitions::files::wanted::{Checked, Input, find_owned};
+use crate::job_definitions::files::warnings;
+use crate::job_definitions::plan::{Action, Step};
+use crate::job_definitions::source::JobSource;
 
 #[derive(Debug, Args)]
 pub struct JobFiles {

@@ -3,7 +3,7 @@
 //! 1. Record which jobs are going to be created.
 //! 2. Disable the pruned jobs, and wait for their runs.
 //! 3. Create the new jobs as disabled, and update the others.
-//! 4. [Commit](crate::job_backup::owners). A failure before this step is undone.
+//! 4. [Commit](crate::job_definitions::files::owners). A failure before this step is undone.
 //! 5. Delete the pruned jobs.
 //! 6. Enable the new jobs. This comes last, so a renamed job never runs under both names.
 
@@ -15,19 +15,19 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::backup_wait::wait_for_backup;
 use super::event;
-use super::leader::{Leader, MAX_SAVES, list_settled, note, report_rejected, report_waiting};
+use super::leader::{Leader, list_settled, note, report_rejected, report_waiting, save_until_settled};
 use super::pruned_runs::{self, Stopped};
 use super::record::Record;
 use crate::cli::exit::describe_error;
 use crate::common::text::list_names;
-use crate::job_backup::apply::Writer;
-use crate::job_backup::definition::JobSummary;
-use crate::job_backup::file::FileJob;
-use crate::job_backup::managed::{Checked, Input, RETIRED_NOTE, Wanted, find_owned};
-use crate::job_backup::owners::{Owned, Owners};
-use crate::job_backup::plan::{self, Action, Plan};
 use crate::job_backup::restore;
-use crate::job_backup::source::JobSource;
+use crate::job_definitions::apply::Writer;
+use crate::job_definitions::definition::JobSummary;
+use crate::job_definitions::files::file::FileJob;
+use crate::job_definitions::files::owners::{Owned, Owners};
+use crate::job_definitions::files::wanted::{Checked, Input, RETIRED_NOTE, Wanted, find_owned};
+use crate::job_definitions::plan::{self, Action, Plan};
+use crate::job_definitions::source::JobSource;
 
 const UNFINISHED: &str = "the apply is unfinished, and may have left jobs disabled; repeat it";
 
@@ -91,18 +91,15 @@ impl Transaction<'_> {
         if updated.is_empty() {
             return Ok(None);
         }
-        for _ in 1..MAX_SAVES {
-            let listed = list_settled(self.writer.dkron).await?;
-            let input = Input { existing: &listed, ..*input };
+        let save_again = async |listed: &JobSource| {
+            let input = Input { existing: listed, ..*input };
             let mut undone = input.plan(wanted).saves;
             for sequence in &mut undone {
                 sequence.retain(|step| step.action == Action::Update && updated.contains(&*step.job.name));
             }
-            if self.writer.apply(&undone, &wanted.source).await?.planned == 0 {
-                return Ok(Some(listed));
-            }
-        }
-        bail!("some jobs keep changing back; check whether another client saves them")
+            Ok(self.writer.apply(&undone, &wanted.source).await?.planned > 0)
+        };
+        Ok(Some(save_until_settled(self.writer.dkron, save_again).await?))
     }
 
     /// Deletes the pruned jobs. Returns the new list if there were any.

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use tokio::time::sleep;
 
-use super::backup::read_latest;
 use super::leader::Leader;
+use super::read::read_latest;
 use super::request::POLL_INTERVAL;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
-use crate::job_backup::source::JobSource;
+use crate::job_definitions::source::JobSource;
 use crate::job_runs::overview::response::BackupStatus;
 
 /// The sidecar saves a change within 10 s, unless it has many jobs or has just saved several times.

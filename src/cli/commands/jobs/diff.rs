@@ -9,9 +9,9 @@ use crate::cli::exit::Exit;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::names::DOMAIN;
 use crate::dkron::types::Job;
-use crate::job_backup::file::{self, Fields};
-use crate::job_backup::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD};
-use crate::job_backup::managed::Checked;
+use crate::job_definitions::files::file::{self, Fields};
+use crate::job_definitions::files::wanted::Checked;
+use crate::job_definitions::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD};
 use crate::job_runs::upcoming::{SHOWN_RUNS, Upcoming};
 use crate::job_runs::zones::Zones;
 

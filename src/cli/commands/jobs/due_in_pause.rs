@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::flag_place;
 use crate::common::text::{as_argument, count_of};
 use crate::dkron::types::Job;
-use crate::job_runs::maintenance::Pauses;
+use crate::job_runs::pause::Pauses;
 use crate::job_runs::requests::since_flag;
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::zones::Zones;

@@ -12,8 +12,8 @@ use super::leader::Leader;
 use crate::common::k8s::error::describe;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::text::{excerpt, list_names};
-use crate::job_backup::managed::Checked;
-use crate::job_backup::plan::Action;
+use crate::job_definitions::files::wanted::Checked;
+use crate::job_definitions::plan::Action;
 
 const MAX_MESSAGE_BYTES: usize = 1000;
 

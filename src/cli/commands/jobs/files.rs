@@ -12,9 +12,9 @@ use crate::common::diagnostics::JOB_FILE_INVALID;
 use crate::common::job_error::JobError;
 use crate::common::k8s::manifest;
 use crate::common::text::count_of;
-use crate::job_backup::check::Mistake;
-use crate::job_backup::file::{self, FileJob};
-use crate::job_backup::list::RUNTIME_FIELDS;
+use crate::job_definitions::files::check::Mistake;
+use crate::job_definitions::files::file::{self, FileJob};
+use crate::job_definitions::list::RUNTIME_FIELDS;
 
 const MAX_SHOWN_MISTAKES: usize = 30;
 

@@ -11,8 +11,8 @@ use hyper::{Method, Response};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 
-use super::backup::{LeaderJobs, read_from_leader};
 use super::lock::Lock;
+use super::read::{LeaderJobs, read_from_leader};
 use super::record::Record;
 use crate::cli::cluster::api_client::{ApiResult, PodProxy, list_in};
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
@@ -26,11 +26,11 @@ use crate::common::text::list_names;
 use crate::dkron::types::{Execution, Member};
 use crate::dkron::{Dkron, DkronError, DkronTransport};
 use crate::health::{PodSummary, RunSearch};
-use crate::job_backup::apply::{Applied, Distance, Progress, Writer};
-use crate::job_backup::definition::JobSummary;
-use crate::job_backup::pause::Mark;
 use crate::job_backup::restore::{self, Enabled, Target};
-use crate::job_backup::source::JobSource;
+use crate::job_definitions::apply::{Applied, Distance, Progress, Writer};
+use crate::job_definitions::definition::JobSummary;
+use crate::job_definitions::restore_mark::Mark;
+use crate::job_definitions::source::JobSource;
 use crate::job_runs::earlier_runs::{self, ForbidJob, Obstacle, Obstacles};
 
 /// When dkron starts a run, it reads the job and saves all of it again. That undoes a save which comes in between.
@@ -46,6 +46,21 @@ pub const MAX_SAVES: usize = 5;
 pub async fn list_settled(leader: &Leader<'_>) -> Result<JobSource, JobError> {
     tokio::time::sleep(OVERWRITE_WINDOW).await;
     restore::list(leader).await
+}
+
+/// After a save, calls `save_again` with a settled list, until that returns false because dkron has changed no job back.
+/// Returns the last list.
+pub async fn save_until_settled(
+    leader: &Leader<'_>,
+    save_again: impl AsyncFn(&JobSource) -> anyhow::Result<bool>,
+) -> anyhow::Result<JobSource> {
+    for _ in 0..MAX_SAVES {
+        let listed = list_settled(leader).await?;
+        if !save_again(&listed).await? {
+            return Ok(listed);
+        }
+    }
+    anyhow::bail!("some jobs keep changing back; check whether another client saves them")
 }
 
 /// A cluster's jobs and their owners, and the way to change them.
@@ -94,7 +109,7 @@ async fn open_session<T>(
     let cluster = cluster_name(&pod).unwrap_or_default().to_owned();
     let (read, record) = tokio::join!(read_from_leader(client, pod), Record::read(client, &cluster));
     let LeaderJobs { pod, jobs } = read?;
-    let defers_to_sidecar = jobs.paused.values().any(|mark| mark.is_held() || *mark == Mark::AwaitingRun);
+    let defers_to_sidecar = jobs.marks.values().any(|mark| mark.is_held() || *mark == Mark::AwaitingRun);
     let (dkron, progress) = (&Leader { defers_to_sidecar, ..Leader::new(client, &pod) }, &Progress::default());
     let writer = &Writer { dkron, distance: Distance::Remote, progress };
     with_progress(Count(progress), work(Session { writer, listed: JobSource::from_listing(jobs)?, record })).await

@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use kube::Client;
 
-use super::control::{describe, ensure_valid_name, not_found, read_job};
+use super::named_job::{describe, ensure_valid_name, not_found, read_job};
 use super::{place, wait};
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::find_leader_pod;

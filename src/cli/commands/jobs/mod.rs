@@ -3,14 +3,13 @@
 mod all_clusters;
 mod apply;
 mod apply_steps;
-mod backup;
 mod backup_wait;
-mod control;
 mod describe;
 mod diff;
 mod dismiss;
 mod due_in_pause;
 mod event;
+mod export;
 mod files;
 mod interrupts;
 pub(super) mod leader;
@@ -18,15 +17,18 @@ mod list;
 mod lock;
 mod logs;
 mod missed;
+mod named_job;
 mod node_pod;
 mod pause;
 mod pruned_runs;
+mod read;
 mod record;
 mod request;
 mod restore;
 mod run;
 mod run_in_turn;
 mod run_missed;
+mod start;
 mod stop;
 mod unblock;
 mod validate;
@@ -50,7 +52,7 @@ use crate::common::config::options::parse_duration;
 use crate::job_backup::store::Version;
 use all_clusters::AllClusters;
 use apply::{Apply, JobFiles};
-use backup::ExportFormat;
+use export::ExportFormat;
 use logs::Logs;
 use pause::PauseTarget;
 use record::parse_owner;
@@ -248,7 +250,7 @@ impl Jobs {
                 return self.cluster.with_client(async |client| Box::pin(stop.run(&client)).await);
             }
             JobsCommand::Export { set, copy, owner, output } => {
-                backup::export(&self.cluster, set.as_deref(), *copy, owner.as_deref(), *output)?;
+                export::export(&self.cluster, set.as_deref(), *copy, owner.as_deref(), *output)?;
             }
             JobsCommand::Logs(logs) => self.cluster.with_client(async |client| Box::pin(logs.run(&client)).await)?,
             JobsCommand::Validate(validate) => validate.run()?,

@@ -1,4 +1,4 @@
-//! `dkron-ha jobs pause` and `dkron-ha jobs resume`: begin and end a [maintenance window](crate::job_runs::maintenance).
+//! `dkron-ha jobs pause` and `dkron-ha jobs resume`: begin and end a [maintenance window](crate::job_runs::pause).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::backup_wait::wait_for_backup;
 use super::due_in_pause::DueInPause;
-use super::leader::{Leader, MAX_SAVES, RUN_DELAY, Session, change_jobs, list_settled, note};
+use super::leader::{Leader, RUN_DELAY, Session, change_jobs, note, save_until_settled};
 use super::record::{Record, parse_owner};
 use super::request::annotate;
 use super::{place, zones};
@@ -26,12 +26,12 @@ use crate::common::names::annotation;
 use crate::common::text::{count_of, excerpt, list_names};
 use crate::dkron::Dkron;
 use crate::dkron::types::Job;
-use crate::job_backup::apply::Writer;
-use crate::job_backup::definition::JobSummary;
-use crate::job_backup::pause::Mark;
-use crate::job_backup::plan;
-use crate::job_backup::source::JobSource;
-use crate::job_runs::maintenance::{self, MAX_REASON_BYTES, Pause, PausedGroup, Pauses, Scope, Selection};
+use crate::job_definitions::apply::Writer;
+use crate::job_definitions::definition::JobSummary;
+use crate::job_definitions::plan;
+use crate::job_definitions::restore_mark::Mark;
+use crate::job_definitions::source::JobSource;
+use crate::job_runs::pause::{self, MAX_REASON_BYTES, Pause, PausedGroup, Pauses, Scope, Selection};
 use crate::job_runs::zones::Zones;
 
 #[derive(Debug, Args)]
@@ -68,7 +68,7 @@ impl PauseTarget {
                 selected.iter().copied().filter(is_due).partition(|job| allows_pause(job));
             let jobs = read_definitions(&listed, &pausable)?;
             let mut pauses = pauses_of(&jobs);
-            maintenance::begin(&mut pauses, &pause);
+            pause::begin(&mut pauses, &pause);
             let saved = save(writer, &listed, &pauses).await?;
             report_changed_jobs(client, &writer.dkron.pod).await;
             let count = count_of(saved.len(), "job");
@@ -115,7 +115,7 @@ impl PauseTarget {
         jobs.retain(|job| selected.contains(&job.name) || (self.owner.is_some() && has_own_pause(job)));
         let before = pauses_of(&jobs);
         let mut after = before.clone();
-        maintenance::end(&mut after, &scope, self.reason().as_deref());
+        pause::end(&mut after, &scope, self.reason().as_deref());
         let is_changed = |(name, pauses): &(&str, Option<Pauses>)| pauses.is_none() || before[name] != *pauses;
         let changed: Selection<'_> = after.clone().into_iter().filter(is_changed).collect();
         let (saved, local) =
@@ -238,19 +238,21 @@ async fn save(
     };
     let is_selected = |job: &&JobSummary| pauses.contains_key(&*job.name);
     save(listed, listed.jobs.iter().filter(is_selected).collect()).await.context(advice)?;
-    let mut found = BTreeMap::new();
-    for saves in (1..).take_while(|_| !pauses.is_empty()) {
-        let current = list_settled(writer.dkron).await.context(advice)?;
-        found = find_pauses(&current, pauses)?;
+    let save_again = async |current: &JobSource| {
+        let found = find_pauses(current, pauses)?;
         // A job that its owner has disabled meanwhile stays as it is.
         let differs =
             |job: &&JobSummary| (job.has_pause || !job.disabled) && found.get(&job.name) != pauses[&*job.name].as_ref();
         let left: Vec<_> = current.jobs.iter().filter(is_selected).filter(differs).collect();
         if left.is_empty() {
-            break;
+            return Ok(false);
         }
-        ensure!(saves < MAX_SAVES, advice);
-        save(&current, left).await.context(advice)?;
+        save(current, left).await?;
+        Ok(true)
+    };
+    let mut found = BTreeMap::new();
+    if !pauses.is_empty() {
+        found = find_pauses(&save_until_settled(writer.dkron, save_again).await.context(advice)?, pauses)?;
     }
     // A new leader's scheduler ignores what is saved before it starts.
     let is_running = Dkron(writer.dkron).is_scheduler_running().await.context(advice)?;

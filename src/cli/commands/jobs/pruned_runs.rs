@@ -12,12 +12,12 @@ use super::leader::{Leader, MAX_SAVES, RUN_DELAY, list_settled, note, report_rej
 use super::zones;
 use crate::common::text::list_names;
 use crate::dkron::types::Job;
-use crate::job_backup::apply::Writer;
-use crate::job_backup::definition::JobSummary;
-use crate::job_backup::managed::Checked;
-use crate::job_backup::pause::Mark;
-use crate::job_backup::plan::{self, Action};
-use crate::job_backup::source::JobSource;
+use crate::job_definitions::apply::Writer;
+use crate::job_definitions::definition::JobSummary;
+use crate::job_definitions::files::wanted::Checked;
+use crate::job_definitions::plan::{self, Action};
+use crate::job_definitions::restore_mark::Mark;
+use crate::job_definitions::source::JobSource;
 use crate::job_runs::schedule::Schedule;
 use crate::job_runs::zones::Zones;
 

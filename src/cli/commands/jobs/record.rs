@@ -1,4 +1,4 @@
-//! Reads and writes the [record of the owners](crate::job_backup::owners) in its ConfigMap.
+//! Reads and writes the [record of the owners](crate::job_definitions::files::owners) in its ConfigMap.
 
 use anyhow::{Context as _, bail, ensure};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -7,7 +7,7 @@ use kube::{Api, Client};
 
 use crate::common::names::object::APPLIED_JOBS_CONFIG_MAP;
 use crate::common::text::list_names;
-use crate::job_backup::owners::{Owned, Owners};
+use crate::job_definitions::files::owners::{Owned, Owners};
 
 /// The clusters of a namespace share the ConfigMap, so a write can conflict with that of another cluster.
 const MAX_ATTEMPTS: usize = 10;

@@ -12,13 +12,13 @@ use super::leader::{Session, change_jobs, note, report_rejected, report_waiting}
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::text::{count_of, list_names};
-use crate::job_backup::check::check_keys;
-use crate::job_backup::definition::JobSummary;
-use crate::job_backup::file::{self, FileJob};
-use crate::job_backup::managed::{RETIRED_NOTE, find_retired};
-use crate::job_backup::pause::Mark;
-use crate::job_backup::plan::{self, Origin, Rejected};
 use crate::job_backup::restore::{self, Created, ManualRestore};
+use crate::job_definitions::definition::JobSummary;
+use crate::job_definitions::files::check::check_keys;
+use crate::job_definitions::files::file::{self, FileJob};
+use crate::job_definitions::files::wanted::{RETIRED_NOTE, find_retired};
+use crate::job_definitions::plan::{self, Origin, Rejected};
+use crate::job_definitions::restore_mark::Mark;
 
 pub async fn from_files(
     client: &Client,

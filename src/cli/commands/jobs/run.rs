@@ -10,7 +10,7 @@ use kube::Client;
 
 use super::leader::Leader;
 use super::run_missed::RunMissed;
-use super::{control, parse_period, wait};
+use super::{parse_period, start, wait};
 use crate::cli::cluster::api_client::list_servers;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::exit::Exit;
@@ -66,7 +66,7 @@ impl RunArgs {
     }
 
     async fn run_job(&self, client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<Exit> {
-        let start = with_progress("Starting the job", control::run(client, set, name, self.force)).await?;
+        let start = with_progress("Starting the job", start::run(client, set, name, self.force)).await?;
         if !self.wait {
             writeln!(io::stdout(), "{}", start.message)?;
             return Ok(Exit::Success);

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::control::{describe, ensure_valid_name, not_found};
+use super::named_job::{describe, ensure_valid_name, not_found};
 use super::request::POLL_INTERVAL;
 use super::{node_pod, place};
 use crate::cli::cluster::api_client::{PodProxy, exec};

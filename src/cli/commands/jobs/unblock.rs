@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use tokio::time::{sleep, timeout};
 
-use super::control::{describe, read_job, require_status};
 use super::leader::Leader;
+use super::named_job::{describe, read_job, require_status};
 use super::request::{POLL_INTERVAL, annotate};
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
@@ -22,8 +22,8 @@ use crate::common::names::{annotation, injected};
 use crate::common::text::count_of;
 use crate::dkron::types::{Execution, Job, Work};
 use crate::dkron::{Dkron, Written};
-use crate::job_backup::pause::{self, Mark};
 use crate::job_backup::restore::Target as _;
+use crate::job_definitions::restore_mark::{self, Mark};
 use crate::job_runs::earlier_runs::{ForbidJob, Obstacle};
 use crate::job_runs::overview::response::{JobsStatus, SchedulerState, UnblockRequest};
 
@@ -148,8 +148,8 @@ async fn remove_mark(client: &Client, pod: &Pod, job: &Job, mark: Mark, force: b
         bail!(JobError::new(RUN_IN_PROGRESS, detail));
     }
     let current = Dkron(&leader).job_json(name).await?;
-    if let Some(current) = current.filter(|current| pause::find_mark(current) == Some(mark)) {
-        let enabled = pause::set_mark(&current, None, Job::from_definition(&current)?.is_paused())?;
+    if let Some(current) = current.filter(|current| restore_mark::find_mark(current) == Some(mark)) {
+        let enabled = restore_mark::set_mark(&current, None, Job::from_definition(&current)?.is_paused())?;
         if let Written::Rejected { reason } = Dkron(&leader).write_job(enabled).await? {
             bail!("dkron has refused to enable {name}: {}", printable(&reason));
         }

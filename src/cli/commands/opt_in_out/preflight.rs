@@ -32,8 +32,8 @@ use crate::common::text::list_names;
 use crate::dkron::Dkron;
 use crate::injection::KnownCluster;
 use crate::injection::uninject::uses_leader_last;
-use crate::job_backup::source::JobSource;
 use crate::job_backup::store::{self, Version};
+use crate::job_definitions::source::JobSource;
 
 pub const UNFINISHED_ROLLOUT: &str = "a rollout is unfinished, so the new pods would also get another template";
 

@@ -15,7 +15,10 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::steps::{Node, Replacement};
+use crate::common::names::annotation::LEASE_PREFIXES;
 use crate::common::names::object::{JOB_BACKUP_SECRET, MISSED_RUNS_CONFIG_MAP, SAVED_JOBS_PREFIX, SCHEDULER_LEASE};
+use crate::job_backup::store;
+use crate::job_runs::report::Stored;
 
 const JOBS_KEY: &str = "jobs.json.gz";
 const POD_KEY: &str = "pod-uid";
@@ -81,11 +84,13 @@ pub async fn delete(client: &Client, set: &str) -> anyhow::Result<()> {
 /// Without a sidecar, the backup no longer follows the jobs, and the time since the last heartbeat is no outage. After a
 /// later opt-in, the sidecar would restore old jobs, and catch up runs that have taken place.
 pub async fn forget(client: &Client, name: &str) -> anyhow::Result<()> {
-    let (backup, report, heartbeat) = (format!("{name}_"), format!("{name}.v"), format!("/{name}"));
+    let is_backup = |key: &str| store::is_key_of(key, name);
+    let is_report = |key: &str| Stored::cluster_of(key) == Some(name);
+    let is_heartbeat = |key: &str| LEASE_PREFIXES.iter().any(|prefix| key.strip_prefix(prefix) == Some(name));
     tokio::try_join!(
-        remove_keys::<Secret>(client, JOB_BACKUP_SECRET, &["data"], |key| key.starts_with(&backup)),
-        remove_keys::<ConfigMap>(client, MISSED_RUNS_CONFIG_MAP, &["binaryData"], |key| key.starts_with(&report)),
-        remove_keys::<Lease>(client, SCHEDULER_LEASE, &["metadata", "annotations"], |key| key.ends_with(&heartbeat)),
+        remove_keys::<Secret>(client, JOB_BACKUP_SECRET, &["data"], is_backup),
+        remove_keys::<ConfigMap>(client, MISSED_RUNS_CONFIG_MAP, &["binaryData"], is_report),
+        remove_keys::<Lease>(client, SCHEDULER_LEASE, &["metadata", "annotations"], is_heartbeat),
     )
     .context("cannot remove the records of an earlier opt-in")
     .map(drop)

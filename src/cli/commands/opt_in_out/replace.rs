@@ -21,11 +21,11 @@ use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::text::{count_of, list_names};
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
-use crate::job_backup::apply::{Distance, Progress, Writer};
-use crate::job_backup::one_off::Unobserved;
-use crate::job_backup::plan::Origin;
 use crate::job_backup::restore;
-use crate::job_backup::source::JobSource;
+use crate::job_definitions::apply::{Distance, Progress, Writer};
+use crate::job_definitions::one_off::Unobserved;
+use crate::job_definitions::plan::Origin;
+use crate::job_definitions::source::JobSource;
 use crate::job_runs::schedule::every_period;
 
 /// For this long after a pod has stopped, runs can be sent to it, or the cluster can be without a scheduler.

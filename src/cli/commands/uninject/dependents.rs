@@ -11,7 +11,7 @@ use crate::common::text::list_names;
 use crate::dkron::Dkron;
 use crate::dkron::types::Job;
 use crate::injection::KnownCluster;
-use crate::job_backup::pause::Mark;
+use crate::job_definitions::restore_mark::Mark;
 
 /// Returns an objection if dkron-ha has disabled jobs. Without the sidecar, nothing would enable them or remind of them.
 pub async fn find_disabled_jobs(client: &Client, server: &Pod) -> anyhow::Result<Option<String>> {

@@ -23,7 +23,7 @@ use crate::job_runs::overview::response::AuditStatus;
 use crate::job_runs::report::{DISPATCH_DELAY, Heartbeat, Progress, SchedulerStart};
 use crate::job_runs::requests::Request;
 use crate::sidecar::leader::context::{Context, MONITORING};
-use crate::sidecar::leader::paused_jobs;
+use crate::sidecar::leader::marked_jobs;
 
 /// This many steps in a row may fail before that is reported. dkron cannot list its runs for
 /// some seconds after a server has died, and the clusters of a namespace can write the ConfigMap at the same time.
@@ -216,7 +216,7 @@ impl Steps<'_> {
         dispatch_limit: SignedDuration,
     ) -> Observed<'a> {
         let mut unfinished = self.term.unfinished.borrow().clone();
-        unfinished.waiting.extend(jobs.into_iter().flat_map(paused_jobs::waiting_jobs));
+        unfinished.waiting.extend(jobs.into_iter().flat_map(marked_jobs::waiting_jobs));
         Observed {
             jobs,
             requests: requests.iter().filter(|request| request.is_valid_at(Timestamp::now())).cloned().collect(),

@@ -15,7 +15,7 @@ use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::types::{Execution, Member, Work};
 use crate::dkron::{DkronError, Written, grpc};
-use crate::job_backup::pause::{self, Mark};
+use crate::job_definitions::restore_mark::{self, Mark};
 use crate::job_runs::Jobs;
 use crate::job_runs::activity::Unfinished;
 use crate::job_runs::overview::response::{BlockedJob, UnblockRequest};
@@ -169,7 +169,9 @@ impl<'a> Unblocker<'a> {
         // dkron would forward the write to the next leader, whose scheduler ignores what is saved before it starts.
         self.context.confirm_leadership().await?;
         let Some(current) = self.context.dkron().job_json(job).await? else { return Ok(()) };
-        let Some(changed) = pause::set_wait(&current, mark).map_err(|_| failed("it has an unexpected format"))? else {
+        let Some(changed) =
+            restore_mark::set_wait(&current, mark).map_err(|_| failed("it has an unexpected format"))?
+        else {
             return Ok(());
         };
         let written = self.context.dkron().write_job(changed).await.map_err(|error| failed(&error.to_string()))?;

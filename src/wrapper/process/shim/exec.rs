@@ -1,4 +1,5 @@
-//! The shim process, which ends by replacing itself with dkron.
+//! The shim, which a start script executes under the name `dkron`. It finds the real dkron, asks the wrapper when and
+//! with which changes that may start, and then replaces itself with it.
 
 use std::convert::Infallible;
 use std::env::{var, var_os};
@@ -40,13 +41,20 @@ fn try_exec_dkron(argv: Vec<OsString>) -> Result<Infallible, FatalError> {
         changes = instruction.changes;
     }
     let mut command = start.apply(&changes, &start.command());
-    let is_relayed = |log: String| var(PIPES_ENV_VAR).is_ok_and(|pipes| pipes.split(' ').any(|pipe| pipe == log));
-    if changes != Changes::None && pipe_id(std::io::stderr()).is_some_and(is_relayed) {
+    if changes != Changes::None && is_log_relayed() {
         start.raise_log_level(&mut command);
     }
     command.unset_env.extend([LAUNCH_ENV_VAR, PIPES_ENV_VAR].map(str::to_owned));
-    command.set_env.extend(search_path.as_deref().and_then(OsStr::to_str).map(|path| ("PATH".into(), path.into())));
+    if let Some(path) = search_path.as_deref().and_then(OsStr::to_str) {
+        command.set_env.push(("PATH".into(), path.into()));
+    }
     Err(child::exec(&program, &command).into())
+}
+
+/// Whether standard error is one of the wrapper's pipes, and not a file or a filter of the script.
+fn is_log_relayed() -> bool {
+    let (Some(own_pipe), Ok(wrappers_pipes)) = (pipe_id(std::io::stderr()), var(PIPES_ENV_VAR)) else { return false };
+    wrappers_pipes.split(' ').any(|pipe| pipe == own_pipe)
 }
 
 /// Returns `None` if the wrapper does not expect this start of dkron.
@@ -64,13 +72,22 @@ fn get_instruction(start: &DkronStart, program: &Path) -> Result<Option<Instruct
 fn keep_identity(start: DkronStart, instruction: &Instruction) -> DkronStart {
     let config = start.effective_config();
     let mut flags = Vec::new();
-    if let Some(name) = instruction.node_name.as_ref().filter(|_| config.node_name != instruction.node_name) {
+    if let Some(name) = &instruction.node_name
+        && config.node_name != instruction.node_name
+    {
         flags.push(format!("--{}={name}", flag::NODE_NAME));
     }
-    if let Some(path) = instruction.data_dir.as_ref().filter(|_| config.data_dir != instruction.data_dir) {
+    if let Some(path) = &instruction.data_dir
+        && config.data_dir != instruction.data_dir
+    {
         flags.push(format!("--{}={}", flag::DATA_DIR, path.display()));
     }
+    if flags.is_empty() {
+        return start;
+    }
     // dkron uses the last value of a repeated flag.
-    let argv = start.command().replace_flags(&[], &flags).filter(|_| !flags.is_empty());
-    argv.map_or(start, DkronStart::read_here)
+    match start.command().replace_flags(&[], &flags) {
+        Some(argv) => DkronStart::read_here(argv),
+        None => start,
+    }
 }

@@ -211,7 +211,7 @@ fn without_desired_state_learns_of_new_peers_from_their_polls() {
 
 /// A harness for server 0, which has had no leader for 11 s after a stopped cluster of `voters` was scaled down.
 fn scaled_while_stopped(voters: &[u32], replicas: u32) -> Harness {
-    let mut harness = Harness::new(0, 3, Some(marker(voters)));
+    let mut harness = Harness::new(0, 3, Some(Marker { complete: true, ..marker(voters) }));
     harness.set_desired(replicas, &[0]);
     harness.raft = servers(voters);
     assert!(harness.launch_after(500).is_some());

@@ -1,6 +1,6 @@
 //! Works out how the user configured dkron, and builds the arguments and environment that the wrapper starts it with.
 //!
-//! This module does no I/O.
+//! Does no I/O.
 //!
 //! | module | purpose |
 //! | --- | --- |

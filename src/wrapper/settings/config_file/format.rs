@@ -1,4 +1,4 @@
-//! Detects the format of a configuration file from its extension, as dkron does, and parses the file.
+//! Detects the format of a configuration file from its extension, as dkron does, and parses the file. Does no I/O.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
 //! Inserts a setting into the text of dkron's configuration file, and preserves every byte of the original.
+//! Does no I/O.
 
 use serde_json::{Map, Value};
 

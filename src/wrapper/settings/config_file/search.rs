@@ -1,4 +1,4 @@
-//! Reproduces dkron's search for its configuration file. The caller checks which files exist, so this does no I/O.
+//! Reproduces dkron's search for its configuration file. The caller checks which files exist. Does no I/O.
 
 use std::path::{Path, PathBuf};
 

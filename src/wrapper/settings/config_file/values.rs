@@ -1,4 +1,5 @@
 //! The top-level settings of dkron's configuration file. Only scalars and lists of scalars are represented.
+//! Does no I/O.
 
 use serde_json::{Map, Value as Json};
 

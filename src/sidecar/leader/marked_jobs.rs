@@ -10,9 +10,10 @@ use crate::common::diagnostics::{COMMAND_UNFINISHED, RESTORE_AWAITS_NODE, RESTOR
 use crate::common::job_error::JobError;
 use crate::common::text::Names;
 use crate::dkron::types::Job;
-use crate::job_backup::apply::{Distance, Progress, Writer};
-use crate::job_backup::pause::Mark;
-use crate::job_backup::{plan, restore};
+use crate::job_backup::restore;
+use crate::job_definitions::apply::{Distance, Progress, Writer};
+use crate::job_definitions::plan;
+use crate::job_definitions::restore_mark::Mark;
 use crate::job_runs::Jobs;
 use crate::job_runs::earlier_runs::{self, Obstacle};
 
@@ -26,7 +27,7 @@ struct Witness {
 }
 
 #[derive(Default)]
-pub(super) struct PausedJobs {
+pub(super) struct MarkedJobs {
     held: Names,
     unfinished: Names,
     witness: Option<Witness>,
@@ -41,7 +42,7 @@ fn is_removed_by_sidecar(mark: Mark) -> bool {
     matches!(mark, Mark::AwaitingRun | Mark::Overridden)
 }
 
-impl PausedJobs {
+impl MarkedJobs {
     pub fn record(&mut self, jobs: &[Job]) {
         self.held = jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_held)).map(|job| &*job.name).collect();
         let unfinished = || jobs.iter().filter(|job| job.disabled && Mark::of(job).is_some_and(Mark::is_from_command));

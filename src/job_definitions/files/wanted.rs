@@ -6,13 +6,13 @@ use std::ops::Bound;
 use k8s_openapi::jiff::Timestamp;
 
 use super::check::{self, Mistake};
-use super::definition::JobSummary;
 use super::file::{self, Fields, FileJob};
 use super::owners::{Owned, Owners};
-use super::pause::Mark;
-use super::plan::{self, Goal, Origin, Plan, Rejected, Scope};
-use super::source::JobSource;
 use crate::common::job_error::JobError;
+use crate::job_definitions::definition::JobSummary;
+use crate::job_definitions::plan::{self, Goal, Origin, Plan, Rejected, Scope};
+use crate::job_definitions::restore_mark::Mark;
+use crate::job_definitions::source::JobSource;
 
 #[derive(Clone, Copy)]
 pub struct Input<'a> {
@@ -231,5 +231,37 @@ impl JobSource {
             Ok((&*job.name, fields.map_err(|_| JobError::transient("a job is not a JSON object"))?))
         };
         jobs.map(read).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Applies a file with only the job `report-12` to a cluster in which the owner also has `report-1` and `old`.
+    fn apply(prunes: bool) -> Wanted {
+        let jobs = ["report-1", "report-12", "old", "foreign"].map(|name| json!({"name": name}));
+        let existing = JobSource::from_json(serde_json::to_vec(&jobs).unwrap()).unwrap();
+        let owned = Owned { jobs: ["report-1", "report-12", "old"].map(String::from).into(), ..Owned::default() };
+        let files = file::parse("a.yaml", "name: report-12").unwrap();
+        Input { files: &files, existing: &existing, owned: &owned, prunes, now: Timestamp::UNIX_EPOCH }
+            .wanted()
+            .unwrap()
+    }
+
+    #[test]
+    fn prunes_only_the_owners_jobs_and_only_on_request() {
+        assert_eq!(Vec::from_iter(apply(true).pruned), ["old", "report-1"]);
+        assert!(apply(false).pruned.is_empty());
+    }
+
+    #[test]
+    fn a_job_whose_deletion_would_erase_anothers_history_is_only_disabled() {
+        let wanted = apply(true);
+        assert_eq!(wanted.retired, [("report-1".into(), "report-12".into())].into());
+        assert!(wanted.jobs.iter().any(|job| &*job.name == "report-1" && job.disabled));
+        assert!(wanted.jobs.iter().all(|job| &*job.name != "old"));
     }
 }

@@ -12,15 +12,15 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
 use super::definition;
-use super::pause::{self, Mark};
 use super::plan::{Action, Phase, Rejected, Step};
+use super::restore_mark::{self, Mark};
 use super::source::{Definitions, JobSource};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::text::list_names;
 use crate::dkron::types::Job;
 use crate::dkron::{Dkron, DkronTransport, TOO_LARGE, Written};
-use crate::job_runs::maintenance::Pauses;
+use crate::job_runs::pause::Pauses;
 
 /// dkron saves the jobs of an upload one after the other, and none if one is invalid. So there are several small ones.
 const JOBS_PER_UPLOAD: usize = 50;
@@ -188,24 +188,27 @@ impl<T: DkronTransport> Writer<'_, T> {
             (Action::Update, Some(current)) => match Pauses::of(&read(&current)?).filter(|_| !job.disabled) {
                 Some(pauses) => {
                     let mark = step.mark.filter(|mark| mark.allows_pause());
-                    pause::set_mark(&body, mark, true).and_then(|body| pause::set_pauses(&body, Some(&pauses)))
+                    restore_mark::set_mark(&body, mark, true)
+                        .and_then(|body| restore_mark::set_pauses(&body, Some(&pauses)))
                 }
                 None => Ok(body),
             },
             (Action::Pause(pauses), Some(current)) => match read(&current)? {
                 now if now.is_switched_off() && !Mark::of(&now).is_some_and(Mark::allows_pause) => return Ok(None),
-                _ => pause::set_pauses(&current, Some(pauses)),
+                _ => restore_mark::set_pauses(&current, Some(pauses)),
             },
             (Action::Resume, Some(current)) => match read(&current)? {
-                now if now.pause().is_some() && now.disabled == job.disabled => pause::set_pauses(&current, None),
+                now if now.pause().is_some() && now.disabled == job.disabled => {
+                    restore_mark::set_pauses(&current, None)
+                }
                 _ => return Ok(None),
             },
-            (Action::Delete, Some(current)) if pause::find_mark(&current) == job.mark => {
+            (Action::Delete, Some(current)) if restore_mark::find_mark(&current) == job.mark => {
                 return Ok(Some(dkron.delete_job(&job.name).await?));
             }
             // This edits the job as dkron has it now, so a client's changes to a paused job are preserved.
-            (Action::ChangeMark, Some(current)) if pause::find_mark(&current) == job.mark => {
-                pause::set_mark(&current, step.mark, job.disabled)
+            (Action::ChangeMark, Some(current)) if restore_mark::find_mark(&current) == job.mark => {
+                restore_mark::set_mark(&current, step.mark, job.disabled)
             }
             _ => return Ok(None),
         };

@@ -11,7 +11,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::JobFields;
-use super::pause::{self, Mark};
+use super::restore_mark::{self, Mark};
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 
@@ -41,13 +41,13 @@ pub struct JobList {
     pub names: BTreeSet<String>,
     /// The jobs that a restore has paused. `compressed` has them as they will be once they are enabled, except for
     /// those whose mark is [backed up](Mark::is_backed_up).
-    pub paused: BTreeMap<String, Mark>,
+    pub marks: BTreeMap<String, Mark>,
 }
 
 impl JobList {
     /// Whether any job is paused with `mark`.
     pub fn has_mark(&self, mark: Mark) -> bool {
-        self.paused.values().any(|paused| *paused == mark)
+        self.marks.values().any(|other| *other == mark)
     }
 }
 
@@ -55,7 +55,7 @@ impl JobList {
 pub struct JobListBuilder {
     encoder: GzEncoder<Vec<u8>>,
     names: BTreeSet<String>,
-    paused: BTreeMap<String, Mark>,
+    marks: BTreeMap<String, Mark>,
     remaining_bytes: usize,
 }
 
@@ -63,7 +63,7 @@ impl JobListBuilder {
     /// Starts a list of at most `max_json_bytes` before compression.
     pub fn new(max_json_bytes: usize) -> Self {
         let encoder = GzEncoder::new(Vec::new(), Compression::default());
-        Self { encoder, names: BTreeSet::new(), paused: BTreeMap::new(), remaining_bytes: max_json_bytes }
+        Self { encoder, names: BTreeSet::new(), marks: BTreeMap::new(), remaining_bytes: max_json_bytes }
     }
 
     /// Adds a job, unless the list already has one with the same name. Returns whether the job was added.
@@ -75,10 +75,10 @@ impl JobListBuilder {
     }
 
     /// Like [`Self::add`], but also records in the job when it was added to the `kept` list.
-    pub(super) fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, JobError> {
+    pub(crate) fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, JobError> {
         let invalid_job = || JobError::transient("dkron's job list contains an item that is not a valid job");
-        let mark = pause::find_mark(job.get());
-        let enabled = mark.filter(|mark| !mark.is_backed_up()).map(|_| pause::set_mark(job.get(), None, false));
+        let mark = restore_mark::find_mark(job.get());
+        let enabled = mark.filter(|mark| !mark.is_backed_up()).map(|_| restore_mark::set_mark(job.get(), None, false));
         let enabled = enabled.transpose().map_err(|_| invalid_job())?;
         let kept_at = kept_at.map(|time| to_raw_value(&time)).transpose().map_err(|_| invalid_job())?;
         let mut fields: JobFields<'_> =
@@ -86,7 +86,7 @@ impl JobListBuilder {
         let name: String =
             fields.get("name").and_then(|name| serde_json::from_str(name.get()).ok()).ok_or_else(invalid_job)?;
         let mut line = if self.names.is_empty() { b"[\n" } else { b",\n" }.to_vec();
-        self.paused.extend(mark.map(|mark| (name.clone(), mark)));
+        self.marks.extend(mark.map(|mark| (name.clone(), mark)));
         if !self.names.insert(name) {
             return Ok(false);
         }
@@ -107,7 +107,7 @@ impl JobListBuilder {
     pub fn finish(mut self) -> Result<JobList, JobError> {
         self.write(if self.names.is_empty() { b"[]\n" } else { b"\n]\n" })?;
         let compressed = self.encoder.finish().map_err(|error| compression_error(&error))?;
-        Ok(JobList { compressed, names: self.names, paused: self.paused })
+        Ok(JobList { compressed, names: self.names, marks: self.marks })
     }
 
     fn write(&mut self, json: &[u8]) -> Result<(), JobError> {
@@ -145,7 +145,7 @@ pub fn decompress(compressed: &[u8], max_json_bytes: usize) -> Result<Vec<u8>, J
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use serde_json::value::to_raw_value;
     use serde_json::{Value, json};
 
@@ -185,7 +185,7 @@ pub(super) mod tests {
     fn stores_a_paused_job_as_it_will_be_after_the_restore() {
         let list = job_list(&[json!({"name": "a", "disabled": true, "metadata": {"dkron-ha.io/restore": "manual"}})]);
         assert_eq!(to_json(&list), json!([{"name": "a", "disabled": false}]));
-        assert_eq!(list.paused, [("a".into(), Mark::Manual)].into());
+        assert_eq!(list.marks, [("a".into(), Mark::Manual)].into());
     }
 
     #[test]

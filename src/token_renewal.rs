@@ -21,9 +21,9 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::limited_list::named;
 use crate::common::k8s::cache::Cache;
 use crate::common::k8s::error::describe;
+use crate::common::k8s::list::named;
 use crate::common::k8s::request::within;
 use crate::common::k8s::token::Claims;
 use crate::common::k8s::watch::watch_forever;

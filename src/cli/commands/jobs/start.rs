@@ -5,23 +5,22 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use hyper::StatusCode;
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::missed;
+use super::named_job::{describe, read_job, require_status};
 use super::request::{POLL_INTERVAL, Posted, wait_until_checked};
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
-use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::exit::describe_error;
 use crate::cli::terminal::text_wrap::printable;
-use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS, RUNS_NOT_CHECKED};
+use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS};
 use crate::common::job_error::JobError;
 use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
-use crate::job_backup::pause::Mark;
+use crate::job_definitions::restore_mark::Mark;
 use crate::job_runs::activity::{Activity, Overlap};
 use crate::job_runs::overview::response::JobsStatus;
 use crate::job_runs::requests::Action;
@@ -126,29 +125,4 @@ async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> a
         };
         bail!(JobError::new(JOB_NOT_AVAILABLE, format!("{name}: {detail}")));
     }
-}
-
-pub(super) async fn require_status(client: &Client, pod: &Pod) -> Result<JobsStatus, JobError> {
-    let advice = "only it can tell whether the job is running; pass --force if you know that it is not";
-    fetch_jobs_status(client, pod).await.map_err(|error| JobError::new(RUNS_NOT_CHECKED, format!("{error}; {advice}")))
-}
-
-pub(super) async fn read_job(client: &Client, dkron: &Dkron<'_, PodProxy<'_>>, name: &str) -> anyhow::Result<Job> {
-    ensure_valid_name(client, name)?;
-    if_found(dkron.job(name).await)?.ok_or_else(|| not_found(client, name).into())
-}
-
-/// dkron allows no other characters in a name. Checking them also keeps `..` out of a URL.
-pub(super) fn ensure_valid_name(client: &Client, name: &str) -> Result<(), JobError> {
-    let is_valid = !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter));
-    if is_valid { Ok(()) } else { Err(not_found(client, name)) }
-}
-
-pub(super) fn not_found(client: &Client, name: &str) -> JobError {
-    let list = format!("dkron-ha jobs list -n {}", client.default_namespace());
-    JobError::new(JOB_NOT_AVAILABLE, format!("no job is named {name:?}; see `{list}`"))
-}
-
-pub(super) fn describe(execution: &Execution) -> String {
-    format!("the run that started on {} at {:.0}", printable(&execution.node_name), execution.started_at)
 }

@@ -12,7 +12,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::JobFields;
 use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD};
-use super::pause::{self, Mark};
+use super::restore_mark::{self, Mark, is_disabled_by_user};
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY};
 use crate::job_runs::schedule::{Schedule, is_one_off};
 use crate::job_runs::zones::Zones;
@@ -33,7 +33,7 @@ pub struct JobSummary {
     /// Whether the job is disabled once its mark has been removed.
     pub disabled: bool,
     pub mark: Option<Mark>,
-    /// Whether the job's metadata has a [pause](crate::job_runs::maintenance). The job is only paused if it is disabled too.
+    /// Whether the job's metadata has a [pause](crate::job_runs::pause). The job is only paused if it is disabled too.
     pub has_pause: bool,
     pub ephemeral: bool,
     pub forbids_overlap: bool,
@@ -142,9 +142,9 @@ pub fn summarize(index: usize, job: &RawValue) -> Option<JobSummary> {
     };
     let mark = settings.metadata.remove(RESTORE_MARK_KEY).and_then(|text| Mark::parse(&text?, settings.disabled));
     let has_pause = settings.metadata.remove(PAUSE_KEY).is_some();
-    settings.disabled &= mark.is_none_or(|mark| mark == Mark::HeldDisabled || (has_pause && mark.allows_pause()));
-    let disabled = settings.disabled;
-    settings.disabled &= !has_pause;
+    let is_paused = settings.disabled && has_pause && mark.is_none_or(Mark::allows_pause);
+    settings.disabled = is_disabled_by_user(settings.disabled, mark, has_pause);
+    let disabled = settings.disabled || is_paused;
     settings.normalize();
     let schedule = is_one_off(&settings.schedule).then(|| Schedule::parse("", &settings.schedule, "", &Zones::UTC));
     let only_run = if let Some(Ok(Schedule::Once(due))) = schedule { Some(due) } else { None };
@@ -162,7 +162,7 @@ pub fn summarize(index: usize, job: &RawValue) -> Option<JobSummary> {
     })
 }
 
-/// Returns the body of the request that saves `job` with these dependents, and [paused](pause::set_mark) with `mark`.
+/// Returns the body of the request that saves `job` with these dependents, and [paused](restore_mark::set_mark) with `mark`.
 ///
 /// # Errors
 /// Fails if the job or its `metadata` is not a JSON object.
@@ -175,7 +175,7 @@ pub fn request_body(
     let dependents = to_raw_value(&Some(dependents).filter(|names| !names.is_empty()))?;
     let Definition(mut fields) = serde_json::from_str(job.get())?;
     fields.insert(DEPENDENTS_FIELD.into(), &dependents);
-    pause::set_mark(&serde_json::to_string(&fields)?, mark, is_disabled)
+    restore_mark::set_mark(&serde_json::to_string(&fields)?, mark, is_disabled)
 }
 
 #[cfg(test)]

@@ -9,13 +9,14 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 use serde_saphyr::Spanned;
 
-use super::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD, RUNTIME_FIELDS};
-use super::source::JobSource;
 use crate::common::job_error::JobError;
 use crate::common::k8s::manifest::describe_yaml_error;
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY};
 use crate::common::text::list_names;
 use crate::dkron::types::Job;
+use crate::job_definitions::list::{BACKUP_DEPENDENTS_FIELD, DEPENDENTS_FIELD, KEPT_AT_FIELD, RUNTIME_FIELDS};
+use crate::job_definitions::restore_mark::{Mark, is_disabled_by_user};
+use crate::job_definitions::source::JobSource;
 
 /// A job, with its keys in lower case and without the values that are `null`, as dkron reads it.
 pub type Fields = Map<String, Value>;
@@ -190,9 +191,11 @@ pub fn readable(mut job: Fields) -> Fields {
 
 /// Returns the job as it is once neither a restore nor a pause keeps it disabled.
 pub fn without_marks(mut job: Fields) -> Fields {
+    let is_disabled = job.get("disabled") == Some(&Value::Bool(true));
     let Some(Value::Object(metadata)) = job.get_mut("metadata") else { return job };
-    let (pause, mark) = (metadata.shift_remove(PAUSE_KEY), metadata.shift_remove(RESTORE_MARK_KEY));
-    if pause.is_some() || mark.is_some_and(|mark| mark != "held-disabled") {
+    let has_pause = metadata.shift_remove(PAUSE_KEY).is_some();
+    let mark = metadata.shift_remove(RESTORE_MARK_KEY).and_then(|text| Mark::parse(text.as_str()?, is_disabled));
+    if is_disabled && !is_disabled_by_user(is_disabled, mark, has_pause) {
         job.shift_remove("disabled");
     }
     job
@@ -318,5 +321,48 @@ impl<'de> Visitor<'de> for Yaml {
             fields.insert(key, value);
         }
         Ok(Self::One(Item { line, value: fields.into() }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn places(file: &str, text: &str) -> Vec<String> {
+        parse(file, text).unwrap().iter().map(|job| format!("{}:{}", job.text("name"), job.line)).collect()
+    }
+
+    #[test]
+    fn reads_one_job_a_list_and_several_documents_with_their_lines() {
+        assert_eq!(places("a.yaml", "name: a\n---\n- name: b\n- Name: c\n"), ["a:1", "b:3", "c:4"]);
+        assert_eq!(places("-", "\u{feff}{\"name\": \"a\"}\n[\n{\"name\": \"b\"}]"), ["a:1", "b:3"]);
+    }
+
+    #[test]
+    fn refuses_what_could_silently_lose_a_job_or_a_value() {
+        for (file, text, cause) in [
+            ("a.yaml", " \n", "is empty"),
+            ("a.yaml", "name: a\nname: b", "occurs twice"),
+            ("a.json", r#"{"name": "a", "Name": "b"}"#, "twice, in different case"),
+            ("a.json", "// jobs\n[]", "not valid JSON"),
+            ("a.json", "[{\"name\": \"a\"},\n{}]", "line 2 needs a name"),
+        ] {
+            let error = parse(file, text).map(drop).unwrap_err();
+            assert!(error.contains(cause), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn only_a_users_own_disabling_outlasts_the_marks() {
+        for (metadata, stays_disabled) in [
+            (json!({"team": "a"}), true),
+            (json!({RESTORE_MARK_KEY: "held-disabled"}), true),
+            (json!({RESTORE_MARK_KEY: "held"}), false),
+            (json!({PAUSE_KEY: "{}", RESTORE_MARK_KEY: "held-disabled"}), false),
+        ] {
+            let job = without_marks(serde_json::from_value(json!({"disabled": true, "metadata": metadata})).unwrap());
+            assert_eq!(job.contains_key("disabled"), stays_disabled, "{metadata}");
+            assert!(!job["metadata"].to_string().contains("dkron-ha.io"), "{metadata}");
+        }
     }
 }

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::jiff::Timestamp;
 
 use super::definition::JobSummary;
-use super::pause::Mark;
+use super::restore_mark::Mark;
 use crate::common::text::list_names;
-use crate::job_runs::maintenance::Pauses;
+use crate::job_runs::pause::Pauses;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Goal {
@@ -278,7 +278,9 @@ pub fn change_pauses<'a>(
     let action = |job| new_pauses(job).map_or(Action::Resume, Action::Pause);
     let step = |job| Some(Step { job, action: action(job), mark: None, dependents: [].into() });
     let mut phases = children_first(existing, selected, step);
-    phases.rotate_left(selected.iter().all(|job| new_pauses(job).is_some()).into());
+    if selected.iter().all(|job| new_pauses(job).is_some()) {
+        phases.rotate_left(1);
+    }
     phases
 }
 

@@ -138,3 +138,37 @@ fn check_metadata((key, value): (&String, &Value)) -> Option<String> {
     };
     Some(format!("dkron-ha ignores the metadata {}; {fix}", list_names([&**key])))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::job_definitions::files::file::parse;
+
+    const VALID: &str = "name: a\nschedule: '@daily'\nexecutor: shell\nexecutor_config: {command: pay hunter2}\n";
+
+    fn mistakes(yaml: &str) -> Vec<String> {
+        let jobs = parse("a.yaml", yaml).unwrap();
+        let of_values = jobs.iter().flat_map(|job| check_values(job, |zone| zone == "UTC"));
+        check_keys(&jobs, |key| key == "priority").into_iter().chain(of_values).map(|it| it.to_string()).collect()
+    }
+
+    #[test]
+    fn accepts_a_key_only_if_this_dkron_or_a_newer_one_knows_it() {
+        assert_eq!(mistakes(&format!("{VALID}timezone: UTC\npriority: 1")), [""; 0]);
+        let expected = "a.yaml:1: job a: dkron ignores the key retrys; did you mean retries?";
+        assert_eq!(mistakes(&format!("{VALID}retrys: 1")), [expected]);
+    }
+
+    #[test]
+    fn finds_each_mistake_once_and_quotes_no_command() {
+        for (yaml, cause) in [
+            (format!("{VALID}---\n{VALID}"), "a.yaml:6: job a: "),
+            (format!("{VALID}timezone: Mars/Base"), "time zone"),
+            (VALID.replace("shell", "shel"), "did you mean shell?"),
+            (format!("{VALID}metadata: {{dkron-ha.io/catch-up: soon}}"), "a duration"),
+        ] {
+            let found = mistakes(&yaml);
+            assert!(found.len() == 1 && found[0].contains(cause) && !found[0].contains("hunter2"), "{found:?}");
+        }
+    }
+}

@@ -1,17 +1,14 @@
-//! `dkron-ha jobs export`, and the complete job list that the commands which change jobs need too.
+//! Reads all jobs of a cluster, from its leader or from its backup.
 
-use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Client;
 use tokio::time::{sleep, timeout};
 
-use super::record::Record;
 use super::request::POLL_INTERVAL;
 use crate::cli::cluster::api_client::{self, ApiError, PodProxy};
-use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::cluster::select::select_name;
@@ -19,15 +16,14 @@ use crate::cli::terminal::progress::with_progress;
 use crate::clusters::cluster_name;
 use crate::common::diagnostics::JOBS_INACCESSIBLE;
 use crate::common::job_error::JobError;
-use crate::common::k8s::manifest;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::object;
 use crate::dkron::Dkron;
-use crate::job_backup::list::{self, JobList, JobListBuilder};
-use crate::job_backup::pause::Mark;
-use crate::job_backup::source::JobSource;
+use crate::job_backup::restore;
 use crate::job_backup::store::{self, Version};
-use crate::job_backup::{file, restore};
+use crate::job_definitions::list::JobList;
+use crate::job_definitions::restore_mark::Mark;
+use crate::job_definitions::source::JobSource;
 use crate::job_runs::overview::response::BackupStatus;
 
 /// How long to wait for a new leader to start its scheduler and restore the backup. With 10,000 jobs that can take over a minute.
@@ -35,47 +31,6 @@ const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A network policy can make a request to the sidecar hang, and the jobs can be read without it.
 const SIDECAR_TIMEOUT: Duration = Duration::from_secs(5);
-
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub enum ExportFormat {
-    Json,
-    Yaml,
-}
-
-pub fn export(
-    cluster: &ClusterFlags,
-    set: Option<&str>,
-    backup_version: Option<Version>,
-    owner: Option<&str>,
-    format: ExportFormat,
-) -> anyhow::Result<()> {
-    let compressed = cluster.with_client(async |client| match backup_version {
-        Some(version) => read_backup(&client, set, version).await,
-        None => read_live(&client, set, owner).await,
-    })?;
-    let json = list::decompress(&compressed, usize::MAX)?;
-    let output = match format {
-        ExportFormat::Json => json,
-        ExportFormat::Yaml => {
-            let jobs: Vec<_> = serde_json::from_slice::<Vec<_>>(&json)?.into_iter().map(file::readable).collect();
-            manifest::to_yaml(&serde_json::to_string(&jobs)?)?.into()
-        }
-    };
-    io::stdout().write_all(&output).context("standard output")
-}
-
-async fn read_live(client: &Client, set: Option<&str>, owner: Option<&str>) -> anyhow::Result<Vec<u8>> {
-    let LeaderJobs { pod, jobs } = read_from_leader(client, find_leader_pod(client, set).await?).await?;
-    let Some(owner) = owner else { return Ok(jobs.compressed) };
-    let record = Record::read(client, cluster_name(&pod).unwrap_or_default()).await?;
-    let (owned, listed) = (record.select(owner)?, JobSource::from_listing(jobs)?);
-    let selected = listed.jobs.iter().filter(|job| owned.has(&job.name));
-    let (mut definitions, mut builder) = (listed.definitions(selected.clone()), JobListBuilder::new(usize::MAX));
-    for job in selected {
-        builder.add(&definitions.take(job)?)?;
-    }
-    Ok(builder.finish()?.compressed)
-}
 
 pub struct LeaderJobs {
     pub pod: Pod,

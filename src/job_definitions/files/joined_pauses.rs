@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::definition::JobSummary;
 use super::file::{Fields, FileJob};
-use super::managed::{Input, Wanted};
-use super::plan;
+use super::wanted::{Input, Wanted};
 use crate::common::job_error::JobError;
 use crate::common::names::PAUSE_KEY;
 use crate::dkron::types::Job;
-use crate::job_runs::maintenance::{Pause, Pauses, Scope};
+use crate::job_definitions::definition::JobSummary;
+use crate::job_definitions::plan;
+use crate::job_runs::pause::{Pause, Pauses, Scope};
 
 /// Returns the files with the pauses that their new and newly enabled jobs join, or `None` if there are none.
 ///

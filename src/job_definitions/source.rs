@@ -59,7 +59,7 @@ impl JobSource {
     /// Fails if dkron has listed something that is not a job.
     pub fn from_listing(listing: JobList) -> Result<Self, JobError> {
         let mut source = Self::from_gzip(listing.compressed, usize::MAX)?;
-        source.jobs.iter_mut().for_each(|job| job.mark = listing.paused.get(&*job.name).copied());
+        source.jobs.iter_mut().for_each(|job| job.mark = listing.marks.get(&*job.name).copied());
         Ok(source)
     }
 

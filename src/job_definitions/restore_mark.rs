@@ -1,6 +1,6 @@
 //! Keeps a job from running until it may: after a restore, and while an earlier run of a `forbid` job may be alive. Does no I/O.
 //!
-//! A paused job is disabled, and has a mark in its `metadata`. The mark tells it from a job that a user has disabled.
+//! Such a job is disabled, and has a mark in its `metadata`. The mark tells it from a job that a user has disabled.
 //! Because the mark is stored in dkron, any leader can see which jobs still have to be enabled.
 
 use serde::de::IntoDeserializer as _;
@@ -11,12 +11,12 @@ use serde_json::value::to_raw_value;
 use super::JobFields;
 use crate::common::names::{PAUSE_KEY, RESTORE_MARK_KEY};
 use crate::dkron::types::Job;
-use crate::job_runs::maintenance::Pauses;
+use crate::job_runs::pause::Pauses;
 
 const DISABLED_FIELD: &str = "disabled";
 const METADATA_FIELD: &str = "metadata";
 
-/// Says why a job is paused, and so who may enable it.
+/// Says why a job is disabled, and so who may enable it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mark {
@@ -26,14 +26,14 @@ pub enum Mark {
     Manual,
     /// Set on one job once `dkron-ha jobs restore` has created all jobs. That job is enabled last.
     ManualComplete,
-    /// `dkron-ha jobs apply` has created the job, or is about to delete it. Its [record](super::owners) says which.
+    /// `dkron-ha jobs apply` has created the job, or is about to delete it. Its [record](super::files::owners) says which.
     Applying,
     /// A node may still be running this `forbid` job. The leader's sidecar enables it once none is.
     AwaitingRun,
     /// Like `AwaitingRun`, for a run of this cluster that dkron [overlooks](crate::job_runs::unblock::watch). Its
     /// execution says which node to ask.
     AwaitingResult,
-    /// The backup had no [proof](super::restore_proof), so only a person can enable or discard the job.
+    /// The backup had no [proof](crate::job_backup::restore_proof), so only a person can enable or discard the job.
     Held,
     /// Like `Held`, for a job that was disabled in the backup. It stays disabled when its mark is removed.
     HeldDisabled,
@@ -82,6 +82,11 @@ impl Mark {
     }
 }
 
+/// Whether the job stays disabled once its mark and its pauses are gone.
+pub fn is_disabled_by_user(is_disabled: bool, mark: Option<Mark>, has_pause: bool) -> bool {
+    is_disabled && !has_pause && matches!(mark, None | Some(Mark::HeldDisabled))
+}
+
 #[derive(Deserialize)]
 struct PauseState<'a> {
     disabled: Option<bool>,
@@ -98,7 +103,7 @@ pub fn find_mark(job: &str) -> Option<Mark> {
     Mark::parse(serde_json::from_str(metadata?.get(RESTORE_MARK_KEY)?.get()).ok()?, disabled == Some(true))
 }
 
-/// Returns the job paused with `mark`. Without a mark, it is enabled unless `is_disabled` is set.
+/// Returns the job disabled with `mark`. Without a mark, it is enabled unless `is_disabled` is set.
 ///
 /// # Errors
 /// Fails if the job or its `metadata` is not a JSON object.
@@ -106,7 +111,7 @@ pub fn set_mark(job: &str, mark: Option<Mark>, is_disabled: bool) -> serde_json:
     set_metadata(job, RESTORE_MARK_KEY, mark, is_disabled)
 }
 
-/// Returns the job with these [maintenance pauses](crate::job_runs::maintenance). Without any, only a mark keeps it disabled.
+/// Returns the job with these [maintenance pauses](crate::job_runs::pause). Without any, only a mark keeps it disabled.
 ///
 /// # Errors
 /// The same as for [`set_mark`].

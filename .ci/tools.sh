@@ -35,7 +35,7 @@ has_rust_target() {
 install_namespace_tools() {
   has ip unshare nsenter || install_debian iproute2 util-linux
   has wget || install_debian wget
-  ! is_run release || has supervisord || install_debian supervisor
+  is_level default || has supervisord || install_debian supervisor
 }
 
 # has_helm_4 DIRECTORY

@@ -7,7 +7,7 @@ step_apiserver() {
     [ -x "$MAIN_PROGRAM" ] || { skip apiserver "the step 'programs' has not built the programs"; return; }
     run=(env DKRON_HA_PROGRAM="$PWD/$MAIN_PROGRAM" "${run[@]}")
   fi
-  if is_run measurements extended; then
+  if is_level nightly figures; then
     check_build apiserver "${run[@]}"
   else
     # The scenarios run one at a time and mostly wait, so two control planes share them.
@@ -16,7 +16,7 @@ step_apiserver() {
     wait $!
     cat target/ci/apiserver_2.log
   fi
-  if is_run extended; then DKRON_HA_TEST_RUN=all test_other_versions; fi
+  if is_level nightly; then DKRON_HA_LEVEL=release test_other_versions; fi
 }
 
 test_other_versions() {

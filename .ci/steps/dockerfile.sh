@@ -11,8 +11,8 @@ step_dockerfile() {
   if [ ! -f "$out/dkron-ha.oci.tar" ]; then
     skip dockerfile_quick_start "the image was not built"
   elif has go && can_run_nodes; then
-    check dockerfile_quick_start env DKRON_HA_ADDONS=0 DKRON_HA_IMAGE_TAR="$out/dkron-ha.oci.tar" DKRON_HA_PROGRAM="$out/dkron-ha" \
-      DKRON_HA_TEST_RUN=all tests/e2e/cluster/run quick_start::
+    check dockerfile_quick_start env DKRON_HA_IMAGE_TAR="$out/dkron-ha.oci.tar" DKRON_HA_PROGRAM="$out/dkron-ha" \
+      DKRON_HA_LEVEL=default tests/e2e/cluster/run quick_start::
   else
     skip dockerfile_quick_start "it needs the same tools as the step 'cluster'"
   fi

@@ -7,7 +7,7 @@ step_workflows() {
   local PATH=$PATH:$root/bin
   # actionlint also uses shellcheck, for the commands in the workflows.
   if has shellcheck || install_debian shellcheck; then
-    check shellcheck shellcheck .ci/run .ci/*.sh .ci/steps/*.sh tests/compatibility/record tests/e2e/cluster/unoptimised-image \
+    check shellcheck shellcheck .ci/run .ci/figures .ci/*.sh .ci/steps/*.sh tests/compatibility/record tests/e2e/cluster/unoptimised-image \
       image/{assemble,release,released,sign} tests/image/{arm64,dockerfile,quick-start,signed-release}
   else
     skip shellcheck "shellcheck is not installed"
@@ -18,7 +18,7 @@ step_workflows() {
     skip workflows "actionlint is not installed"
   fi
   check pinned_actions actions_are_pinned
-  check nightly_steps workflow_runs nightly.yml "$(compgen -A function step_ | sed 's/^step_//') --release --measurements --extended"
+  check nightly_steps workflow_runs nightly.yml "$(compgen -A function step_ | sed 's/^step_//') --nightly"
   check pull_request_steps workflow_runs pull-request.yml "$(sed -n '/^# Steps of the default run:$/,/^#$/s/^#   \([a-z_]*\) .*/\1/p' .ci/run)"
 }
 
@@ -41,7 +41,7 @@ install_actionlint() {
 # workflow_runs FILE STEPS: the workflows name the steps, because they spread them over several jobs.
 workflow_runs() {
   local listed step status=0
-  listed=$(grep -E '^ +(- [a-z0-9_ -]+|- run: .*|arguments: .*)$' ".github/workflows/$1")
+  listed=$(grep -E '^ +(- [a-z0-9_ =/-]+|- run: .*|arguments: .*)$' ".github/workflows/$1")
   for step in ${2:?no steps}; do
     grep -qE " $step( |$)" <<<"$listed" || { echo "$1 does not run '$step'" >&2; status=1; }
   done

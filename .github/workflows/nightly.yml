@@ -1,5 +1,4 @@
-# Spreads the release run, the measurements and the extended run over several jobs. Also checks for security advisories,
-# and tries what needs Docker.
+# Runs every step at the level `nightly`, spread over several jobs. Also tries what needs Docker.
 # The step `workflows` of .ci/run fails if a step is missing here.
 name: Nightly
 
@@ -18,16 +17,14 @@ jobs:
       matrix:
         arguments:
           - advisories
-          - --release format lint dependencies workflows demo test slow_tests
-          - --extended properties rotations
-          - --extended simulation
-          - --release programs apiserver
-          - --measurements programs test slow_tests pid_one rollouts
-          - --measurements programs apiserver many_namespaces
-          - --extended macos installed peers wrapper_program reproducible arm64
-          - --extended programs apiserver
-          - --extended programs image signed
-          - --extended dockerfile
+          - format lint dependencies workflows demo
+          - --nightly programs test slow_tests wrapper_memory
+          - --nightly random_cases
+          - --nightly simulation
+          - --nightly programs apiserver
+          - macos installed peers wrapper_program reproducible arm64
+          - programs image signed
+          - dockerfile
           # Pull requests run this step with the shipped image, and not with the unoptimised one.
           - cluster
     uses: ./.github/workflows/run.yml
@@ -39,16 +36,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        run:
-          - --release
-          - --measurements
-          - --extended
         steps:
-          - wrapper job_runs
-          - programs image real_cluster
+          - wrapper
+          - --shard=1/3 programs image cluster
+          - --shard=2/3 programs image cluster
+          - --shard=3/3 programs image cluster
     uses: ./.github/workflows/run.yml
     with:
-      arguments: --strict ${{ matrix.run }} ${{ matrix.steps }}
+      arguments: --strict --nightly ${{ matrix.steps }}
       dkron_version: 4.2.1
       dkron_4_1_version: 4.1.2
       dkron_3_version: 3.2.7
@@ -59,10 +54,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {version: latest, steps: wrapper job_runs}
-          - {version: latest, steps: programs image real_cluster}
-          - {version: 4.1.2, steps: wrapper job_runs}
-          - {version: 4.0.9, steps: wrapper job_runs}
+          - {version: latest, steps: wrapper}
+          - {version: latest, steps: programs image cluster}
+          - {version: 4.1.2, steps: wrapper}
+          - {version: 4.0.9, steps: wrapper}
     uses: ./.github/workflows/run.yml
     with:
       arguments: --release ${{ matrix.steps }}

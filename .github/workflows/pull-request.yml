@@ -22,7 +22,7 @@ jobs:
         steps:
           - format lint macos dependencies workflows
           - demo test slow_tests simulation
-          - wrapper_program wrapper job_runs
+          - wrapper_program wrapper
           - apiserver
           - programs image cluster
     uses: ./.github/workflows/run.yml

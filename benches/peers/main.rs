@@ -13,7 +13,7 @@
 //! machine slows all servers alike. The servers share one CPU, and the client runs on another.
 //!
 //! `--rounds N` and `--requests N` (per batch of 20 KB requests) shorten the run. `DKRON_HA_PROGRAM` selects another
-//! build of dkron-ha, such as the released one. `DKRON_HA_PREVIOUS_PROGRAM` adds an older build as one more server, and
+//! build of dkron-ha, such as the released one. `DKRON_HA_PREVIOUS_IMAGE_TAR` adds an older build as one more server, and
 //! the benchmark then prints how much the CPU time has changed since that build.
 
 mod baseline;

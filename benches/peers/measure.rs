@@ -25,7 +25,7 @@ const SIZES: [RequestSize; 4] = [
     RequestSize { name: "2 MB", bytes: 2_000_000, batch_factor: 0.015 },
 ];
 
-/// The name of the server that `DKRON_HA_PREVIOUS_PROGRAM` adds.
+/// The name of the server that `DKRON_HA_PREVIOUS_IMAGE_TAR` adds.
 const PREVIOUS: &str = "previous dkron-ha";
 
 /// Measures the CPU time and memory of every server, and prints them as a Markdown table.
@@ -162,7 +162,8 @@ async fn start_servers(directory: &Path, go_program: Option<&Path>, launcher: &[
         servers.push(Server::start(name, &[launcher, &args].concat(), port, &ca_pem).await?);
     }
     servers.insert(1, dkron_ha);
-    if let Ok(program) = std::env::var("DKRON_HA_PREVIOUS_PROGRAM") {
+    if let Some(archive) = std::env::var_os("DKRON_HA_PREVIOUS_IMAGE_TAR") {
+        let program = std::path::Path::new(&archive).with_file_name("amd64/dkron-ha").display().to_string();
         // Measure both builds one after the other, so that they meet the same conditions.
         servers.insert(2, start_dkron_ha(PREVIOUS, &program).await?);
     }

@@ -1,18 +1,18 @@
 //! The tests that run many random fault schedules, and the limits on how many of those may violate an invariant or need
 //! manual recovery.
 
-use std::env;
 use std::time::Instant;
 
 use crate::bug_detection;
 use crate::bugs::Bug;
+use crate::cases;
 use crate::invariants::ViolationKind;
 use crate::report;
 use crate::runner::run;
 use crate::schedule::{Profile, Schedule};
 use crate::statistics::Statistics;
 
-/// The number of fault schedules if `DKRON_HA_SCHEDULES` is not set. `cargo test` runs fewer, because it builds without
+/// The number of fault schedules. `cargo test` runs fewer, because it builds without
 /// optimisation.
 const DEFAULT_SCHEDULE_COUNT: u64 = if cfg!(debug_assertions) { 40 } else { 300 };
 /// The violation limits in `Limits` are counts per this many fault schedules. It is also the smallest number of
@@ -37,11 +37,6 @@ struct Limits {
 
 const INTACT_DISK_LIMITS: Limits = Limits { split_brain: 0, entries_lost: 0, manual_recovery_percent: 1 };
 const EXTREME_LIMITS: Limits = Limits { split_brain: 20, entries_lost: 4, manual_recovery_percent: 10 };
-
-/// Returns the value of an environment variable, or `None` if it is not set to a number.
-pub fn env_number(name: &str) -> Option<u64> {
-    env::var(name).ok()?.parse().ok()
-}
 
 /// Runs fault schedules with restarts, crashes, scaling, network partitions, node failures and API server outages.
 pub fn run_ordinary() -> Result<(), String> {
@@ -74,7 +69,7 @@ pub fn run_mixed() -> Result<(), String> {
 
 /// Every cluster heals from a stray follower by itself, within 90 s.
 pub fn run_stray_followers() -> Result<(), String> {
-    let count = env_number("DKRON_HA_SCHEDULES").unwrap_or(DEFAULT_SCHEDULE_COUNT).min(SAMPLE_SIZE) / 4;
+    let count = cases::count(DEFAULT_SCHEDULE_COUNT).min(SAMPLE_SIZE) / 4;
     for schedule in (0..count).map(Schedule::with_only_a_stray_follower) {
         let result = run(&schedule, false);
         // The model's leader adds a removed server again only at its next periodic reconcile.
@@ -89,14 +84,13 @@ pub fn run_stray_followers() -> Result<(), String> {
 }
 
 fn run_schedules(profile: Profile, limits: &Limits) -> Result<(), String> {
-    if let Some(seed) = env_number("DKRON_HA_SEED") {
+    if let Some(seed) = cases::replayed_seed() {
         return replay(seed, profile);
     }
-    let count = env_number("DKRON_HA_SCHEDULES").unwrap_or(DEFAULT_SCHEDULE_COUNT);
-    let first_seed = env_number("DKRON_HA_FIRST").unwrap_or(0);
+    let count = cases::count(DEFAULT_SCHEDULE_COUNT);
     let started = Instant::now();
     let statistics =
-        Statistics::collect(first_seed..first_seed + count, |seed| Schedule::new(seed, profile, Bug::None));
+        Statistics::collect(cases::seeds(DEFAULT_SCHEDULE_COUNT), |seed| Schedule::new(seed, profile, Bug::None));
     println!("{}\n{statistics}", report::describe_coverage(&statistics, started.elapsed()));
     for (schedule, violation) in &statistics.violations {
         println!("seed {}: {}: {}", schedule.seed, violation.kind, violation.details);

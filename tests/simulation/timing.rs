@@ -4,12 +4,12 @@ use dkron_ha::wrapper::server::Reason;
 use libtest_mimic::Trial;
 
 use crate::bugs::Bug;
+use crate::cases;
 use crate::invariants::ViolationKind;
 use crate::names::{MAIN_SET, Slot, bit};
 use crate::report;
 use crate::runner::run;
 use crate::schedule::{Operation, Profile, Schedule, TimedOperation};
-use crate::schedule_tests::env_number;
 use crate::world::{Params, World};
 
 /// The longest gap in a StatefulSet with volumes. A server that was removed from Raft delays its start by 60 s, and a
@@ -125,7 +125,7 @@ impl Case {
     }
 
     fn check(&self) -> Result<(), String> {
-        let count = env_number("DKRON_HA_SCHEDULES").map_or(10, |count| count.min(200));
+        let count = cases::count(10).min(200);
         for schedule in (0..count).map(|seed| self.schedule(seed)) {
             let result = run(&schedule, false);
             if result.leaderless_time > self.limit || result.needs_manual_recovery || result.violation.is_some() {

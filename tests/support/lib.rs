@@ -13,11 +13,12 @@
 //! | [`job_api`] | an in-memory model of dkron's job API |
 //! | [`memory`] | the memory use of a process |
 //! | [`report`], [`time_limits`] | the table of measurements that a suite prints, and when their limits apply |
-//! | [`scenario`] | the tiers, which decide in which run a scenario is included |
+//! | [`scenario`], [`cases`] | which scenarios a run includes, and how many random cases |
 //! | [`skip`] | reports a test that did not run |
 //! | [`markdown`], [`source`] | read the manual and the product's source |
 #![allow(clippy::missing_errors_doc, clippy::missing_panics_doc, reason = "an error or a panic fails the test")]
 
+pub mod cases;
 pub mod earlier_injection;
 pub mod http;
 pub mod interrupt;

@@ -2,11 +2,10 @@
 //! Each suite defines its own leading columns.
 
 use std::fmt;
-use std::fs;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
 use crate::time_limits;
 
@@ -133,22 +132,17 @@ fn rows() -> MutexGuard<'static, Vec<Row>> {
 }
 
 /// Prints the recorded scenario results, if any, as a Markdown table whose leading columns have the headings `cells`.
-/// Also writes the table to the file that `DKRON_HA_TABLE` names.
-pub fn print_table_of(cells: &[&str]) -> Result<()> {
+pub fn print_table_of(cells: &[&str]) {
     let rows = rows();
     if rows.is_empty() {
-        return Ok(());
+        return;
     }
     let names = cells.join(" | ");
     let line = "| --- ".repeat(cells.len() + 2);
     let head = format!("| {names} | measured (min / median / max) | verdict |\n{line}|\n");
     let mut text: String = [head].into_iter().chain(rows.iter().map(Row::line)).collect();
     if !time_limits::are_checked() {
-        text.push_str("\nLimits on time and memory were not checked. Set DKRON_HA_TIMED=1 to check them.\n");
-    }
-    if let Some(path) = std::env::var_os("DKRON_HA_TABLE") {
-        fs::write(&path, &text).context("writing the file that DKRON_HA_TABLE names")?;
+        text.push_str("\nLimits on time and memory were not checked. Set DKRON_HA_LEVEL=nightly to check them.\n");
     }
     println!("{text}");
-    Ok(())
 }

@@ -1,25 +1,26 @@
 //! Decides which end-to-end scenarios a run includes, and which of them may run at the same time.
 //!
-//! Every scenario declares a [`Tier`]. `DKRON_HA_TEST_RUN` names the [`Run`], and `.ci/run` sets it.
+//! Every scenario declares a [`Level`]. `DKRON_HA_LEVEL` names the [`Run`], and `.ci/run` sets it.
 
 use anyhow::{Result, bail, ensure};
 
 use crate::time_limits;
 
-const RUN_VARIABLE: &str = "DKRON_HA_TEST_RUN";
+const LEVEL_VARIABLE: &str = "DKRON_HA_LEVEL";
 const BATCH_VARIABLE: &str = "DKRON_HA_BATCH";
 
-/// The first run that includes a scenario.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tier {
+/// The page that names the scenario behind each of the manual's figures.
+const FIGURES_PAGE: &str = include_str!("../../docs/measured.md");
+
+/// The first run that includes a scenario. Every later one does too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
     /// Guards every change. It must be quick, and pass with the fake dkron and an unoptimised `dkron-ha`.
     Default,
     /// Must pass before a release.
     Release,
-    /// Takes too long for a release, or needs an add-on.
-    Extended,
-    /// Exists to measure speed or memory.
-    Measurement,
+    /// Takes too long for a release, needs an add-on, or exists to measure speed or memory.
+    Nightly,
 }
 
 /// How much of the machine a scenario needs.
@@ -44,39 +45,41 @@ impl Need {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Run {
-    Default,
-    Release,
-    Extended,
-    Measurements,
-    All,
+    UpTo(Level),
+    /// Only the scenarios whose figures the manual publishes.
+    Figures,
+    /// Every scenario that matches the suite's filter.
+    ByHand,
 }
 
 impl Run {
-    /// Without the variable, a suite runs every scenario that matches its filter.
     pub fn from_environment() -> Result<Self> {
-        Ok(match std::env::var(RUN_VARIABLE).unwrap_or_default().as_str() {
-            "default" => Self::Default,
-            "release" => Self::Release,
-            "extended" => Self::Extended,
-            "measurements" => Self::Measurements,
-            "all" | "" => Self::All,
-            other => bail!("{RUN_VARIABLE} must be default, release, extended, measurements or all, but is {other:?}"),
+        Ok(match std::env::var(LEVEL_VARIABLE).unwrap_or_default().as_str() {
+            "default" => Self::UpTo(Level::Default),
+            "release" => Self::UpTo(Level::Release),
+            "nightly" => Self::UpTo(Level::Nightly),
+            "figures" => Self::Figures,
+            "" => Self::ByHand,
+            other => bail!("{LEVEL_VARIABLE} must be default, release, nightly or figures, but is {other:?}"),
         })
     }
 
     pub fn includes<Body>(self, scenario: &Scenario<Body>) -> bool {
         match self {
-            Self::Default => scenario.tier == Tier::Default,
-            Self::Release => matches!(scenario.tier, Tier::Default | Tier::Release),
-            Self::Extended => scenario.tier == Tier::Extended,
-            Self::Measurements => scenario.is_timed,
-            Self::All => true,
+            Self::UpTo(level) => scenario.level <= level,
+            Self::Figures => published_names().any(|name| is_named(scenario.name, name)),
+            Self::ByHand => true,
         }
+    }
+
+    /// Whether something may fail because it was slow, or used too much memory.
+    pub fn checks_limits(self) -> bool {
+        matches!(self, Self::UpTo(Level::Nightly) | Self::Figures)
     }
 
     /// The scenarios of this run that have this need, in their order.
     pub fn batch<Body: Copy>(self, scenarios: &[Scenario<Body>], need: Need) -> impl Iterator<Item = Scenario<Body>> {
-        let checks_limits = time_limits::are_checked();
+        let checks_limits = self.checks_limits();
         scenarios
             .iter()
             .copied()
@@ -84,21 +87,33 @@ impl Run {
     }
 }
 
+/// The names in backticks that can be those of scenarios, or their beginnings. Commands and values have no `_` or `::`.
+pub fn published_names() -> impl Iterator<Item = &'static str> {
+    let is_path = |text: &str| text.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '_' | ':'));
+    let quoted = FIGURES_PAGE.split('`').skip(1).step_by(2);
+    quoted.filter(move |text| is_path(text) && text.contains(['_', ':']))
+}
+
+/// The manual may leave out a scenario's outer module.
+pub fn is_named(scenario: &str, name: &str) -> bool {
+    scenario.starts_with(name) || scenario.contains(&format!("::{name}"))
+}
+
 #[derive(Clone, Copy)]
 pub struct Scenario<Body> {
     pub name: &'static str,
     body: Body,
-    tier: Tier,
+    level: Level,
     need: Need,
     is_timed: bool,
 }
 
 impl<Body: Copy> Scenario<Body> {
-    pub const fn new(tier: Tier, need: Need, name: &'static str, body: Body) -> Self {
-        Self { name, body, tier, need, is_timed: matches!(tier, Tier::Measurement) }
+    pub const fn new(level: Level, need: Need, name: &'static str, body: Body) -> Self {
+        Self { name, body, level, need, is_timed: false }
     }
 
-    /// Declares that the scenario has a limit on time or memory. The measurements then repeat it to check that limit.
+    /// Declares that the scenario has a limit on time or memory. A run that checks limits then runs it alone.
     #[must_use]
     pub const fn timed(self) -> Self {
         Self { is_timed: true, ..self }
@@ -108,7 +123,7 @@ impl<Body: Copy> Scenario<Body> {
         if self.is_timed && checks_limits { Need::Alone } else { self.need }
     }
 
-    /// Passes the scenario's function to `call`. Also fails if it states a limit that the measurements would never check.
+    /// Passes the scenario's function to `call`. Also fails if it states a limit without being marked for that.
     pub fn run<T>(&self, call: impl FnOnce(Body) -> Result<T>) -> Result<T> {
         let limits_before = time_limits::stated_on_this_thread();
         let result = call(self.body)?;

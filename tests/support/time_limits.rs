@@ -1,13 +1,14 @@
 //! Decides whether tests may fail because something was slow, or used too much memory.
 //!
-//! By default they may not, because a busy machine can delay anything. The limits apply if `DKRON_HA_TIMED` is set, as
-//! `.ci/run --measurements` and `--all` do. That needs an idle machine.
+//! By default they may not, because a busy machine can delay anything. The limits apply in the nightly run, and
+//! in `.ci/figures`. That needs an idle machine.
 //!
 //! A test may always check that something did not happen too early, because a busy machine cannot cause that.
 
 use std::cell::Cell;
 use std::time::Duration;
 
+use crate::scenario::Run;
 use crate::wait::DEFAULT_TIMEOUT;
 
 thread_local! {
@@ -15,7 +16,7 @@ thread_local! {
 }
 
 pub fn are_checked() -> bool {
-    std::env::var_os("DKRON_HA_TIMED").is_some()
+    Run::from_environment().is_ok_and(Run::checks_limits)
 }
 
 /// Whether a test may pass: its measurement is within the limit, or limits are not checked.

@@ -12,7 +12,7 @@ use serde_json::json;
 use test_support::kubernetes::api::{ApiClient, ApiRequest};
 use test_support::memory::peak_resident_kib;
 use test_support::report::Row;
-use test_support::scenario::{Need, Scenario, Tier};
+use test_support::scenario::{Level, Need, Scenario};
 
 use crate::dedicated_cluster::DedicatedCluster;
 use crate::inspect::is_injected_pod;
@@ -20,8 +20,13 @@ use crate::many_namespaces::objects;
 use crate::program;
 use crate::report::RowExt as _;
 
-pub const SCENARIO: Scenario<fn(&Path) -> Result<()>> =
-    Scenario::new(Tier::Measurement, Need::Alone, "foreign_sets::cost_little_cpu_and_no_admission_time", run);
+pub const SCENARIO: Scenario<fn(&Path) -> Result<()>> = Scenario::<fn(&Path) -> _>::new(
+    Level::Nightly,
+    Need::Alone,
+    "foreign_sets::cost_little_cpu_and_no_admission_time",
+    run,
+)
+.timed();
 
 const COUNTS: [usize; 3] = [0, 500, 5000];
 const CHANGE_INTERVAL: Duration = Duration::from_millis(20);

@@ -38,8 +38,7 @@ impl RowExt for Row {
     }
 }
 
-/// Prints all rows as a Markdown table, and writes the table to the file that the environment variable `DKRON_HA_TABLE`
-/// names.
-pub fn print_table() -> Result<()> {
-    report::print_table_of(&["scenario", "requirement"])
+/// Prints all rows as a Markdown table.
+pub fn print_table() {
+    report::print_table_of(&["scenario", "requirement"]);
 }

@@ -68,13 +68,16 @@ impl Suite {
     /// Stops the control plane and prints the summary: durations, measurements, notes and program versions.
     pub fn finish(&self) -> Result<()> {
         let State { cluster, durations } = std::mem::take(&mut *self.lock_state());
-        let ClusterState::Running(cluster) = cluster else { return report::print_table() };
+        let ClusterState::Running(cluster) = cluster else {
+            report::print_table();
+            return Ok(());
+        };
         for (name, duration) in &durations {
             println!("{:6.1}s {name}", duration.as_secs_f64());
         }
         let total: Duration = durations.iter().map(|(_, duration)| duration).sum();
         println!("{:6.1}s {} scenarios", total.as_secs_f64(), durations.len());
-        report::print_table()?;
+        report::print_table();
         for note in cluster.summary_notes() {
             println!("{note}");
         }

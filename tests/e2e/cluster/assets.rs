@@ -49,6 +49,7 @@ impl Assets {
         let optional = |name: &str| std::env::var_os(name).map(PathBuf::from);
         let required = |name| optional(name).with_context(|| format!("{name} is not set; use tests/e2e/cluster/run"));
         let real_dkron = optional("DKRON_BIN");
+        let fake_dkron = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).with_file_name("standin/dkron");
         Ok(Self {
             tool_dir: required("KUBE_ASSETS")?,
             dkron_ha: required("DKRON_HA_PROGRAM")?,
@@ -56,8 +57,8 @@ impl Assets {
             previous_release_image: optional("DKRON_HA_PREVIOUS_IMAGE_TAR"),
             is_real_dkron: real_dkron.is_some(),
             dkron_4_1: optional("DKRON_BIN_V4_1").filter(|_| real_dkron.is_some()),
-            fake_dkron: required("DKRON_STANDIN")?,
-            dkron: real_dkron.map_or_else(|| required("DKRON_STANDIN"), Ok)?,
+            dkron: real_dkron.unwrap_or_else(|| fake_dkron.clone()),
+            fake_dkron,
         })
     }
 

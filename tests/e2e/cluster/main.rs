@@ -74,13 +74,8 @@ fn run_outer(arguments: &Arguments) -> Result<ExitCode> {
     if arguments.list {
         return Ok(ignore_all_scenarios(run, arguments));
     }
-    match Assets::from_environment().and_then(|assets| assets.check_prerequisites()).and_then(|()| enter_namespaces()) {
-        Err(error) if std::env::var_os("DKRON_HA_ALLOW_SKIP").is_some_and(|value| value == "1") => {
-            println!("SKIPPED: cluster suite: {error:#}");
-            Ok(ignore_all_scenarios(run, arguments))
-        }
-        result => result,
-    }
+    Assets::from_environment()?.check_prerequisites()?;
+    enter_namespaces()
 }
 
 /// Runs a copy of this program in new Linux namespaces, and then removes what outlives those namespaces: the PID file
@@ -142,7 +137,7 @@ fn run_inner(keep_running: bool, arguments: &Arguments) -> Result<ExitCode> {
         return Ok(run_batch(scenarios::RECORDING, Need::Alone).exit_code());
     }
     let conclusions: Vec<_> = Need::from_environment()?.iter().map(|&need| run_batch(scenarios::ALL, need)).collect();
-    suite.print_summary()?;
+    suite.print_summary();
     let failed = conclusions.into_iter().find(libtest_mimic::Conclusion::has_failed);
     Ok(failed.map_or(ExitCode::SUCCESS, |conclusion| conclusion.exit_code()))
 }
@@ -166,9 +161,10 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         "job_recovery::audit::stalls::overdue_job",
     ]
     .map(|name_prefix| {
-        prometheus::program()
-            .is_none()
-            .then_some(Skip { name_prefix, reason: "DKRON_HA_PROMETHEUS does not name a program" })
+        prometheus::program().is_none().then_some(Skip {
+            name_prefix,
+            reason: "`.ci/run --release --install cluster` has not installed Prometheus",
+        })
     });
     let real_dkron_only = [
         "adoption::opts_out_with_kubernetes_discovery",
@@ -203,8 +199,10 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
     });
     let flux = (!assets.tool("flux-apply").is_file())
         .then_some(Skip { name_prefix: "production::applied_by_flux", reason: "flux-apply was not built" });
-    let terraform = (scenarios::terraform::installation().is_none())
-        .then_some(Skip { name_prefix: "terraform::", reason: "DKRON_HA_OPENTOFU is not set" });
+    let terraform = (scenarios::terraform::installation().is_none()).then_some(Skip {
+        name_prefix: "terraform::",
+        reason: "`.ci/run --release --install cluster` has not installed OpenTofu",
+    });
     let older_dkron = (assets.dkron_4_1.is_none())
         .then_some(Skip { name_prefix: "dkron_releases::mix", reason: "DKRON_BIN_V4_1 or DKRON_BIN is not set" });
     let others = [certificates, flux, terraform, previous_release, older_dkron];

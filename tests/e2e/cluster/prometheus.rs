@@ -29,10 +29,11 @@ const SERIES_TIMEOUT: Duration = Duration::from_secs(240);
 
 static NEXT_PORT: AtomicU16 = AtomicU16::new(19_090);
 
-/// Returns the Prometheus that `DKRON_HA_PROMETHEUS` names. `PATH` is not searched, because Debian's build lacks
+/// Returns the Prometheus that `.ci/run` installs. `PATH` is not searched, because Debian's build lacks
 /// Kubernetes service discovery.
 pub fn program() -> Option<PathBuf> {
-    std::env::var_os("DKRON_HA_PROMETHEUS").map(PathBuf::from).filter(|file| file.is_file())
+    Some(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("target/ci/prometheus/bin/prometheus"))
+        .filter(|file| file.is_file())
 }
 
 /// Parses the first document of a file in `deploy/monitoring`.
@@ -113,7 +114,7 @@ impl Prometheus {
             format!("--storage.tsdb.path={path}/data"),
             format!("--web.listen-address=127.0.0.1:{port}"),
         ];
-        let program = program().context("DKRON_HA_PROMETHEUS does not name a program")?;
+        let program = program().context("Prometheus is not installed")?;
         let process = Process::start("prometheus", &program, &flags, &[], &log_dir())?;
         Ok(Self { _process: process, _directory: directory, port })
     }

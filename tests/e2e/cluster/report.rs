@@ -56,7 +56,7 @@ impl RowExt for Row {
     }
 }
 
-/// Prints all rows as a Markdown table, and writes it to the file that `DKRON_HA_TABLE` names.
-pub fn print_table() -> Result<()> {
-    report::print_table_of(&["scenario", "expected"])
+/// Prints all rows as a Markdown table.
+pub fn print_table() {
+    report::print_table_of(&["scenario", "expected"]);
 }

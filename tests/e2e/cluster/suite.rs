@@ -58,16 +58,15 @@ impl Suite {
     }
 
     /// Prints the duration of each scenario, the table of measurements, and the versions of the programs used.
-    pub fn print_summary(&self) -> Result<()> {
+    pub fn print_summary(&self) {
         let durations = self.durations.lock().unwrap_or_else(PoisonError::into_inner);
         for (name, duration) in &*durations {
             println!("{:6.1}s {name}", duration.as_secs_f64());
         }
         println!("{:6.1}s {} scenarios", self.started_at.elapsed().as_secs_f64(), durations.len());
-        report::print_table()?;
+        report::print_table();
         for version in self.cluster.assets.versions() {
             println!("{version}");
         }
-        Ok(())
     }
 }

@@ -38,7 +38,7 @@ mod time_zones;
 use std::ops::RangeInclusive;
 
 use libtest_mimic::{Failed, Trial};
-use test_support::scenario::{Need, Scenario, Tier};
+use test_support::scenario::{Level, Need, Scenario};
 
 use subject::Subject;
 
@@ -59,10 +59,10 @@ impl Check {
     }
 }
 
-/// All checks have the same tier. They prove little without real dkron, which the default run lacks. Their limits
-/// describe dkron and not the wrapper, so they share the machine even in the measurements.
+/// All checks have the same level. They prove little without real dkron, which the default run lacks. Their limits
+/// describe dkron and not the wrapper, so they share the machine even when limits are checked.
 pub const ALL: Scenario<fn() -> Vec<Trial>> =
-    Scenario::<fn() -> _>::new(Tier::Release, Need::Shared, "conformance", trials).timed();
+    Scenario::<fn() -> _>::new(Level::Release, Need::Shared, "conformance", trials).timed();
 
 /// Creates a test for each check and each available dkron that the check applies to.
 fn trials() -> Vec<Trial> {

@@ -70,7 +70,7 @@ fn run_suite() -> Result<ExitCode> {
 fn run_scenarios(run: Run, obstacle: Option<&str>) -> Result<ExitCode> {
     let batches = Need::from_environment()?.iter();
     let conclusions: Vec<_> = batches.map(|&need| run_batch(need, scenarios::trials(run, need, obstacle))).collect();
-    report::print_table()?;
+    report::print_table();
     Ok(conclusions.iter().find(|conclusion| conclusion.has_failed()).map_or(ExitCode::SUCCESS, Conclusion::exit_code))
 }
 

@@ -4,10 +4,10 @@
 use std::time::{Duration, Instant};
 
 use dkron_ha::pki::ca::ca_set::CURRENT_KEY;
+use test_support::cases;
 
 use crate::api_server::MockApiServer;
 use crate::cluster::{Cluster, Timing};
-use crate::number_from_env;
 
 /// The time allowed for recovery after the last fault. It covers slow requests, and the replicas' backoff after
 /// repeated repairs.
@@ -17,13 +17,13 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(400);
 #[ignore = "slow"]
 fn slow_racing_replicas_never_break_each_others_certificates() {
     let started = Instant::now();
-    let schedules = number_from_env("DKRON_HA_RACES", 30);
+    let seeds = cases::seeds(30);
+    let schedules = seeds.end - seeds.start;
     let mut handshakes = 0;
     let mut ca_rotations = 0;
     let mut slowest_recovery = Duration::ZERO;
-    let first_seed = number_from_env("DKRON_HA_FIRST", 0);
-    for seed in first_seed..first_seed + schedules {
-        let cluster = run_schedule(seed as u64, &mut slowest_recovery);
+    for seed in seeds {
+        let cluster = run_schedule(seed, &mut slowest_recovery);
         handshakes += cluster.counts.handshakes;
         ca_rotations += cluster.counts.ca_rotations();
     }

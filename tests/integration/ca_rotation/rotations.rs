@@ -12,11 +12,11 @@
 use std::time::{Duration, Instant};
 
 use dkron_ha::pki::ca::ca_set::MAX_PREVIOUS_CAS;
+use test_support::cases;
 
 use crate::api_server::MockApiServer;
 use crate::cluster::{Cluster, Timing};
 use crate::counts::Counts;
-use crate::number_from_env;
 
 const HOUR_SECONDS: u64 = 3_600;
 
@@ -40,15 +40,15 @@ struct Disturbances {
 #[test]
 #[ignore = "slow"]
 fn slow_no_handshake_fails_while_leaf_certificates_and_cas_are_rotated() {
-    let target_leaves = number_from_env("DKRON_HA_ROTATIONS", 40);
+    let target_leaves = cases::count(40).try_into().expect("a small number");
     let started = Instant::now();
     let mut total = Counts::default();
     let mut disturbances = Disturbances::default();
     let mut simulated_time = Duration::ZERO;
-    let first_seed = number_from_env("DKRON_HA_FIRST", 0);
+    let first_seed = cases::seed().unwrap_or(0);
     let mut seed = first_seed;
     while !total.has_reached(target_leaves) {
-        let cluster = simulate_installation(seed as u64, &mut disturbances);
+        let cluster = simulate_installation(seed, &mut disturbances);
         total += cluster.counts;
         simulated_time += cluster.now;
         seed += 1;

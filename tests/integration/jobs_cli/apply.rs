@@ -90,7 +90,8 @@ async fn a_finished_one_off_job_is_created_again_only_with_a_new_schedule() {
 }
 
 #[tokio::test]
-async fn nothing_differs_after_random_edits_however_often_apply_is_interrupted() {
+#[ignore = "slow"]
+async fn slow_nothing_differs_after_random_edits_however_often_apply_is_interrupted() {
     let (mut random, cluster) = (Rng::with_seed(1), Cluster::with_jobs(&json!([])).await);
     let mut interruptions = 0;
     for _ in 0..15 {

@@ -12,7 +12,7 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
-use dkron_ha::job_backup::list::JobListBuilder;
+use dkron_ha::job_definitions::list::JobListBuilder;
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::value::to_raw_value;

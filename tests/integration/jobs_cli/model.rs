@@ -14,6 +14,7 @@ use axum::response::{IntoResponse as _, Response};
 use fastrand::Rng;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use test_support::cases;
 use test_support::job_api::Job;
 
 use crate::cluster::{Api, State, job};
@@ -272,7 +273,7 @@ async fn play(seed: u64, teams: &[&'static str], reasons: &[&'static str]) {
 }
 
 async fn play_seeds(teams: &[&'static str], reasons: &[&'static str]) {
-    let first: u64 = std::env::var("DKRON_HA_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    let first = cases::seed().unwrap_or(1);
     join_all((first..first + SEEDS).map(|seed| play(seed, teams, reasons))).await;
 }
 
@@ -282,6 +283,7 @@ async fn one_team_and_one_operator() {
 }
 
 #[tokio::test]
-async fn three_teams_and_two_operators() {
+#[ignore = "slow"]
+async fn slow_three_teams_and_two_operators() {
     play_seeds(&["default", "red", "blue"], &["incident", "deployment"]).await;
 }

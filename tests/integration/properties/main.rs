@@ -2,7 +2,7 @@
 //! independent JSON Patch implementations, change only the allowed paths, and leave nothing to patch if the patched
 //! object is submitted again.
 //!
-//! `DKRON_HA_OBJECTS` sets the number of objects: `DKRON_HA_OBJECTS=1000000 cargo test --release --test properties`.
+//! For a million objects, run `DKRON_HA_CASES=1000 cargo test --release --test properties`.
 //! The tests print how often each outcome occurred.
 
 mod generate;
@@ -18,6 +18,7 @@ use generate::{Generator, Workload};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Instant;
+use test_support::cases;
 
 fn engine() -> Engine {
     Engine::new(Settings::default(), Box::new(NoClusters))
@@ -37,7 +38,7 @@ fn build_request(workload: &Workload, object: &Value) -> String {
 
 /// The number of objects that each test generates.
 fn object_count() -> u64 {
-    std::env::var("DKRON_HA_OBJECTS").ok().and_then(|count| count.parse().ok()).unwrap_or(1_000)
+    cases::count(1_000)
 }
 
 struct Admission {

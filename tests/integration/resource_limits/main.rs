@@ -15,6 +15,7 @@ use dkron_ha::webhook::admission::{ReviewError, Reviewer as _};
 use dkron_ha::webhook::server::Limits;
 use padding::{PADDINGS, Padding, padded_request};
 use serde_json::{Value, json};
+use test_support::cases;
 
 /// The memory that all concurrent requests may use together. The webhook's container is limited to 256 MiB, and the
 /// program, its threads and the allocator need the rest.
@@ -51,7 +52,7 @@ fn measure_request(body: &str) -> Measurement {
 #[test]
 fn cost_grows_linearly_with_the_request_size() {
     const SMALL_BYTES: usize = 16 * 1024;
-    let seeds = std::env::var("DKRON_HA_OBJECTS").ok().and_then(|value| value.parse().ok()).unwrap_or(PADDINGS.len());
+    let seeds = PADDINGS.len() * usize::try_from(cases::multiplier()).expect("a small number");
     for seed in 0..seeds {
         // Enlarge two fields of the request at a time, because some fields may be expensive to process only in
         // combination.

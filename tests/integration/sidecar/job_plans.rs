@@ -1,5 +1,5 @@
 //! Applies the planner's steps to a model of dkron: for random edits of a family of jobs, and for files as people edit
-//! them. `DKRON_HA_BACKUPS` and `DKRON_HA_FIRST` select the random cases.
+//! them. `DKRON_HA_CASES` and `DKRON_HA_SEED` select the random cases.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -8,18 +8,19 @@ use axum::body::Body;
 use axum::http::{Method, Response};
 use dkron_ha::common::job_error::JobError;
 use dkron_ha::dkron::{DkronError, DkronTransport};
-use dkron_ha::job_backup::apply::{Distance, Progress, Writer};
-use dkron_ha::job_backup::pause::Mark;
-use dkron_ha::job_backup::plan::{self, Goal, Origin, Plan, Scope};
 use dkron_ha::job_backup::restore::{self, Created, Target};
-use dkron_ha::job_backup::source::JobSource;
+use dkron_ha::job_definitions::apply::{Distance, Progress, Writer};
+use dkron_ha::job_definitions::plan::{self, Goal, Origin, Plan, Scope};
+use dkron_ha::job_definitions::restore_mark::Mark;
+use dkron_ha::job_definitions::source::JobSource;
 use dkron_ha::job_runs::earlier_runs::{ForbidJob, Obstacles};
 use fastrand::Rng;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
+use test_support::cases;
 use test_support::job_api::{Job, JobApi};
 
-use crate::backup_properties::{lock, number_from_env};
+use crate::backup_properties::lock;
 
 #[derive(Default)]
 struct Cluster {
@@ -113,9 +114,8 @@ fn edit(jobs: &mut BTreeMap<String, Job>, random: &mut Rng) {
 
 #[tokio::test]
 async fn a_plan_gives_exactly_the_wanted_jobs_however_often_it_is_interrupted() {
-    let first = number_from_env("DKRON_HA_FIRST", 0);
     let mut interruptions = 0;
-    for seed in first..first + number_from_env("DKRON_HA_BACKUPS", 60) {
+    for seed in cases::seeds(60) {
         let (mut random, cluster) = (Rng::with_seed(seed), Cluster::default());
         lock(&cluster.api).replaces_dependents = random.bool();
         for _ in 0..5 {

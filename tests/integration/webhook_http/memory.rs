@@ -79,7 +79,7 @@ fn measure_growth_kib(budget_bytes: usize) -> usize {
 }
 
 #[test]
-#[ignore = "measures memory; see .ci/run --measurements"]
+#[ignore = "measures memory; see .ci/run --nightly"]
 fn large_bodies_use_no_more_memory_than_the_body_budget() {
     let bounded = measure_growth_kib(BUDGET_BYTES);
     // Control run: if the server's limit on the total size of request bodies is high enough for all bodies at once, the

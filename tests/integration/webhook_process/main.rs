@@ -2,7 +2,7 @@
 //! which admission requests fail during a rollout, a SIGKILL or too short a drain, and that the webhook makes no
 //! outbound calls while it handles requests.
 //!
-//! The rollout scenario restarts the Deployment three times. `DKRON_HA_ROLLOUTS=200` raises that to 200, and also
+//! The rollout scenario restarts the Deployment three times. `DKRON_HA_CASES` multiplies that, and also
 //! enables a scenario with five restarts at the default timing.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the test program prints a report")]
 
@@ -31,10 +31,7 @@ fn main() -> ExitCode {
     // Run the scenarios one at a time on this thread. A child process is killed when the thread that started it ends.
     let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };
     let conclusion = libtest_mimic::run(&arguments, trials(arguments.list));
-    if let Err(error) = report::print_table() {
-        eprintln!("{error:#}");
-        return ExitCode::FAILURE;
-    }
+    report::print_table();
     conclusion.exit_code()
 }
 

@@ -24,7 +24,7 @@ impl RowExt for Row {
     }
 }
 
-/// Prints all rows as a Markdown table, and also writes it to the file that `DKRON_HA_TABLE` names.
-pub fn print_table() -> Result<()> {
-    report::print_table_of(&["scenario", "expected result"])
+/// Prints all rows as a Markdown table.
+pub fn print_table() {
+    report::print_table_of(&["scenario", "expected result"]);
 }

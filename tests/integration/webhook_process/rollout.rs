@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use test_support::cases;
 use test_support::report::{Row, Times};
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, sleep_until};
@@ -23,9 +24,6 @@ use crate::proxy::Lag;
 use crate::replica::ReplicaConfig;
 use crate::report::RowExt as _;
 
-/// The environment variable that sets the number of Deployment restarts in `with_scaled_timing`. Setting it also
-/// enables the slower scenario `with_default_timing`.
-const RESTARTS_VARIABLE: &str = "DKRON_HA_ROLLOUTS";
 const SCALED_TIMING_RESTARTS: usize = 3;
 const DEFAULT_TIMING_RESTARTS: usize = 5;
 const MAX_RESTARTS_UNTIL_FAILURE: usize = 5;
@@ -72,17 +70,14 @@ const DEFAULT_TIMING: Timing = Timing {
 
 /// Whether to run `with_default_timing`, which takes three minutes.
 pub fn is_long_run() -> bool {
-    std::env::var_os(RESTARTS_VARIABLE).is_some()
+    cases::multiplier() > 1
 }
 
 /// Restarts the webhook's Deployment under load, and checks that no request fails. Three durations are cut to a twelfth
 /// of their defaults: how long a replica keeps serving after SIGTERM, how late the Service proxies learn of endpoint
 /// changes, and how long API servers keep an idle connection.
 pub fn with_scaled_timing() -> Result<()> {
-    let restarts = match std::env::var(RESTARTS_VARIABLE) {
-        Ok(value) => value.parse().with_context(|| format!("{RESTARTS_VARIABLE} must be a number"))?,
-        Err(_) => SCALED_TIMING_RESTARTS,
-    };
+    let restarts = SCALED_TIMING_RESTARTS * usize::try_from(cases::multiplier())?;
     expect_no_failures("rolling restarts, drain 1 s", &SCALED_TIMING, restarts)
 }
 

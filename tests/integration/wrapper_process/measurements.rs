@@ -30,7 +30,7 @@ const PROBES: usize = 5_000;
 const MAX_START_DELAY: Duration = Duration::from_millis(500);
 
 #[test]
-#[ignore = "measures memory; see .ci/run --measurements"]
+#[ignore = "measures memory; see .ci/run --nightly"]
 fn memory_stays_within_the_limits() {
     let pod = TestPod::standalone(&["--server"]).with_data_dir();
     pod.set_desired_state(1, &[0]);
@@ -75,7 +75,7 @@ fn median(mut samples: Vec<Duration>) -> Duration {
 }
 
 #[test]
-#[ignore = "measures time; see .ci/run --measurements"]
+#[ignore = "measures time; see .ci/run --nightly"]
 fn starts_dkron_promptly_when_there_is_nothing_to_wait_for() {
     let pod = TestPod::standalone(&["--server"]).with_data_dir();
     write_fake_dkron(&pod.path(""), "[ $1 = agent ] || exit 0\n: > up; exec sleep 600");

@@ -16,9 +16,10 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::TestRunner;
 use serde_json::{Map, Value as Json};
+use test_support::cases;
 
-/// How many random configuration files are generated for each of YAML, TOML and JSON, unless `DKRON_HA_TEXTS` is set.
-const DEFAULT_TEXT_COUNT: u32 = 4000;
+/// How many random configuration files are generated for each of YAML, TOML and JSON.
+const DEFAULT_TEXT_COUNT: u64 = 4000;
 
 const YAML_LINES: [&str; 63] = [
     "server: true",
@@ -283,7 +284,7 @@ fn random_text(pool: &'static [&'static str]) -> impl Strategy<Value = String> {
 /// Checks the wrapper against a full parser on many random configuration files. Also asserts that enough of the files
 /// were valid, because invalid ones allow no comparison.
 fn check_random_texts(format: Format, texts: &impl Strategy<Value = String>) {
-    let cases = std::env::var("DKRON_HA_TEXTS").ok().and_then(|count| count.parse().ok()).unwrap_or(DEFAULT_TEXT_COUNT);
+    let cases = cases::count(DEFAULT_TEXT_COUNT).try_into().expect("a small number");
     let config = ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() };
     let outcomes = RefCell::new(Vec::new());
     let result = TestRunner::new(config).run(texts, |text| {

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
+use test_support::cases;
 use test_support::wait::{eventually, wait_until_with};
 
 use crate::process_tree::children;
 use crate::test_pod::TestPod;
 use crate::wrapper::{RunningWrapper, WrapperCommand};
 
-const DEFAULT_ORPHAN_COUNT: u32 = 2000;
+const DEFAULT_ORPHAN_COUNT: u64 = 2000;
 
-/// Returns how many orphans a test creates. Set `DKRON_HA_ORPHANS` to change the number.
+/// Returns how many orphans a test creates.
 pub fn orphan_count() -> u32 {
-    std::env::var("DKRON_HA_ORPHANS").ok().and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_ORPHAN_COUNT)
+    cases::count(DEFAULT_ORPHAN_COUNT).try_into().expect("a small number")
 }
 
 /// Returns a script that creates `count` orphans, prints `done`, and exits with code 3 on SIGTERM.

@@ -144,7 +144,7 @@ fn a_log_reader_that_hangs_holds_dkron_back_and_loses_nothing() {
 
 /// The test build is too slow for more lines, and needs more memory to begin with.
 #[test]
-#[ignore = "measures memory; see .ci/run --measurements"]
+#[ignore = "measures memory; see .ci/run --nightly"]
 fn memory_stays_bounded_in_a_flood_of_lines() {
     let is_release = std::env::var_os("DKRON_HA_INIT").is_some();
     let (lines, limit) = if is_release { (1_000_000, 2048) } else { (100_000, 3072) };

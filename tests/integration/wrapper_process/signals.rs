@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use rustix::process::{Signal, kill_process};
+use test_support::cases;
 use test_support::wait::{eventually, wait_until_with};
 
 use crate::process_tree::{children, descendants};
@@ -39,11 +40,11 @@ const FORWARDED_SIGNALS: [Signal; 24] = [
     Signal::SYS,
 ];
 
-const DEFAULT_SIGNAL_COUNT: usize = 400;
+const DEFAULT_SIGNAL_COUNT: u64 = 400;
 
-/// Returns how many signals a stress test sends. Set `DKRON_HA_SIGNALS` to change the number.
+/// Returns how many signals a stress test sends.
 pub fn signal_count() -> usize {
-    std::env::var("DKRON_HA_SIGNALS").ok().and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_SIGNAL_COUNT)
+    cases::count(DEFAULT_SIGNAL_COUNT).try_into().expect("a small number")
 }
 
 #[test]

@@ -30,7 +30,7 @@ use anyhow::{Context, Result, ensure};
 use libtest_mimic::{Failed, Trial};
 use test_support::kubernetes::stopwatch::Stopwatch;
 use test_support::report::{Row, Times};
-use test_support::scenario::{Need, Scenario, Tier};
+use test_support::scenario::{Level, Need, Scenario};
 
 use self::populate::Population;
 use self::restart::Measurements;
@@ -38,28 +38,30 @@ use crate::dedicated_cluster::DedicatedCluster;
 use crate::program;
 use crate::report::RowExt as _;
 
-pub const SCENARIO: Scenario<fn(&Path) -> Result<()>> =
-    Scenario::new(Tier::Measurement, Need::Alone, "many_namespaces::webhook_restart_stays_within_its_limits", run);
+pub const SCENARIO: Scenario<fn(&Path) -> Result<()>> = Scenario::<fn(&Path) -> _>::new(
+    Level::Nightly,
+    Need::Alone,
+    "many_namespaces::webhook_restart_stays_within_its_limits",
+    run,
+)
+.timed();
 
-const NAMESPACES_VARIABLE: &str = "DKRON_HA_NAMESPACES";
-
-/// With fewer namespaces, the Service range would be smaller than the API server allows.
-const MIN_NAMESPACES: usize = 24;
+const NAMESPACES: usize = 2000;
 
 const MAX_RESIDENT_KIB: u32 = 64 * 1024;
 const MAX_OPEN_FILES: usize = 100;
 const MAX_FIRST_POD_DELAY: Duration = Duration::from_secs(5);
 
-/// A benchmark, which is ignored unless `DKRON_HA_NAMESPACES` is set.
+/// A benchmark, which is ignored without a release build.
 pub fn trial(scenario: Scenario<fn(&Path) -> Result<()>>, assets_dir: PathBuf) -> Trial {
     Trial::test(scenario.name, move || {
         scenario.run(|body| body(&assets_dir)).map_err(|error| Failed::from(format!("{error:#}")))
     })
-    .with_ignored_flag(env::var_os(NAMESPACES_VARIABLE).is_none())
+    .with_ignored_flag(env::var_os("DKRON_HA_PROGRAM").is_none())
 }
 
 fn run(assets_dir: &Path) -> Result<()> {
-    let population = population_from_environment()?;
+    let population = Population { namespaces: NAMESPACES, pods_per_set: objects::REPLICAS };
     let mut stopwatch = Stopwatch::start();
     let mut finish_stage = |stage| {
         stopwatch.lap(stage);
@@ -95,17 +97,6 @@ fn run(assets_dir: &Path) -> Result<()> {
     finish_stage("check");
     let CheckRun { lines, duration, status } = check;
     row.measure("`dkron-ha check`", format!("{lines} lines in {:.1} s ({status})", duration.as_secs_f64())).finish()
-}
-
-fn population_from_environment() -> Result<Population> {
-    let namespaces = env::var(NAMESPACES_VARIABLE).ok().and_then(|text| text.parse().ok());
-    let namespaces = namespaces.filter(|&count| count >= MIN_NAMESPACES);
-    let namespaces =
-        namespaces.with_context(|| format!("set {NAMESPACES_VARIABLE} to a number of at least {MIN_NAMESPACES}"))?;
-    let pods = env::var("DKRON_HA_PODS").map_or(Ok(objects::REPLICAS), |text| text.parse());
-    let pods_per_set = pods.context("DKRON_HA_PODS is not a number")?;
-    ensure!(pods_per_set <= objects::REPLICAS, "DKRON_HA_PODS must be at most {}", objects::REPLICAS);
-    Ok(Population { namespaces, pods_per_set })
 }
 
 fn judge_replica(row: Row, measurements: &Measurements) -> Row {

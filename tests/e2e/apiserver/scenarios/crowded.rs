@@ -25,9 +25,8 @@ use crate::server_set::ServerSet;
 use crate::sidecar::desired_file;
 use crate::suite::log_dir;
 
-/// The total size of the foreign objects. The benchmark sets it to 200.
-const SIZE_VARIABLE: &str = "DKRON_HA_FOREIGN_MB";
-const DEFAULT_MEGABYTES: usize = 150;
+/// The total size of the foreign objects.
+const MEGABYTES: usize = 150;
 const OBJECT_BYTES: usize = 200_000;
 
 /// Every kind that the controller or the sidecar lists in a namespace, as its API group and resource.
@@ -43,7 +42,7 @@ const KINDS: [[&str; 2]; 6] = [
 /// Covers the buffers of the connections, which grow to hold a large response.
 const MAX_GROWTH_KIB: u32 = 20 * 1024;
 const _: () = assert!(
-    DEFAULT_MEGABYTES * 1_000_000 / KINDS.len() > MAX_GROWTH_KIB as usize * 1024,
+    MEGABYTES * 1_000_000 / KINDS.len() > MAX_GROWTH_KIB as usize * 1024,
     "holding the list of one kind must exceed the allowance"
 );
 
@@ -61,14 +60,13 @@ struct Peaks {
 /// A webhook and a sidecar that start beside many large objects need as much memory as without them, and do their work.
 /// The foreign pods match the selector of dkron's StatefulSet.
 pub fn memory_does_not_depend_on_foreign_objects(cluster: &Cluster) -> Result<()> {
-    let megabytes = env::var(SIZE_VARIABLE).map_or(Ok(DEFAULT_MEGABYTES), |text| text.parse())?;
     let mut servers = ServerSet::start(cluster, "crowded")?;
     servers.members.iter_mut().for_each(|server| server.sidecar = None);
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let program = program::unpack(&program::sidecar_path(), directory.path())?;
     let peaks = cluster.webhook().while_down(|| {
         let alone = measure(cluster, &mut servers, &program)?;
-        fill(&servers.namespace, (megabytes * 1_000_000).div_ceil(OBJECT_BYTES))?;
+        fill(&servers.namespace, (MEGABYTES * 1_000_000).div_ceil(OBJECT_BYTES))?;
         Ok([alone, measure(cluster, &mut servers, &program)?])
     });
     servers.namespace.delete()?;
@@ -77,7 +75,7 @@ pub fn memory_does_not_depend_on_foreign_objects(cluster: &Cluster) -> Result<()
     let mib =
         |before: u32, after: u32| format!("{:.1} and {:.1} MiB", f64::from(before) / 1024.0, f64::from(after) / 1024.0);
     Row::new("crowded namespace", "webhook below 64 MiB and sidecar below 32 MiB, whatever the foreign objects")
-        .measure("foreign objects", format!("{megabytes} MB"))
+        .measure("foreign objects", format!("{MEGABYTES} MB"))
         .measure("webhook's peak without and with them", mib(alone.webhook_kib, crowded.webhook_kib))
         .measure("sidecar's peak without and with them", mib(alone.sidecar_kib, crowded.sidecar_kib))
         .check(allow(crowded.webhook_kib <= alone.webhook_kib + MAX_GROWTH_KIB), "the webhook's memory grew")

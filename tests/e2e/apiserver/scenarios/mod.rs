@@ -44,7 +44,7 @@ mod warnings;
 mod webhook_down;
 
 use anyhow::Result;
-use test_support::scenario::{Need, Tier};
+use test_support::scenario::{Level, Need};
 
 use crate::cluster::Cluster;
 pub use samples::{SERVERS, server_pod};
@@ -57,8 +57,8 @@ pub type Scenario = test_support::scenario::Scenario<Body>;
 /// Declares a scenario, and names it after the path of its function. Each has a control plane to itself while it runs,
 /// so all can share the machine.
 macro_rules! scenario {
-    ($tier:ident, $function:path) => {
-        Scenario::new(Tier::$tier, Need::Shared, stringify!($function), $function)
+    ($level:ident, $function:path) => {
+        Scenario::new(Level::$level, Need::Shared, stringify!($function), $function)
     };
 }
 
@@ -117,7 +117,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, own_objects::budget_of_an_earlier_release_is_renamed),
     scenario!(Default, own_objects::shared_service_stays_with_the_first_cluster),
     scenario!(Release, failing_namespace::is_logged_once_counted_and_retried),
-    scenario!(Measurement, crowded::memory_does_not_depend_on_foreign_objects),
+    scenario!(Nightly, crowded::memory_does_not_depend_on_foreign_objects).timed(),
     scenario!(Default, crowded::namespace_over_the_limit_fails_alone_with_an_event),
     scenario!(Default, leader_last::replaces_followers_one_at_a_time_and_the_leader_last),
     scenario!(Default, leader_last::recovers_from_a_broken_template),

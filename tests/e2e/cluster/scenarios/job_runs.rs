@@ -16,7 +16,6 @@ use crate::cluster::Cluster;
 use crate::report::RowExt as _;
 use crate::servers::Servers;
 
-use super::job_recovery::annotate_template;
 use super::loaded_cluster::{LoadedCluster, Operation};
 use super::{STARTUP_TIMEOUT, agent_deployments, nodes, quick_start, repetitions, scale, seconds};
 
@@ -32,12 +31,12 @@ pub const ROLLOUT_TIMEOUT: Duration = seconds(1000);
 /// Kubernetes replaces the pods by ordinal, wherever the leader is, so leadership can move with each of them.
 pub const ROLLOUT_LEADER_CHANGES: RangeInclusive<usize> = 1..=3;
 
-/// Restarts the servers under jobs of a few seconds, which is quick enough for every CI run. The rollout is leader-last,
-/// so the leader must change exactly once.
+/// Restarts the servers under jobs of a few seconds, which is quick enough for every CI run. It uses the default
+/// strategy, in which the leadership can move with each server.
 pub fn short_rollout(cluster: &Cluster) -> Result<()> {
-    let servers =
-        start_with_pod_tags(cluster, &annotate_template(EXAMPLE_MANIFEST, "dkron-ha.io/rollout: leader-last")?)?;
-    let rollout = Operation::new("a leader-last rollout under short jobs", 1..=1).each_step_within(seconds(60));
+    let servers = start_tagged_servers(cluster)?;
+    let rollout =
+        Operation::new("a rolling restart under short jobs", ROLLOUT_LEADER_CHANGES).each_step_within(seconds(60));
     // Each server waits for its runs before it stops, so longer ones would slow down every step.
     let quick_jobs = jobs::short(&Tag::agent()).into_iter().filter(|job| job.duration <= seconds(4));
     load_with_agents(&servers, quick_jobs.collect())?.measure(&rollout, [&servers], restart_servers)

@@ -1,4 +1,4 @@
-//! The scenarios and their tiers. Those that share the cluster run first, and then the others, one at a time.
+//! The scenarios and their levels. Those that share the cluster run first, and then the others, one at a time.
 //!
 //! The time limits in the scenarios' comments are those for real dkron. `Row::at_most` extends them for the fake dkron.
 
@@ -46,7 +46,8 @@ mod upgrade;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use test_support::scenario::{Need, Tier};
+use test_support::cases;
+use test_support::scenario::{Level, Need};
 
 use crate::cluster::Cluster;
 use crate::servers::Servers;
@@ -55,8 +56,8 @@ pub type Scenario = test_support::scenario::Scenario<fn(&Cluster) -> Result<()>>
 
 /// Declares a scenario, and names it after the path of its function.
 macro_rules! scenario {
-    ($tier:ident, $need:ident, $function:path) => {
-        Scenario::new(Tier::$tier, Need::$need, stringify!($function), $function)
+    ($level:ident, $need:ident, $function:path) => {
+        Scenario::new(Level::$level, Need::$need, stringify!($function), $function)
     };
 }
 
@@ -133,7 +134,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, terraform::typed_resources),
     scenario!(Release, Shared, restore::with_the_teams_services),
     scenario!(Release, Shared, restore::with_our_services),
-    scenario!(Extended, Shared, production::applied_by_flux),
+    scenario!(Nightly, Shared, production::applied_by_flux),
     scenario!(Release, Shared, findings::pods::new_user),
     scenario!(Release, Shared, findings::pods::new_region),
     scenario!(Release, Shared, findings::pods::mistyped_flags),
@@ -142,7 +143,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, agent_deployments::busy).timed(),
     scenario!(Release, Shared, stops::children_to_start),
     scenario!(Release, Shared, stops::eviction).timed(),
-    scenario!(Measurement, Shared, stops::rollout_during_long_runs),
+    scenario!(Nightly, Shared, stops::rollout_during_long_runs).timed(),
     scenario!(Release, Shared, stops::children_beyond_the_grace_period),
     scenario!(Release, Shared, agent_discovery::servers_replaced).timed(),
     scenario!(Release, Shared, agent_discovery::without_dns).timed(),
@@ -207,9 +208,9 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, opt_mishaps::opt_out_after_a_killed_opt_in),
     scenario!(Release, Shared, opt_mishaps::server_with_a_broken_container),
     scenario!(Release, Shared, opt_mishaps::one_rejected_job_among_many),
-    scenario!(Extended, Shared, opt_commands::five_servers),
-    scenario!(Extended, Shared, opt_commands::five_servers_with_volumes),
-    scenario!(Extended, Shared, opt_commands::custom_chart),
+    scenario!(Nightly, Shared, opt_commands::five_servers),
+    scenario!(Nightly, Shared, opt_commands::five_servers_with_volumes),
+    scenario!(Nightly, Shared, opt_commands::custom_chart),
     scenario!(Release, Shared, opt_commands::busy_cluster).timed(),
     scenario!(Release, Shared, adoption::opts_in_a_custom_chart).timed(),
     scenario!(Release, Shared, adoption::opts_out).timed(),
@@ -267,73 +268,73 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, shapes::automount_disabled).timed(),
     scenario!(Release, Shared, shapes::custom_serf_port).timed(),
     // These starve other pods.
-    scenario!(Measurement, Alone, sizing::small_outputs),
-    scenario!(Measurement, Alone, sizing::medium_outputs),
-    scenario!(Measurement, Alone, sizing::large_outputs),
+    scenario!(Nightly, Alone, sizing::small_outputs).timed(),
+    scenario!(Nightly, Alone, sizing::medium_outputs).timed(),
+    scenario!(Nightly, Alone, sizing::large_outputs).timed(),
     scenario!(Release, Alone, findings::jobs::out_of_memory),
     // These need several nodes, and leave the cluster with three.
-    scenario!(Extended, Alone, nodes::spreads_servers),
-    scenario!(Extended, Alone, nodes::drain).timed(),
-    scenario!(Extended, Alone, nodes::failure_and_recovery).timed(),
-    scenario!(Extended, Alone, nodes::permanent_loss).timed(),
-    scenario!(Extended, Alone, nodes::network_partition).timed(),
-    scenario!(Extended, Alone, job_recovery::live_runs::node_partitioned),
-    scenario!(Extended, Alone, nodes::api_server_outage).timed(),
-    scenario!(Extended, Alone, job_recovery::audit::random_faults).timed(),
+    scenario!(Nightly, Alone, nodes::spreads_servers),
+    scenario!(Nightly, Alone, nodes::drain).timed(),
+    scenario!(Nightly, Alone, nodes::failure_and_recovery).timed(),
+    scenario!(Nightly, Alone, nodes::permanent_loss).timed(),
+    scenario!(Nightly, Alone, nodes::network_partition).timed(),
+    scenario!(Nightly, Alone, job_recovery::live_runs::node_partitioned),
+    scenario!(Nightly, Alone, nodes::api_server_outage).timed(),
+    scenario!(Nightly, Alone, job_recovery::audit::random_faults).timed(),
     scenario!(Release, Alone, job_recovery::audit::random_operator_and_faults),
-    scenario!(Extended, Alone, nodes::power_outage).timed(),
-    scenario!(Extended, Alone, nodes::pool_replacement).timed(),
+    scenario!(Nightly, Alone, nodes::power_outage).timed(),
+    scenario!(Nightly, Alone, nodes::pool_replacement).timed(),
     // These count every job run, or disrupt what other scenarios need. The last one uninstalls dkron-ha.
     scenario!(Default, Alone, quick_start::works_as_written).timed(),
-    scenario!(Extended, Alone, adoption::opts_in_a_stalled_cluster).timed(),
-    scenario!(Extended, Alone, restart::recovers_from_pod_deletion).timed(),
+    scenario!(Nightly, Alone, adoption::opts_in_a_stalled_cluster).timed(),
+    scenario!(Nightly, Alone, restart::recovers_from_pod_deletion).timed(),
     scenario!(Default, Alone, job_runs::short_rollout).timed(),
     scenario!(Release, Alone, probes::stays_ready_beside_leaked_connections),
-    scenario!(Extended, Alone, job_runs::long_run_on_a_follower).timed(),
-    scenario!(Extended, Alone, job_runs::run_longer_than_the_grace_period).timed(),
-    scenario!(Extended, Alone, job_runs::rolling_restarts_with_a_history).timed(),
+    scenario!(Nightly, Alone, job_runs::long_run_on_a_follower).timed(),
+    scenario!(Nightly, Alone, job_runs::run_longer_than_the_grace_period).timed(),
+    scenario!(Nightly, Alone, job_runs::rolling_restarts_with_a_history).timed(),
     scenario!(Release, Alone, neighbours::copy_of_production).timed(),
-    scenario!(Extended, Alone, neighbours::reused_address),
-    scenario!(Extended, Alone, neighbours::shared_service),
+    scenario!(Nightly, Alone, neighbours::reused_address),
+    scenario!(Nightly, Alone, neighbours::shared_service),
     scenario!(Release, Alone, findings::settings::advertised_services).timed(),
-    scenario!(Extended, Alone, agent_deployments::with_other_settings),
-    scenario!(Extended, Alone, ports::change_in_a_rollout).timed(),
-    scenario!(Measurement, Alone, stops::leader_crash),
-    scenario!(Measurement, Alone, stops::loss_window),
-    scenario!(Extended, Alone, agent_discovery::official_chart).timed(),
-    scenario!(Extended, Alone, comparison::agents_deployed),
-    scenario!(Extended, Alone, comparison::leader_evicted),
+    scenario!(Nightly, Alone, agent_deployments::with_other_settings),
+    scenario!(Nightly, Alone, ports::change_in_a_rollout).timed(),
+    scenario!(Nightly, Alone, stops::leader_crash).timed(),
+    scenario!(Nightly, Alone, stops::loss_window).timed(),
+    scenario!(Nightly, Alone, agent_discovery::official_chart).timed(),
+    scenario!(Nightly, Alone, comparison::agents_deployed),
+    scenario!(Nightly, Alone, comparison::leader_evicted),
     scenario!(Release, Alone, comparison::node_shut_down),
-    scenario!(Extended, Alone, comparison::history_rolled),
-    scenario!(Measurement, Alone, comparison::rolling_restart),
-    scenario!(Extended, Alone, comparison::leader_deleted),
-    scenario!(Measurement, Alone, comparison::leader_frozen),
+    scenario!(Nightly, Alone, comparison::history_rolled),
+    scenario!(Nightly, Alone, comparison::rolling_restart).timed(),
+    scenario!(Nightly, Alone, comparison::leader_deleted),
+    scenario!(Nightly, Alone, comparison::leader_frozen).timed(),
     scenario!(Release, Alone, job_recovery::audit::daily_jobs).timed(),
-    scenario!(Measurement, Alone, idle::cpu),
-    scenario!(Extended, Alone, job_runs::rolling_restarts_on_three_nodes).timed(),
-    scenario!(Measurement, Alone, jobs::resumes_a_large_restore),
-    scenario!(Measurement, Alone, jobs::restore_speed),
-    scenario!(Measurement, Alone, jobs::command_speed),
-    scenario!(Measurement, Alone, jobs::one_job_speed),
-    scenario!(Measurement, Alone, job_recovery::repair::speed),
-    scenario!(Extended, Alone, jobs::resumes_without_repeating_runs).timed(),
-    scenario!(Extended, Alone, jobs::survives_a_slow_log_replay),
-    scenario!(Measurement, Alone, job_recovery::benchmark::many_jobs),
-    scenario!(Measurement, Alone, job_recovery::benchmark::many_jobs_with_a_history),
-    scenario!(Extended, Alone, production::survives_maintenance).timed(),
-    scenario!(Extended, Alone, production::survives_opting_out).timed(),
-    scenario!(Extended, Alone, policies::default_deny).timed(),
-    scenario!(Extended, Alone, check::reports_each_fault),
-    scenario!(Extended, Alone, on_call::alerts_fire),
+    scenario!(Nightly, Alone, idle::cpu).timed(),
+    scenario!(Nightly, Alone, job_runs::rolling_restarts_on_three_nodes).timed(),
+    scenario!(Nightly, Alone, jobs::resumes_a_large_restore).timed(),
+    scenario!(Nightly, Alone, jobs::restore_speed).timed(),
+    scenario!(Nightly, Alone, jobs::command_speed).timed(),
+    scenario!(Nightly, Alone, jobs::one_job_speed).timed(),
+    scenario!(Nightly, Alone, job_recovery::repair::speed).timed(),
+    scenario!(Nightly, Alone, jobs::resumes_without_repeating_runs).timed(),
+    scenario!(Nightly, Alone, jobs::survives_a_slow_log_replay),
+    scenario!(Nightly, Alone, job_recovery::benchmark::many_jobs).timed(),
+    scenario!(Nightly, Alone, job_recovery::benchmark::many_jobs_with_a_history).timed(),
+    scenario!(Nightly, Alone, production::survives_maintenance).timed(),
+    scenario!(Nightly, Alone, production::survives_opting_out).timed(),
+    scenario!(Nightly, Alone, policies::default_deny).timed(),
+    scenario!(Nightly, Alone, check::reports_each_fault),
+    scenario!(Nightly, Alone, on_call::alerts_fire),
     scenario!(Release, Alone, layers::each_loss_fires_an_alert),
     scenario!(Release, Alone, job_runs::routine_operations).timed(),
     scenario!(Release, Alone, dkron_releases::mix_in_an_upgrade_and_a_rollback).timed(),
     scenario!(Release, Alone, outage::webhook_down).timed(),
-    scenario!(Extended, Alone, certificates::cert_manager_and_back).timed(),
+    scenario!(Nightly, Alone, certificates::cert_manager_and_back).timed(),
     scenario!(Release, Alone, upgrade::from_the_previous_release).timed(),
     scenario!(Release, Alone, upgrade::from_the_previous_release_with_reports),
     scenario!(Release, Alone, upgrade::from_the_previous_release_under_load).timed(),
-    scenario!(Extended, Alone, upgrade::from_the_previous_release_with_faults).timed(),
+    scenario!(Nightly, Alone, upgrade::from_the_previous_release_with_faults).timed(),
     scenario!(Default, Alone, upgrade::uninstall_leaves_nothing).timed(),
 ];
 
@@ -375,9 +376,9 @@ fn start_with_agents<'a>(cluster: &'a Cluster, name: &str) -> Result<Servers<'a>
     Ok(servers)
 }
 
-/// Whether `DKRON_HA_REPEAT=full` asks for the long variants of the scenarios.
+/// Whether `DKRON_HA_CASES` asks for the long variants of the scenarios.
 fn is_full_run() -> bool {
-    std::env::var_os("DKRON_HA_REPEAT").is_some_and(|value| value == "full")
+    cases::multiplier() > 1
 }
 
 /// Returns how often to repeat an operation: `full` times if [`is_full_run`] is true, and otherwise `default` times.

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use dkron_ha::common::k8s::manifest;
 use dkron_ha::common::names::port::DKRON_HTTP;
 use serde_json::{Value, json};
+use test_support::cases;
 use test_support::http;
 use test_support::pod_client::jobs;
 use test_support::wait::{TimedOut, wait_until};
@@ -24,7 +25,7 @@ const CORPUS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ma
 const SAMPLE_SIZE: usize = 5;
 
 pub fn sample_is_objected_to_or_runs_as_before(cluster: &Cluster) -> Result<()> {
-    let seed = env::var("DKRON_HA_SEED").map_or(Ok(1), |seed| seed.parse()).context("DKRON_HA_SEED")?;
+    let seed = cases::seed().unwrap_or(1);
     let mut files: Vec<_> = fs::read_dir(CORPUS_DIR)?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
     files.sort();
     fastrand::Rng::with_seed(seed).shuffle(&mut files);

@@ -1,4 +1,4 @@
-//! Measures how much memory and disk a dkron server needs for its execution history. It needs real dkron.
+//! Checks the manual's formulas for the memory and the disk that a dkron server needs for its history. It needs real dkron.
 
 use std::fs;
 use std::time::Duration;
@@ -33,6 +33,21 @@ struct History {
     jobs: usize,
     runs_per_job: usize,
     output_bytes: usize,
+}
+
+/// The formulas of `docs/production.md`.
+impl History {
+    fn bytes(&self) -> u64 {
+        (self.jobs * KEPT_EXECUTIONS * self.output_bytes.max(2000)) as u64
+    }
+
+    fn memory_mib(&self) -> u64 {
+        100 + ((6 * self.bytes()) >> 20)
+    }
+
+    fn disk_mib(&self) -> u64 {
+        ((10_000 * self.output_bytes as u64 + 6 * self.bytes()) >> 20).max(1024)
+    }
 }
 
 pub fn small_outputs(cluster: &Cluster) -> Result<()> {
@@ -83,10 +98,13 @@ fn measure(cluster: &Cluster, history: &History) -> Result<()> {
     })?;
     ensure!(stored.len() >= KEPT_EXECUTIONS && stored.values().all(|run| run.output.len() == output_bytes));
     let name = format!("{jobs} jobs with {runs_per_job} runs of {output_bytes} bytes each");
-    Row::new(cluster, &name, "no limit")
+    let disk_mib = disk_usage_mib(&servers)?;
+    Row::new(cluster, &name, &format!("{} MiB of memory, {} MiB of disk", history.memory_mib(), history.disk_mib()))
         .measure("private MiB when empty", empty_mib)
         .measure("at the peak", peak_mib)
-        .measure("MiB on disk", disk_usage(&servers)?)
+        .measure("MiB on disk", disk_mib)
+        .check(peak_mib <= history.memory_mib(), "the formula gives too little memory")
+        .check(disk_mib <= history.disk_mib(), "the formula gives too little disk")
         .finish()
 }
 
@@ -104,9 +122,9 @@ fn has_snapshot_since(servers: &Servers<'_>, since: Duration) -> Result<bool> {
     Ok(start_times.any(|millis| Duration::from_millis(millis) > since))
 }
 
-fn disk_usage(servers: &Servers<'_>) -> Result<String> {
-    let sizes = run_in_raft_directory(servers, "busybox du -sm raft.db snapshots/* 2>/dev/null || true")?;
-    Ok(sizes.lines().map(|line| line.replace('\t', " in ")).collect::<Vec<_>>().join(", "))
+fn disk_usage_mib(servers: &Servers<'_>) -> Result<u64> {
+    let usage = run_in_raft_directory(servers, "busybox du -sm .")?;
+    Ok(usage.split_whitespace().next().context("du has printed nothing")?.parse()?)
 }
 
 fn run_in_raft_directory(servers: &Servers<'_>, command: &str) -> Result<String> {

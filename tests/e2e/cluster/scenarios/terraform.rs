@@ -18,9 +18,10 @@ use super::{STARTUP_TIMEOUT, seconds};
 /// Another name for [`DKRON`], to which the image is changed.
 const NEXT_IMAGE: &str = "docker.io/dkron/dkron:4.2.1-next";
 
-/// A directory with `bin/tofu`, and the provider below `plugins`, as conda-forge installs them.
+/// A directory with `bin/tofu`, and the provider below `plugins`, as `.ci/run` installs them from conda-forge.
 pub fn installation() -> Option<PathBuf> {
-    env::var_os("DKRON_HA_OPENTOFU").map(PathBuf::from)
+    Some(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("target/ci/opentofu"))
+        .filter(|root| root.join("bin/tofu").is_file())
 }
 
 /// A StatefulSet or a Deployment.

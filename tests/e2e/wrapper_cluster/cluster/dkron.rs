@@ -47,13 +47,10 @@ impl Dkron {
         Ok(Self { raft_tls: true, ..Self::fake("4")? })
     }
 
-    /// The dkron releases that `DKRON_BINS` lists, separated by colons and oldest first. The default is `DKRON_BIN_V3`
-    /// and then `DKRON_BIN`.
+    /// The real releases that the variables name, oldest first.
     pub fn releases() -> Result<Vec<Self>> {
-        let paths: Vec<PathBuf> = match std::env::var_os("DKRON_BINS") {
-            Some(list) => std::env::split_paths(&list).filter(|program| !program.as_os_str().is_empty()).collect(),
-            None => ["DKRON_BIN_V3", "DKRON_BIN"].iter().filter_map(std::env::var_os).map(PathBuf::from).collect(),
-        };
+        let paths: Vec<_> =
+            ["DKRON_BIN_V3", "DKRON_BIN"].iter().filter_map(std::env::var_os).map(PathBuf::from).collect();
         paths.iter().map(|program| Self::real(program)).collect()
     }
 

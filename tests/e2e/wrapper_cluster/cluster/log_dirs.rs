@@ -20,12 +20,9 @@ pub fn create(name: &str) -> Result<PathBuf> {
     Ok(dir)
 }
 
-/// Removes the current scenario's log directories, unless `DKRON_HA_KEEP` is set.
+/// Removes the current scenario's log directories.
 pub fn remove() -> Result<()> {
     let dirs = LOG_DIRS.take();
-    if std::env::var_os("DKRON_HA_KEEP").is_some() {
-        return Ok(());
-    }
     dirs.iter().try_for_each(|dir| fs::remove_dir_all(dir).with_context(|| format!("removing {}", dir.display())))
 }
 

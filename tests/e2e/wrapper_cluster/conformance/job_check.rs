@@ -4,8 +4,8 @@
 
 use std::path::Path;
 
-use dkron_ha::job_backup::check::check_values;
-use dkron_ha::job_backup::file;
+use dkron_ha::job_definitions::files::check::check_values;
+use dkron_ha::job_definitions::files::file;
 use fastrand::Rng;
 use libtest_mimic::Failed;
 use serde_json::{Value, json};

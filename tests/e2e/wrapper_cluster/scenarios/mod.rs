@@ -33,9 +33,10 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use fastrand::Rng;
 use libtest_mimic::{Completion, Failed, Trial};
+use test_support::cases;
+use test_support::scenario::Level::{Default, Nightly, Release};
 use test_support::scenario::Need::{self, Alone, Shared};
 use test_support::scenario::Run;
-use test_support::scenario::Tier::{Default, Extended, Measurement, Release};
 use test_support::skip::NotApplicable;
 
 use crate::cluster::{Cluster, IpStack, Ordinal, log_dirs};
@@ -98,7 +99,7 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Shared, "roll_idle", roll::idle).timed(),
     Scenario::new(Release, Shared, "plugins_exit", plugins::exit_everywhere).timed(),
     Scenario::new(Release, Shared, "dkron_upgrade", versions::rolling_upgrade).timed(),
-    Scenario::new(Extended, Shared, "plain_stalled_set", plain::stalled_set_gets_the_wrapper).timed(),
+    Scenario::new(Nightly, Shared, "plain_stalled_set", plain::stalled_set_gets_the_wrapper).timed(),
     Scenario::new(Release, Shared, "mixed_start", plain::mixed_start).timed(),
     Scenario::new(Release, Shared, "start_styles", start_styles::plain_and_injected),
     Scenario::new(Default, Shared, "running_dkron", start_styles::same_behaviour),
@@ -133,15 +134,15 @@ const REAL_DKRON_SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Alone, "stray_follower_while_the_network_stays_cut", stray_follower::network_stays_cut)
         .timed(),
     Scenario::new(Release, Alone, "stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader).timed(),
-    Scenario::new(Extended, Alone, "incidents_every_layout", start_styles::incidents::every_layout),
+    Scenario::new(Nightly, Alone, "incidents_every_layout", start_styles::incidents::every_layout),
     Scenario::new(Release, Shared, "every_setting", start_styles::every_setting),
-    Scenario::new(Measurement, Alone, "events_beside_plain_dkron", events::beside_plain_dkron),
-    Scenario::new(Extended, Alone, "many_full_restarts", stray_follower::many_full_restarts),
+    Scenario::new(Nightly, Alone, "events_beside_plain_dkron", events::beside_plain_dkron).timed(),
+    Scenario::new(Nightly, Alone, "many_full_restarts", stray_follower::many_full_restarts),
     // The fake creates its Raft database before the wrapper can find it. dkron first loads its plugins.
     Scenario::new(Release, Shared, "neighbours_server_by_path", start_styles::neighbours::server_by_its_path),
     Scenario::new(Release, Shared, "ends_removed_leader", process_ends::removed_leader_stops).timed(),
     Scenario::new(Release, Alone, "ends_early_sigterm", process_ends::agent_is_stopped_as_it_starts),
-    Scenario::new(Extended, Alone, "all_at_once_busy", all_at_once::deleted_with_a_job_every_second).timed(),
+    Scenario::new(Nightly, Alone, "all_at_once_busy", all_at_once::deleted_with_a_job_every_second).timed(),
     Scenario::new(Release, Shared, "moved_leader", moved_leader::logs_its_address),
     Scenario::new(Release, Shared, "storage_corrupt_truncated", damaged_storage::truncated),
     Scenario::new(Release, Shared, "storage_corrupt_data_pages", damaged_storage::overwritten_data_pages),
@@ -151,11 +152,11 @@ const REAL_DKRON_SCENARIOS: &[Scenario] = &[
 /// Scenarios that need a kernel with IPv6.
 const IPV6_SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Shared, "ipv6_only", ipv6::only),
-    Scenario::new(Extended, Shared, "dual_stack_opt_in", ipv6::dual_stack_opt_in),
+    Scenario::new(Nightly, Shared, "dual_stack_opt_in", ipv6::dual_stack_opt_in),
 ];
 
 /// Scenarios that count lost and duplicated job runs. Their jobs call `wget`. They run alone, because an election on an
-/// overloaded machine loses job results whatever the wrapper does. The step `job_runs` selects them by their prefix.
+/// overloaded machine loses job results whatever the wrapper does.
 const JOB_RUN_SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Alone, "job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
     Scenario::new(Release, Alone, "job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
@@ -172,12 +173,9 @@ const JOB_RUN_SCENARIOS: &[Scenario] = &[
         .timed(),
 ];
 
-/// Sets how often scenarios repeat: `few`, `full` or a number.
-const REPEAT_VARIABLE: &str = "DKRON_HA_REPEAT";
-
-/// Whether the suite was started with `--full`, or with a number of repetitions.
+/// Whether the slow parts of the scenarios run too.
 fn repeats_fully() -> bool {
-    std::env::var(REPEAT_VARIABLE).is_ok_and(|value| value != "few")
+    cases::multiplier() > 1
 }
 
 /// The scenarios of this run that have this need. With an `obstacle`, all are reported as skipped for that reason.
@@ -219,14 +217,9 @@ fn skipped(name: &str, reason: &str) -> Trial {
     Trial::ignorable_test(format!("scenario {name}"), move || Ok(Completion::ignored_with(message)))
 }
 
-/// Chooses a repetition count, or another size such as a number of agents: `few` by default and in CI, and `full` with
-/// `DKRON_HA_REPEAT=full`. If that variable is a number, it is clamped to `few..=full`.
+/// Chooses a repetition count, or another size such as a number of agents: `DKRON_HA_CASES`, within `few..=full`.
 fn repetitions(few: usize, full: usize) -> usize {
-    match std::env::var(REPEAT_VARIABLE).as_deref() {
-        Ok("full") => full,
-        Ok(number) => number.parse().map_or(few, |number: usize| number.clamp(few, full)),
-        Err(_) => few,
-    }
+    usize::try_from(cases::multiplier()).unwrap_or(full).clamp(few, full)
 }
 
 const fn seconds(number: u64) -> Duration {

@@ -17,8 +17,7 @@ use super::{form_cluster, seconds};
 pub fn rolling_upgrade() -> Result<()> {
     let releases = Dkron::releases()?;
     let upgrade = releases.split_first().filter(|(_, later)| !later.is_empty());
-    let (first, later) =
-        upgrade.ok_or(NotApplicable("it needs DKRON_BIN_V3 and DKRON_BIN, or two releases in DKRON_BINS"))?;
+    let (first, later) = upgrade.ok_or(NotApplicable("it needs DKRON_BIN_V3 and DKRON_BIN"))?;
     let mut ready_times = Times::default();
     let mut leaderless = Times::default();
     Cluster::with(ClusterSpec::new(first, 3), "versions", |cluster| {

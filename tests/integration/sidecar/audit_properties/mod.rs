@@ -14,8 +14,9 @@ use std::task::{Context, Waker};
 
 use dkron_ha::common::protocol::run_log::job_key;
 use dkron_ha::job_runs::report::{Miss, Outcome};
+use test_support::cases;
 
-use crate::backup_properties::{lock, number_from_env};
+use crate::backup_properties::lock;
 use sidecar::Sidecar;
 use world::{Defect, END, Remains, Situation, World};
 
@@ -81,15 +82,16 @@ fn find_violation(world: &mut World) -> Option<String> {
 }
 
 #[tokio::test]
-async fn no_due_time_is_started_twice_or_dropped_silently() {
-    let first = number_from_env("DKRON_HA_FIRST", 0);
-    let cases = number_from_env("DKRON_HA_AUDITS", DEFAULT_CASES);
+#[ignore = "slow"]
+async fn slow_no_due_time_is_started_twice_or_dropped_silently() {
+    let seeds = cases::seeds(DEFAULT_CASES);
+    let cases = seeds.end - seeds.start;
     let mut situations = BTreeSet::new();
     let (mut missed, mut unknown) = (0, 0);
-    for seed in first..first + cases {
+    for seed in seeds {
         let mut world = tokio::task::unconstrained(async { run(seed, None) }).await;
         let violation = find_violation(&mut world);
-        assert_eq!(violation, None, "replay it with DKRON_HA_FIRST={seed} DKRON_HA_AUDITS=1");
+        assert_eq!(violation, None, "replay it with DKRON_HA_SEED={seed}");
         let was_missed = |miss: &&Miss| world.jobs.iter().any(|job| job.name == miss.job && job.scheduled_starts == 0);
         let misses = world.config_map.decode().expect("a valid report").misses;
         missed += misses.iter().filter(was_missed).count();
@@ -103,33 +105,37 @@ async fn no_due_time_is_started_twice_or_dropped_silently() {
 }
 
 #[tokio::test]
-async fn two_people_who_run_the_missed_jobs_start_none_twice() {
-    let first = number_from_env("DKRON_HA_FIRST", 0);
+#[ignore = "slow"]
+async fn slow_two_people_who_run_the_missed_jobs_start_none_twice() {
     let (mut started, mut left) = (0, 0);
-    for seed in first..first + number_from_env("DKRON_HA_AUDITS", DEFAULT_CASES) {
+    for seed in cases::seeds(DEFAULT_CASES) {
         let mut world = World::new(seed, None);
         world.has_people = true;
         let mut world = tokio::task::unconstrained(async { run_to_end(world) }).await;
-        assert_eq!(find_violation(&mut world), None, "replay it with DKRON_HA_FIRST={seed} DKRON_HA_AUDITS=1");
+        assert_eq!(find_violation(&mut world), None, "replay it with DKRON_HA_SEED={seed}");
         let misses = world.config_map.decode().expect("a valid report").misses;
         started += world.jobs.iter().filter(|job| !job.has_catch_up && job.requested_starts > 0).count();
         left += misses.iter().filter(|miss| *miss.outcome() == Outcome::Lost).count();
     }
-    assert!(left < started, "{started} lost jobs were started, and {left} were not");
+    assert!(
+        cases::replayed_seed().is_some() || left < started,
+        "{started} lost jobs were started, and {left} were not"
+    );
 }
 
 #[tokio::test]
-async fn no_job_is_started_for_a_miss_that_was_made_up_or_closed() {
-    let first = number_from_env("DKRON_HA_FIRST", 0);
-    let cases = number_from_env("DKRON_HA_AUDITS", DEFAULT_CASES);
+#[ignore = "slow"]
+async fn slow_no_job_is_started_for_a_miss_that_was_made_up_or_closed() {
+    let seeds = cases::seeds(DEFAULT_CASES);
+    let cases = seeds.end - seeds.start;
     let mut outcomes = BTreeSet::new();
-    for seed in first..first + cases {
+    for seed in seeds {
         let mut world = World::new(seed, None);
         (world.has_people, world.has_owners) = (true, true);
         let world = tokio::task::unconstrained(async { run_to_end(world) }).await;
         let wrong =
             world.jobs.iter().find(|job| job.was_started_wrongly || job.scheduled_starts + job.requested_starts > 1);
-        assert!(wrong.is_none(), "{wrong:?}; replay it with DKRON_HA_FIRST={seed} DKRON_HA_AUDITS=1");
+        assert!(wrong.is_none(), "{wrong:?}; replay it with DKRON_HA_SEED={seed}");
         outcomes.extend(world.config_map.decode().expect("a valid report").misses.iter().map(Miss::outcome_text));
     }
     let expected = ["cancelled", "dismissed", "ran since", "run by hand"].into();

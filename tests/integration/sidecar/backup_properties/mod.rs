@@ -1,11 +1,6 @@
 //! Runs the real backup and restore code on models of dkron and the Secret, with random events between any two of its
 //! requests. [`oracle`] lists the properties that must hold, and their exceptions.
 //!
-//! | variable | effect |
-//! | --- | --- |
-//! | `DKRON_HA_BACKUPS=100000` | runs this many cases |
-//! | `DKRON_HA_FIRST=17` | starts with this seed |
-//!
 //! | module | contents |
 //! | --- | --- |
 //! | [`case`] | decides what happens next in one case, and lets the cluster settle at its end |
@@ -27,6 +22,7 @@ mod world;
 use coverage::Coverage;
 use oracle::Property;
 pub use server::lock;
+use test_support::cases;
 use world::Defect;
 
 const DEFAULT_CASES: u64 = 60;
@@ -34,20 +30,16 @@ const DEFAULT_CASES: u64 = 60;
 /// The number of cases within which a deliberate defect must be detected.
 const MAX_CASES_PER_DEFECT: u64 = 3000;
 
-pub fn number_from_env(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().expect("the variable must be a number"))
-}
-
 #[test]
 fn random_failures_lose_no_job_and_undo_no_deletion() {
-    let first = number_from_env("DKRON_HA_FIRST", 0);
-    let cases = number_from_env("DKRON_HA_BACKUPS", DEFAULT_CASES);
+    let seeds = cases::seeds(DEFAULT_CASES);
+    let cases = seeds.end - seeds.start;
     let mut coverage = Coverage::default();
-    for seed in first..first + cases {
+    for seed in seeds {
         let world = case::run(seed, None);
         if let Some(violation) = world.oracle.violation {
             panic!(
-                "{}\n\nseed {seed} violates {:?}: {}\nreplay it with DKRON_HA_FIRST={seed} DKRON_HA_BACKUPS=1",
+                "{}\n\nseed {seed} violates {:?}: {}\nreplay it with DKRON_HA_SEED={seed}",
                 world.history.join("\n"),
                 violation.property,
                 violation.detail

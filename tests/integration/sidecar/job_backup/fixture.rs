@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dkron_ha::common::k8s::backup_heartbeat::BackupHeartbeat;
-use dkron_ha::job_backup::list;
+use dkron_ha::job_definitions::list;
 use dkron_ha::job_runs::overview::response::{JobsStatus, SchedulerState};
 use dkron_ha::sidecar::{SidecarConfig, Timing};
 use serde_json::{Value, json};

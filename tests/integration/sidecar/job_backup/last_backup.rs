@@ -131,7 +131,8 @@ async fn follows_a_terminating_leader_that_has_stopped_its_scheduler_and_waits_f
 }
 
 #[tokio::test]
-async fn a_stream_of_large_changes_is_postponed_and_marked_but_saved_at_the_stop() {
+#[ignore = "slow"]
+async fn slow_a_stream_of_large_changes_is_postponed_and_marked_but_saved_at_the_stop() {
     let fixture = Fixture::with_backup().await;
     // Each of these lists takes about a third of the Secret.
     let change = |count| {

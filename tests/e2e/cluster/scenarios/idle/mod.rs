@@ -3,7 +3,6 @@
 mod counters;
 mod usage;
 
-use std::env::{self, VarError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -28,8 +27,7 @@ use usage::{Meter, Usage};
 /// How many times as much CPU time an injected server may use as a plain one.
 const MAX_RATIO: f64 = 1.5;
 
-const PERIOD_ENV_VAR: &str = "DKRON_HA_IDLE_SECONDS";
-const DEFAULT_PERIOD: Duration = seconds(120);
+const PERIOD: Duration = seconds(120);
 
 /// How long the clusters are left alone before the measurement, so that it includes none of the work of starting up.
 const SETTLING_TIME: Duration = seconds(30);
@@ -41,7 +39,7 @@ const RAFT_CHECK_INTERVAL: Duration = seconds(30);
 /// Runs the same manifest with and without injection at the same time, with jobs that are not due. The job backup and
 /// the job monitor are on, as they are by default.
 pub fn cpu(cluster: &Cluster) -> Result<()> {
-    let period = measurement_period()?;
+    let period = PERIOD;
     let Pair { plain, injected } = Pair::start(cluster)?;
     let plain_leader = wait_for_leader(&plain)?;
     idle_jobs().try_for_each(|job| pod_client::jobs::send(plain_leader, &job))?;
@@ -68,16 +66,6 @@ pub fn cpu(cluster: &Cluster) -> Result<()> {
         .check(last_heartbeat.is_some() && last_heartbeat != first_heartbeat, "the scheduler's heartbeat stopped")
         .check(backed_up.backup("latest")?.len() == idle_jobs().count(), "the backup does not hold every job")
         .finish()
-}
-
-fn measurement_period() -> Result<Duration> {
-    let value = match env::var(PERIOD_ENV_VAR) {
-        Err(VarError::NotPresent) => return Ok(DEFAULT_PERIOD),
-        value => value?,
-    };
-    let period = seconds(value.parse().with_context(|| format!("{PERIOD_ENV_VAR} is not a number of seconds"))?);
-    ensure!(period >= RAFT_CHECK_INTERVAL, "{PERIOD_ENV_VAR} must be at least {}", RAFT_CHECK_INTERVAL.as_secs());
-    Ok(period)
 }
 
 /// Six jobs that are not due. The job monitor watches the half of them that has `concurrency: forbid`.

@@ -63,7 +63,7 @@ fn nodes_used_by(servers: &Servers<'_>) -> Result<BTreeSet<u8>> {
 pub fn drain(cluster: &Cluster) -> Result<()> {
     let pair = start_pair(cluster, "drain")?;
     let mut longest_recovery = [Duration::ZERO; 2];
-    // Unless `DKRON_HA_REPEAT=full` is set, only one node is drained. Start with the node that hosts the leaders of
+    // Unless `DKRON_HA_CASES` is set, only one node is drained. Start with the node that hosts the leaders of
     // both dkron clusters.
     let mut nodes = node_numbers(cluster);
     let leader_node = node_of(&pair[0].servers.leader()?)?;
@@ -280,7 +280,7 @@ pub fn node_numbers(cluster: &Cluster) -> Vec<u8> {
     cluster.nodes().keys().copied().collect()
 }
 
-/// How long a simulated outage lasts: one minute, or five with `DKRON_HA_REPEAT=full`. Five minutes is about how long
+/// How long a simulated outage lasts: one minute, or five with `DKRON_HA_CASES`. Five minutes is about how long
 /// an operator needs to notice an outage and act.
 fn outage_duration() -> Duration {
     seconds(if is_full_run() { 300 } else { 60 })

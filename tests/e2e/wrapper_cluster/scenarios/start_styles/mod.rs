@@ -4,8 +4,7 @@
 //! directories must be the same, and a tagged job must run in both. The injected cluster must then survive a restart of
 //! its first server, or have reported with a code why it cannot.
 //!
-//! `DKRON_HA_SEED` selects other combinations. `DKRON_HA_STYLE` runs all those whose name contains its value, such as
-//! `ScriptFile/Agent`.
+//! `DKRON_HA_SEED` selects other combinations.
 //!
 //! | module | purpose |
 //! | --- | --- |
@@ -36,6 +35,7 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use test_support::cases;
 use test_support::interrupt;
 use test_support::report::Row;
 
@@ -80,20 +80,17 @@ pub fn unavailable_styles() -> Vec<UnavailableStyle> {
 }
 
 pub fn plain_and_injected() -> Result<()> {
-    let seed = std::env::var("DKRON_HA_SEED").map_or(Ok(DEFAULT_SEED), |seed| seed.parse()).context("DKRON_HA_SEED")?;
+    let seed = cases::seed().unwrap_or(DEFAULT_SEED);
     compare_all(&format!("start styles, plain and injected, seed {seed}"), &select(seed))
 }
 
 pub fn every_setting() -> Result<()> {
-    let mut combinations = combination::with_every_setting();
-    let filter = std::env::var("DKRON_HA_STYLE").unwrap_or_default();
-    combinations.retain(|combination| combination.to_string().contains(&filter));
-    compare_all("dkron's settings, plain and injected", &combinations)
+    compare_all("dkron's settings, plain and injected", &combination::with_every_setting())
 }
 
 fn compare_all(title: &str, combinations: &[Combination]) -> Result<()> {
     let dkron = Dkron::primary()?;
-    ensure!(!combinations.is_empty(), "no combination matches DKRON_HA_STYLE");
+    ensure!(!combinations.is_empty(), "there is no combination");
     let results = in_workers(combinations, |combination| run(&dkron, combination))?;
     let count = |outcome| results.iter().flatten().filter(|result| **result == outcome).count();
     let failures: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).map(ToString::to_string).collect();
@@ -128,10 +125,6 @@ fn select(seed: u64) -> Vec<Combination> {
     let unavailable = unavailable_styles();
     let mut combinations = combination::generate(seed);
     combinations.retain(|combination| unavailable.iter().all(|skipped| skipped.style != combination.style));
-    if let Ok(filter) = std::env::var("DKRON_HA_STYLE") {
-        combinations.retain(|combination| combination.to_string().contains(&filter));
-        return combinations;
-    }
     let rest = combinations.split_off(repetitions(FEW, combinations.len()).min(combinations.len()));
     // Always include a server that bypasses the shim, because no other suite covers that.
     let bypasses = |other: &Combination| other.style == Style::AbsolutePath && other.role == Role::Server;

@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::json;
+use test_support::cases;
 use test_support::pod_client;
 use test_support::report::Row;
 use test_support::wait::wait_until;
@@ -89,8 +90,8 @@ fn join<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
     thread.join().map_err(|_| anyhow!("a thread of the scenario panicked"))?
 }
 
-fn first_seed() -> Result<u64> {
-    std::env::var("DKRON_HA_FIRST").map_or(Ok(1), |seed| seed.parse()).context("parsing DKRON_HA_FIRST")
+fn first_seed() -> u64 {
+    cases::seed().unwrap_or(1)
 }
 
 /// Creates a job for every other second of `period`, half of them with catch-up. Returns when the first is due.
@@ -110,13 +111,13 @@ fn cause(trial: &mut Trial<'_>, servers: &Servers<'_>, fault: Fault) -> Result<(
     Ok(())
 }
 
-/// Causes every kind of fault in a random order, while a job is due every other second. `DKRON_HA_FIRST` is the seed.
+/// Causes every kind of fault in a random order, while a job is due every other second. `DKRON_HA_SEED` is the seed.
 pub fn random_faults(cluster: &Cluster) -> Result<()> {
     const MIN_PERIOD: Duration = seconds(2 * 300 + 2);
     const MAX_PERIOD: u64 = 1200;
     nodes::ensure_three_nodes(cluster)?;
     let servers = start(cluster, MANIFEST_WITH_VOLUMES)?;
-    let seed = first_seed()?;
+    let seed = first_seed();
     let mut random = fastrand::Rng::with_seed(seed);
     let mut faults = Fault::ALL;
     random.shuffle(&mut faults);

@@ -1,4 +1,4 @@
-//! Lets the random [operator](super::operator) loose on jobs with catch-up. `DKRON_HA_FIRST` is the seed.
+//! Lets the random [operator](super::operator) loose on jobs with catch-up. `DKRON_HA_SEED` is the seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -45,7 +45,7 @@ const MAX_EXPLAINED: usize = 10;
 /// Without a fault, dkron-ha must start nothing and report nothing as lost. Half of the jobs run on an agent in another
 /// namespace. A full run uses three seeds at once.
 pub fn random_operator(cluster: &Cluster) -> Result<()> {
-    let seeds = (first_seed()?..).take(repetitions(1, 3));
+    let seeds = (first_seed()..).take(repetitions(1, 3));
     let start = |seed| {
         let server = SingleServer::start(cluster, MANIFEST_WITH_VOLUMES)?;
         start_far_agent(&server.servers)?;
@@ -161,7 +161,7 @@ pub fn random_operator_and_faults(cluster: &Cluster) -> Result<()> {
     let servers = start_with_catch_up(cluster)?;
     let far_agent = start_far_agent(&servers)?;
     let ledger = Ledger::start(CONTROL_PLANE_IP)?;
-    let seed = first_seed()?;
+    let seed = first_seed();
     // Most jobs are rarely due and are left alone for a minute or two, so that there is something to catch up.
     let profile = Profile {
         job_count: 160,

@@ -16,7 +16,7 @@ step_apiserver() {
     wait $!
     cat target/ci/apiserver_2.log
   fi
-  if is_level nightly; then DKRON_HA_LEVEL=release test_other_versions; fi
+  if is_level nightly; then DKRON_HA_LEVEL='' test_other_versions; fi
 }
 
 test_other_versions() {

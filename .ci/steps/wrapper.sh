@@ -7,7 +7,6 @@ step_wrapper() {
   local cases=2
   if is_level default; then cases=1; fi
   check "wrapper${DKRON_HA_BATCH:+_$DKRON_HA_BATCH}" run_wrapper_suite "$cases"
-  if is_level nightly; then check start_styles run_wrapper_suite 1000 start_styles; fi
 }
 
 # run_wrapper_suite MULTIPLIER [FILTER]: tests the wrapper as it is shipped.

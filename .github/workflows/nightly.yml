@@ -1,4 +1,4 @@
-# Runs every step at the level `nightly`, spread over several jobs. Also tries what needs Docker.
+# Runs every step, and the tests at the level `nightly`, spread over several jobs. Also tries what needs Docker.
 # The step `workflows` of .ci/run fails if a step is missing here.
 name: Nightly
 
@@ -19,7 +19,7 @@ jobs:
           - advisories
           - format lint dependencies workflows demo
           - --nightly programs test slow_tests wrapper_memory
-          - --nightly random_cases
+          - --nightly wrapper_program random_cases
           - --nightly simulation
           - --nightly programs apiserver
           - macos installed peers wrapper_program reproducible arm64
@@ -38,6 +38,7 @@ jobs:
       matrix:
         steps:
           - wrapper
+          - start_styles
           - --shard=1/3 programs image cluster
           - --shard=2/3 programs image cluster
           - --shard=3/3 programs image cluster

@@ -47,7 +47,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use test_support::cases;
-use test_support::scenario::{Level, Need};
+use test_support::scenario::{Level, Need, Run};
 
 use crate::cluster::Cluster;
 use crate::servers::Servers;
@@ -376,9 +376,9 @@ fn start_with_agents<'a>(cluster: &'a Cluster, name: &str) -> Result<Servers<'a>
     Ok(servers)
 }
 
-/// Whether `DKRON_HA_CASES` asks for the long variants of the scenarios.
+/// Whether the scenarios run in their long variants, which the manual's figures are from.
 fn is_full_run() -> bool {
-    cases::multiplier() > 1
+    cases::multiplier() > 1 || Run::from_environment().is_ok_and(|run| run == Run::Figures)
 }
 
 /// Returns how often to repeat an operation: `full` times if [`is_full_run`] is true, and otherwise `default` times.

@@ -85,7 +85,7 @@ fn repair_follower(scenario: &str, damage: Damage, stop: Stop) -> Result<()> {
     })
 }
 
-/// Both followers are corrupt, so the third server has no quorum. With `--full`, one follower then gets its database
+/// Both followers are corrupt, so the third server has no quorum. With `DKRON_HA_CASES`, one follower then gets its database
 /// back. That restores the quorum, so the other must rejoin empty.
 pub fn without_a_quorum() -> Result<()> {
     let dkron = Dkron::primary()?;

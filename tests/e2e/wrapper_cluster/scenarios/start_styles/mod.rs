@@ -50,7 +50,7 @@ pub use running::same_behaviour;
 
 const DEFAULT_SEED: u64 = 1;
 
-/// How many randomly chosen combinations run without `--full`.
+/// How many randomly chosen combinations run without `DKRON_HA_CASES`.
 const FEW: usize = 6;
 
 /// How many combinations run at a time. They spend most of their time waiting for dkron's timers.

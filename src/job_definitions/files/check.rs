@@ -48,7 +48,9 @@ pub fn check_keys(jobs: &[FileJob], is_new_key: impl Fn(&str) -> bool) -> Vec<Mi
             let is_slip = similar.is_some_and(|known| strsim::damerau_levenshtein(known, key) <= 1);
             let fix = similar.map_or("remove it".into(), |known| format!("did you mean {known}?"));
             let text = format!("dkron ignores the key {}; {fix}", list_names([&**key]));
-            mistakes.extend((is_slip || !is_new_key(key)).then(|| Mistake::new(job, text)));
+            if is_slip || !is_new_key(key) {
+                mistakes.push(Mistake::new(job, text));
+            }
         }
     }
     mistakes
@@ -97,12 +99,16 @@ pub fn check_values(job: &FileJob, has_zone: impl Fn(&str) -> bool) -> Vec<Mista
         (["", "allow", "forbid"].contains(&job.text("concurrency")), "its concurrency must be allow or forbid"),
         (is_time("starts_at") && is_time("expires_at"), "write its starts_at and expires_at as 2030-01-31T09:00:00Z"),
     ];
-    let broken = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, text)| text);
-    let schedule_mistake = find_schedule_mistake(name, schedule).filter(|_| has_schedule);
-    let texts = broken.chain(schedule_mistake).map(String::from).chain(check_executor(executor));
-    let settings = entries("executor_config").filter(|_| executor == "shell").filter_map(|(key, _)| check_setting(key));
-    let texts = texts.chain(settings).chain(entries("metadata").filter_map(check_metadata));
-    texts.map(|text| Mistake::new(job, text)).collect()
+    let mut texts: Vec<String> = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, text)| text.into()).collect();
+    if has_schedule {
+        texts.extend(find_schedule_mistake(name, schedule).map(String::from));
+    }
+    texts.extend(check_executor(executor));
+    if executor == "shell" {
+        texts.extend(entries("executor_config").filter_map(|(key, _)| check_setting(key)));
+    }
+    texts.extend(entries("metadata").filter_map(check_metadata));
+    texts.into_iter().map(|text| Mistake::new(job, text)).collect()
 }
 
 /// Any other name is accepted, because a node may have a plugin of that name.

@@ -1,4 +1,8 @@
-//! What the audit remembers about single jobs.
+//! What the audit remembers about single jobs. These notes are stored in the [report](super::Report), so that the next
+//! leader has them.
+//!
+//! The report has one time up to which all runs are checked, and a job only needs notes where it differs from that. A *gap*
+//! is a time without a scheduler. A run is *undecided* while it is due, and neither its start nor its loss is proven.
 
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -10,7 +14,7 @@ use crate::dkron::types::Job;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct JobMark {
-    /// Set while a later run is undecided, so that the job is behind the report's own mark.
+    /// Set while a later run is undecided, so that the job is checked less far than the report says.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checked_until: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -33,10 +37,10 @@ pub struct JobMark {
     /// starts its scheduler, and drops the timer of a job that is saved in between.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub may_lack_timer_at: Option<Timestamp>,
-    /// When a period of an `@every` job began. The job is due at whole periods after it, so it only changes if the job
-    /// starts at another time. It is stored because dkron's executions can be erased or lost.
+    /// The time from which the periods of an `@every` job are counted. It only changes if the job starts at another time
+    /// than a whole number of periods later. It is stored because dkron's executions can be erased or lost.
     ///
-    /// Earlier releases take `periodStart` for the latest period, and would report every run since as missed.
+    /// Older reports have it under the key `periodStart`.
     #[serde(rename = "periodOrigin", alias = "periodStart", skip_serializing_if = "Option::is_none")]
     pub period_start: Option<Timestamp>,
     /// When dkron's own timer for an `@every` job ends, if that is before the end of that period.
@@ -69,6 +73,7 @@ pub struct HeldBack {
 }
 
 impl HeldBack {
+    /// For a job that was changed or deleted. A run of its old definition cannot be made up, so it counts as cancelled.
     pub fn into_misses(self, job: &str, now: Timestamp) -> impl Iterator<Item = Miss> {
         let Self { runs, missed, first_due, last_due, trigger, cause } = self;
         let entry = |runs, outcome| Miss {
@@ -152,9 +157,11 @@ impl JobStamp {
         Self { fingerprint: job.fingerprint(), results: job.results() }
     }
 
-    /// Whether `job`, which is `None` if it is deleted, has lost results since this stamp. A cleared job keeps only a status.
+    /// Whether `job`, which is `None` if it is deleted, has lost results since this stamp.
     pub fn is_erased_from(self, job: Option<&Job>) -> bool {
         let results = job.map_or(0, Job::results);
-        results < self.results || (results > self.results && job.and_then(Job::last_result).is_none())
+        // Clearing a job's history resets its counters and its last result, but its status still counts as one result.
+        let has_run_and_was_cleared = results > self.results && job.and_then(Job::last_result).is_none();
+        results < self.results || has_run_and_was_cleared
     }
 }

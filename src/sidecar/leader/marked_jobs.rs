@@ -45,10 +45,13 @@ fn is_removed_by_sidecar(mark: Mark) -> bool {
 impl MarkedJobs {
     pub fn record(&mut self, jobs: &[Job]) {
         self.held = jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_held)).map(|job| &*job.name).collect();
-        let unfinished = || jobs.iter().filter(|job| job.disabled && Mark::of(job).is_some_and(Mark::is_from_command));
-        self.unfinished = unfinished().map(|job| &*job.name).collect();
-        let first = || unfinished().next().map(|job| Witness { job: job.name.clone(), since: Instant::now() });
-        self.witness = self.witness.take().filter(|it| unfinished().any(|job| job.name == it.job)).or_else(first);
+        let is_unfinished = |job: &&Job| job.disabled && Mark::of(job).is_some_and(Mark::is_from_command);
+        let unfinished: Vec<_> = jobs.iter().filter(is_unfinished).map(|job| &*job.name).collect();
+        let has_witness = self.witness.as_ref().is_some_and(|witness| unfinished.contains(&&*witness.job));
+        if !has_witness {
+            self.witness = unfinished.first().map(|&job| Witness { job: job.into(), since: Instant::now() });
+        }
+        self.unfinished = unfinished.into_iter().collect();
         self.has_marks_to_remove = jobs.iter().filter_map(Mark::of).any(is_removed_by_sidecar);
         self.has_pauses_to_remove = jobs.iter().any(|job| job.pause().is_some() && !job.disabled);
         self.early_lists = if jobs.iter().any(Job::is_paused) { 2 } else { self.early_lists.saturating_sub(1) };
@@ -64,8 +67,10 @@ impl MarkedJobs {
             problems.push(JobError::new(COMMAND_UNFINISHED, self.unfinished.to_string()));
         }
         if self.has_marks_to_remove || self.has_pauses_to_remove {
-            let failure = |error: JobError| Some(JobError::new(RESTORE_AWAITS_RUN, error.detail));
-            problems.extend(Self::enable_waiting(context).await.unwrap_or_else(failure));
+            match Self::enable_waiting(context).await {
+                Ok(still_waiting) => problems.extend(still_waiting),
+                Err(error) => problems.push(JobError::new(RESTORE_AWAITS_RUN, error.detail)),
+            }
         }
         context.show(|status| status.paused_by_restore.clone_from(&problems));
         for problem in &problems {

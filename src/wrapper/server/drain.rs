@@ -30,6 +30,7 @@ impl DispatchedRun {
             RunState::Running => self.is_local || !can_redirect || self.age < times::LONG_RUN_AGE,
             RunState::AwaitingRetry | RunState::Ended => self.age < times::FOLLOW_UP_TIME,
         };
+        // Only this dkron knows which other children of the run's parent are still to be started.
         is_at_risk || !self.later_siblings.is_empty()
     }
 }
@@ -98,9 +99,10 @@ impl Dispatches {
 
     /// Whether a run that was dispatched before `moment` is still in progress, or the runs have yet to be listed.
     pub fn awaits_run_from_before(&self, moment: Moment) -> bool {
-        self.latest.as_ref().filter(|reading| reading.requested >= moment).is_none_or(|reading| {
-            reading.runs.iter().flatten().any(|run| run.since_dispatch >= reading.requested.since(moment))
-        })
+        let Some(reading) = self.latest.as_ref().filter(|reading| reading.requested >= moment) else { return true };
+        // The age that a run from `moment` itself would have in this reading.
+        let min_age = reading.requested.since(moment);
+        reading.runs.iter().flatten().any(|run| run.since_dispatch >= min_age)
     }
 
     /// Whether this server may have dispatched runs that are still in progress.
@@ -124,7 +126,11 @@ impl StateMachine {
 
     fn has_drained_own_runs(&mut self, out_of_time: bool) -> bool {
         let Dispatches { led_until, drained_until, child_expected_until, .. } = self.dkron.dispatches;
-        let Some(led_until) = led_until.filter(|_| drained_until != led_until) else { return true };
+        let Some(led_until) = led_until else { return true };
+        let has_drained_this_term = drained_until == Some(led_until);
+        if has_drained_this_term {
+            return true;
+        }
         // This server cannot forward results to a leader whose dkron version uses other gRPC service names. They changed
         // in 4.0.9.
         if out_of_time || self.view.is_leader_incompatible() {
@@ -170,6 +176,7 @@ impl StateMachine {
         if !matches!(self.stage, Stage::Stopping(_)) {
             return false;
         }
+        // A stopping agent has left Serf, so it only knows the servers that had been announced while it was a member.
         let known_since = self.view.oldest_remaining_peer().map(|joined| joined + times::JOIN_GOSSIP_TIME);
         let dependent = self.dkron.agents.all().find(|agent| known_since.is_none_or(|since| since > agent.alive_at));
         let Some(agent) = dependent.map(|agent| agent.name.clone()) else { return false };

@@ -64,6 +64,11 @@ pub struct Apply {
     timeout: SignedDuration,
 }
 
+enum Attempt {
+    Applied,
+    Unconfirmed { question: String, pruned: Vec<String> },
+}
+
 impl Apply {
     pub async fn run(&self, client: &Client) -> anyhow::Result<()> {
         let (set, jobs) = (self.files.set.as_deref(), self.files.read()?);
@@ -77,21 +82,36 @@ impl Apply {
         let mut confirmed = BTreeSet::new();
         let command = format!("apply --owner {}", self.files.owner);
         loop {
-            let apply = async |checked: &Checked<'_>, session: Transaction<'_>| {
-                let large = checked.input.find_large_prune(checked.wanted, checked.plan);
-                if !self.yes && !large.iter().all(|job| confirmed.contains(*job)) {
-                    confirmed.extend(large.iter().map(|job| (*job).to_owned()));
-                    return Ok(Some(describe_large_prune(checked, &large)));
-                }
-                Box::pin(session.carry_out(checked, self.timeout)).await?;
-                print_plan(checked, "")?;
-                Ok(None)
+            let apply = async |checked: &Checked<'_>, transaction: Transaction<'_>| {
+                self.try_apply(checked, transaction, &confirmed).await
             };
             let check = async |session: Session<'_>| self.files.check(&jobs, session, apply).await;
-            let Some(question) = change_jobs(client, set, &command, check).await? else { return Ok(()) };
-            writeln!(io::stderr(), "{question}")?;
-            ensure!(confirm()?, "nothing was changed");
+            match change_jobs(client, set, &command, check).await? {
+                Attempt::Applied => return Ok(()),
+                Attempt::Unconfirmed { question, pruned } => {
+                    writeln!(io::stderr(), "{question}")?;
+                    ensure!(confirm()?, "nothing was changed");
+                    confirmed.extend(pruned);
+                }
+            }
         }
+    }
+
+    /// Changes nothing if a large prune would delete a job that is not `confirmed`.
+    async fn try_apply(
+        &self,
+        checked: &Checked<'_>,
+        transaction: Transaction<'_>,
+        confirmed: &BTreeSet<String>,
+    ) -> anyhow::Result<Attempt> {
+        let large = checked.input.find_large_prune(checked.wanted, checked.plan);
+        if !self.yes && !large.iter().all(|job| confirmed.contains(*job)) {
+            let question = describe_large_prune(checked, &large);
+            return Ok(Attempt::Unconfirmed { question, pruned: large.into_iter().map(String::from).collect() });
+        }
+        Box::pin(transaction.carry_out(checked, self.timeout)).await?;
+        print_plan(checked, "")?;
+        Ok(Attempt::Applied)
     }
 
     fn show_dry_run(&self, checked: &Checked<'_>) -> anyhow::Result<()> {
@@ -130,15 +150,22 @@ impl JobFiles {
     ) -> anyhow::Result<T> {
         let record = record?;
         let mut mistakes = self.find_foreign_jobs(files, &existing, &record.owners);
+
+        // From here on, the jobs of the files count as this owner's.
         let owners = record.owners.clone().claim(&self.owner, files);
         let owned = find_owned(owners.get(&self.owner).cloned().unwrap_or_default(), &existing.jobs);
-        let input = Input { files, existing: &existing, owned: &owned, prunes: self.prune, now: Timestamp::now() };
-        let wanted = input.wanted()?;
-        let joined = joined_pauses::add_to_files(&input, &wanted, &self.owner)?;
-        let input = Input { files: joined.as_deref().unwrap_or(files), ..input };
-        let wanted = if joined.is_some() { input.wanted()? } else { wanted };
+        let mut input = Input { files, existing: &existing, owned: &owned, prunes: self.prune, now: Timestamp::now() };
+        let mut wanted = input.wanted()?;
+        // A job that is created or enabled during a pause joins it. That changes its definition, and so what is wanted.
+        let files_with_pauses = joined_pauses::add_to_files(&input, &wanted, &self.owner)?;
+        if let Some(files) = &files_with_pauses {
+            input.files = files;
+            wanted = input.wanted()?;
+        }
         let plan = input.plan(&wanted);
-        let (zones, dkron) = (input.changed_files(&wanted).flat_map(check::zones_of).collect(), Dkron(writer.dkron));
+
+        let zones = input.changed_files(&wanted).flat_map(check::zones_of).collect();
+        let dkron = Dkron(writer.dkron);
         let (has_zone, nodes) = tokio::join!(zones::ask(writer.dkron, zones), dkron.nodes());
         mistakes.extend(input.check(&wanted, &plan, has_zone)?);
         ensure_no_mistakes(&mistakes)?;
@@ -174,6 +201,7 @@ fn describe_large_prune(checked: &Checked<'_>, jobs: &BTreeSet<&str>) -> String 
 
 fn print_plan(checked: &Checked<'_>, suffix: &str) -> io::Result<()> {
     let Checked { input, wanted, plan, .. } = checked;
+    // A mark keeps a job disabled, so removing it enables the job, unless something else does so too.
     let mut verbs: BTreeMap<_, _> = checked.unmarked().map(|name| (name, "enabled".to_owned())).collect();
     for job in &input.existing.jobs {
         if let Some(verb) = verbs.get_mut(&*job.name).filter(|_| job.disabled) {

@@ -39,7 +39,7 @@ const OVERWRITE_WINDOW: Duration = Duration::from_millis(200);
 /// A run that dkron has just sent shows on its node within this time.
 pub const RUN_DELAY: Duration = Duration::from_secs(2);
 
-/// How often a command saves a job that keeps changing back.
+/// How often a command tries again to save a job that keeps changing back.
 pub const MAX_SAVES: usize = 5;
 
 /// Lists the jobs once dkron can no longer [undo](OVERWRITE_WINDOW) a save.

@@ -29,10 +29,14 @@ pub fn due_times(job: &Job, during: Range<Timestamp>) -> Vec<Timestamp> {
 /// Whether the scheduler has started the run, itself or through a parent. A leader that leaves waits for no other run. A
 /// short `@every` period counts, although its times are unknown.
 pub fn is_scheduled(job: &Job, run: &Execution) -> bool {
+    if !job.parent_job.is_empty() {
+        return true;
+    }
     let at = run.dispatched_at();
-    !job.parent_job.is_empty()
-        || every_period(&job.schedule)
-            .map_or_else(|| !due_times(job, at - DISPATCH_TIME..at).is_empty(), |period| period < USEFUL_GAP * 4)
+    match every_period(&job.schedule) {
+        Some(period) => period < USEFUL_GAP * 4,
+        None => !due_times(job, at - DISPATCH_TIME..at).is_empty(),
+    }
 }
 
 /// The due times of all jobs while the command may wait for a quiet moment.
@@ -68,18 +72,27 @@ impl Timetable {
 
 /// The times at which a job with a fixed schedule was due, and neither started nor was rightly skipped.
 pub fn lost_runs(job: &Job, executions: &[Execution], during: Range<Timestamp>) -> Vec<Timestamp> {
-    let oldest = executions.iter().map(Execution::dispatched_at).min().filter(|_| executions.len() >= MAX_EXECUTIONS);
-    let due = due_times(job, oldest.map_or(during.start, |oldest| oldest.max(during.start))..during.end);
-    let ends = due.iter().skip(1).copied().chain([Timestamp::MAX]);
-    let is_lost = |(due, next): &(Timestamp, Timestamp)| {
-        let is_in_the_way = |run: &Execution| {
-            job.forbids_overlap() && run.dispatched_at() < *due && run.ended_at().is_none_or(|end| end >= *due)
-        };
-        !executions
-            .iter()
-            .any(|run| run.has_started() && ((*due..*next).contains(&run.dispatched_at()) || is_in_the_way(run)))
-    };
-    due.iter().copied().zip(ends).filter(is_lost).map(|(due, _)| due).collect()
+    let mut checked = during;
+    // dkron may have dropped the executions of earlier runs.
+    if executions.len() >= MAX_EXECUTIONS {
+        let oldest = executions.iter().map(Execution::dispatched_at).min();
+        checked.start = checked.start.max(oldest.unwrap_or(checked.start));
+    }
+    let due = due_times(job, checked);
+    let mut lost = Vec::new();
+    for (index, &time) in due.iter().enumerate() {
+        let next_time = due.get(index + 1).copied().unwrap_or(Timestamp::MAX);
+        if !executions.iter().any(|run| accounts_for(run, job, time..next_time)) {
+            lost.push(time);
+        }
+    }
+    lost
+}
+
+/// Whether `run` is the one that was due at the start of `period`, or is the reason why dkron has skipped that one.
+fn accounts_for(run: &Execution, job: &Job, period: Range<Timestamp>) -> bool {
+    let was_running = run.dispatched_at() < period.start && run.ended_at().is_none_or(|end| end >= period.start);
+    run.has_started() && (period.contains(&run.dispatched_at()) || (job.forbids_overlap() && was_running))
 }
 
 #[cfg(test)]

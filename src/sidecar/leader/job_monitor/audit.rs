@@ -1,5 +1,8 @@
 //! Runs the steps of the [auditor](crate::job_runs::audit_loop) while the scheduler is running, announces their findings,
 //! and writes the scheduler's heartbeat.
+//!
+//! [`Steps`] and [`Heartbeats`] run side by side. The steps pass on how far the runs are checked, which the heartbeat
+//! carries. The heartbeats pass back their last error, which the steps report.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -29,7 +32,7 @@ use crate::sidecar::leader::marked_jobs;
 /// some seconds after a server has died, and the clusters of a namespace can write the ConfigMap at the same time.
 const TOLERATED_FAILURES: u32 = 5;
 
-/// The time between two steps while a command is making progress. It doubles with each step that makes none.
+/// The time between two steps while `jobs run --missed` is making progress. It doubles with each step that makes none.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 
 /// The audit of one scheduler. It outlives [`Self::run`], so that the scheduler's stop can be recorded.
@@ -68,6 +71,7 @@ impl<'a> AuditLoop<'a> {
         let mut steps = Steps { context, term, failures: 0, is_failing: false, heartbeat_error };
         let (progress_tx, mut progress) = watch::channel(Progress::default());
         let heartbeats = async {
+            // The first progress shows that the gap before this scheduler is stored. An earlier heartbeat would hide it.
             let _ = progress.changed().await;
             let records = loop {
                 match Records::find(context).await {
@@ -109,10 +113,12 @@ impl Heartbeats<'_> {
 
     fn latest(&self) -> Heartbeat {
         let seen = *self.sighting.borrow();
+        // The next heartbeat follows the first sighting after the interval. Without it, the scheduler has stopped by then.
+        let next_heartbeat_by = seen.at + self.interval + seen.next_within;
         Heartbeat {
             running_since: self.started_by,
             running_at: seen.at,
-            stopped_by: seen.at + self.interval + seen.next_within + DISPATCH_DELAY,
+            stopped_by: next_heartbeat_by + DISPATCH_DELAY,
             cluster_id: self.records.cluster_id.clone(),
             progress: *self.progress.borrow(),
             backup: self.context.backup_heartbeats.latest(),
@@ -175,7 +181,7 @@ impl Steps<'_> {
             let jobs = self.term.jobs.newer_than(start.started_by);
             let read_at = jobs.as_ref().map_or(start.started_by, |jobs| jobs.read_at);
             let requests = self.context.run_requests();
-            let open_before = auditor.open_answers();
+            let unanswered_jobs = auditor.open_answers();
             let result = auditor.step(&records, &self.observe(jobs.as_deref(), &requests, dispatch_limit)).await;
             // A step without a job list does little, so its success does not show that a failure has ended.
             let is_conclusive = jobs.is_some() || result.is_err();
@@ -193,19 +199,22 @@ impl Steps<'_> {
                 progress.send_replace(auditor.progress());
                 self.announce(auditor, &status).await;
             }
-            let has_progressed = auditor.open_answers() != open_before && result.is_ok();
+            let has_progressed = auditor.open_answers() != unanswered_jobs && result.is_ok();
             pause = if has_progressed { MIN_PAUSE } else { 2 * pause }.min(timing.retry_delay);
-            let idle = async {
-                sleep(pause).await;
-                if !auditor.is_catching_up() {
-                    let remaining = timing.audit_interval.saturating_sub(pause);
-                    _ = timeout(remaining, self.term.jobs.wait_for_newer(read_at)).await;
-                }
-            };
             tokio::select! {
-                () = idle => {}
+                () = self.wait_for_next_step(auditor, pause, read_at) => {}
                 () = self.context.wait_for_other_requests(&requests) => {}
             }
+        }
+    }
+
+    /// Waits for `pause`. Unless jobs are being started, it then waits for a list that is newer than `read_at`, or for the
+    /// rest of the interval.
+    async fn wait_for_next_step(&self, auditor: &Auditor, pause: Duration, read_at: Timestamp) {
+        sleep(pause).await;
+        if !auditor.is_catching_up() {
+            let remaining = self.context.config.timing.audit_interval.saturating_sub(pause);
+            _ = timeout(remaining, self.term.jobs.wait_for_newer(read_at)).await;
         }
     }
 

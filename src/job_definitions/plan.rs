@@ -277,11 +277,9 @@ pub fn change_pauses<'a>(
 ) -> [Phase<'a>; 2] {
     let action = |job| new_pauses(job).map_or(Action::Resume, Action::Pause);
     let step = |job| Some(Step { job, action: action(job), mark: None, dependents: [].into() });
-    let mut phases = children_first(existing, selected, step);
-    if selected.iter().all(|job| new_pauses(job).is_some()) {
-        phases.rotate_left(1);
-    }
-    phases
+    let [children, parents] = children_first(existing, selected, step);
+    let only_pauses = selected.iter().all(|job| new_pauses(job).is_some());
+    if only_pauses { [parents, children] } else { [children, parents] }
 }
 
 fn children_first<'a>(

@@ -40,7 +40,8 @@ pub struct JobMark {
     /// The time from which the periods of an `@every` job are counted. It only changes if the job starts at another time
     /// than a whole number of periods later. It is stored because dkron's executions can be erased or lost.
     ///
-    /// Older reports have it under the key `periodStart`.
+    /// Older reports have it under the key `periodStart`. The releases that wrote those take that key for the latest
+    /// period, and would report every run since as missed, so it must not be written again.
     #[serde(rename = "periodOrigin", alias = "periodStart", skip_serializing_if = "Option::is_none")]
     pub period_start: Option<Timestamp>,
     /// When dkron's own timer for an `@every` job ends, if that is before the end of that period.

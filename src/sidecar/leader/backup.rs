@@ -52,6 +52,15 @@ pub(super) struct Round {
     pub retry_after: Option<Duration>,
 }
 
+/// The part of a round that has failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Failed {
+    /// Reading dkron's jobs.
+    List,
+    /// Saving or restoring them.
+    Sync,
+}
+
 /// A problem that is detected only once. It is shown for a while, so that an alert has time to fire.
 struct Loss {
     problem: JobError,
@@ -87,6 +96,7 @@ impl<'a> Backup<'a> {
     }
 
     /// Runs and reports one round, for a cluster with `job_count` jobs. `is_last` says that dkron is about to stop.
+    /// `jobs` has no list if the backup is off.
     pub async fn run_round(
         &mut self,
         snapshot: &Snapshot,
@@ -95,36 +105,49 @@ impl<'a> Backup<'a> {
         job_count: usize,
         is_last: bool,
     ) -> Round {
-        let timing = self.context.config.timing;
-        let retry = Round { retry_after: Some(timing.backup_retry_delay), ..Round::default() };
-        let is_unlisted = jobs.is_err();
         let result = match jobs {
             Ok(Some(jobs)) => Box::pin(self.sync(jobs, listed_at, is_last)).await,
-            Err(problem) if snapshot.backup_enabled => Err(problem),
-            _ => {
+            Err(problem) if snapshot.backup_enabled => return self.fail_round(Failed::List, problem, job_count).await,
+            // The backup is off, so only the job monitor wanted this list.
+            Ok(None) | Err(_) => {
                 self.turn_off(job_count).await;
-                return Round { is_idle: true, ..if is_unlisted { retry } else { Round::default() } };
+                let round = if jobs.is_err() { self.early_retry() } else { Round::default() };
+                return Round { is_idle: true, ..round };
             }
         };
+        match result {
+            Ok(Some(outcome)) => self.finish_round(outcome, job_count).await,
+            // The cluster has no ID yet.
+            Ok(None) => self.early_retry(),
+            Err(problem) => self.fail_round(Failed::Sync, problem, job_count).await,
+        }
+    }
+
+    fn early_retry(&self) -> Round {
+        Round { retry_after: Some(self.context.config.timing.backup_retry_delay), ..Round::default() }
+    }
+
+    /// Reports a failed round. A transient failure is only logged and retried at first, and gets an Event if it lasts.
+    async fn fail_round(&mut self, failed: Failed, problem: JobError, job_count: usize) -> Round {
         let is_restoring = self.synchronizer.is_restoring;
-        let problem = match result {
-            Ok(Some(outcome)) => return self.finish_round(outcome, job_count).await,
-            Ok(None) => return retry,
-            Err(problem) => problem,
-        };
+        let is_transient = problem.code == diagnostics::JOBS_INACCESSIBLE;
         self.report_losses().await;
 
-        let is_transient = problem.code == diagnostics::JOBS_INACCESSIBLE;
         // A list that is too large has changed. A crashing dkron cannot list its jobs either, but changes none.
-        if is_unlisted && !is_transient && !is_restoring {
+        if failed == Failed::List && !is_transient && !is_restoring {
             PodEnvironment::new(self.context).mark_outdated().await;
         }
-        let may_have_changes = is_unlisted || self.synchronizer.has_synced || job_count > 0;
-        let needs_retry = is_transient && may_have_changes && (is_unlisted || !self.synchronizer.is_current());
+        let may_have_unsaved_changes = match failed {
+            Failed::List => true,
+            Failed::Sync => (self.synchronizer.has_synced || job_count > 0) && !self.synchronizer.is_current(),
+        };
+        let needs_retry = is_transient && may_have_unsaved_changes;
         self.synchronizer.resync();
-        if self.show_failure(problem.clone()) {
+
+        let is_too_recent_for_an_event = self.show_failure(problem.clone());
+        if is_too_recent_for_an_event {
             tracing::info!("{problem}");
-            return Round { needs_retry, is_restoring, ..retry };
+            return Round { needs_retry, is_restoring, ..self.early_retry() };
         }
         self.is_restore_over.send_replace(!is_restoring && job_count > 0);
         warn(self.context, &problem).await;

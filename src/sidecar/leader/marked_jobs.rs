@@ -1,5 +1,8 @@
-//! Reports the jobs that a restore or a command has left disabled, and enables those whose earlier run has ended. Their marks are in
-//! dkron, so this works under any leader, and whether or not the backup is on.
+//! Reports the jobs that a restore or a command has left disabled, and enables those whose earlier run has ended.
+//!
+//! Each such job has a [`Mark`] that says why. A *held* job waits for a person, an *unfinished* one for the command that
+//! disabled it, and a *waiting* one for the end of an earlier run. The marks are in dkron, so this works under any leader,
+//! and whether or not the backup is on.
 
 use std::time::{Duration, Instant};
 
@@ -20,6 +23,10 @@ use crate::job_runs::earlier_runs::{self, Obstacle};
 /// A command that has kept a job disabled for this long has died. `jobs apply` waits two minutes for a run.
 const COMMAND_TIME: Duration = Duration::from_secs(180);
 
+/// While a job is paused the jobs are listed more often, because `dkron-ha jobs run --missed` usually follows the pause.
+/// That ends at this number of lists without a paused job.
+const EARLY_LISTS_AFTER_PAUSE: u8 = 2;
+
 /// One of the jobs that a command has disabled. Following a single one is enough to see that some stay so.
 struct Witness {
     job: Box<str>,
@@ -32,9 +39,10 @@ pub(super) struct MarkedJobs {
     unfinished: Names,
     witness: Option<Witness>,
     has_marks_to_remove: bool,
-    /// Whether a user has enabled a paused job through dkron. With its pause left, disabling it would pause it again.
+    /// Whether a user has enabled a paused job through dkron. Its pause has to go, or the job would count as paused again
+    /// when it is next disabled.
     has_pauses_to_remove: bool,
-    /// The number of lists that come early, because `dkron-ha jobs run --missed` usually follows a pause.
+    /// Counts down from [`EARLY_LISTS_AFTER_PAUSE`].
     early_lists: u8,
 }
 
@@ -54,7 +62,11 @@ impl MarkedJobs {
         self.unfinished = unfinished.into_iter().collect();
         self.has_marks_to_remove = jobs.iter().filter_map(Mark::of).any(is_removed_by_sidecar);
         self.has_pauses_to_remove = jobs.iter().any(|job| job.pause().is_some() && !job.disabled);
-        self.early_lists = if jobs.iter().any(Job::is_paused) { 2 } else { self.early_lists.saturating_sub(1) };
+        if jobs.iter().any(Job::is_paused) {
+            self.early_lists = EARLY_LISTS_AFTER_PAUSE;
+        } else {
+            self.early_lists = self.early_lists.saturating_sub(1);
+        }
     }
 
     /// Acts on the recorded jobs. Returns whether the next list should come early.
@@ -85,7 +97,8 @@ impl MarkedJobs {
         let writer = Writer { dkron, distance: Distance::Local, progress: &Progress::default() };
         let listed = restore::list(dkron).await?;
         let resumed: Vec<_> = listed.jobs.iter().filter(|job| job.has_pause && !job.disabled).collect();
-        writer.apply_all(&plan::change_pauses(&listed.jobs, &resumed, |_| None), &listed).await?;
+        let removal_of_pauses = plan::change_pauses(&listed.jobs, &resumed, |_| None);
+        writer.apply_all(&removal_of_pauses, &listed).await?;
         let waiting = restore::enable(&writer, &listed, |mark, _| is_removed_by_sidecar(mark)).await?.waiting;
         let is_unknown = waiting.values().any(|obstacle| matches!(obstacle, Obstacle::Unknown { .. }));
         let code = if is_unknown { RESTORE_AWAITS_NODE } else { RESTORE_AWAITS_RUN };
@@ -103,6 +116,8 @@ pub(super) fn treat_waiting_as_enabled(jobs: &mut [Job]) {
     }
 }
 
+/// The names of the waiting jobs. [`treat_waiting_as_enabled`] has cleared their `disabled`, so their marks are read as if
+/// it were set.
 pub(super) fn waiting_jobs(jobs: &Jobs) -> impl Iterator<Item = String> {
     let is_waiting =
         |job: &&Job| job.restore_mark().and_then(|text| Mark::parse(text, true)).is_some_and(Mark::is_waiting);

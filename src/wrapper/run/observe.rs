@@ -1,4 +1,7 @@
 //! Runs the user's command until it executes dkron, to learn dkron's real settings.
+//!
+//! A start script finds the [shim] on its `PATH` under the name `dkron`, and the shim reports the arguments and variables
+//! that it was given. A script that names dkron by its path bypasses the shim, so the wrapper also polls `/proc`.
 
 use std::ffi::{OsStr, OsString};
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -47,8 +50,9 @@ pub fn wait_for_dkron<'a>(
     }
     container.start_http_server_if_configured();
     let sender = events.sender();
-    let address = shim::listen(move |shim| drop(sender.send(Event::Shim(shim)))).map_err(|error| warn_no_shim(&error));
-    let setup = ShimSetup { address: address.ok(), search_path: link_shim(container) };
+    let on_report = move |shim| drop(sender.send(Event::Shim(shim)));
+    let address = shim::listen(on_report).inspect_err(warn_no_shim).ok();
+    let setup = ShimSetup { address, search_path: link_shim(container) };
     info("starting the command, and waiting for it to execute dkron");
     container.status.runs.record_dkron_start();
     let pipes = spawn_with_shim(container, command, &setup)?;
@@ -78,12 +82,16 @@ pub fn wait_for_dkron<'a>(
             let interval = if started.elapsed() < FAST_POLL_DURATION { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
             next_poll = Instant::now() + interval;
         }
+        // Only the command's latest state matters here, and not each change.
         while command.next_change().is_some() {}
-        let dkron = command.dkron().and_then(RunningDkron::read);
-        if dkron.is_some() || !command.is_running() {
-            break dkron.map(|dkron| Launcher::without_shim(container, command, dkron, &pipes));
+        if let Some(dkron) = command.dkron().and_then(RunningDkron::read) {
+            break Some(Launcher::without_shim(container, command, dkron, &pipes));
+        }
+        if !command.is_running() {
+            break None;
         }
     };
+    // The command has ended, either without dkron or right after starting it.
     let Some(launcher) = launcher.filter(|_| command.is_running()) else {
         let exit = command.last_exit.unwrap_or(Exit::SystemError);
         command.exit_with(exit.code());
@@ -104,7 +112,7 @@ pub fn wait_for_dkron<'a>(
 fn link_shim(container: &Container) -> Option<OsString> {
     let search_path = std::env::var_os("PATH")?;
     find::program(OsStr::new(DKRON_BINARY), Some(&search_path)).ok()?;
-    shim::search_path_with_shim(&container.settings.run_dir, &search_path).map_err(|error| warn_no_shim(&error)).ok()
+    shim::search_path_with_shim(&container.settings.run_dir, &search_path).inspect_err(warn_no_shim).ok()
 }
 
 fn warn_no_shim(error: &std::io::Error) {

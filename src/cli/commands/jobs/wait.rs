@@ -53,30 +53,39 @@ pub async fn for_end(
 async fn observe(client: &Client, set: Option<&str>, job: &Job, first: &Execution) -> anyhow::Result<RunState> {
     let pod = find_leader_pod(client, set).await?;
     let leader = PodProxy::to_dkron(client, &pod);
-    let (dkron, is_own) =
-        (Dkron(&leader), |run: &Execution| run.job_name == first.job_name && run.group == first.group);
+    let dkron = Dkron(&leader);
+    let is_own = |run: &Execution| run.job_name == first.job_name && run.group == first.group;
     // `/v1/busy` is read first, because it lists a run until its last result is stored.
-    let dispatched: Option<Vec<_>> =
-        dkron.dispatched_executions().await.ok().map(|runs| runs.into_iter().filter(is_own).collect());
+    let answer = dkron.dispatched_executions().await;
+    let is_unanswered = answer.is_err();
+    let mut dispatched = answer.unwrap_or_default();
+    dispatched.retain(is_own);
+    let may_be_dispatched = is_unanswered || !dispatched.is_empty();
     let Some(mut stored) = if_found(dkron.executions(&job.name).await)? else {
         // The pod proxy gives the same answer for a pod that is gone.
         dkron.own_tags().await?;
         return if job.ephemeral { Ok(RunState::Ended(Vec::new())) } else { bail!("the job was deleted") };
     };
     stored.retain(is_own);
-    let is_open = |run: &Execution| {
-        let may_be_retried =
-            !run.success && run.attempt <= job.retries && dispatched.as_ref().is_none_or(|runs| !runs.is_empty());
-        is_last_attempt(run, stored.iter()) && (run.ended_at().is_none() || may_be_retried)
-    };
-    let is_unstored = |run: &Execution| !stored.iter().any(|other| other.is_same(run));
-    if !stored.is_empty() && !stored.iter().any(is_open) && !dispatched.iter().flatten().any(is_unstored) {
+    let are_all_stored = dispatched.iter().all(|run| stored.iter().any(|other| other.is_same(run)));
+    if are_all_stored && have_ended(&stored, job, may_be_dispatched) {
         let all: Vec<ExecutionWithOutput> = dkron.executions_with_output(&job.name, MAX_OUTPUT_BYTES).await?;
         return Ok(RunState::Ended(all.into_iter().filter(|run| is_own(&run.execution)).collect()));
     }
-    let is_active = dispatched.is_none_or(|runs| !runs.is_empty())
-        || fetch_jobs_status(client, &pod).await?.running.iter().any(|name| **name == *job.name);
+    let is_active =
+        may_be_dispatched || fetch_jobs_status(client, &pod).await?.running.iter().any(|name| **name == *job.name);
     Ok(if is_active { RunState::Active } else { RunState::Silent })
+}
+
+/// Whether the last attempt on each node has a result, and no retry can follow it.
+fn have_ended(attempts: &[Execution], job: &Job, may_be_dispatched: bool) -> bool {
+    for run in attempts.iter().filter(|run| is_last_attempt(run, attempts.iter())) {
+        let may_be_retried = !run.success && run.attempt <= job.retries && may_be_dispatched;
+        if run.ended_at().is_none() || may_be_retried {
+            return false;
+        }
+    }
+    !attempts.is_empty()
 }
 
 fn is_last_attempt<'a>(run: &Execution, mut all: impl Iterator<Item = &'a Execution>) -> bool {

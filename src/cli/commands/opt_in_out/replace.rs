@@ -63,10 +63,11 @@ pub async fn begin(
         if node.member.is_some() && (node.is_healthy || !node.is_server) {
             let dkron = Dkron(&leader);
             let wait = wait_until_quiet(&dkron, observed, node, quiet_timeout);
-            let Some(is_busy) = with_progress(format!("Waiting for a quiet moment on {name}"), wait).await? else {
-                return Ok(Some(CHANGED.into()));
-            };
-            has_runs = is_busy;
+            match with_progress(format!("Waiting for a quiet moment on {name}"), wait).await? {
+                Waited::Idle => {}
+                Waited::StillRunning => has_runs = true,
+                Waited::LeaderIsGone => return Ok(Some(CHANGED.into())),
+            }
             let (now, refusal) = tokio::join!(
                 Box::pin(Observed::read(client, Some(observed.name()), observed.goal)),
                 removal::find_refusal(client, node)
@@ -110,14 +111,22 @@ pub async fn begin(
     removal::delete(client, node, grace_seconds).await.map(|()| None)
 }
 
-/// Returns whether runs are still in progress, or `None` if the leader no longer answers. The leader's stop concerns every
-/// run, because it waits for them without a scheduler.
+/// How the wait for a quiet moment has ended.
+enum Waited {
+    Idle,
+    /// The time is up, and only short runs are in progress, for which the stopping pod will wait.
+    StillRunning,
+    LeaderIsGone,
+}
+
+/// Waits until no job is due soon and the node has no run. After `quiet_timeout`, a due job and a short run are accepted.
+/// The leader's stop concerns every run, because it waits for them without a scheduler.
 async fn wait_until_quiet(
     dkron: &Dkron<'_, PodProxy<'_>>,
     observed: &Observed,
     node: &Node,
     quiet_timeout: SignedDuration,
-) -> anyhow::Result<Option<bool>> {
+) -> anyhow::Result<Waited> {
     let goes_too =
         |other: &&Node| other.pod == node.pod || (node.manner != Manner::Evict && other.manner == node.manner);
     let leaving: Vec<_> = observed.nodes.iter().filter(goes_too).collect();
@@ -135,37 +144,47 @@ async fn wait_until_quiet(
     let is_awaited = |run: &Execution| {
         node.is_injected || jobs.iter().any(|job| *job.name == *run.job_name && quiet_moment::is_scheduled(job, run))
     };
+    let concerns_node = |run: &Execution| node.is_leader || members.contains(&&run.node_name);
+
+    // Until the deadline, only a moment without any run will do.
     loop {
         let now = Timestamp::now();
-        if timetable.is_quiet(now) || now >= deadline {
-            let mut runs = match dkron.dispatched_executions().await {
-                Err(error) if now >= deadline => return Err(error).context("the runs in progress are unknown"),
-                Err(_) if !dkron.0.is_leader().await.unwrap_or(false) => return Ok(None),
-                runs => runs.ok(),
-            };
-            let concerns_node = |run: &Execution| node.is_leader || members.contains(&&run.node_name);
-            if let Some(runs) = &mut runs {
-                runs.retain(concerns_node);
-                if let Some(run) =
-                    runs.iter().find(|run| now >= deadline && now.duration_since(run.started_at) > LONG_RUN)
-                {
-                    let job = list_names([&*run.job_name]);
-                    bail!(
-                        "{} is still running {job}, since {:.0}; wait for its end, or raise --quiet-timeout",
-                        node.pod,
-                        run.started_at
-                    );
-                }
-                if runs.is_empty() || (now >= deadline && runs.iter().all(is_awaited)) {
-                    return Ok(Some(!runs.is_empty()));
-                }
-                ensure!(
-                    now.duration_since(deadline) < 3 * LONG_RUN,
-                    "{} is never without a run that a client has started; stop that client for a moment",
-                    node.pod
-                );
+        if now >= deadline {
+            break;
+        }
+        if timetable.is_quiet(now) {
+            match dkron.dispatched_executions().await {
+                Ok(runs) if !runs.iter().any(concerns_node) => return Ok(Waited::Idle),
+                Err(_) if !dkron.0.is_leader().await.unwrap_or(false) => return Ok(Waited::LeaderIsGone),
+                _ => {}
             }
         }
+        sleep(POLL_INTERVAL).await;
+    }
+    // From then on, short runs are accepted if the pod's stop waits for them.
+    loop {
+        let now = Timestamp::now();
+        let mut runs = dkron.dispatched_executions().await.context("the runs in progress are unknown")?;
+        runs.retain(concerns_node);
+        if runs.is_empty() {
+            return Ok(Waited::Idle);
+        }
+        if let Some(run) = runs.iter().find(|run| now.duration_since(run.started_at) > LONG_RUN) {
+            let job = list_names([&*run.job_name]);
+            bail!(
+                "{} is still running {job}, since {:.0}; wait for its end, or raise --quiet-timeout",
+                node.pod,
+                run.started_at
+            );
+        }
+        if runs.iter().all(is_awaited) {
+            return Ok(Waited::StillRunning);
+        }
+        ensure!(
+            now.duration_since(deadline) < 3 * LONG_RUN,
+            "{} is never without a run that a client has started; stop that client for a moment",
+            node.pod
+        );
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -241,17 +260,20 @@ async fn report_killed_runs(
         let mut failures = dkron.executions_with_causes(&job.name).await?;
         failures.retain(|run| !run.success && run.ended_at().is_some());
         let fails_by_itself = failures.iter().any(|run| run.ended_at() < Some(since));
-        runs.extend(
-            failures
-                .into_iter()
-                .filter(|run| run.ended_at() >= Some(since) && (run.lacks_result() || !fails_by_itself)),
-        );
+        for run in failures {
+            // A job that has failed before may have failed again, so only a missing result shows that it was cut off.
+            let is_cut_off = run.lacks_result() || !fails_by_itself;
+            if run.ended_at() >= Some(since) && is_cut_off {
+                runs.push(run);
+            }
+        }
     }
     // A member stays alive for some seconds after its pod.
     let is_gone = |node: &str| {
         let has_pod = observed.pods.iter().chain(&observed.bystanders).any(|pod| pod.metadata.name() == node);
         let is_alive = members.iter().any(|member| member.is_alive() && member.name == node);
-        !has_pod && (!is_alive || rollouts.iter().any(|rollout| node.starts_with(&format!("{}-", rollout.name))))
+        let is_of_rollout = rollouts.iter().any(|rollout| node.starts_with(&format!("{}-", rollout.name)));
+        !has_pod && (!is_alive || is_of_rollout)
     };
     runs.retain(|run| run.has_started() && is_gone(&run.node_name));
     for run in &runs {

@@ -127,13 +127,14 @@ impl<'a> Backup<'a> {
         Round { retry_after: Some(self.context.config.timing.backup_retry_delay), ..Round::default() }
     }
 
-    /// Reports a failed round. A transient failure is only logged and retried at first, and gets an Event if it lasts.
+    /// Reports a failed round. A transient failure is retried, and only gets an Event if it lasts.
     async fn fail_round(&mut self, failed: Failed, problem: JobError, job_count: usize) -> Round {
         let is_restoring = self.synchronizer.is_restoring;
         let is_transient = problem.code == diagnostics::JOBS_INACCESSIBLE;
         self.report_losses().await;
 
-        // A list that is too large has changed. A crashing dkron cannot list its jobs either, but changes none.
+        // Jobs that have become too large to list differ from the backup. A transient failure, as of a crashing dkron, is
+        // no such proof.
         if failed == Failed::List && !is_transient && !is_restoring {
             PodEnvironment::new(self.context).mark_outdated().await;
         }

@@ -116,8 +116,8 @@ pub(super) fn treat_waiting_as_enabled(jobs: &mut [Job]) {
     }
 }
 
-/// The names of the waiting jobs. [`treat_waiting_as_enabled`] has cleared their `disabled`, so their marks are read as if
-/// it were set.
+/// The names of the jobs with a waiting mark. It counts even on an enabled job, because [`treat_waiting_as_enabled`] may
+/// have cleared `disabled`.
 pub(super) fn waiting_jobs(jobs: &Jobs) -> impl Iterator<Item = String> {
     let is_waiting =
         |job: &&Job| job.restore_mark().and_then(|text| Mark::parse(text, true)).is_some_and(Mark::is_waiting);

@@ -91,8 +91,8 @@ pub fn wait_for_dkron<'a>(
             break None;
         }
     };
-    // The command has ended, either without dkron or right after starting it.
     let Some(launcher) = launcher.filter(|_| command.is_running()) else {
+        // The command has ended, either without dkron or right after starting it.
         let exit = command.last_exit.unwrap_or(Exit::SystemError);
         command.exit_with(exit.code());
         return Ok(Break(exit));

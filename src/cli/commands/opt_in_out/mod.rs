@@ -15,7 +15,8 @@
 //! | `changes` | the changes to labels and StatefulSets | yes |
 //! | `set_change` | changes one StatefulSet, and holds its rollout | yes |
 //! | `procedure` | makes the changes, and takes one step after the other | yes |
-//! | `replace` | replaces one pod, and compares the jobs afterwards | yes |
+//! | `replace` | saves the jobs at a quiet moment, and removes one pod | yes |
+//! | `replaced` | compares the jobs afterwards, and names the lost runs | yes |
 //! | `removal` | evicts or deletes a pod, or restarts its owner | yes |
 //! | `records` | the Secret with the saved jobs, and the records of an earlier opt-in | yes |
 
@@ -30,6 +31,7 @@ mod quiet_moment;
 mod records;
 mod removal;
 mod replace;
+mod replaced;
 pub(super) mod set_change;
 pub(super) mod steps;
 

@@ -15,7 +15,7 @@ use super::changes::Changes;
 use super::observe::Observed;
 use super::set_change::SetChange;
 use super::steps::{Goal, Step};
-use super::{POLL_INTERVAL, records, replace};
+use super::{POLL_INTERVAL, records, replace, replaced};
 use crate::cli::commands::jobs::parse_period;
 use crate::cli::exit::describe_error;
 use crate::cli::terminal::text_wrap::{printable, wrap};
@@ -132,7 +132,7 @@ impl Run<'_> {
     }
 
     async fn compare(&mut self, observed: &Observed) -> anyhow::Result<Outcome> {
-        self.lost += Box::pin(replace::finish(self.client, observed)).await?;
+        self.lost += Box::pin(replaced::finish(self.client, observed)).await?;
         match observed.progress().find_setback().filter(|_| !self.replaced.is_empty()) {
             Some(setback) => bail!(setback),
             None => Ok(Outcome::Progressed),

@@ -358,3 +358,21 @@ fn group<'a>(jobs: impl Iterator<Item = &'a JobSummary>, by_name: &ByName<'a>) -
     }
     Families { families, in_cycles: children.into_values().flatten().collect() }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::job_definitions::source::JobSource;
+
+    #[test]
+    fn deletes_each_child_before_its_parent() {
+        let jobs = json!([{"name": "b", "parent_job": "a"}, {"name": "a"}, {"name": "c", "parent_job": "b"}]);
+        let existing = JobSource::from_json(serde_json::to_vec(&jobs).unwrap()).unwrap();
+        let goal = Goal { scope: Scope::Exact, origin: Origin::Dkron, mark: Mark::Manual };
+        let plan = changes(&[], &existing.jobs, goal);
+        assert_eq!(plan.deletions.len(), 1, "a family is deleted in one sequence");
+        assert_eq!(plan.jobs_to(Action::Delete).collect::<Vec<_>>(), ["c", "b", "a"]);
+    }
+}

@@ -1,5 +1,5 @@
-//! Begins the replacement of one pod: waits for a quiet moment, saves the jobs, and removes the pod.
-//! [`replaced`](super::replaced) finishes it once the successor has joined.
+//! Begins the replacement of one pod: waits for a quiet moment, saves the jobs, and removes the pod or restarts its
+//! owner. [`replaced`](super::replaced) finishes it once the successor has joined.
 
 use std::io::{self, Write as _};
 
@@ -47,7 +47,7 @@ pub async fn begin(
         observed.pods.iter().zip(&observed.nodes).find(|(_, node)| node.pod == name).context("the pod is gone")?;
     preflight::wait_for_admission(client, observed).await?;
     let mut has_runs = false;
-    // If the jobs are saved, an interrupted command has already done this part.
+    // Saved jobs belong to an unfinished replacement, and are kept.
     if observed.saved.is_none() {
         let leader = PodProxy::to_dkron(client, observed.leader().context("the cluster has no leader")?);
         let is_working = node.member.is_some() && (node.is_healthy || !node.is_server);
@@ -127,7 +127,8 @@ async fn wait_until_quiet(
     let deadline = began.checked_add(quiet_timeout)?;
     let jobs = dkron.jobs().await?;
     let timetable = Timetable::new(&jobs, began..deadline, needed);
-    // A stopping wrapper waits for every run, but plain dkron only for those that its scheduler has started.
+    // A wrapper's stop waits for any short run. A plain leader waits only for scheduled runs, and no more is assumed of
+    // another plain node.
     let is_awaited = |run: &Execution| {
         node.is_injected || jobs.iter().any(|job| *job.name == *run.job_name && quiet_moment::is_scheduled(job, run))
     };

@@ -87,8 +87,8 @@ fn ensure_none_is_gone(before: &JobSource, after: &JobSource, secret: &str) -> a
     Ok(())
 }
 
-/// Names the runs that were due in `window` and have no execution, and returns their number. The due times of `@every` jobs
-/// are unknown.
+/// Names the runs that were due in `window` and neither started nor were rightly skipped, and returns their number. The
+/// due times of `@every` jobs are unknown.
 async fn report_missed_runs(
     dkron: &Dkron<'_, Leader<'_>>,
     jobs: &[Job],

@@ -3,7 +3,7 @@
 use super::harness::{
     Harness, empty_peer, healthy_peer, ip, leader, marker, name, peer_with_state, rpc_address, servers,
 };
-use crate::common::protocol::state::{DiskState, Leader};
+use crate::common::protocol::state::{DiskState, Leader, MemberStatus, SerfMember};
 use crate::wrapper::model::ProcessChange;
 use crate::wrapper::server::*;
 
@@ -150,6 +150,22 @@ fn the_leader_removes_a_server_that_was_scaled_away() {
     harness.set_desired(2, &[0, 1]);
     assert_eq!(harness.actions_after(2_000), [], "a-2 could have joined a moment ago");
     assert_eq!(harness.actions_after(2_000), [Action::RemovePeer { leader: rpc_address(0), id: name(2) }]);
+}
+
+#[test]
+fn a_report_from_before_a_server_failed_does_not_prove_that_it_was_scaled_away() {
+    let mut harness = Harness::in_cluster(0, 0, &[0, 1, 2]);
+    harness.set_desired(2, &[0, 1]);
+    harness.advance(1_000);
+    // The sidecar falls silent, so the StatefulSet may since have been scaled up again.
+    harness.desired = None;
+    harness.advance(1_000);
+    let members = &mut harness.local_dkron.as_mut().expect("dkron is serving").members;
+    members[2] = SerfMember::new(name(2), ip(2), MemberStatus::Failed);
+    harness.peers.remove(&2);
+    assert_eq!(harness.actions_after(10_000), []);
+    harness.set_desired(2, &[0, 1]);
+    assert_eq!(harness.actions_after(4_000), [Action::RemovePeer { leader: rpc_address(0), id: name(2) }]);
 }
 
 #[test]

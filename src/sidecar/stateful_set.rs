@@ -316,7 +316,7 @@ impl Changes {
         watches.spawn(watch_forever(pods, peers.selection(), move |_| notify.notify_one()));
         if let Some(set_name) = &peers.set_name {
             let sets = Api::<PartialObjectMeta<StatefulSet>>::namespaced(client.clone(), namespace);
-            let by_name = ListParams::default().fields(&format!("metadata.name={set_name}"));
+            let by_name = list::named(set_name);
             let notify = Arc::clone(&changed);
             watches.spawn(watch_forever(sets, by_name, move |_| notify.notify_one()));
         }

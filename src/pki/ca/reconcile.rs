@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::core::v1 as corev1;
-use kube::api::ListParams;
 use kube::api::PartialObjectMeta;
 use kube::{Api, Client};
 use tokio::sync::Notify;
@@ -15,7 +14,7 @@ use tokio::time::sleep;
 use super::api_server::{ApiError, ApiServer};
 use super::step::{ObservedState, SecretState, Step};
 use super::{ClockReading, ReconcileMetrics, Rotation, TrustStatus, WebhookConfigState, objects};
-use crate::common::k8s::watch;
+use crate::common::k8s::{list, watch};
 use crate::common::names::object::INSTALLATION;
 use crate::pki::{CertResolver, IssueError, Jitter};
 
@@ -86,7 +85,7 @@ impl Reconciler {
     pub async fn run(mut self) {
         let config_changed = Notify::new();
         let webhook_configs = Api::<PartialObjectMeta<MutatingWebhookConfiguration>>::all(self.client.clone());
-        let selector = ListParams::default().fields(&format!("metadata.name={INSTALLATION}"));
+        let selector = list::named(INSTALLATION);
         let watching = watch::watch_forever(webhook_configs, selector, |_| config_changed.notify_one());
         let reconciling = async {
             loop {

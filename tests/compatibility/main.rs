@@ -85,8 +85,9 @@ fn json_output_of_check() {
 fn json_keys_and_values() {
     let types: Vec<_> = MODULES.iter().flat_map(|module| &module.json_types).collect();
     let still_exists = |line: &String| {
-        // The key `complete` was always false.
-        let keys = || line.split(' ').filter(|name| *name != "complete");
+        // In the wrapper's state, the key `complete` was always false.
+        let is_state = line.contains("canDispatch");
+        let keys = || line.split(' ').filter(|name| !(is_state && *name == "complete"));
         types.iter().any(|names| keys().all(|name| names.contains(name)))
     };
     assert_nothing_removed("json-keys.txt", released("json-keys.txt").into_iter().filter(still_exists));

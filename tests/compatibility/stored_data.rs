@@ -79,8 +79,10 @@ fn the_responses_of_the_wrapper() {
     fn assert_round_trips<T: Serialize + DeserializeOwned>(name: &str) {
         for file in recorded(name) {
             let mut released: Value = read_json(&file);
-            // The state's key `complete` was always false.
-            released.as_object_mut().expect("an object").shift_remove("complete");
+            if name == "state.json" {
+                // This key was always false.
+                released.as_object_mut().expect("an object").shift_remove("complete");
+            }
             assert_keeps(&released, &read_json::<T>(&file));
         }
     }

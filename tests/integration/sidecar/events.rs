@@ -2,6 +2,7 @@
 //! wrapper queues at `/v1/notices`, because it cannot talk to the API server itself.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,12 +20,13 @@ use tokio::time::sleep;
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::listen_on_loopback;
-use crate::sidecar::{TestSidecar, fast_timing, impatient_timing, test_config};
+use crate::sidecar::{TestSidecar, fast_timing, impatient_timing, test_config, wait_for_more_polls};
 
 /// The sidecar of `dkron-0`, next to a fake wrapper that serves a real notice queue.
 struct Fixture {
     kubernetes: FakeKubernetes,
     notices: Arc<Mutex<Notices>>,
+    poll_count: Arc<AtomicUsize>,
     sidecar: TestSidecar,
     _directory: TempDir,
 }
@@ -38,16 +40,21 @@ impl Fixture {
     async fn with_wrapper_of(wrapper_pod: &str, timing: &Timing) -> Self {
         let kubernetes = FakeKubernetes::start(vec![server_pod("dkron-0", "10.0.0.1", false)]).await;
         let notices = Arc::new(Mutex::new(Notices::new("jobs".into(), wrapper_pod.into(), clock::now().at)));
-        let port = serve_notices(Arc::clone(&notices)).await.port();
+        let poll_count = Arc::default();
+        let port = serve_notices(Arc::clone(&notices), Arc::clone(&poll_count)).await.port();
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mut config = test_config(port, port, kubernetes.address, directory.path()).await;
         config.timing = *timing;
         let sidecar = TestSidecar::with_config(config);
-        Self { kubernetes, notices, sidecar, _directory: directory }
+        Self { kubernetes, notices, poll_count, sidecar, _directory: directory }
     }
 
     fn queue_notice(&self, reason: &Reason) {
         assert!(self.notices.lock().expect("an unpoisoned lock").record(reason, clock::now().at));
+    }
+
+    async fn wait_for_polls(&self, at_least: Duration) {
+        wait_for_more_polls(at_least, || self.poll_count.load(Ordering::Relaxed)).await;
     }
 
     /// Waits until at least `count` Events exist, and returns all of them.
@@ -58,8 +65,9 @@ impl Fixture {
 }
 
 /// Starts a fake wrapper whose only route is `/v1/notices`.
-async fn serve_notices(notices: Arc<Mutex<Notices>>) -> SocketAddr {
+async fn serve_notices(notices: Arc<Mutex<Notices>>, poll_count: Arc<AtomicUsize>) -> SocketAddr {
     let handler = move || {
+        poll_count.fetch_add(1, Ordering::Relaxed);
         let body = serde_json::to_string(&*notices.lock().expect("an unpoisoned lock")).expect("serializable notices");
         async move { body }
     };
@@ -98,11 +106,11 @@ async fn publishes_a_repeated_notice_as_one_event() {
         fixture.queue_notice(&crash);
     }
     let events = fixture.wait_for_events(1).await;
-    sleep(Duration::from_millis(200)).await;
+    fixture.wait_for_polls(Duration::from_millis(200)).await;
     for _ in 0..5 {
         fixture.queue_notice(&crash);
     }
-    sleep(Duration::from_millis(500)).await;
+    fixture.wait_for_polls(Duration::from_millis(500)).await;
     assert_eq!(fixture.kubernetes.state().events.len(), 1, "repetitions must not create more Events");
     assert!(events[0]["series"]["count"].as_u64().is_none_or(|count| count <= 5), "{}", events[0]);
     fixture.sidecar.stop().await;
@@ -140,7 +148,7 @@ async fn retries_an_event_after_a_temporary_error() {
 async fn ignores_notices_from_the_wrapper_of_another_pod() {
     let fixture = Fixture::with_wrapper_of("dkron-1", &fast_timing()).await;
     fixture.queue_notice(&Reason::Restarting(RestartCause::EmptyRaft));
-    sleep(Duration::from_millis(500)).await;
+    fixture.wait_for_polls(Duration::from_millis(500)).await;
     assert!(fixture.kubernetes.state().events.is_empty());
     fixture.sidecar.stop().await;
 }

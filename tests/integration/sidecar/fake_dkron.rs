@@ -59,6 +59,8 @@ pub struct FakeDkron {
     /// The polls of the sidecar get no usable answer, although the scheduler may be running.
     pub are_polls_failing: bool,
     pub is_api_on_loopback: bool,
+    /// The number of requests for the role.
+    pub poll_count: usize,
 }
 
 impl FakeDkron {
@@ -85,6 +87,7 @@ impl FakeDkron {
             failing_paths: Vec::new(),
             are_polls_failing: false,
             is_api_on_loopback: false,
+            poll_count: 0,
         }
     }
 
@@ -97,6 +100,7 @@ impl FakeDkron {
     }
 
     fn handle(&mut self, method: &Method, path: &str, body: &[u8]) -> Response {
+        self.poll_count += usize::from(path == "/v1/isleader");
         let tags = json!({"version": self.version, "rpc_addr": format!("127.0.0.1:{}", self.rpc_port)});
         let now = Timestamp::now().as_millisecond();
         let json = match path.split('/').skip(1).collect::<Vec<_>>()[..] {

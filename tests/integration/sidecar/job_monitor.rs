@@ -19,12 +19,11 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use test_support::job_api::Job;
 use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};
-use tokio::time::sleep;
 
 use crate::fake_dkron::{FakeDkron, Scheduler, SharedDkron, parse_jobs, serve};
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::get;
-use crate::sidecar::{TestSidecar, fast_timing};
+use crate::sidecar::{TestSidecar, fast_timing, wait_for_more_polls};
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/jobs/leases/dkron-ha-scheduler";
 const CONFIG_MAP: &str = "/api/v1/namespaces/jobs/configmaps/dkron-ha-missed-runs";
@@ -115,6 +114,10 @@ impl Fixture {
         assert!(is_met.await, "unexpected status: {:?}", self.status().await);
     }
 
+    async fn wait_for_several_polls(&self) {
+        wait_for_more_polls(SEVERAL_POLLS, || self.dkron().poll_count).await;
+    }
+
     async fn wait_until_blocked(&self, cause: BlockCause) {
         self.wait_for_status(|status| status.blocked.iter().any(|job| job.job == "bill" && job.cause == cause)).await;
     }
@@ -194,7 +197,7 @@ async fn a_miss_behind_an_undecided_run_is_reported_although_the_job_is_deleted(
 #[tokio::test]
 async fn a_gap_ends_when_the_scheduler_starts_and_is_reported_once() {
     let fixture = Fixture::after_an_outage().await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!(fixture.status().await.scheduler, SchedulerState::Stopped);
     assert!(fixture.heartbeat_time() < hours_ago(2), "being the leader is not enough for a heartbeat");
 
@@ -301,7 +304,7 @@ async fn failed_polls_are_not_recorded_as_the_stop_of_the_scheduler() {
         fixture.dkron().scheduler = if is_stopped { Scheduler::Stopped } else { Scheduler::Started };
         fixture.wait_for_status(|status| status.running_since.is_none()).await;
         wait_until("the last heartbeat", || !is_stopped || fixture.heartbeat().has_stopped).await;
-        sleep(SEVERAL_POLLS).await;
+        fixture.wait_for_several_polls().await;
         assert_eq!(fixture.heartbeat().has_stopped, is_stopped);
     }
 }
@@ -313,7 +316,7 @@ async fn starts_nothing_without_a_stored_claim() {
     fixture.kubernetes.state().forbidden_write = Some(CONFIG_MAP);
     fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.audit.as_ref().is_some_and(|audit| audit.waiting_jobs == 1)).await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert!(fixture.dkron().started.is_empty());
 
     fixture.kubernetes.state().forbidden_write = None;
@@ -328,14 +331,14 @@ async fn waits_for_a_live_process_and_reports_the_job_if_grpc_is_out_of_reach() 
     fixture.dkron().processes = Some(process(false));
     fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.running == ["bill"]).await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!(fixture.status().await.blocked, []);
 
     fixture.dkron().processes = Some(process(true));
     fixture.wait_until_blocked(BlockCause::Ambiguous).await;
     fixture.dkron().processes = Some(json!([]));
     fixture.wait_until_blocked(BlockCause::CloseFailed).await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!((fixture.notes("JobBlocked").len(), fixture.notes("JobUnblocked").len()), (1, 0));
     let metrics = get(fixture.sidecar.port, "/metrics").await.body;
     assert!(metrics.contains("dkron_ha_label_jobs_blocked 1\n"), "{metrics}");
@@ -377,7 +380,7 @@ async fn a_new_leader_finds_a_hung_run_of_a_job_whose_later_runs_have_finished()
     fixture.dkron().busy = vec![json!({"job_name": "bill", "node_name": "dkron-0", "started_at": Timestamp::now()})];
     fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.long_runs.len() == 1).await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!(fixture.status().await.long_runs.len(), 1);
 }
 
@@ -397,6 +400,6 @@ async fn a_lost_result_blocks_nothing_before_dkron_4_0_9() {
     fixture.dkron().version = "4.0.8";
     fixture.dkron().scheduler = Scheduler::Started;
     fixture.wait_for_status(|status| status.count == Some(1)).await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!(fixture.status().await.blocked, []);
 }

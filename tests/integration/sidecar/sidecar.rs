@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use dkron_ha::dkron::direct::DkronApi;
 use dkron_ha::sidecar::{SidecarConfig, SidecarError, Timing, run};
-use test_support::wait::asynchronous::DEFAULT_TIMEOUT;
+use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, wait_until};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -44,6 +44,14 @@ pub fn fast_timing() -> Timing {
         wrapper_exit_timeout: Duration::ZERO,
         label_reset_timeout: Timing::default().label_reset_timeout,
     }
+}
+
+/// Gives the sidecar the chance to do what a test forbids. `at_least` covers the sidecar's own delays. On a busy machine it
+/// may not have run in that time, so `count_polls` must also have grown.
+pub async fn wait_for_more_polls(at_least: Duration, count_polls: impl Fn() -> usize) {
+    let end = Instant::now() + at_least;
+    let enough = count_polls() + 6;
+    wait_until("several more polls", || count_polls() >= enough && Instant::now() >= end).await;
 }
 
 /// Like [`fast_timing`], for tests in which a neighbour hangs.

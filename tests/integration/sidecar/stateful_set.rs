@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::neighbour::{Neighbour, follower, leader};
-use crate::sidecar::{TestSidecar, fast_timing, impatient_timing, test_config};
+use crate::sidecar::{TestSidecar, fast_timing, impatient_timing, test_config, wait_for_more_polls};
 
 /// The sidecar of `dkron-0`, with one mock server that acts as both dkron and the wrapper.
 struct Fixture {
@@ -46,6 +46,10 @@ impl Fixture {
         let text = fs::read_to_string(self.directory.path().join("desired.json")).ok()?;
         let boot_id = desired_file::boot_id().expect("the boot ID");
         Some(desired_file::from_json(&text, &boot_id, clock::now().at).expect("a valid desired.json"))
+    }
+
+    async fn wait_for_polls(&self, at_least: Duration) {
+        wait_for_more_polls(at_least, || self.dkron.requests().len()).await;
     }
 
     fn desired_timestamp(&self) -> Moment {
@@ -103,7 +107,7 @@ async fn follows_the_stateful_set_that_adopts_its_pod() {
     let fixture = Fixture::start(leader(), bare_pods, timing_without_resync()).await;
     fixture.wait_for_own_leader_label().await;
     fixture.kubernetes.wait_for_watches(1).await;
-    sleep(Duration::from_millis(300)).await;
+    fixture.wait_for_polls(Duration::from_millis(300)).await;
     assert!(fixture.read_desired_file().is_none());
     fixture.kubernetes.update(|state| state.pods = three_servers());
     fixture.wait_for_desired_state("all pods", |desired| desired.replicas == 3 && desired.pods.len() == 3).await;
@@ -194,7 +198,7 @@ async fn only_the_leader_resets_the_stale_label_of_another_pod() {
     pods[1] = server_pod("dkron-1", "10.0.0.2", true);
     let fixture = Fixture::start(follower(), pods, fast_timing()).await;
     fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
-    sleep(Duration::from_millis(600)).await;
+    fixture.wait_for_polls(Duration::from_millis(600)).await;
     assert!(fixture.kubernetes.is_labelled_leader("dkron-1"), "a follower cannot know that the label is stale");
     fixture.dkron.set_behaviour(leader());
     fixture.wait_for_sole_leader_label().await;
@@ -232,7 +236,7 @@ async fn annotates_the_pod_once_its_own_wrapper_reports_a_formed_cluster() {
     ] {
         let fixture = Fixture::start(respond(200, state), three_servers(), fast_timing()).await;
         fixture.wait_for_desired_state("all pods", |desired| desired.pods.len() == 3).await;
-        sleep(Duration::from_millis(300)).await;
+        fixture.wait_for_polls(Duration::from_millis(300)).await;
         assert!(!fixture.has_formed_annotation(), "the pod was annotated for {state}");
         fixture.sidecar.stop().await;
     }

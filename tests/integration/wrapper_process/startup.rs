@@ -16,6 +16,13 @@ use crate::test_pod::{TestPod, leader_state, peer_state, pod_ip};
 /// Long enough for several polls of the peers, which are 250 ms apart.
 const SEVERAL_POLLS: Duration = Duration::from_secs(1);
 
+/// Gives the wrapper the chance to start dkron wrongly. On a busy machine, the time alone does not show that it has polled.
+fn wait_for_several_polls(peer: &FakeServer) {
+    let end = Instant::now() + SEVERAL_POLLS;
+    let enough = peer.connection_count() + 3;
+    eventually("several polls of the peer", || peer.connection_count() >= enough && Instant::now() >= end);
+}
+
 /// dkron flags from a typical user's manifest. The wrapper replaces the bootstrap and join flags among them with its
 /// own.
 const USER_FLAGS: [&str; 4] = ["--server", "--bootstrap-expect", "2", "--retry-join=provider=k8s"];
@@ -62,7 +69,7 @@ fn other_servers_wait_for_the_lowest_ordinal_and_then_join_it() {
     pod.set_desired_state(3, &[0, 1, 2]);
     let wrapper = pod.wrapper_command(&[0, 1, 2]).spawn();
     wrapper.wait_for_text("stderr", "waiting for a-0, which starts first");
-    thread::sleep(SEVERAL_POLLS);
+    wait_for_several_polls(&first_peer);
     assert!(!pod.has_dkron_started(), "dkron must not start before a-0 is serving");
     first_peer.set_state(&peer_state(0, json!({"phase": "serving", "disk": "state", "up": true, "expecting": true})));
     assert_eq!(pod.capture_launch(wrapper).args_and_env, expected_args(&pod, 1, "--join=127.0.0.10"));
@@ -71,11 +78,11 @@ fn other_servers_wait_for_the_lowest_ordinal_and_then_join_it() {
 #[test]
 fn does_not_bootstrap_while_a_peer_is_missing_or_from_another_cluster() {
     let pod = TestPod::with_peers(0, &USER_FLAGS).with_data_dir();
-    let _peer = pod.start_peer(1, &peer_state(1, json!({})));
+    let peer = pod.start_peer(1, &peer_state(1, json!({})));
     pod.set_desired_state(3, &[0, 1, 2]);
     let wrapper = pod.wrapper_command(&[0, 1, 2]).spawn();
     wrapper.wait_for_text("stderr", "so that the cluster can bootstrap: a-2 (unreachable");
-    thread::sleep(SEVERAL_POLLS);
+    wait_for_several_polls(&peer);
     assert!(!pod.has_dkron_started(), "dkron must not start while a-2 is missing");
 
     // Simulate that the IP of the peer `a-2` now belongs to a pod of the same name in another namespace, which is the
@@ -84,7 +91,7 @@ fn does_not_bootstrap_while_a_peer_is_missing_or_from_another_cluster() {
     foreign_leader["namespace"] = json!("other");
     let last_peer = pod.start_peer(2, &foreign_leader);
     eventually("the wrapper to poll the foreign leader", || last_peer.connection_count() > 2);
-    thread::sleep(SEVERAL_POLLS);
+    wait_for_several_polls(&last_peer);
     assert!(!pod.has_dkron_started(), "dkron must not start while a foreign leader has the IP of a-2");
     assert_eq!(pod.raft_calls(), "", "the wrapper must not send Raft commands to a foreign leader");
 
@@ -95,12 +102,12 @@ fn does_not_bootstrap_while_a_peer_is_missing_or_from_another_cluster() {
 #[test]
 fn does_not_bootstrap_while_a_peer_has_raft_state() {
     let pod = TestPod::with_peers(0, &USER_FLAGS).with_data_dir();
-    let _peer_with_state = pod.start_peer(1, &peer_state(1, json!({"disk": "state", "formed": true})));
+    let peer_with_state = pod.start_peer(1, &peer_state(1, json!({"disk": "state", "formed": true})));
     let _empty_peer = pod.start_peer(2, &peer_state(2, json!({})));
     pod.set_desired_state(3, &[0, 1, 2]);
     let wrapper = pod.wrapper_command(&[0, 1, 2]).spawn();
     wrapper.wait_for_text("stderr", "so that the cluster can bootstrap: a-1 (has Raft state)");
-    thread::sleep(SEVERAL_POLLS);
+    wait_for_several_polls(&peer_with_state);
     assert!(!pod.has_dkron_started());
 }
 

@@ -2,14 +2,13 @@
 //! own ServiceAccount.
 
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
-use super::fixture::{Fixture, SEVERAL_POLLS};
+use super::fixture::Fixture;
 
 #[tokio::test]
 async fn makes_no_backup_if_disabled() {
     let fixture = Fixture::start(json!({"metadata": {"annotations": null}})).await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!(fixture.secret_data(), Value::Null);
 }
 

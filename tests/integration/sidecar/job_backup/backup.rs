@@ -5,9 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use dkron_ha::dkron::direct::DkronApi;
 use dkron_ha::job_backup::restore;
 use serde_json::json;
-use tokio::time::sleep;
 
-use super::fixture::{Fixture, SEVERAL_POLLS};
+use super::fixture::Fixture;
 use crate::fake_dkron::{FakeDkron, Scheduler, make_jobs, serve};
 use crate::net::get;
 
@@ -23,7 +22,7 @@ async fn job_runs_do_not_trigger_a_backup() {
     for job in fixture.dkron().api.jobs.values_mut() {
         job.other_fields.insert("success_count".into(), json!(1));
     }
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!(fixture.secret_data(), data_before);
 }
 
@@ -32,7 +31,7 @@ async fn writes_nothing_while_a_new_leader_replays_its_log() {
     let fixture = Fixture::with_backup().await;
     let data_before = fixture.secret_data();
     fixture.replace_dkron(new_leader(5, Scheduler::Stopped)).await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!(fixture.secret_data(), data_before);
 
     *fixture.dkron() = new_leader(21, Scheduler::Started);

@@ -16,7 +16,7 @@ use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, p
 use crate::fake_dkron::{FakeDkron, Scheduler, SharedDkron, make_jobs, serve};
 use crate::fake_kubernetes::{FakeKubernetes, server_pod};
 use crate::net::get;
-use crate::sidecar::{TestSidecar, fast_timing, test_config};
+use crate::sidecar::{TestSidecar, fast_timing, test_config, wait_for_more_polls};
 
 /// Long enough for the sidecar to read the jobs several times.
 pub const SEVERAL_POLLS: Duration = Duration::from_millis(600);
@@ -88,6 +88,10 @@ impl Fixture {
             "unexpected status: {}",
             read().await
         );
+    }
+
+    pub async fn wait_for_several_polls(&self) {
+        wait_for_more_polls(SEVERAL_POLLS, || self.dkron().poll_count).await;
     }
 
     pub fn secret_data(&self) -> Value {

@@ -5,9 +5,8 @@ use std::time::{Duration, SystemTime};
 use dkron_ha::common::diagnostics;
 use dkron_ha::common::protocol::cluster_id;
 use serde_json::json;
-use tokio::time::sleep;
 
-use super::fixture::{Fixture, SEVERAL_POLLS};
+use super::fixture::Fixture;
 use crate::fake_dkron::{FakeDkron, Scheduler, make_jobs, parse_jobs};
 use crate::net::get;
 
@@ -30,7 +29,7 @@ async fn restores_jobs_into_a_new_cluster_but_not_after_they_were_deleted() {
     fixture.dkron().api.jobs.clear();
     fixture.wait_for_backup(0).await;
     fixture.replace_dkron(FakeDkron::empty("third")).await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!(fixture.dkron().created_count, 0);
     assert_eq!(fixture.backup_job_count("kept"), Some(20));
 }
@@ -53,7 +52,7 @@ async fn restores_into_a_young_cluster_without_overwriting_the_job_of_a_client()
 async fn restores_only_once_the_scheduler_has_started() {
     let fixture = Fixture::with_backup().await;
     fixture.replace_dkron(FakeDkron { scheduler: Scheduler::Stopped, ..FakeDkron::empty("second") }).await;
-    sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert_eq!(fixture.dkron().created_count, 0);
 
     fixture.dkron().scheduler = Scheduler::Started;
@@ -133,7 +132,7 @@ async fn does_not_restore_into_a_cluster_that_has_jobs_and_may_be_old() {
         let fixture = Fixture::with_backup().await;
         fixture.replace_dkron(FakeDkron::with_jobs(id, make_jobs(1, "another"))).await;
         fixture.wait_for_event("JobsNotRestored", "DKHA-405").await;
-        sleep(SEVERAL_POLLS).await;
+        fixture.wait_for_several_polls().await;
         let metrics = get(fixture.sidecar.port, "/metrics").await.body;
         assert!(metrics.contains("DKHA-405"), "{metrics}");
         assert_eq!(fixture.dkron().created_count, 0);
@@ -164,7 +163,7 @@ async fn neither_restores_nor_overwrites_a_backup_of_another_cluster_or_format()
         fixture.replace_dkron(FakeDkron::empty("second")).await;
         fixture.wait_for_event("JobsCopyRefused", code).await;
         fixture.dkron().api.jobs = make_jobs(1, "another");
-        sleep(SEVERAL_POLLS).await;
+        fixture.wait_for_several_polls().await;
         assert_eq!(fixture.dkron().created_count, 0);
         assert_eq!(fixture.secret_data(), data);
     }

@@ -155,7 +155,7 @@ async fn ignores_a_request_that_was_left_behind() {
     let fixture = Fixture::with_lost_runs(vec![due_job("bill", 2)]).await;
     fixture.post(&Request { id: 1, until: hours_ago(1), action: run_missed() });
     fixture.ask(2, Action::Plan { since: hours_ago(24) }).await;
-    tokio::time::sleep(SEVERAL_POLLS).await;
+    fixture.wait_for_several_polls().await;
     assert!(fixture.dkron().started.is_empty());
 }
 

@@ -112,7 +112,6 @@ pub const ALL: &[Scenario] = &[
     scenario!(Release, Shared, findings::faults::refused_lease),
     scenario!(Release, Shared, findings::faults::job_that_never_runs),
     scenario!(Release, Shared, findings::opt_out::undone_opt_in),
-    scenario!(Release, Shared, findings::opt_out::only_plain_servers),
     scenario!(Release, Shared, findings::jobs::stuck_start_notification),
     scenario!(Release, Shared, findings::jobs::stuck_notification),
     scenario!(Release, Shared, findings::jobs::without_a_node),

@@ -24,6 +24,7 @@ fn stall_opt_in(cluster: &Cluster) -> Result<Servers<'_>> {
 
 pub fn undone_opt_in(cluster: &Cluster) -> Result<()> {
     let servers = stall_opt_in(cluster)?;
+    ensure_plain_leader_is_reported(&servers)?;
     let healthy =
         || servers.run_kubectl(&["get", "pod/dkron-0", "pod/dkron-1", "-o=jsonpath={.items[*].metadata.uid}"]);
     let before = healthy()?.stdout;
@@ -36,10 +37,9 @@ pub fn undone_opt_in(cluster: &Cluster) -> Result<()> {
     wait_for_output(&servers, "status dkron", 0, &["is the leader, and is not injected"]).map(drop)
 }
 
-pub fn only_plain_servers(cluster: &Cluster) -> Result<()> {
-    let servers = stall_opt_in(cluster)?;
-    let output = wait_for_output(&servers, "status", 0, &["is the leader, and is not injected"])?
-        + &wait_for_output(&servers, "check", 1, &["DKHA-509", "is not injected, so missed runs"])?;
+fn ensure_plain_leader_is_reported(servers: &Servers<'_>) -> Result<()> {
+    let output = wait_for_output(servers, "status", 0, &["is the leader, and is not injected"])?
+        + &wait_for_output(servers, "check", 1, &["DKHA-509", "is not injected, so missed runs"])?;
     ensure!(!output.contains("DKHA-610"), "the leader is said to be missing");
     Ok(())
 }

@@ -39,7 +39,6 @@ const RAFT_CHECK_INTERVAL: Duration = seconds(30);
 /// Runs the same manifest with and without injection at the same time, with jobs that are not due. The job backup and
 /// the job monitor are on, as they are by default.
 pub fn cpu(cluster: &Cluster) -> Result<()> {
-    let period = PERIOD;
     let Pair { plain, injected } = Pair::start(cluster)?;
     let plain_leader = wait_for_leader(&plain)?;
     idle_jobs().try_for_each(|job| pod_client::jobs::send(plain_leader, &job))?;
@@ -51,13 +50,13 @@ pub fn cpu(cluster: &Cluster) -> Result<()> {
     thread::sleep(SETTLING_TIME);
 
     let first_heartbeat = heartbeat(injected)?;
-    let [plain_usage, injected_usage] = measure([&plain, injected], period)?;
+    let [plain_usage, injected_usage] = measure([&plain, injected], PERIOD)?;
     let last_heartbeat = heartbeat(injected)?;
     println!("\n{}\n", table(&plain_usage, &injected_usage));
     let plain_mean = plain_usage.mean(|usage| usage.total);
     let injected_mean = injected_usage.mean(|usage| usage.total);
     let ratio = injected_mean / plain_mean;
-    let scenario = format!("plain and injected servers are idle side by side for {} s", period.as_secs());
+    let scenario = format!("plain and injected servers are idle side by side for {} s", PERIOD.as_secs());
     Row::new(cluster, &scenario, &format!("an injected server uses at most {MAX_RATIO} times the CPU time"))
         .measure("plain", format!("{plain_mean:.1} millicores"))
         .measure("injected", format!("{injected_mean:.1} millicores"))

@@ -41,6 +41,7 @@ test_components() {
 }
 
 # The clusters need the processors: a starved leader steps down, and dkron drops job results until the next one is elected.
+# Nor can the components run beside them at a low priority, because their tests then time out.
 default_run() {
   compile
   test_components
@@ -49,22 +50,9 @@ default_run() {
 
 release_run() {
   compile
-  test_shared_scenarios
-  test_lone_scenarios
-}
-
-# The shared scenarios mostly wait and survive elections, so the components are tested with the time that they leave.
-test_shared_scenarios() {
-  in_background target/ci/components.out test_components_at_idle_priority
-  DKRON_HA_BATCH=shared run_steps wrapper cluster
-  wait_for_background target/ci/components.out
-}
-
-test_components_at_idle_priority() {
-  # A subshell does not inherit the trap, and `test_components` starts a process group of its own.
-  trap stop_background EXIT
-  chrt --idle --pid 0 "$BASHPID"
   test_components
+  DKRON_HA_BATCH=shared run_steps wrapper cluster
+  test_lone_scenarios
 }
 
 # Each of these has a cluster to itself, and three of them leave most of two processors idle.

@@ -103,7 +103,7 @@ pub fn agents_that_get_no_runs(cluster: &Cluster) -> Result<()> {
         ("keyed", tag, &*format!("--encrypt={GOSSIP_KEY}")),
         ("remote", tag, &format!("{tag}\n        - --region=eu")),
         ("lost", "--retry-join=dkron-", "--retry-join=typo-"),
-        ("unpulled", images::DKRON, "localhost/dkron:typo\n        imagePullPolicy: Never"),
+        ("unpulled", images::DKRON, "dkron/dkron:typo\n        imagePullPolicy: Never"),
         ("huge", "        args:", "        resources: {requests: {cpu: 900}}\n        args:"),
     ] {
         let manifest = AGENTS_MANIFEST.replace("dkron-agent", name).replace("replicas: 2", "replicas: 1");

@@ -48,7 +48,8 @@ pub fn sample_is_objected_to_or_runs_as_before(cluster: &Cluster) -> Result<()> 
 fn start_if_it_runs_as_plain_dkron<'c>(cluster: &'c Cluster, file: &Path) -> Result<Option<Servers<'c>>> {
     let documents = fs::read(file).ok().and_then(|text| manifest::read(&text).ok()).unwrap_or_default();
     let mut objects: Vec<Value> = documents.iter().map(|it| it.json.parse()).collect::<Result<_, _>>()?;
-    objects.retain(|object| object["kind"] != "Namespace");
+    // An autoscaler would add servers in the middle of the opt-in, which then stops.
+    objects.retain(|object| object["kind"] != "Namespace" && object["kind"] != "HorizontalPodAutoscaler");
     for object in &mut objects {
         json_patch::merge(object, &json!({"metadata": {"namespace": null}}));
     }

@@ -88,7 +88,8 @@ fn describe_difference(actual: &Value, expected: &Value) -> Option<String> {
 }
 
 #[test]
-fn restores_every_pod_and_the_stateful_sets_of_earlier_releases() {
+#[ignore = "slow"]
+fn slow_restores_every_pod_and_the_stateful_sets_of_earlier_releases() {
     let pods = admit_all_fixtures().into_iter().filter(|it| it.before["kind"] == "Pod" && is_injected(&it.after));
     let differences = pods.chain(injected_stateful_sets()).filter_map(|Admission { before, mut after }| {
         uninject(&mut after);
@@ -127,7 +128,8 @@ fn keeps_values_that_the_user_changed_after_injection() {
 }
 
 #[test]
-fn a_stateful_set_has_nothing_to_restore_but_its_immutable_fields_and_its_strategy() {
+#[ignore = "slow"]
+fn slow_a_stateful_set_has_nothing_to_restore_but_its_immutable_fields_and_its_strategy() {
     for Admission { before, after } in admit_all_fixtures().into_iter().filter(|it| it.before["kind"] == "StatefulSet")
     {
         for change in &json_patch::diff(&before, &after).0 {

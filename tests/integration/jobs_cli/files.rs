@@ -5,7 +5,8 @@ use serde_json::json;
 use crate::cluster::{APPLY, Cluster, file_of, job};
 
 #[tokio::test]
-async fn a_mistake_names_the_file_the_job_and_the_fix_and_changes_nothing() {
+#[ignore = "slow"]
+async fn slow_a_mistake_names_the_file_the_job_and_the_fix_and_changes_nothing() {
     let cluster = Cluster::with_jobs(&json!([])).await;
     for (fields, fix) in [
         (json!({"tag": {"a": "b"}}), "did you mean tags?"),

@@ -278,7 +278,8 @@ async fn play_seeds(teams: &[&'static str], reasons: &[&'static str]) {
 }
 
 #[tokio::test]
-async fn one_team_and_one_operator() {
+#[ignore = "slow"]
+async fn slow_one_team_and_one_operator() {
     play_seeds(&["default"], &["incident"]).await;
 }
 

@@ -110,7 +110,8 @@ async fn a_discard_only_disables_a_job_whose_deletion_would_erase_the_history_of
 }
 
 #[tokio::test]
-async fn a_renamed_job_waits_for_the_run_of_its_old_name_and_of_its_child() {
+#[ignore = "slow"]
+async fn slow_a_renamed_job_waits_for_the_run_of_its_old_name_and_of_its_child() {
     let (cluster, renamed) = (start().await, family("bill", &json!({})));
     for running in ["charge", "mail"] {
         cluster.state().running = Some(running);

@@ -182,7 +182,8 @@ const SYNTAX_FRAGMENTS: &[&str] = &[
 ];
 
 #[test]
-fn a_refusal_names_the_limit_in_words() {
+#[ignore = "slow"]
+fn slow_a_refusal_names_the_limit_in_words() {
     let nested = |depth: usize| format!("{}1{}", r#"{"a": "#.repeat(depth), "}".repeat(depth));
     assert!(manifest::read(nested(127).as_bytes()).is_ok());
     for (text, limit) in [

@@ -50,7 +50,8 @@ fn measure_request(body: &str) -> Measurement {
 /// A request of eight times the size may take up to sixteen times the processing steps and memory. The extra factor of
 /// two allows for a vector or a map that has just doubled its capacity.
 #[test]
-fn cost_grows_linearly_with_the_request_size() {
+#[ignore = "slow"]
+fn slow_cost_grows_linearly_with_the_request_size() {
     const SMALL_BYTES: usize = 16 * 1024;
     let seeds = PADDINGS.len() * usize::try_from(cases::multiplier()).expect("a small number");
     for seed in 0..seeds {

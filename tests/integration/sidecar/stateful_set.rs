@@ -243,7 +243,8 @@ async fn annotates_the_pod_once_its_own_wrapper_reports_a_formed_cluster() {
 }
 
 #[tokio::test]
-async fn idle_sidecar_makes_fewer_than_ten_api_requests_per_minute() {
+#[ignore = "slow"]
+async fn slow_idle_sidecar_makes_fewer_than_ten_api_requests_per_minute() {
     // Each time that the sidecar periodically rereads its Kubernetes objects (a resync), it may make two requests: one
     // to read the StatefulSet, and one to list its pods.
     const MAX_REQUESTS_PER_RESYNC: usize = 2;

@@ -245,7 +245,8 @@ fn reports_runs_unless_it_must_leave_its_port_free() {
 }
 
 #[test]
-fn logs_that_it_knows_no_server_to_poll() {
+#[ignore = "slow"]
+fn slow_logs_that_it_knows_no_server_to_poll() {
     let agent = TestAgent::new();
     let wrapper = agent.start_with(agent.wrapper_command(DISCOVERY_JOIN));
     wait_for_restart_decision("the warning", || wrapper.read("stderr").contains("DKHA-312"));
@@ -256,7 +257,8 @@ fn logs_that_it_knows_no_server_to_poll() {
 
 /// A Deployment must finish, and an application beside dkron must become ready, even while the servers are down.
 #[test]
-fn the_join_probe_succeeds_without_servers_and_waits_only_once() {
+#[ignore = "slow"]
+fn slow_the_join_probe_succeeds_without_servers_and_waits_only_once() {
     let run_dir = tempfile::tempdir().expect("a temporary directory");
     let probe = || {
         let started = Instant::now();

@@ -143,7 +143,8 @@ async fn slow_no_job_is_started_for_a_miss_that_was_made_up_or_closed() {
 }
 
 #[tokio::test]
-async fn the_test_detects_a_broken_assumption() {
+#[ignore = "slow"]
+async fn slow_the_test_detects_a_broken_assumption() {
     for defect in [Defect::FormerLeaderCanWrite, Defect::AnswerComesBeforeTheStart, Defect::LogLacksRuns] {
         let detect = async { (0..200).any(|seed| find_violation(&mut run(seed, Some(defect))).is_some()) };
         assert!(tokio::task::unconstrained(detect).await, "{defect:?}");

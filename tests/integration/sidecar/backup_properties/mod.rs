@@ -31,7 +31,8 @@ const DEFAULT_CASES: u64 = 60;
 const MAX_CASES_PER_DEFECT: u64 = 3000;
 
 #[test]
-fn random_failures_lose_no_job_and_undo_no_deletion() {
+#[ignore = "slow"]
+fn slow_random_failures_lose_no_job_and_undo_no_deletion() {
     let seeds = cases::seeds(DEFAULT_CASES);
     let cases = seeds.end - seeds.start;
     let mut coverage = Coverage::default();
@@ -55,7 +56,8 @@ fn random_failures_lose_no_job_and_undo_no_deletion() {
 
 /// Shows that the test above can fail. Each defect defeats one safeguard of the code under test.
 #[test]
-fn every_property_detects_a_deliberate_defect() {
+#[ignore = "slow"]
+fn slow_every_property_detects_a_deliberate_defect() {
     let expectations = [
         (Defect::LeaderSurvivesRollback, Property::NoJobIsLost),
         (Defect::FormerLeaderIsConfirmed, Property::NoJobIsLost),

@@ -46,7 +46,7 @@ type Scenario = test_support::scenario::Scenario<fn() -> Result<()>>;
 
 /// All scenarios except those in the lists below.
 const SCENARIOS: &[Scenario] = &[
-    Scenario::new(Default, Shared, "incidents_server_in_a_loop", start_styles::incidents::server_in_a_loop),
+    Scenario::new(Release, Shared, "incidents_server_in_a_loop", start_styles::incidents::server_in_a_loop),
     Scenario::new(Default, Shared, "incidents_detached_agent", start_styles::incidents::detached_agent),
     Scenario::new(Release, Shared, "stray_follower_healed_by_a_removal", stray_follower::healed_by_a_removal).timed(),
     Scenario::new(Release, Shared, "stray_follower_healed_by_a_restart", stray_follower::healed_by_a_restart).timed(),

@@ -34,7 +34,7 @@ install_optional_cluster_tools() {
   has ipset || install_debian ipset
   [ -x target/ci/prometheus/bin/prometheus ] ||
     install_with micromamba create -q -y -p "$PWD/target/ci/prometheus" -c conda-forge prometheus
-  [ -x target/ci/opentofu/bin/tofu ] ||
+  ! is_level nightly || [ -x target/ci/opentofu/bin/tofu ] ||
     install_with micromamba create -q -y -p "$PWD/target/ci/opentofu" -c conda-forge opentofu terraform-provider-kubernetes
   # promtool runs the unit tests of the alert rules. conda-forge lacks it, and Debian 12 has it only in the package
   # prometheus, which starts a server when it is installed.

@@ -52,7 +52,7 @@ use crate::suite::Suite;
 const UP_FLAG: &str = "--up";
 
 /// With more scenarios at once, dkron leaders starve on a machine with two cores.
-const SHARED_THREADS: usize = 7;
+const SHARED_THREADS: usize = 8;
 
 fn main() -> ExitCode {
     if let Some(exit_code) = kill_with_parent::exec_if_launcher() {
@@ -201,7 +201,7 @@ fn unavailable_scenarios(assets: &Assets) -> Vec<Skip> {
         .then_some(Skip { name_prefix: "production::applied_by_flux", reason: "flux-apply was not built" });
     let terraform = (scenarios::terraform::installation().is_none()).then_some(Skip {
         name_prefix: "terraform::",
-        reason: "`.ci/run --release --install cluster` has not installed OpenTofu",
+        reason: "`.ci/run --nightly --install cluster` has not installed OpenTofu",
     });
     let older_dkron = (assets.dkron_4_1.is_none())
         .then_some(Skip { name_prefix: "dkron_releases::mix", reason: "DKRON_BIN_V4_1 or DKRON_BIN is not set" });

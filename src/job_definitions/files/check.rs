@@ -1,4 +1,6 @@
 //! Finds the mistakes in the jobs of a file, before any job is saved. Does no I/O.
+//!
+//! [`check_keys`] looks at the names and the keys of all jobs. [`check_values`] looks at the values of one job.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -34,8 +36,8 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// Finds repeated names, and the keys that dkron would ignore. A key that resembles no known one is only a mistake if
-/// `is_new_key` denies that it comes from a newer dkron.
+/// Finds repeated names, and the keys that dkron would ignore. An unknown key is accepted if `is_new_key` says that a
+/// newer dkron has it, unless it is one typo away from a known key.
 pub fn check_keys(jobs: &[FileJob], is_new_key: impl Fn(&str) -> bool) -> Vec<Mistake> {
     let (mut mistakes, mut files) = (Vec::new(), BTreeMap::new());
     for job in jobs {
@@ -45,10 +47,10 @@ pub fn check_keys(jobs: &[FileJob], is_new_key: impl Fn(&str) -> bool) -> Vec<Mi
         }
         for key in job.fields.keys().filter(|key| known_keys().all(|known| known != *key)) {
             let similar = closest_name(key, known_keys());
-            let is_slip = similar.is_some_and(|known| strsim::damerau_levenshtein(known, key) <= 1);
+            let is_typo = similar.is_some_and(|known| strsim::damerau_levenshtein(known, key) <= 1);
             let fix = similar.map_or("remove it".into(), |known| format!("did you mean {known}?"));
             let text = format!("dkron ignores the key {}; {fix}", list_names([&**key]));
-            if is_slip || !is_new_key(key) {
+            if is_typo || !is_new_key(key) {
                 mistakes.push(Mistake::new(job, text));
             }
         }
@@ -65,6 +67,21 @@ pub fn zones_of(job: &FileJob) -> impl Iterator<Item = &str> {
 /// Finds the values that dkron would reject, or with which the job could not run.
 pub fn check_values(job: &FileJob, has_zone: impl Fn(&str) -> bool) -> Vec<Mistake> {
     let [name, schedule, executor] = ["name", "schedule", "executor"].map(|key| job.text(key));
+    let mut texts = find_broken_rules(job, has_zone);
+    if !schedule.is_empty() {
+        texts.extend(find_schedule_mistake(name, schedule).map(String::from));
+    }
+    texts.extend(check_executor(executor));
+    if executor == "shell" {
+        texts.extend(entries(job, "executor_config").filter_map(|(key, _)| check_setting(key)));
+    }
+    texts.extend(entries(job, "metadata").filter_map(check_metadata));
+    texts.into_iter().map(|text| Mistake::new(job, text)).collect()
+}
+
+/// Checks the rules whose message is always the same.
+fn find_broken_rules(job: &FileJob, has_zone: impl Fn(&str) -> bool) -> Vec<String> {
+    let [name, schedule, executor] = ["name", "schedule", "executor"].map(|key| job.text(key));
     let setting = |key| job.fields.get("executor_config").and_then(|config| config[key].as_str()).unwrap_or_default();
     // dkron also accepts a time in UTC without seconds.
     let is_time = |key| {
@@ -73,10 +90,12 @@ pub fn check_values(job: &FileJob, has_zone: impl Fn(&str) -> bool) -> Vec<Mista
     };
     let is_slug = name.chars().all(|letter| letter.is_lowercase() || letter.is_ascii_digit() || "-_".contains(letter));
     let has_schedule = !schedule.is_empty();
-    let entries = |key| job.fields.get(key).and_then(Value::as_object).into_iter().flatten();
     // YAML reads `{command: bill 1,2}` as a command and a key `2`, and `{pool:a}` as one key.
-    let has_bare_key =
-        ["tags", "executor_config", "metadata"].into_iter().flat_map(entries).any(|(_, it)| it.is_null());
+    let has_bare_key = ["tags", "executor_config", "metadata"]
+        .into_iter()
+        .flat_map(|key| entries(job, key))
+        .any(|(_, value)| value.is_null());
+    // Each rule is a condition that must hold, and the message if it does not.
     let rules = [
         (!has_bare_key, "it has a key without a value; put a space after a colon, and quote a value that has a comma"),
         (is_slug, "its name may only have lower-case letters, digits, _ and -"),
@@ -99,34 +118,35 @@ pub fn check_values(job: &FileJob, has_zone: impl Fn(&str) -> bool) -> Vec<Mista
         (["", "allow", "forbid"].contains(&job.text("concurrency")), "its concurrency must be allow or forbid"),
         (is_time("starts_at") && is_time("expires_at"), "write its starts_at and expires_at as 2030-01-31T09:00:00Z"),
     ];
-    let mut texts: Vec<String> = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, text)| text.into()).collect();
-    if has_schedule {
-        texts.extend(find_schedule_mistake(name, schedule).map(String::from));
-    }
-    texts.extend(check_executor(executor));
-    if executor == "shell" {
-        texts.extend(entries("executor_config").filter_map(|(key, _)| check_setting(key)));
-    }
-    texts.extend(entries("metadata").filter_map(check_metadata));
-    texts.into_iter().map(|text| Mistake::new(job, text)).collect()
+    rules.into_iter().filter(|(holds, _)| !holds).map(|(_, text)| text.into()).collect()
 }
 
-/// Any other name is accepted, because a node may have a plugin of that name.
+/// The entries of a field that holds a map. There are none if it is missing, or holds something else.
+fn entries<'a>(job: &'a FileJob, key: &str) -> impl Iterator<Item = (&'a String, &'a Value)> + use<'a> {
+    job.fields.get(key).and_then(Value::as_object).into_iter().flatten()
+}
+
+/// Reports a misspelling of `shell` or `http`. Any other name is accepted, because a node may have such a plugin.
 fn check_executor(executor: &str) -> Option<String> {
     let typed = executor.trim().to_lowercase();
-    let is_meant = |known: &&str| typed.len() <= known.len() || !typed.starts_with(known);
-    let similar = ["shell", "http"].into_iter().find(|known| strsim::damerau_levenshtein(known, &typed) <= 1);
-    let meant = similar.filter(is_meant).filter(|meant| *meant != executor)?;
+    let meant = ["shell", "http"].into_iter().find(|known| strsim::damerau_levenshtein(known, &typed) <= 1)?;
+    // A name such as `shell2` is more likely a plugin than a typo.
+    let has_suffix = typed.len() > meant.len() && typed.starts_with(meant);
+    if has_suffix || meant == executor {
+        return None;
+    }
     Some(format!("no node has the executor {}; did you mean {meant}?", list_names([executor])))
 }
 
-/// Other keys are accepted, because a newer dkron may have them.
+/// Reports a misspelled key in the `executor_config` of a shell job. Other keys are accepted, because a newer dkron may
+/// have them.
 fn check_setting(key: &str) -> Option<String> {
     let known = ["command", "shell", "env", "cwd", "timeout", "payload"];
     let meant = known.iter().find(|known| strsim::damerau_levenshtein(known, &key.to_lowercase()) <= 1)?;
     (*meant != key).then(|| format!("the shell executor ignores {}; did you mean {meant}?", list_names([key])))
 }
 
+/// Reports an invalid value of one of dkron-ha's own keys, and a key that seems to be meant as one of those.
 fn check_metadata((key, value): (&String, &Value)) -> Option<String> {
     if key == PAUSE_KEY {
         return None;

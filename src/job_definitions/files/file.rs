@@ -1,4 +1,8 @@
-//! Reads and writes the jobs of a file that people edit. Does no I/O.
+//! Parses the job files that people edit, in JSON or YAML. Does no I/O.
+//!
+//! [`parse`] turns the text of a file into [`FileJob`]s, each with its fields and its line number. It checks only the
+//! structure, and leaves the values to [`check`](super::check). For the opposite direction, [`without_marks`] and
+//! [`readable`] reduce a job from dkron to the fields that a person would write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,6 +25,7 @@ use crate::job_definitions::source::JobSource;
 /// A job, with its keys in lower case and without the values that are `null`, as dkron reads it.
 pub type Fields = Map<String, Value>;
 
+/// The type of a field's value.
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
     Text,
@@ -60,6 +65,7 @@ pub fn known_keys() -> impl Iterator<Item = &'static str> {
     FIELDS.into_iter().map(|(key, _)| key).chain(RUNTIME_FIELDS).chain([KEPT_AT_FIELD])
 }
 
+/// A job, and the place in a file where it is defined.
 #[derive(Clone, Debug)]
 pub struct FileJob {
     pub file: String,
@@ -80,7 +86,7 @@ impl FileJob {
     }
 }
 
-/// What stands in the place of a job in a file.
+/// A value that stands where a file should have a job. It has not been checked to be one.
 struct Item {
     line: u64,
     value: Value,
@@ -96,75 +102,115 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<FileJob>, String> {
     if text.trim().is_empty() {
         return Err("the file is empty".into());
     }
-    let is_yaml =
-        matches!(file.rsplit('.').next(), Some("yaml" | "yml")) || !text.trim_start().starts_with(['{', '[', '/']);
-    // YAML would accept a comment or a missing quote in JSON, and take it for a part of a key or a value.
-    let items: Vec<Item> = if is_yaml {
-        let options = serde_saphyr::options! {
-            with_snippet: false,
-            reject_unsupported_tags: true,
-            budget: serde_saphyr::budget! {
-                max_documents: 100_000, max_events: 8_000_000, max_nodes: 4_000_000, enforce_alias_anchor_ratio: false,
-            },
-        };
-        let advice = "a value needs quotes if it begins with @, * or !, or has a colon before a space";
-        let documents: Vec<Yaml> =
-            serde_saphyr::from_str_multiple_with_options(text, options).map_err(|error| match error {
-                serde_saphyr::Error::DuplicateMappingKey { key, location } => {
-                    format!("the key {} occurs twice, at line {}", list_names(key.as_deref()), location.line())
-                }
-                serde_saphyr::Error::Budget { .. } => describe_yaml_error(&error),
-                _ => format!("the file is not valid YAML for jobs: {error}; {advice}"),
-            })?;
-        documents.into_iter().flat_map(Yaml::into_items).collect()
+    let items = if is_yaml(file, text) {
+        read_yaml(text)?
     } else {
         read_json(text).map_err(|error| format!("the file is not valid JSON: {error}"))?
     };
-    let to_job = |Item { line, value }| {
-        let Value::Object(mut fields) = value else { return Err(format!("the item at line {line} is not a job")) };
-        let mut keys = BTreeSet::new();
-        if let Some(key) = fields.keys().find(|key| !keys.insert(key.to_lowercase())) {
+    items.into_iter().filter(|item| !item.value.is_null()).map(|item| item_to_file_job(file, item)).collect()
+}
+
+/// Chooses the parser. JSON is valid YAML, but the YAML parser would accept a comment or a missing quote in it, and
+/// take that for a part of a key or a value.
+fn is_yaml(file: &str, text: &str) -> bool {
+    let has_yaml_extension = matches!(file.rsplit('.').next(), Some("yaml" | "yml"));
+    // A slash begins a `//` or `/*` comment. Such a file is meant as JSON, so the JSON parser has to reject it.
+    let looks_like_json = text.trim_start().starts_with(['{', '[', '/']);
+    has_yaml_extension || !looks_like_json
+}
+
+/// Checks that `item` is an object with a name, and brings its fields into the form of [`Fields`].
+fn item_to_file_job(file: &str, Item { line, value }: Item) -> Result<FileJob, String> {
+    let Value::Object(mut fields) = value else { return Err(format!("the item at line {line} is not a job")) };
+    let mut lower_case_keys = BTreeSet::new();
+    for key in fields.keys() {
+        if !lower_case_keys.insert(key.to_lowercase()) {
             return Err(format!(
                 "the job at line {line} has the key {} twice, in different case",
                 list_names([&**key])
             ));
         }
-        // dkron reads fewer forms of a time than people write.
-        for (_, value) in fields.iter_mut().filter(|(key, _)| ["starts_at", "expires_at"].contains(&key.as_str())) {
-            if let Some(time) = value.as_str().and_then(|text| text.parse::<Timestamp>().ok()) {
-                *value = json!(time);
-            }
-        }
-        let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
-        let job = FileJob {
-            file: file.into(),
-            line,
-            fields: fields.map(|(key, value)| (key.to_lowercase(), value)).collect(),
-        };
-        let has_name = !job.text("name").is_empty();
-        has_name.then_some(job).ok_or_else(|| format!("the job at line {line} needs a name"))
-    };
-    items.into_iter().filter(|item| !item.value.is_null()).map(to_job).collect()
+    }
+    normalize_times(&mut fields);
+    let set_fields = fields.into_iter().filter(|(_, value)| !value.is_null());
+    let fields = set_fields.map(|(key, value)| (key.to_lowercase(), value)).collect();
+    let job = FileJob { file: file.into(), line, fields };
+    if job.text("name").is_empty() {
+        return Err(format!("the job at line {line} needs a name"));
+    }
+    Ok(job)
 }
 
+/// Rewrites `starts_at` and `expires_at` in RFC 3339, because dkron reads fewer forms of a time than people write.
+fn normalize_times(fields: &mut Fields) {
+    for key in ["starts_at", "expires_at"] {
+        let Some(value) = fields.get_mut(key) else { continue };
+        if let Some(time) = value.as_str().and_then(|text| text.parse::<Timestamp>().ok()) {
+            *value = json!(time);
+        }
+    }
+}
+
+fn read_yaml(text: &str) -> Result<Vec<Item>, String> {
+    let options = serde_saphyr::options! {
+        with_snippet: false,
+        reject_unsupported_tags: true,
+        // These limits bound the parser's work, and leave room for many jobs that share their settings by aliases.
+        budget: serde_saphyr::budget! {
+            max_documents: 100_000, max_events: 8_000_000, max_nodes: 4_000_000, enforce_alias_anchor_ratio: false,
+        },
+    };
+    let documents: Vec<YamlNode> =
+        serde_saphyr::from_str_multiple_with_options(text, options).map_err(explain_yaml_error)?;
+    Ok(documents.into_iter().flat_map(YamlNode::into_items).collect())
+}
+
+fn explain_yaml_error(error: serde_saphyr::Error) -> String {
+    let advice = "a value needs quotes if it begins with @, * or !, or has a colon before a space";
+    match error {
+        serde_saphyr::Error::DuplicateMappingKey { key, location } => {
+            format!("the key {} occurs twice, at line {}", list_names(key.as_deref()), location.line())
+        }
+        serde_saphyr::Error::Budget { .. } => describe_yaml_error(&error),
+        _ => format!("the file is not valid YAML for jobs: {error}; {advice}"),
+    }
+}
+
+/// Reads one or more JSON documents, each of which is an item or a list of items.
 fn read_json(text: &str) -> serde_json::Result<Vec<Item>> {
-    let documents = || serde_json::Deserializer::from_str(text);
-    documents().into_iter().try_for_each(|document| document.map(|UniqueKeys| ()))?;
-    let (mut items, mut line, mut counted) = (Vec::new(), 1, 0);
-    for document in documents().into_iter::<&RawValue>() {
+    reject_duplicate_keys(text)?;
+    let mut items = Vec::new();
+    let (mut line, mut previous_start) = (1, 0);
+    for document in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
         let document = document?;
         let is_list = document.get().starts_with('[');
-        for item in if is_list { serde_json::from_str(document.get())? } else { vec![document] } {
-            // A raw value is a slice of the text.
-            let offset = item.get().as_ptr().addr() - text.as_ptr().addr();
-            line += text[counted..offset].matches('\n').count() as u64;
-            counted = offset;
+        let raw_items: Vec<&RawValue> = if is_list { serde_json::from_str(document.get())? } else { vec![document] };
+        for item in raw_items {
+            let start = byte_offset_in(text, item);
+            line += text[previous_start..start].matches('\n').count() as u64;
+            previous_start = start;
             items.push(Item { line, value: serde_json::from_str(item.get())? });
         }
     }
     Ok(items)
 }
 
+/// Parses `text` only to fail on a syntax error, or on an object that has a key twice.
+fn reject_duplicate_keys(text: &str) -> serde_json::Result<()> {
+    for document in serde_json::Deserializer::from_str(text).into_iter::<UniqueKeys>() {
+        document?;
+    }
+    Ok(())
+}
+
+/// Returns where `value` begins in the `text` from which it was parsed. serde_json does not report the position of a
+/// value, but a borrowed [`RawValue`] is a slice of its input, so the distance between the addresses gives it.
+fn byte_offset_in(text: &str, value: &RawValue) -> usize {
+    value.get().as_ptr().addr() - text.as_ptr().addr()
+}
+
+/// Converts jobs into the list that the [planner](crate::job_definitions::plan) reads.
+///
 /// # Errors
 /// Fails if a job's parent or dependents are not names.
 pub fn to_source<'a>(jobs: impl Iterator<Item = &'a Fields>) -> Result<JobSource, JobError> {
@@ -173,20 +219,26 @@ pub fn to_source<'a>(jobs: impl Iterator<Item = &'a Fields>) -> Result<JobSource
 
 /// Returns the job's settings in a fixed order, without those that have their default.
 pub fn readable(mut job: Fields) -> Fields {
-    // The list of dependents only says in which order to create the children.
-    let is_default = |key: &str, value: &Value| match value {
+    job.retain(|key, value| !RUNTIME_FIELDS.contains(&key.as_str()) && key != KEPT_AT_FIELD && !is_default(key, value));
+    job.values_mut().for_each(Value::sort_all_objects);
+    job.sort_keys();
+    // The known fields come first, in the order of `FIELDS`. Any others follow in alphabetical order.
+    let known: Fields = FIELDS.iter().filter_map(|(key, _)| job.shift_remove_entry(*key)).collect();
+    known.into_iter().chain(job).collect()
+}
+
+/// Whether a file means the same without this field.
+fn is_default(key: &str, value: &Value) -> bool {
+    match value {
+        // The only list in a job is that of its dependents. It just says in which order to create the children, which
+        // tells nothing unless there are at least two.
         Value::Array(names) => names.len() < 2,
         Value::Object(map) => map.is_empty(),
         _ => {
             [json!(null), json!(false), json!(0), json!("")].contains(value)
                 || (key == "concurrency" && value == "allow")
         }
-    };
-    job.retain(|key, value| !RUNTIME_FIELDS.contains(&key.as_str()) && key != KEPT_AT_FIELD && !is_default(key, value));
-    job.values_mut().for_each(Value::sort_all_objects);
-    job.sort_keys();
-    let known: Fields = FIELDS.iter().filter_map(|(key, _)| job.shift_remove_entry(*key)).collect();
-    known.into_iter().chain(job).collect()
+    }
 }
 
 /// Returns the job as it is once neither a restore nor a pause keeps it disabled.
@@ -201,7 +253,8 @@ pub fn without_marks(mut job: Fields) -> Fields {
     job
 }
 
-/// Any JSON value in which no object has a key twice. `serde_json` would keep the last of them.
+/// Deserializes from any JSON value, but fails if an object has a key twice, where serde_json would silently keep the
+/// last value. It holds no data, so it also serves as its own visitor.
 struct UniqueKeys;
 
 impl<'de> Deserialize<'de> for UniqueKeys {
@@ -257,53 +310,66 @@ impl<'de> Visitor<'de> for UniqueKeys {
     }
 }
 
-/// A job or a list of jobs. Where dkron expects text, a value stays as it was typed, so `0644`, `1.10` and `no` are not
-/// changed by being read as a number or a boolean.
-enum Yaml {
+/// The line of a YAML item without a name. Only the position of a name is recorded.
+const UNKNOWN_LINE: u64 = 0;
+
+/// A YAML document, or an element of a list in it.
+enum YamlNode {
+    /// A mapping, or an empty node, whose value is `null`.
     One(Item),
     List(Vec<Self>),
 }
 
-impl Yaml {
-    const NULL: Self = Self::One(Item { line: 0, value: Value::Null });
-
+impl YamlNode {
+    /// Returns the items of a document.
     fn into_items(self) -> Vec<Item> {
-        let to_item = |element| match element {
-            Self::One(item) => item,
-            Self::List(_) => Item { line: 0, value: json!([]) },
-        };
         match self {
             Self::One(item) => vec![item],
-            Self::List(list) => list.into_iter().map(to_item).collect(),
+            Self::List(elements) => elements.into_iter().map(Self::into_list_item).collect(),
+        }
+    }
+
+    fn into_list_item(self) -> Item {
+        match self {
+            Self::One(item) => item,
+            // A list within the list is not a job. This stand-in makes `item_to_file_job` report that.
+            Self::List(_) => Item { line: UNKNOWN_LINE, value: json!([]) },
         }
     }
 }
 
-impl<'de> Deserialize<'de> for Yaml {
+impl<'de> Deserialize<'de> for YamlNode {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Self::NULL)
+        deserializer.deserialize_any(YamlVisitor)
     }
 }
 
-impl<'de> Visitor<'de> for Yaml {
-    type Value = Self;
+/// Reads each field of a job as its [`Kind`]. Where dkron expects text, a value then stays as it was typed, so `0644`,
+/// `1.10` and `no` are not changed by being read as a number or a boolean.
+struct YamlVisitor;
+
+impl<'de> Visitor<'de> for YamlVisitor {
+    type Value = YamlNode;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a job or a list of jobs")
     }
 
-    fn visit_unit<E>(self) -> Result<Self, E> {
-        Ok(self)
+    fn visit_unit<E>(self) -> Result<YamlNode, E> {
+        Ok(YamlNode::One(Item { line: UNKNOWN_LINE, value: Value::Null }))
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self, A::Error> {
-        let items = std::iter::from_fn(|| list.next_element::<Self>().transpose());
-        items.collect::<Result<_, _>>().map(Self::List)
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<YamlNode, A::Error> {
+        let mut elements = Vec::new();
+        while let Some(element) = list.next_element()? {
+            elements.push(element);
+        }
+        Ok(YamlNode::List(elements))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<YamlNode, A::Error> {
         type TextMap = Option<BTreeMap<String, Option<String>>>;
-        let (mut fields, mut line) = (Fields::new(), 0);
+        let (mut fields, mut line) = (Fields::new(), UNKNOWN_LINE);
         while let Some(key) = map.next_key::<String>()? {
             let kind = FIELDS.iter().find(|(known, _)| known.eq_ignore_ascii_case(&key)).map(|(_, kind)| *kind);
             let value = match kind {
@@ -320,7 +386,7 @@ impl<'de> Visitor<'de> for Yaml {
             };
             fields.insert(key, value);
         }
-        Ok(Self::One(Item { line, value: fields.into() }))
+        Ok(YamlNode::One(Item { line, value: fields.into() }))
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`file`](mod@file) | reads and writes the jobs of a JSON or YAML file |
+//! | [`file`](mod@file) | parses the jobs of a JSON or YAML file, and tidies a job for display |
 //! | [`check`] | finds the mistakes in such a job |
 //! | [`syntax`] | the schedules, times and limits that dkron accepts |
 //! | [`warnings`] | finds what is valid, but almost always a mistake |

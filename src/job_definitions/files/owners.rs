@@ -1,6 +1,7 @@
 //! The record of which owner has applied which job, and of what an unfinished `dkron-ha jobs apply` has begun. Does no I/O.
 //!
-//! The record is kept outside of dkron. A mark in every job would need a save, which restarts an `@every` period.
+//! An *owner* is the name given with `--owner`, usually a team's. `--prune` only deletes that owner's jobs. The record
+//! is kept outside of dkron. A mark in every job would need a save, which restarts an `@every` period.
 //!
 //! An apply writes its owner's part up to three times:
 //!
@@ -18,14 +19,16 @@ use super::file::FileJob;
 /// The owner of the jobs that were applied without `--owner`.
 pub const DEFAULT_OWNER: &str = "default";
 
-/// The two parts are stored separately, so that an apply by 0.9.0, which replaces the first, cannot erase the second.
+/// The whole record. Its two parts are stored separately, so that an apply by release 0.9.0, which replaces `default`,
+/// cannot erase `named`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Owners {
     pub default: Owned,
     pub named: BTreeMap<String, Owned>,
 }
 
-/// One owner's jobs. A name is in at most one of the three sets, unless a deleted job is being created again.
+/// One owner's jobs. A name is in at most one of `jobs`, `creating` and `deleting`, unless a deleted job is being
+/// created again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Owned {
@@ -58,6 +61,7 @@ impl Owners {
         if owner == DEFAULT_OWNER { Some(&self.default) } else { self.named.get(owner) }
     }
 
+    /// Replaces the part of `owner`, and drops the named owners whose part is empty.
     #[must_use]
     pub fn with(mut self, owner: &str, owned: Owned) -> Self {
         if owner == DEFAULT_OWNER {
@@ -110,13 +114,15 @@ impl Owned {
         self
     }
 
+    /// Records the jobs that an apply is about to create.
     #[must_use]
     pub fn begin<'a>(mut self, created: impl Iterator<Item = &'a str>) -> Self {
         self.creating.extend(created.map(String::from));
         self
     }
 
-    /// The `applied` jobs now exist as their files say, and the `pruned` ones are going to be deleted, unless they are `retired`.
+    /// Records that the `applied` jobs now exist as their files say, and that the `pruned` ones are going to be
+    /// deleted. A pruned job that is `retired` is only disabled, so the owner keeps it.
     #[must_use]
     pub fn commit<'a>(
         mut self,
@@ -134,12 +140,16 @@ impl Owned {
         }
         for name in pruned {
             self.remove(name);
-            if retired(name) { &mut self.jobs } else { &mut self.deleting }.insert(name.clone());
+            if retired(name) {
+                self.jobs.insert(name.clone());
+            } else {
+                self.deleting.insert(name.clone());
+            }
         }
         self
     }
 
-    /// `remaining` are the jobs that could not be deleted.
+    /// Forgets the deleted jobs. `remaining` are those that could not be deleted.
     #[must_use]
     pub fn finish(mut self, remaining: &BTreeSet<&str>) -> Self {
         self.deleting.retain(|name| remaining.contains(name.as_str()));

@@ -1,7 +1,8 @@
 //! Tells whether dkron accepts a schedule, a time, a duration or a memory limit. Does no I/O.
 //!
-//! Rust's libraries for these read more forms than Go's do, so they cannot decide that. A conformance test compares this
-//! module with real dkron.
+//! Rust's libraries for these read more forms than Go's do, so they cannot decide that. A conformance test compares
+//! this module with real dkron. The entry points are [`find_schedule_mistake`], [`is_time`], [`is_duration`] and
+//! [`is_memory_limit`].
 
 use std::ops::RangeInclusive;
 
@@ -18,6 +19,7 @@ struct Field {
     names: &'static [&'static str],
 }
 
+/// The second, minute, hour, day of the month, month and day of the week.
 const FIELDS: [Field; 6] = [
     Field { range: 0..=59, names: &[] },
     Field { range: 0..=59, names: &[] },
@@ -31,11 +33,13 @@ const FIELDS: [Field; 6] = [
 ];
 
 impl Field {
+    /// Whether `text` is a list of at least one valid item, such as `1,10-20/5`.
     fn accepts(&self, text: &str) -> bool {
         let mut items = text.split(',').filter(|item| !item.is_empty()).peekable();
         items.peek().is_some() && items.all(|item| self.accepts_item(item))
     }
 
+    /// An item is `*`, `?`, a value or an ascending range, and may be followed by `/step`.
     fn accepts_item(&self, item: &str) -> bool {
         let (range, step) = item.split_once('/').unwrap_or((item, "1"));
         let (first, last) = range.split_once('-').unwrap_or((range, range));
@@ -43,6 +47,7 @@ impl Field {
         (first == "*" || first == "?" || is_ascending) && step.parse::<i64>().is_ok_and(|step| step > 0)
     }
 
+    /// Reads a name such as `jan`, or a number within the field's range.
     fn value(&self, text: &str) -> Option<i64> {
         let named = self.range.clone().zip(self.names).find(|(_, name)| name.eq_ignore_ascii_case(text));
         let number = || text.parse().ok().filter(|number| self.range.contains(number) && !text.contains('-'));
@@ -96,17 +101,25 @@ pub fn find_schedule_mistake(job_name: &str, schedule: &str) -> Option<&'static 
 
 /// Whether `text` is a time in the format of RFC 3339.
 pub fn is_time(text: &str) -> bool {
-    let has_shape = |text: &str, shape: &str| {
-        let fits = |(byte, wanted): (u8, u8)| if wanted == b'9' { byte.is_ascii_digit() } else { byte == wanted };
-        text.len() == shape.len() && text.bytes().zip(shape.bytes()).all(fits)
-    };
+    // The parts are a local time such as `2030-01-31T09:00:00`, a fraction such as `.5`, and an offset such as
+    // `+01:00`.
     let Some((local, rest)) = text.split_at_checked("2030-01-31T09:00:00".len()) else { return false };
     let (fraction, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(0));
     let is_fraction = |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     let is_offset = |clock: &str| has_shape(clock, "99:99") && &clock[..2] < "24" && &clock[3..] < "60";
-    (has_shape(local, "9999-99-99T99:99:99") && !local.ends_with("60") && local.parse::<DateTime>().is_ok())
-        && (fraction.is_empty() || fraction.strip_prefix(['.', ',']).is_some_and(is_fraction))
-        && (offset == "Z" || offset.strip_prefix(['+', '-']).is_some_and(is_offset))
+    // jiff accepts a leap second, but Go does not.
+    let is_leap_second = local.ends_with("60");
+    let has_valid_local =
+        has_shape(local, "9999-99-99T99:99:99") && !is_leap_second && local.parse::<DateTime>().is_ok();
+    let has_valid_fraction = fraction.is_empty() || fraction.strip_prefix(['.', ',']).is_some_and(is_fraction);
+    let has_valid_offset = offset == "Z" || offset.strip_prefix(['+', '-']).is_some_and(is_offset);
+    has_valid_local && has_valid_fraction && has_valid_offset
+}
+
+/// Whether `text` equals `shape`, in which a `9` stands for any digit.
+fn has_shape(text: &str, shape: &str) -> bool {
+    let fits = |(byte, wanted): (u8, u8)| if wanted == b'9' { byte.is_ascii_digit() } else { byte == wanted };
+    text.len() == shape.len() && text.bytes().zip(shape.bytes()).all(fits)
 }
 
 /// A number and the letters after it.
@@ -149,15 +162,27 @@ pub fn is_duration(text: &str) -> bool {
 
 /// Whether `text` is what follows the `P` of a period in ISO 8601, without weeks, and is not zero.
 fn is_iso_period(text: &str) -> bool {
-    let total = |part: &str, units: [&str; 3]| {
-        let mut units = units.into_iter();
-        let read = |Amount { number, unit }| {
-            (units.any(|it| it == unit) && (unit == "S" || number.fract() == 0.0)).then_some(number)
-        };
-        amounts(part)?.into_iter().map(read).sum::<Option<f64>>()
-    };
     let (date, time) = text.split_once('T').unwrap_or((text, ""));
-    total(date, ["Y", "M", "D"]).zip(total(time, ["H", "M", "S"])).is_some_and(|(date, time)| date + time > 0.0)
+    let Some(date_sum) = sum_of_period_part(date, ["Y", "M", "D"]) else { return false };
+    let Some(time_sum) = sum_of_period_part(time, ["H", "M", "S"]) else { return false };
+    date_sum + time_sum > 0.0
+}
+
+/// Adds up the numbers in a text such as `2H30M`. Returns `None` unless it uses the `units` in their order, each at
+/// most once, and only its seconds have a fraction.
+fn sum_of_period_part(part: &str, units: [&str; 3]) -> Option<f64> {
+    let mut remaining_units = units.into_iter();
+    let mut sum = 0.0;
+    for Amount { number, unit } in amounts(part)? {
+        // `any` consumes the units up to the one that matches.
+        let is_in_order = remaining_units.any(|remaining| remaining == unit);
+        let has_valid_number = unit == "S" || number.fract() == 0.0;
+        if !is_in_order || !has_valid_number {
+            return None;
+        }
+        sum += number;
+    }
+    Some(sum)
 }
 
 /// Whether `text` is a `mem_limit` of the shell executor.
@@ -166,9 +191,8 @@ pub fn is_memory_limit(text: &str) -> bool {
         return bytes > 0;
     }
     let text = text.trim().to_uppercase();
-    let Some([Amount { number, unit }]) = amounts(&text).and_then(|it| <[_; 1]>::try_from(it).ok()) else {
-        return false;
-    };
+    let Some(parts) = amounts(&text) else { return false };
+    let [Amount { number, unit }] = parts[..] else { return false };
     let power = match unit {
         "" | "B" | "BYTES" => 0,
         "K" | "KB" => 1,

@@ -1,4 +1,14 @@
 //! Decides which jobs a cluster has after `dkron-ha jobs apply`. Does no I/O.
+//!
+//! Each applied job has an *owner*, the name given with `--owner`, whose jobs are [recorded](super::owners) outside of
+//! dkron. The cluster is to have the jobs of the files, and its other jobs too, with these exceptions:
+//!
+//! - A *pruned* job is deleted. With `--prune`, that is each job of the owner that is in none of the files.
+//! - A *retired* job is a pruned one that is only disabled, because deleting it would erase another job's executions.
+//! - A *finished* job is an `ephemeral` one that has run and deleted itself. It is not created again.
+//!
+//! The command fills in an [`Input`], and calls [`Input::wanted`], [`Input::plan`] and [`Input::check`]. Once dkron has
+//! accepted the saves, [`Input::commit`] gives the owner's new record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -14,18 +24,21 @@ use crate::job_definitions::plan::{self, Goal, Origin, Plan, Rejected, Scope};
 use crate::job_definitions::restore_mark::Mark;
 use crate::job_definitions::source::JobSource;
 
+/// What one apply starts from.
 #[derive(Clone, Copy)]
 pub struct Input<'a> {
     pub files: &'a [FileJob],
     pub existing: &'a JobSource,
     /// The record of the files' owner, [as found](find_owned).
     pub owned: &'a Owned,
+    /// Whether the command has the option `--prune`.
     pub prunes: bool,
     pub now: Timestamp,
 }
 
 /// Brings an owner's record up to date with the cluster.
 pub fn find_owned(owned: Owned, existing: &[JobSummary]) -> Owned {
+    // A job that an interrupted apply was creating is dormant if it, or an ancestor that is new too, is still off.
     let is_off = |job: &&JobSummary| job.mark == Some(Mark::Applying) || (job.disabled && !job.has_pause);
     let off: Vec<_> = existing.iter().filter(|job| owned.creating.contains(&*job.name)).filter(is_off).collect();
     let dormant = plan::with_descendants(existing, &off).into_iter().map(|job| &*job.name).collect();
@@ -36,7 +49,7 @@ pub fn find_owned(owned: Owned, existing: &[JobSummary]) -> Owned {
 pub struct Wanted {
     /// The jobs of the files, followed by the retired ones.
     pub source: JobSource,
-    /// Those, without the finished ones, and the cluster's jobs that stay as they are.
+    /// The jobs of `source` without the finished ones, and the cluster's jobs that stay as they are.
     jobs: Vec<JobSummary>,
     /// The `ephemeral` jobs that an earlier `apply` has created, and that are gone.
     pub finished: Vec<String>,
@@ -47,6 +60,8 @@ pub struct Wanted {
 }
 
 impl Input<'_> {
+    /// Works out which jobs are wanted, pruned, retired and finished.
+    ///
     /// # Errors
     /// Fails if a job's parent or dependents are not names.
     pub fn wanted(&self) -> Result<Wanted, JobError> {
@@ -63,13 +78,17 @@ impl Input<'_> {
         }
         let source = file::to_source(files.iter().map(|job| &job.fields).chain(disabled.values()))?;
 
-        let names: BTreeSet<_> = existing.jobs.iter().map(|job| &job.name).collect();
+        let existing_names: BTreeSet<_> = existing.jobs.iter().map(|job| &job.name).collect();
         let parents: BTreeSet<_> = source.jobs.iter().map(|job| &job.parent).collect();
         let has_finished = |job: &JobSummary| {
+            let is_gone = !existing_names.contains(&job.name);
+            // dkron does not delete a job that has children.
+            let deletes_itself = job.ephemeral && !parents.contains(&job.name);
+            let may_have_been_due = job.only_run.is_none_or(|due| due <= self.now);
+            // Another schedule in the file asks for a new run.
             let schedule = files.get(job.index).map(|file| file.text("schedule"));
-            (job.ephemeral && !names.contains(&job.name) && !parents.contains(&job.name))
-                && job.only_run.is_none_or(|due| due <= self.now)
-                && owned.ephemeral.get(&*job.name).is_some_and(|applied| Some(applied.as_str()) == schedule)
+            let was_applied = owned.ephemeral.get(&*job.name).is_some_and(|applied| Some(applied.as_str()) == schedule);
+            is_gone && deletes_itself && may_have_been_due && was_applied
         };
         let (finished, mut jobs): (Vec<_>, Vec<_>) = source.jobs.iter().cloned().partition(has_finished);
         jobs.extend(staying.into_iter().filter(|job| !in_files.contains(&*job.name)).cloned());
@@ -77,15 +96,17 @@ impl Input<'_> {
         Ok(Wanted { source, jobs, finished, pruned: pruned_names, retired })
     }
 
+    /// The names of the jobs in the files.
     pub fn names(&self) -> BTreeSet<&str> {
         self.files.iter().map(|job| job.text("name")).collect()
     }
 
+    /// Without `--prune`, this finds only the jobs that an interrupted apply was creating or deleting.
     fn find_pruned(&self) -> BTreeSet<String> {
         let in_files = self.names();
         let is_unwanted = |job: &&JobSummary| {
-            let is_owned = if self.prunes { Owned::has } else { Owned::is_unsettled };
-            is_owned(self.owned, &job.name) && !in_files.contains(&*job.name)
+            let may_prune = if self.prunes { self.owned.has(&job.name) } else { self.owned.is_unsettled(&job.name) };
+            may_prune && !in_files.contains(&*job.name)
         };
         let (unwanted, staying): (Vec<_>, Vec<_>) = self.existing.jobs.iter().partition(is_unwanted);
         let mut unwanted = plan::by_name(unwanted);
@@ -119,27 +140,26 @@ impl Input<'_> {
         let is_gone = |name: &&String| !existing.contains_key(name.as_str()) && !in_files.contains(name.as_str());
         let removed = wanted.pruned.iter().chain(self.owned.creating.iter().filter(is_gone));
         let mut owned = self.owned.clone().commit(applied, removed, |name| wanted.retired.contains_key(name));
-        let is_separate =
+        let shares_no_job_with_record =
             !self.owned.jobs.is_empty() && !self.owned.jobs.iter().any(|it| in_files.contains(it.as_str()));
-        owned.has_separate_files = !self.prunes && (owned.has_separate_files || is_separate);
+        owned.has_separate_files = !self.prunes && (owned.has_separate_files || shares_no_job_with_record);
         if self.prunes {
             owned.ephemeral.retain(|name, _| in_files.contains(name.as_str()));
         }
         owned
     }
 
-    /// The jobs that `plan` removes, if they are most of the owner's, or may be those of another team.
+    /// The jobs that `plan` removes, if they are a large share of the owner's, or may be those of another team. A large
+    /// share is more than half, or exactly half if that is at least two jobs.
     pub fn find_large_prune<'a>(&self, wanted: &Wanted, plan: &Plan<'a>) -> BTreeSet<&'a str> {
         let is_removed = |name: &&str| wanted.pruned.contains(*name) && self.owned.jobs.contains(*name);
         let removed: BTreeSet<_> = plan.steps().map(|step| &*step.job.name).filter(is_removed).collect();
         let (count, total) = (removed.len(), self.owned.jobs.len());
-        if 2 * count > total || (2 * count == total && count > 1) || self.owned.has_separate_files {
-            removed
-        } else {
-            BTreeSet::new()
-        }
+        let is_large_share = 2 * count > total || (2 * count == total && count > 1);
+        if is_large_share || self.owned.has_separate_files { removed } else { BTreeSet::new() }
     }
 
+    /// Plans the steps from the cluster's jobs to the wanted ones.
     pub fn plan<'a>(&'a self, wanted: &'a Wanted) -> Plan<'a> {
         let goal = Goal { scope: Scope::Exact, origin: Origin::File { now: self.now }, mark: Mark::Applying };
         plan::changes(&wanted.jobs, &self.existing.jobs, goal)
@@ -153,6 +173,9 @@ impl Input<'_> {
         self.files.iter().zip(&wanted.source.jobs).filter(move |(_, job)| differs(job)).map(|(file, _)| file)
     }
 
+    /// Finds the mistakes in the files, including the jobs that `plan` has rejected. `has_zone` says whether the
+    /// servers know a time zone.
+    ///
     /// # Errors
     /// Fails if dkron has listed something that is not a job.
     pub fn check(
@@ -161,6 +184,7 @@ impl Input<'_> {
         plan: &Plan<'_>,
         has_zone: impl Fn(&str) -> bool,
     ) -> Result<Vec<Mistake>, JobError> {
+        // Any one job of the cluster shows which keys this release of dkron has.
         let sample = self.existing.fields(self.existing.jobs.iter().take(1))?;
         let mut mistakes = check::check_keys(self.files, |key| sample.values().any(|job| job.contains_key(key)));
         mistakes.extend(self.changed_files(wanted).flat_map(|file| check::check_values(file, &has_zone)));
@@ -199,12 +223,16 @@ impl Checked<'_> {
 pub const RETIRED_NOTE: &str =
     "stays as a disabled job, because deleting it would make dkron erase the executions of another";
 
-/// dkron erases the executions of `report-12` when it deletes `report-1`. It also keeps a parent as long as its child.
+/// Returns the `pruned` jobs that must not be deleted, each with the `staying` job whose executions that would erase.
+///
+/// dkron erases the executions of `report-12` when it deletes `report-1`. It also keeps a parent as long as its child,
+/// so the pruned ancestors of such a job are retired too.
 pub fn find_retired(pruned: &[&JobSummary], staying: &[&JobSummary]) -> BTreeMap<String, String> {
     let staying: BTreeSet<_> = staying.iter().map(|job| &*job.name).collect();
     let pruned: BTreeMap<_, _> = pruned.iter().map(|job| (&*job.name, *job)).collect();
     let mut retired = BTreeMap::new();
     for &name in pruned.keys() {
+        // If any name begins with `name`, then the next one in sorted order does.
         let next = staying.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next();
         let Some(&other) = next.filter(|other| other.starts_with(name)) else { continue };
         let mut job = pruned.get(name);

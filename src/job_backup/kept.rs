@@ -1,4 +1,8 @@
 //! Maintains the `kept` list, which retains jobs that the cluster no longer has for a manual restore. Does no I/O.
+//!
+//! The [backup](super::store) of a cluster has three lists. `latest` has the jobs at the last backup, and is about to
+//! be replaced when [`extend`] is called. Those of its jobs that may have been lost, rather than deleted, move to
+//! `kept`, where they stay for at least [`RETENTION`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! Restores jobs in two passes that are both safe to interrupt and repeat.
 //!
-//! 1. [`create`] creates the missing jobs, [paused](crate::job_definitions::restore_mark). No restored job runs during this pass.
+//! 1. [`create`] creates the missing jobs *paused*, which means disabled and with a
+//!    [mark](crate::job_definitions::restore_mark) in their metadata. No restored job runs during this pass.
 //! 2. [`enable`] enables the paused jobs, children first. It never creates a job, so a job that has already run and
 //!    deleted itself does not come back.
 //!
@@ -100,6 +101,7 @@ pub async fn enable(
     is_selected: impl Fn(Mark, &str) -> bool,
 ) -> Result<Enabled, JobError> {
     let selected = select(listed, is_selected);
+    // A job that stays disabled cannot start a second run, and one that a user has enabled is not held back again.
     let can_overlap = |job: &&&JobSummary| {
         job.forbids_overlap && (!job.disabled || job.has_pause) && job.mark != Some(Mark::Overridden)
     };
@@ -114,7 +116,9 @@ pub async fn enable(
     // The API server's pod proxy answers 404 once the leader's pod is gone, which looks like a job that was deleted.
     if applied.count < applied.planned {
         let paused = read_jobs(writer.dkron, usize::MAX).await?.marks;
-        if selected.iter().any(|job| job.mark != new_mark(job) && paused.get(&*job.name).copied() == job.mark) {
+        let has_kept_old_mark =
+            |job: &JobSummary| job.mark != new_mark(job) && paused.get(&*job.name).copied() == job.mark;
+        if selected.iter().copied().any(has_kept_old_mark) {
             return Err(JobError::transient("some restored jobs are still disabled"));
         }
     }
@@ -153,27 +157,9 @@ pub async fn restore_manually(
     origin: Origin,
 ) -> Result<ManualRestore, JobError> {
     let advise = |error: JobError, advice: &str| JobError::new(error.code, format!("{}; {advice}", error.detail));
-    let is_last = |mark, _: &str| mark == Mark::ManualComplete;
-    let all_but_last = async {
-        let (mut listed, mut created) = (existing, None);
-        let is_resumed = !select(&listed, is_last).is_empty();
-        let names: BTreeSet<_> = wanted.jobs.iter().map(|job| &*job.name).collect();
-        let is_paused = |mark, name: &str| mark == Mark::Manual && (is_resumed || names.contains(name));
-        if !is_resumed {
-            let result = create(writer, wanted, &listed.jobs, origin, Mark::Manual).await?;
-            if result.applied.planned > 0 {
-                listed = list(writer.dkron).await?;
-            }
-            if record_first_pass(writer, &listed, is_paused).await? {
-                listed = list(writer.dkron).await?;
-            }
-            created = Some(result);
-        }
-        let enabled = enable(writer, &listed, is_paused).await?;
-        Ok((ManualRestore { created, enabled }, listed))
-    };
-    let (mut result, listed) =
-        all_but_last.await.map_err(|error| advise(error, "run the command again with --missing"))?;
+    let (mut result, listed) = restore_all_but_last(writer, wanted, existing, origin)
+        .await
+        .map_err(|error| advise(error, "run the command again with --missing"))?;
     // Once this mark is gone, a repeated restore would create one-off jobs again that have already run.
     let last = list_names(select(&listed, is_last).iter().map(|job| &*job.name));
     let advice = format!("only if job {last} is still disabled, run the command again with --missing");
@@ -181,6 +167,37 @@ pub async fn restore_manually(
     result.enabled.count += enabled.count;
     result.enabled.waiting.extend(enabled.waiting);
     Ok(result)
+}
+
+/// Selects the job whose mark records that the first pass of a manual restore is complete. It is enabled last.
+fn is_last(mark: Mark, _name: &str) -> bool {
+    mark == Mark::ManualComplete
+}
+
+/// Runs the first pass, unless an interrupted restore has completed it, and enables all jobs except [the
+/// last](is_last). Also returns the latest listing of the cluster's jobs.
+async fn restore_all_but_last(
+    writer: &Writer<'_, impl Target>,
+    wanted: &JobSource,
+    existing: JobSource,
+    origin: Origin,
+) -> Result<(ManualRestore, JobSource), JobError> {
+    let (mut listed, mut created) = (existing, None);
+    let is_resumed = !select(&listed, is_last).is_empty();
+    let names: BTreeSet<_> = wanted.jobs.iter().map(|job| &*job.name).collect();
+    let is_paused = |mark, name: &str| mark == Mark::Manual && (is_resumed || names.contains(name));
+    if !is_resumed {
+        let result = create(writer, wanted, &listed.jobs, origin, Mark::Manual).await?;
+        if result.applied.planned > 0 {
+            listed = list(writer.dkron).await?;
+        }
+        if record_first_pass(writer, &listed, is_paused).await? {
+            listed = list(writer.dkron).await?;
+        }
+        created = Some(result);
+    }
+    let enabled = enable(writer, &listed, is_paused).await?;
+    Ok((ManualRestore { created, enabled }, listed))
 }
 
 /// Gives one of the paused jobs [`Mark::ManualComplete`] if a one-off job is among them, and returns whether one is.

@@ -2,6 +2,13 @@
 //!
 //! Enabling a job starts all its future runs. That is only right if the backup was current when its cluster ended, and
 //! if that cluster's StatefulSet was not deleted together with its data, which would mean that its user wanted it gone.
+//!
+//! [`judge`] returns a [`Proof`] of that, or the [`Doubt`] that remains. With a doubt, the jobs are restored but stay
+//! disabled.
+//!
+//! The sidecar renews a [heartbeat](BackupHeartbeat) while it keeps the backup current. Servers that ran on after the
+//! last heartbeat had expired have *outlived* the backup, and may have accepted changes that it lacks.
+//! [`Ending::has_outlived`] decides whether that can have happened.
 
 use std::fmt;
 
@@ -34,9 +41,10 @@ pub struct Surroundings {
     pub is_backup_outlived: bool,
 }
 
-/// What shows when the jobs could last be changed.
+/// The evidence of when the earlier servers stopped, after which no job could be changed.
 #[derive(Clone, Copy, Debug)]
 pub struct Ending<'a> {
+    /// The controller's record of the stop.
     pub recorded: Option<ServersStopped>,
     /// The server pods that exist now.
     pub servers: &'a [ServerLife],
@@ -49,6 +57,7 @@ impl Ending<'_> {
     /// time in which no server ran does not count.
     pub fn has_outlived(&self, last: BackupHeartbeat) -> bool {
         let end_in_pods = self.last_sign_in_pods(last).map_or(self.stopped_by, |time| time.min(self.stopped_by));
+        // A record from before the heartbeat is about an earlier stop. Without a record, only the pods can tell.
         let Some(record) = self.recorded.filter(|record| record.noticed_at >= last.checked_at) else {
             return !last.is_final && end_in_pods > last.expires_at;
         };
@@ -60,9 +69,12 @@ impl Ending<'_> {
             _ => SignedDuration::ZERO,
         };
         let later_runs = record.ran_again_for.saturating_add(unrecorded_run.max(SignedDuration::ZERO));
+        // Servers that ran again without a heartbeat use up the time that the heartbeat had left at the first stop.
         later_runs > last.expires_at.duration_since(first_end)
     }
 
+    /// The latest time at which a pod shows that an earlier server was alive. Returns `None` if the pods set no such
+    /// limit, as when a server has been running ever since the heartbeat.
     fn last_sign_in_pods(&self, last: BackupHeartbeat) -> Option<Timestamp> {
         let mut latest = None;
         for server in self.servers {
@@ -84,6 +96,7 @@ pub enum Proof {
     RestoredSecret,
 }
 
+/// Why the restored jobs have to wait for a person. The `Display` implementation explains each case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doubt {
     Outdated,
@@ -117,6 +130,7 @@ pub fn judge(recorded: Option<&Installation>, backed_up_at: Timestamp, now: &Sur
     match recorded {
         Some(then) if then.set_uid == now.installation.set_uid => same_set,
         Some(then) if then.secret_uid != now.installation.secret_uid => Ok(Proof::RestoredSecret),
+        // Without recorded UIDs, the times of creation show whether the StatefulSet or the Secret is a new one.
         None if now.set_created_at.is_none_or(|time| time <= last_seen) => same_set,
         None if now.secret_created_at.is_some_and(|time| time > backed_up_at) => Ok(Proof::RestoredSecret),
         _ => Err(Doubt::Reinstalled),

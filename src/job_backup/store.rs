@@ -1,5 +1,7 @@
 //! The format of the Secret `dkron-ha-jobs`, and the rules for when to back up and when to restore. Does no I/O.
 //!
+//! [`ClusterBackup::open`] reads one cluster's part of the Secret, and [`ClusterBackup::reconcile`] applies the rules.
+//!
 //! # Format
 //!
 //! All clusters of a namespace share the Secret. Every release must be able to read it, so the keys and the JSON fields
@@ -282,24 +284,15 @@ impl<'a> ClusterBackup<'a> {
         let needs_restore =
             if is_same_cluster { self.record.restoring } else { live.is_new(&self.record.cluster_id, now) };
         if let Some(summary) = latest.filter(|latest| needs_restore && latest.job_count > 0) {
-            let outage =
-                live.predecessor_stopped_by.zip(creation_time(&live.id)).map(|(start, end)| Outage { start, end });
-            let restore = self.prepare_restore(now, outage)?;
-            // A restore that has begun has either had that proof, or has marked the backup as out of date.
-            let is_backup_outlived = live.surroundings.is_backup_outlived && !is_same_cluster;
-            let surroundings = Surroundings { is_backup_outlived, ..live.surroundings.clone() };
-            let verdict = restore_proof::judge(self.record.installation.as_ref(), summary.created_at, &surroundings);
-            self.record.cluster_id.clone_from(&live.id);
-            self.record.restoring = true;
-            self.save_record()?;
-            return Ok(BackupAction::Restore(restore, verdict));
+            return self.begin_restore(live, summary, now);
         }
 
-        let has_moved = self.record_installation(&live.surroundings.installation);
+        let has_new_uids = self.record_installation(&live.surroundings.installation);
         let is_unchanged = latest.is_some() && self.compressed_list(Version::Latest) == live.jobs.compressed;
         let has_nothing_to_save = live.jobs.names.is_empty() && latest.is_none_or(|latest| latest.job_count == 0);
         if (is_same_cluster && is_unchanged) || has_nothing_to_save {
-            if !kept_expired && (!has_moved || has_nothing_to_save) {
+            let must_save_record = kept_expired || (has_new_uids && !has_nothing_to_save);
+            if !must_save_record {
                 return Ok(BackupAction::UpToDate);
             }
             self.save_record()?;
@@ -316,6 +309,27 @@ impl<'a> ClusterBackup<'a> {
         Ok(BackupAction::Write(losses))
     }
 
+    /// Reads and judges `latest`, whose summary is `summary`, and records that its restore to `live` is in progress.
+    fn begin_restore(
+        mut self,
+        live: &LiveCluster,
+        summary: ListSummary,
+        now: Timestamp,
+    ) -> Result<BackupAction, JobError> {
+        let outage = live.predecessor_stopped_by.zip(creation_time(&live.id)).map(|(start, end)| Outage { start, end });
+        let restore = self.prepare_restore(now, outage)?;
+        let is_same_cluster = self.record.cluster_id == live.id;
+        // A restore that has begun has either proved that the servers did not outlive the backup, or has marked the
+        // backup as out of date.
+        let is_backup_outlived = live.surroundings.is_backup_outlived && !is_same_cluster;
+        let surroundings = Surroundings { is_backup_outlived, ..live.surroundings.clone() };
+        let verdict = restore_proof::judge(self.record.installation.as_ref(), summary.created_at, &surroundings);
+        self.record.cluster_id.clone_from(&live.id);
+        self.record.restoring = true;
+        self.save_record()?;
+        Ok(BackupAction::Restore(restore, verdict))
+    }
+
     /// Records that the restore to the cluster with this ID has created all jobs, so that none is created again.
     ///
     /// # Errors
@@ -328,11 +342,14 @@ impl<'a> ClusterBackup<'a> {
         self.save_record()
     }
 
-    /// Returns whether that has changed the record. Orphaned pods keep the UID of their former StatefulSet.
+    /// Records the UIDs of the StatefulSet and the Secret, and returns whether they have changed. Orphaned pods keep
+    /// the UID of their former StatefulSet.
     fn record_installation(&mut self, current: &Installation) -> bool {
         let set_uid = current.set_uid.clone().or_else(|| self.record.installation.as_ref()?.set_uid.clone());
         let installation = Installation { set_uid, ..current.clone() };
-        self.record.installation.replace(installation.clone()) != Some(installation)
+        let has_changed = self.record.installation.as_ref() != Some(&installation);
+        self.record.installation = Some(installation);
+        has_changed
     }
 
     /// Saves the cluster's jobs as `latest`, and retains the jobs of the old `latest` that may have been lost.

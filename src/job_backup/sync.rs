@@ -1,5 +1,8 @@
 //! One round of the automatic backup: compares dkron's jobs with the Secret, and then saves or restores them.
 //!
+//! The entry point is [`Synchronizer::sync`]. It skips a round that has nothing to do, lets [`store`] decide between a
+//! backup and a restore, and carries out that decision.
+//!
 //! A round may be cancelled or fail at any point. The Secret and the paused jobs hold everything that the next round, or
 //! the next leader, needs in order to continue. All I/O goes through [`Environment`], so that tests can interleave it
 //! with failures.
@@ -54,6 +57,7 @@ pub trait Environment: Target {
         job_count: usize,
     ) -> impl Future<Output = Result<(), JobError>> + Send;
 
+    /// Marks the backup as out of date in the name of the cluster with this ID. `None` removes the mark.
     fn write_outdated(&self, cluster_id: Option<&str>) -> impl Future<Output = Result<(), JobError>> + Send;
 
     /// Fails unless this server is still the leader, with a running scheduler.
@@ -163,6 +167,7 @@ impl Synchronizer {
         self.is_restoring |= jobs.has_mark(Mark::Automatic);
         let set_uid = &cluster.surroundings.installation.set_uid;
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&cluster.id, set_uid, &jobs.compressed));
+        // From here on, `last_sync` is only set if the backup is known to match these very jobs.
         self.last_sync = self.last_sync.filter(|sync| sync.hash == hash && !self.is_restoring);
         let is_recent = |sync: LastSync| env.now().duration_since(sync.at).unsigned_abs() < SECRET_RESYNC_INTERVAL;
         let is_over_budget = self.charged_until > env.now() + WRITE_BURST;
@@ -173,12 +178,10 @@ impl Synchronizer {
         } else {
             self.reconcile(env, cluster, jobs, hash).await
         };
+        let has_unsaved_changes =
+            matches!(result, Err(_) | Ok(SyncOutcome::Postponed)) && self.last_sync.is_none() && !self.is_restoring;
         // A former leader cannot tell whether its successor has updated the backup.
-        if matches!(result, Err(_) | Ok(SyncOutcome::Postponed))
-            && self.last_sync.is_none()
-            && !self.is_restoring
-            && (self.has_synced || env.confirm_leadership().await.is_ok())
-        {
+        if has_unsaved_changes && (self.has_synced || env.confirm_leadership().await.is_ok()) {
             let marked = mark_outdated(env, &cluster.id).await;
             return result.and_then(|outcome| marked.map(|()| outcome));
         }
@@ -187,10 +190,11 @@ impl Synchronizer {
             idle @ (SyncOutcome::Unchanged | SyncOutcome::UpToDate(_)) => {
                 env.renew_heartbeat(listed_at, self.job_count).await.map(|()| idle)
             }
-            news => {
-                // The news must not be lost, and the next round reports a lasting failure.
+            change => {
+                // The caller must learn of the backup or restore even if this fails. The next round reports a lasting
+                // failure.
                 let _ = env.renew_heartbeat(listed_at, self.job_count).await;
-                Ok(news)
+                Ok(change)
             }
         }
     }
@@ -200,6 +204,8 @@ impl Synchronizer {
         self.last_sync.is_some()
     }
 
+    /// Reads the Secret and the Lease, and then finishes an interrupted restore, begins one, writes a backup, or finds
+    /// that nothing is needed. `hash` is remembered once the backup matches `jobs`.
     async fn reconcile(
         &mut self,
         env: &impl Environment,
@@ -211,7 +217,7 @@ impl Synchronizer {
         // Only a restore needs this answer, so a failure must not hold up a backup.
         let lease = env.read_lease().await;
         let is_outlived = lease.as_ref().is_ok_and(|lease| is_outlived(lease, cluster, env.now()));
-        let marked_by = lease.map(|lease| lease.outdated_by);
+        let outdated_by = lease.map(|lease| lease.outdated_by);
         // Confirm leadership after reading the Secret. A successor has then either not written yet, or it makes this
         // round's conditional write fail. So a former leader cannot replace a newer backup with its outdated list.
         env.confirm_leadership().await?;
@@ -220,10 +226,11 @@ impl Synchronizer {
         let ClusterIdentity { id, bootstrapped, predecessor_stopped_by, mut surroundings, .. } = cluster.clone();
         surroundings.installation.secret_uid.clone_from(&secret.metadata.uid);
         surroundings.secret_created_at = secret.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        surroundings.is_backup_outdated = marked_by.as_ref().is_ok_and(|by| by.as_ref().is_some_and(|by| *by != id));
+        surroundings.is_backup_outdated = outdated_by.as_ref().is_ok_and(|by| by.as_ref().is_some_and(|by| *by != id));
         surroundings.is_backup_outlived = is_outlived;
         let backup = open(&mut secret, cluster)?;
         let (latest, backed_up_id) = (backup.latest(), backup.cluster_id().to_owned());
+        // A restore was interrupted after it had created all jobs, so they only have to be enabled.
         if jobs.has_mark(Mark::Automatic) && backup.has_created_all_jobs(&id) {
             // An unreadable backup must not keep the paused jobs disabled.
             let one_off = backup.prepare_restore(env.now(), None).map(|restore| restore.one_off).unwrap_or_default();
@@ -233,14 +240,16 @@ impl Synchronizer {
             return Ok(SyncOutcome::Resumed { backup: latest, enabled, one_off: still_disabled(one_off, &listed) });
         }
 
-        // Whether plain dkron had any job is unknown.
-        let was_plain = marked_by.as_ref().is_ok_and(|by| by.as_deref() == Some(annotation::OUTDATED_BY_PLAIN_DKRON));
+        // An empty cluster has lost jobs if an earlier cluster could not back up its own. If the mark is due to dkron
+        // running without dkron-ha, it is unknown whether there were any.
+        let was_plain = outdated_by.as_ref().is_ok_and(|by| by.as_deref() == Some(annotation::OUTDATED_BY_PLAIN_DKRON));
         let has_lost_jobs = surroundings.is_backup_outdated && !was_plain && jobs.names.is_empty();
         let has_new_leader = !self.has_synced;
         let live = LiveCluster { id, bootstrapped, has_new_leader, predecessor_stopped_by, surroundings, jobs };
         let outcome = match backup.reconcile(&live, env.now())? {
             BackupAction::UpToDate => SyncOutcome::UpToDate(latest),
             BackupAction::Write(Losses { retained, one_off }) => {
+                // This frees the job list before the write.
                 drop(live);
                 let latest = open(&mut secret, cluster)?.latest();
                 let cost = write_cost(&secret);
@@ -251,7 +260,8 @@ impl Synchronizer {
             }
             BackupAction::Restore(restore, verdict) => {
                 self.is_restoring = true;
-                marked_by?;
+                // The verdict relies on the Lease, so a restore fails if that could not be read.
+                outdated_by?;
                 // The evidence changes with the pods, and an interrupted restore must not come to another verdict.
                 if verdict == Err(Doubt::Outlived) {
                     env.write_outdated(Some(&backed_up_id)).await?;
@@ -264,11 +274,14 @@ impl Synchronizer {
         self.has_synced = true;
         // With no job to hold, the mark is all that tells the next leader of the loss.
         self.has_lost_jobs = has_lost_jobs && latest.is_none_or(|latest| latest.job_count == 0);
-        let is_settled = !self.has_lost_jobs && (marked_by == Ok(None) || env.write_outdated(None).await.is_ok());
-        self.last_sync = Some(LastSync { hash, at: if is_settled { env.now() } else { Timestamp::UNIX_EPOCH } });
+        let is_mark_gone = !self.has_lost_jobs && (outdated_by == Ok(None) || env.write_outdated(None).await.is_ok());
+        // While the mark remains, an old time makes the next round read the Secret and the Lease again.
+        let at = if is_mark_gone { env.now() } else { Timestamp::UNIX_EPOCH };
+        self.last_sync = Some(LastSync { hash, at });
         Ok(outcome)
     }
 
+    /// Creates the missing jobs, records that in the Secret, and then enables them if the `verdict` is a proof.
     async fn restore(
         &mut self,
         env: &impl Environment,
@@ -302,6 +315,7 @@ impl Synchronizer {
         self.last_sync = self.last_sync.map(|sync| LastSync { at: Timestamp::UNIX_EPOCH, ..sync });
     }
 
+    /// Leaves out of the vanished jobs those that dkron rejected in the restore, so that they are not reported twice.
     fn without_rejected(&self, retained: Retained) -> Option<Retained> {
         let Retained::Vanished(mut names) = retained else { return Some(retained) };
         names.retain(|name| self.rejected.binary_search(name).is_err());
@@ -317,6 +331,7 @@ pub async fn mark_outdated(env: &impl Environment, cluster_id: &str) -> Result<(
     if env.read_lease().await?.outdated_by.is_none() { env.write_outdated(Some(cluster_id)).await } else { Ok(()) }
 }
 
+/// Whether the earlier servers may have run on after the backup's last heartbeat had expired.
 fn is_outlived(lease: &LeaseRecords, cluster: &ClusterIdentity, now: Timestamp) -> bool {
     let stopped_by = store::creation_time(&cluster.id).unwrap_or(now);
     let ending = Ending { recorded: lease.servers_stopped, servers: &cluster.servers, stopped_by };

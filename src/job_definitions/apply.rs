@@ -1,5 +1,7 @@
 //! Sends the steps of a [plan](super::plan) to dkron.
 //!
+//! The entry point is [`Writer::apply`].
+//!
 //! dkron cannot write a job conditionally. So a step first reads its job, and is dropped if a client has created the
 //! job or changed its mark since the listing. That takes two round trips, which is too slow from a laptop. The CLI
 //! therefore first uploads whole families to `/v1/restore`, and only sends those steps singly that dkron has not
@@ -58,6 +60,7 @@ pub struct Progress {
     pub total: AtomicUsize,
 }
 
+/// What became of the steps of a phase.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Applied {
     pub planned: usize,
@@ -85,6 +88,7 @@ impl Applied {
     }
 }
 
+/// Sends steps to one dkron, and counts them in `progress`.
 pub struct Writer<'a, T> {
     pub dkron: &'a T,
     pub distance: Distance,
@@ -112,7 +116,9 @@ impl<T: DkronTransport> Writer<'_, T> {
         let mut in_flight = FuturesUnordered::new();
         for sequence in phase {
             let writes = prepare(sequence.iter().filter(is_left), &mut definitions)?;
-            in_flight.extend((!writes.is_empty()).then(|| self.send_in_order(writes)));
+            if !writes.is_empty() {
+                in_flight.push(self.send_in_order(writes));
+            }
             if in_flight.len() >= self.distance.concurrent_writes() {
                 applied.extend(in_flight.next().await.transpose()?.unwrap_or_default());
             }
@@ -144,10 +150,13 @@ impl<T: DkronTransport> Writer<'_, T> {
         let (mut saved, mut in_flight) = (BTreeSet::new(), FuturesUnordered::new());
         while sequences.peek().is_some() || !in_flight.is_empty() {
             let mut writes = Vec::new();
+            // An upload takes whole sequences, so that a child is in the same one as its parent.
             while let Some(sequence) = sequences.next_if(|_| writes.len() < JOBS_PER_UPLOAD) {
                 writes.extend(prepare(sequence.iter(), &mut definitions)?.into_iter().map(|write| write.body));
             }
-            in_flight.extend((!writes.is_empty()).then(|| self.upload_one(writes)));
+            if !writes.is_empty() {
+                in_flight.push(self.upload_one(writes));
+            }
             if in_flight.len() >= CONCURRENT_UPLOADS || sequences.peek().is_none() {
                 saved.extend(in_flight.next().await.transpose()?.unwrap_or_default());
             }
@@ -179,12 +188,14 @@ impl<T: DkronTransport> Writer<'_, T> {
         Ok(applied)
     }
 
-    /// Returns `None` if a client has made the step obsolete.
+    /// Reads the job from dkron, and carries out the step if it still fits. Returns `None` if a client has made the
+    /// step obsolete.
     async fn send(&self, Write { step, body }: Write<'_>) -> Result<Option<Written>, JobError> {
         let (dkron, job) = (Dkron(self.dkron), step.job);
         let read = |current: &str| Job::from_definition(current).map_err(|_| not_an_object(step));
         let body = match (step.action, dkron.job_json(&job.name).await?) {
             (Action::Create, None) => Ok(body),
+            // An update does not end a maintenance pause, unless the new definition disables the job anyway.
             (Action::Update, Some(current)) => match Pauses::of(&read(&current)?).filter(|_| !job.disabled) {
                 Some(pauses) => {
                     let mark = step.mark.filter(|mark| mark.allows_pause());
@@ -193,10 +204,12 @@ impl<T: DkronTransport> Writer<'_, T> {
                 }
                 None => Ok(body),
             },
+            // A job that its owner has disabled gets no pause, because the end of the pause would enable it.
             (Action::Pause(pauses), Some(current)) => match read(&current)? {
                 now if now.is_switched_off() && !Mark::of(&now).is_some_and(Mark::allows_pause) => return Ok(None),
                 _ => restore_mark::set_pauses(&current, Some(pauses)),
             },
+            // The job must still have its pause, and nobody may have enabled or disabled it since the listing.
             (Action::Resume, Some(current)) => match read(&current)? {
                 now if now.pause().is_some() && now.disabled == job.disabled => {
                     restore_mark::set_pauses(&current, None)
@@ -216,15 +229,24 @@ impl<T: DkronTransport> Writer<'_, T> {
     }
 }
 
-/// `/v1/restore` only accepts a child together with its parent.
+/// Whether `/v1/restore` can carry out all these steps. It only accepts a child together with its parent.
 fn can_upload(sequence: &[Step<'_>]) -> bool {
-    let mut parents = BTreeSet::from([""]);
-    let is_complete = |step: &'_ Step<'_>, parents: &BTreeSet<&str>| {
-        matches!(step.action, Action::Create | Action::ChangeMark) && parents.contains(&*step.job.parent)
-    };
-    sequence.iter().all(|step| is_complete(step, &parents) && parents.insert(&step.job.name))
+    // The empty name stands for the parent of a job that has none.
+    let mut earlier_jobs = BTreeSet::from([""]);
+    for step in sequence {
+        let has_uploadable_action = matches!(step.action, Action::Create | Action::ChangeMark);
+        if !has_uploadable_action || !earlier_jobs.contains(&*step.job.parent) {
+            return false;
+        }
+        let is_new_name = earlier_jobs.insert(&step.job.name);
+        if !is_new_name {
+            return false;
+        }
+    }
+    true
 }
 
+/// Builds the request body of each step.
 fn prepare<'a>(
     steps: impl Iterator<Item = &'a Step<'a>>,
     definitions: &mut Definitions<'_>,

@@ -1,5 +1,8 @@
 //! Reads one job as dkron does: its keys in any case, a repeated key by its last value, and `null` as if the key were
 //! missing. Does no I/O.
+//!
+//! [`summarize`] extracts what the [planner](super::plan) needs to know about a job, including a digest that shows
+//! whether two jobs have the same settings. [`request_body`] returns the JSON that saves a job in dkron.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -46,6 +49,7 @@ pub struct JobSummary {
     pub invalid_field: Option<Box<str>>,
 }
 
+/// The fields that link a job to its parent and its children.
 #[derive(Deserialize)]
 struct Family {
     name: Box<str>,
@@ -105,49 +109,61 @@ pub struct Definition<'a>(JobFields<'a>);
 
 impl<'de> Deserialize<'de> for Definition<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Self(JobFields::new()))
+        deserializer.deserialize_map(DefinitionVisitor)
     }
 }
 
-impl<'de> Visitor<'de> for Definition<'de> {
-    type Value = Self;
+struct DefinitionVisitor;
+
+impl<'de> Visitor<'de> for DefinitionVisitor {
+    type Value = Definition<'de>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a job")
     }
 
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Definition<'de>, A::Error> {
+        let mut fields = JobFields::new();
         while let Some((key, value)) = map.next_entry::<String, Option<&RawValue>>()? {
-            let key = Some(key.to_lowercase()).filter(|key| key != BACKUP_DEPENDENTS_FIELD);
-            self.0.extend(value.map(|value| (key.unwrap_or_else(|| DEPENDENTS_FIELD.into()), value)));
+            let Some(value) = value else { continue };
+            let key = key.to_lowercase();
+            // A backup stores the dependents under another name.
+            let key = if key == BACKUP_DEPENDENTS_FIELD { DEPENDENTS_FIELD.into() } else { key };
+            fields.insert(key, value);
         }
-        self.0.remove(KEPT_AT_FIELD);
+        fields.remove(KEPT_AT_FIELD);
         // `POST /v1/jobs` has this default, but `/v1/restore` lacks it.
         let allow = serde_json::from_str(r#""allow""#).map_err(serde::de::Error::custom)?;
-        self.0.entry("concurrency".into()).or_insert(allow);
-        Ok(self)
+        fields.entry("concurrency".into()).or_insert(allow);
+        Ok(Definition(fields))
     }
 }
 
+/// Summarizes the job at position `index` of its list. If a setting has the wrong type, the summary has only the job's
+/// name, its relatives and `invalid_field`.
+///
 /// Returns `None` unless `job` is an object with a name, whose parent and dependents are names too.
 pub fn summarize(index: usize, job: &RawValue) -> Option<JobSummary> {
-    let json = serde_json::to_string(&serde_json::from_str::<Definition<'_>>(job.get()).ok()?.0).ok()?;
+    let Definition(fields) = serde_json::from_str(job.get()).ok()?;
+    let json = serde_json::to_string(&fields).ok()?;
     let Family { name, parent_job: parent, dependent_jobs: dependents } = serde_json::from_str(&json).ok()?;
-    let summary = Some(JobSummary { index, name, parent, dependents, ..JobSummary::default() });
-    let summary = summary.filter(|job| !job.name.is_empty())?;
+    if name.is_empty() {
+        return None;
+    }
+    let summary = JobSummary { index, name, parent, dependents, ..JobSummary::default() };
     let mut settings: Settings = match serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(&json))
     {
         Ok(settings) => settings,
         Err(error) => return Some(JobSummary { invalid_field: Some(error.path().to_string().into()), ..summary }),
     };
+    // The mark and the pause are taken out of the settings, so that they do not affect the digest.
     let mark = settings.metadata.remove(RESTORE_MARK_KEY).and_then(|text| Mark::parse(&text?, settings.disabled));
     let has_pause = settings.metadata.remove(PAUSE_KEY).is_some();
     let is_paused = settings.disabled && has_pause && mark.is_none_or(Mark::allows_pause);
     settings.disabled = is_disabled_by_user(settings.disabled, mark, has_pause);
     let disabled = settings.disabled || is_paused;
     settings.normalize();
-    let schedule = is_one_off(&settings.schedule).then(|| Schedule::parse("", &settings.schedule, "", &Zones::UTC));
-    let only_run = if let Some(Ok(Schedule::Once(due))) = schedule { Some(due) } else { None };
+    let only_run = one_off_time(&settings.schedule);
     Some(JobSummary {
         digest: BuildHasherDefault::<DefaultHasher>::new().hash_one((&summary.parent, &settings)),
         disabled,
@@ -160,6 +176,17 @@ pub fn summarize(index: usize, job: &RawValue) -> Option<JobSummary> {
         only_run: only_run.filter(|_| settings.ephemeral),
         ..summary
     })
+}
+
+/// The time of a schedule that is due only once.
+fn one_off_time(schedule: &str) -> Option<Timestamp> {
+    if !is_one_off(schedule) {
+        return None;
+    }
+    match Schedule::parse("", schedule, "", &Zones::UTC) {
+        Ok(Schedule::Once(due)) => Some(due),
+        _ => None,
+    }
 }
 
 /// Returns the body of the request that saves `job` with these dependents, and [paused](restore_mark::set_mark) with `mark`.

@@ -30,6 +30,7 @@ impl<'a> Items<'a> {
     }
 
     fn new(reader: Box<dyn Read + Send + 'a>, max_json_bytes: usize) -> Self {
+        // One byte more than the limit is allowed, so that reading it shows that the list is too long.
         let reader = BufReader::new(reader.take((max_json_bytes as u64).saturating_add(1)));
         Self { reader, max_json_bytes, array: Some(JsonArray::without_item_limit()) }
     }
@@ -37,6 +38,7 @@ impl<'a> Items<'a> {
     /// Reads on to the end after the last item, because gzip verifies its checksum there.
     fn read_item(&mut self) -> Result<Option<Box<RawValue>>, String> {
         let invalid = |_| "is truncated, or is not a JSON array of objects".to_owned();
+        // The array is only put back after an item, so that the end or an error finishes the iteration.
         let Some(mut array) = self.array.take() else { return Ok(None) };
         loop {
             if let Some(item) = array.next_item().map_err(invalid)?.map(RawValue::to_owned) {

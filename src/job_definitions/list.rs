@@ -1,5 +1,7 @@
 //! The format of a job list: a gzip-compressed JSON array of job definitions, without dkron's runtime state. dkron's
 //! own `/v1/restore` accepts the decompressed JSON.
+//!
+//! [`JobListBuilder`] writes such a list, and [`decompress`] or [`Items`](super::items::Items) reads it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _, Write as _};
@@ -78,14 +80,18 @@ impl JobListBuilder {
     pub(crate) fn add_with_time(&mut self, job: &RawValue, kept_at: Option<Timestamp>) -> Result<bool, JobError> {
         let invalid_job = || JobError::transient("dkron's job list contains an item that is not a valid job");
         let mark = restore_mark::find_mark(job.get());
-        let enabled = mark.filter(|mark| !mark.is_backed_up()).map(|_| restore_mark::set_mark(job.get(), None, false));
-        let enabled = enabled.transpose().map_err(|_| invalid_job())?;
+        // A job with a temporary mark is stored as it will be once that mark is gone.
+        let unmarked = if mark.is_some_and(|mark| !mark.is_backed_up()) {
+            Some(restore_mark::set_mark(job.get(), None, false).map_err(|_| invalid_job())?)
+        } else {
+            None
+        };
         let kept_at = kept_at.map(|time| to_raw_value(&time)).transpose().map_err(|_| invalid_job())?;
         let mut fields: JobFields<'_> =
-            serde_json::from_str(enabled.as_deref().unwrap_or(job.get())).map_err(|_| invalid_job())?;
+            serde_json::from_str(unmarked.as_deref().unwrap_or(job.get())).map_err(|_| invalid_job())?;
         let name: String =
             fields.get("name").and_then(|name| serde_json::from_str(name.get()).ok()).ok_or_else(invalid_job)?;
-        let mut line = if self.names.is_empty() { b"[\n" } else { b",\n" }.to_vec();
+        let separator = if self.names.is_empty() { b"[\n" } else { b",\n" };
         self.marks.extend(mark.map(|mark| (name.clone(), mark)));
         if !self.names.insert(name) {
             return Ok(false);
@@ -95,6 +101,7 @@ impl JobListBuilder {
         if let Some(dependents) = fields.remove(DEPENDENTS_FIELD) {
             fields.insert(BACKUP_DEPENDENTS_FIELD.into(), dependents);
         }
+        let mut line = separator.to_vec();
         serde_json::to_writer(&mut line, &fields).map_err(|_| invalid_job())?;
         self.write(&line)?;
         Ok(true)

@@ -41,9 +41,9 @@ struct Lifetime {
 impl Unobserved {
     /// Whether `definition` is a one-off job that dkron may have started by itself, and would start again.
     pub fn may_have_run(self, definition: &RawValue) -> bool {
-        if !serde_json::from_str(definition.get())
-            .is_ok_and(|job: Lifetime| job.ephemeral && job.children.is_none_or(|all| all.is_empty()))
-        {
+        let Ok(lifetime) = serde_json::from_str::<Lifetime>(definition.get()) else { return false };
+        let deletes_itself = lifetime.ephemeral && lifetime.children.is_none_or(|children| children.is_empty());
+        if !deletes_itself {
             return false;
         }
         let Ok(job) = Job::from_definition(definition.get()) else { return true };
@@ -52,6 +52,7 @@ impl Unobserved {
         }
         let since = self.backed_up_at.saturating_sub(MAX_RUN_TIME).unwrap_or(Timestamp::MIN);
         match Schedule::of(&job, &Zones::UTC) {
+            // A child job needs no schedule, because it runs after its parent.
             Ok(Schedule::Never) => !job.parent_job.is_empty(),
             Ok(Schedule::Once(due)) => due <= self.now && !self.outage.is_some_and(|it| it.start < due && due < it.end),
             // The zones of dkron's container are not known here, so the outage cannot rule out a run.

@@ -1,10 +1,14 @@
 //! Compares the wanted jobs with one listing of a cluster's jobs, and returns the steps between them. Does no I/O.
 //!
-//! A plan depends on nothing else, so an interrupted one is resumed by listing the jobs and planning again.
+//! [`changes`] plans which jobs to create, update and delete. It creates a job disabled, with a
+//! [mark](super::restore_mark) that says why, and [`change_marks`] plans the later steps that enable it.
+//! [`change_pauses`] plans the steps of a maintenance pause. A plan depends on nothing else, so an interrupted one is
+//! resumed by listing the jobs and planning again.
 //!
-//! `parent_job` defines the family. dkron rejects a child whose parent does not exist yet, refuses to delete a job that
-//! has children, and runs siblings in the order in which they were created. A parent's stored list of dependents only
-//! says in which order to create its children.
+//! A *family* is a job without a parent, and all jobs that descend from it by `parent_job`. Its steps must keep their
+//! order: dkron rejects a child whose parent does not exist yet, refuses to delete a job that has children, and runs
+//! siblings in the order in which they were created. A parent's stored list of dependents only says in which order to
+//! create its children.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +19,7 @@ use super::restore_mark::Mark;
 use crate::common::text::list_names;
 use crate::job_runs::pause::Pauses;
 
+/// How far a plan goes, and how it treats new jobs.
 #[derive(Clone, Copy, Debug)]
 pub struct Goal {
     pub scope: Scope,
@@ -40,6 +45,7 @@ pub enum Origin {
     File { now: Timestamp },
 }
 
+/// One change of one job.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Step<'a> {
     /// The wanted job for `Create` and `Update`, and otherwise the cluster's.
@@ -123,8 +129,13 @@ pub fn changes<'a>(wanted: &'a [JobSummary], existing: &'a [JobSummary], goal: G
     let in_cycles = in_cycles.into_iter().filter(|job| planner.differs(job));
     planner.plan.rejected = in_cycles.map(|job| Rejected::new(job, "its parents form a cycle")).collect();
     for family in families {
-        let steps: Vec<_> = family.into_iter().filter_map(|job| planner.save(job)).collect();
-        planner.plan.saves.extend(Some(steps).filter(|steps| !steps.is_empty()));
+        let mut steps = Vec::new();
+        for job in family {
+            steps.extend(planner.save(job));
+        }
+        if !steps.is_empty() {
+            planner.plan.saves.push(steps);
+        }
     }
     if goal.scope == Scope::Exact {
         planner.order_moves();
@@ -145,6 +156,7 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
+    /// Whether the job has to be saved, because the cluster lacks it or, with [`Scope::Exact`], has other settings.
     fn differs(&self, job: &JobSummary) -> bool {
         self.existing.get(&*job.name).is_none_or(|old| self.goal.scope == Scope::Exact && old.digest != job.digest)
     }
@@ -160,6 +172,7 @@ impl<'a> Planner<'a> {
         }
         let step = match self.existing.get(&*job.name) {
             Some(old) => {
+                // The job keeps its mark, unless a user has overridden that by enabling the job.
                 let mark = old.mark.filter(|mark| *mark != Mark::Overridden).and_then(|mark| mark_for(job, mark));
                 Step { job, action: Action::Update, mark, dependents: self.remaining_dependents(old) }
             }
@@ -173,6 +186,7 @@ impl<'a> Planner<'a> {
         Some(step)
     }
 
+    /// Says why the job cannot be saved: a field is invalid, or its parent will not be there.
     fn find_obstacle(&self, job: &JobSummary) -> Option<String> {
         if let Some(field) = &job.invalid_field {
             return Some(format!("its field {} has the wrong type", list_names([&**field])));
@@ -186,7 +200,8 @@ impl<'a> Planner<'a> {
         (!has_parent).then(|| format!("its parent {} {problem}", list_names([parent])))
     }
 
-    /// dkron only deletes an `ephemeral` job that is enabled and has no children.
+    /// Whether a missing job of a file has probably run and deleted itself. dkron only deletes an `ephemeral` job that
+    /// is enabled and has no children.
     fn has_finished(&self, job: &JobSummary) -> bool {
         let Origin::File { now } = self.goal.origin else { return false };
         let runs_alone = !job.disabled && job.parent.is_empty() && !self.parents.contains(&*job.name);
@@ -194,7 +209,8 @@ impl<'a> Planner<'a> {
     }
 
     fn create(&mut self, job: &'a JobSummary) -> Step<'a> {
-        // dkron adds each child to its parent's list, so a child that was already listed would run twice.
+        // dkron adds each child to its parent's list, so a child that was already listed would run twice. Only the
+        // dependents that are not children are sent, and only if the list comes from dkron.
         let is_other_job = |name: &&str| self.wanted.get(name).is_some_and(|other| other.parent != job.name);
         let mut dependents: Vec<_> = job.dependents.iter().map(|name| &**name).filter(is_other_job).collect();
         if self.goal.origin != Origin::Dkron {
@@ -204,6 +220,7 @@ impl<'a> Planner<'a> {
         let is_last = dependents.is_empty() && !self.parents.contains(&*job.name);
         let has_new_parent = self.saved.contains(&*job.parent) && !self.existing.contains_key(&*job.parent);
         let needs_no_pause = is_last && has_new_parent && !job.ephemeral && !job.forbids_overlap;
+        // A mark that the job has in its list, such as `Held`, takes precedence over the goal's.
         let own_mark = job.mark.filter(|mark| mark.is_backed_up());
         let mark = mark_for(job, own_mark.unwrap_or(self.goal.mark));
         let mark = mark.filter(|mark| mark.is_held() || own_mark.is_some() || !needs_no_pause);
@@ -218,7 +235,8 @@ impl<'a> Planner<'a> {
         old.dependents.iter().map(|name| &**name).filter(|name| !has_moved(*name)).collect()
     }
 
-    /// A job that moves changes the lists of two families, so the updates are then no longer independent.
+    /// Joins all saves into one sequence if a job gets another parent. Such a move changes the lists of two families,
+    /// so their updates are no longer independent.
     fn order_moves(&mut self) {
         let moves =
             |step: &Step<'_>| self.existing.get(&*step.job.name).is_some_and(|old| old.parent != step.job.parent);
@@ -227,6 +245,7 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Plans to delete the jobs that are not wanted, children first. One that a remaining job runs after is rejected.
     fn delete_unwanted(&mut self, existing: &'a [JobSummary]) {
         let is_wanted = |job: &JobSummary| self.wanted.contains_key(&*job.name);
         let unchanged = existing.iter().filter(|job| is_wanted(job) && !self.saved.contains(&*job.name));
@@ -244,7 +263,8 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// A job that its user has disabled needs no pause, but a held one is still marked, so that it can be discarded.
+/// Adapts `mark` to whether the job is disabled anyway. A job that its user has disabled needs no mark, but a held one
+/// still gets it, so that it can be discarded.
 fn mark_for(job: &JobSummary, mark: Mark) -> Option<Mark> {
     match (mark.is_held(), job.disabled) {
         (true, true) => Some(Mark::HeldDisabled),
@@ -282,17 +302,23 @@ pub fn change_pauses<'a>(
     if only_pauses { [parents, children] } else { [children, parents] }
 }
 
+/// Puts the step of each `selected` job into one of two phases: first those of the jobs that run after another selected
+/// job, and then the rest.
 fn children_first<'a>(
     existing: &'a [JobSummary],
     selected: &[&'a JobSummary],
     step_for: impl Fn(&'a JobSummary) -> Option<Step<'a>>,
 ) -> [Phase<'a>; 2] {
     let descendants = find_descendants(existing, selected);
-    let mut phases = [Phase::new(), Phase::new()];
+    let (mut children, mut topmost) = (Phase::new(), Phase::new());
     for step in selected.iter().filter_map(|job| step_for(job)) {
-        phases[usize::from(!descendants.contains_key(&*step.job.name))].push(vec![step]);
+        if descendants.contains_key(&*step.job.name) {
+            children.push(vec![step]);
+        } else {
+            topmost.push(vec![step]);
+        }
     }
-    phases
+    [children, topmost]
 }
 
 /// The `selected` jobs, and those that run after them.
@@ -336,6 +362,7 @@ struct Families<'a> {
     in_cycles: Vec<&'a JobSummary>,
 }
 
+/// Divides `jobs` into families. A job whose parent is not in `by_name` begins a family of its own.
 fn group<'a>(jobs: impl Iterator<Item = &'a JobSummary>, by_name: &ByName<'a>) -> Families<'a> {
     let mut children = BTreeMap::<&str, Vec<_>>::new();
     let mut families = Vec::new();
@@ -346,6 +373,7 @@ fn group<'a>(jobs: impl Iterator<Item = &'a JobSummary>, by_name: &ByName<'a>) -
             families.push(vec![job]);
         }
     }
+    // Each family grows breadth first from its first job. A job that no family reaches descends from a cycle.
     for family in &mut families {
         let mut visited = 0;
         while let Some(&parent) = family.get(visited) {

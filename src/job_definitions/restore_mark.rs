@@ -1,7 +1,15 @@
-//! Keeps a job from running until it may: after a restore, and while an earlier run of a `forbid` job may be alive. Does no I/O.
+//! The *mark* with which dkron-ha keeps a job from running until it may: after a restore, during an apply, and while an
+//! earlier run of a job with `concurrency: forbid` may be alive. Does no I/O.
 //!
-//! Such a job is disabled, and has a mark in its `metadata`. The mark tells it from a job that a user has disabled.
-//! Because the mark is stored in dkron, any leader can see which jobs still have to be enabled.
+//! Such a job is disabled, and has a [`Mark`] in its metadata, which tells it from a job that a user has disabled:
+//!
+//! ```json
+//! {"name": "billing", "disabled": true, "metadata": {"dkron-ha.io/restore": "held"}}
+//! ```
+//!
+//! Because the mark is stored in dkron, any leader can see which jobs still have to be enabled. A
+//! [maintenance pause](crate::job_runs::pause) disables a job in the same way, with a key of its own. The functions
+//! here read and edit both in the JSON of a job.
 
 use serde::de::IntoDeserializer as _;
 use serde::de::value::Error;
@@ -88,7 +96,7 @@ pub fn is_disabled_by_user(is_disabled: bool, mark: Option<Mark>, has_pause: boo
 }
 
 #[derive(Deserialize)]
-struct PauseState<'a> {
+struct DisabledAndMetadata<'a> {
     disabled: Option<bool>,
     #[serde(borrow)]
     metadata: Option<JobFields<'a>>,
@@ -99,7 +107,7 @@ pub fn find_mark(job: &str) -> Option<Mark> {
     if !job.contains(RESTORE_MARK_KEY) {
         return None;
     }
-    let PauseState { disabled, metadata } = serde_json::from_str(job).ok()?;
+    let DisabledAndMetadata { disabled, metadata } = serde_json::from_str(job).ok()?;
     Mark::parse(serde_json::from_str(metadata?.get(RESTORE_MARK_KEY)?.get()).ok()?, disabled == Some(true))
 }
 
@@ -124,8 +132,11 @@ pub fn set_pauses(job: &str, pauses: Option<&Pauses>) -> serde_json::Result<Stri
     Ok(changed)
 }
 
-/// Returns the job with the mark `wait` in place of [`Mark::AwaitingResult`], or `None` if it needs no change. A job that
-/// its owner or a restore has disabled is left alone.
+/// Begins or ends a job's wait for the result of an earlier run. Returns the changed job, or `None` if it needs no
+/// change.
+///
+/// A job that has [`Mark::AwaitingResult`] gets `wait` in its place. Any other job can only begin to wait, and only if
+/// it is enabled or merely paused. So a job that its owner or a restore has disabled is left alone.
 ///
 /// # Errors
 /// Fails if `job` is not a job.
@@ -142,14 +153,20 @@ pub fn set_wait(job: &str, wait: Option<Mark>) -> serde_json::Result<Option<Stri
     }
 }
 
-fn set_metadata(job: &str, key: &str, mark: Option<impl Serialize>, is_disabled: bool) -> serde_json::Result<String> {
-    let mark = mark.map(|mark| to_raw_value(&mark)).transpose()?;
-    let mut metadata = serde_json::from_str::<PauseState<'_>>(job)?.metadata.unwrap_or_default();
-    let has_both = metadata.contains_key(PAUSE_KEY) && find_mark(job).is_some_and(Mark::allows_pause);
-    let disabled = to_raw_value(&(is_disabled || mark.is_some() || has_both))?;
+/// Sets `key`, which is that of the mark or of the pauses, to `value` in the job's metadata, or removes it. The job is
+/// enabled unless `is_disabled` is set, there is a `value`, or it has both a pause and a mark that allows one.
+fn set_metadata(job: &str, key: &str, value: Option<impl Serialize>, is_disabled: bool) -> serde_json::Result<String> {
+    let value = value.map(|value| to_raw_value(&value)).transpose()?;
+    let mut metadata = serde_json::from_str::<DisabledAndMetadata<'_>>(job)?.metadata.unwrap_or_default();
+    // Only one key is removed, so the other then still keeps the job disabled.
+    let has_mark_and_pause = metadata.contains_key(PAUSE_KEY) && find_mark(job).is_some_and(Mark::allows_pause);
+    let disabled = to_raw_value(&(is_disabled || value.is_some() || has_mark_and_pause))?;
     metadata.remove(key);
-    metadata.extend(mark.as_deref().map(|mark| (key.to_owned(), mark)));
-    let metadata = to_raw_value(&Some(metadata).filter(|metadata| !metadata.is_empty()))?;
+    if let Some(value) = value.as_deref() {
+        metadata.insert(key.to_owned(), value);
+    }
+    let metadata_or_null = if metadata.is_empty() { None } else { Some(metadata) };
+    let metadata = to_raw_value(&metadata_or_null)?;
     let mut fields: JobFields<'_> = serde_json::from_str(job)?;
     fields.insert(DISABLED_FIELD.into(), &disabled);
     fields.insert(METADATA_FIELD.into(), &metadata);

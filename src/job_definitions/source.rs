@@ -1,5 +1,8 @@
-//! The jobs of a file, a backup or a cluster. Only their summaries are in memory, so that the sidecar can restore a
-//! list of many megabytes. Does no I/O.
+//! Holds the jobs of a file, a backup or a cluster for the [planner](super::plan). Does no I/O.
+//!
+//! A [`JobSource`] keeps its list as it came, which may be compressed, and parses only a small [`JobSummary`] of each
+//! job. [`JobSource::definitions`] goes through the list again for the full JSON of the jobs that are to be saved. So
+//! the sidecar can restore a list of many megabytes with little memory.
 
 use std::collections::BTreeMap;
 use std::iter::Enumerate;
@@ -90,7 +93,9 @@ impl JobSource {
     pub fn definitions<'a>(&self, needed: impl Iterator<Item = &'a JobSummary>) -> Definitions<'_> {
         let reader = || Reader { items: self.list.items().enumerate(), needed: BTreeMap::new() };
         let mut definitions = Definitions { roots: reader(), children: reader() };
-        needed.for_each(|job| drop(definitions.reader_for(job).needed.insert(job.index, None)));
+        for job in needed {
+            definitions.reader_for(job).needed.insert(job.index, None);
+        }
         definitions
     }
 }
@@ -102,6 +107,7 @@ pub struct Definitions<'a> {
     children: Reader<'a>,
 }
 
+/// One pass through the list.
 struct Reader<'a> {
     items: Enumerate<Items<'a>>,
     /// The jobs that have not been taken, by index, with their definition if the reader has passed it.

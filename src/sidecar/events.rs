@@ -3,7 +3,7 @@
 //! A notice is a message that the wrapper queues for the sidecar, which publishes it as an Event on the pod. The
 //! wrapper keeps only the latest notice for each Event reason, with the number of times that the reason has occurred.
 //! This module also sets the pod annotation `dkron-ha.io/formed` once the wrapper reports that its cluster has had a
-//! leader.
+//! leader, and warns if dkron keeps rejecting the sidecar's credentials.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,9 +82,14 @@ pub(super) async fn run(
     metrics: Arc<Metrics>,
     snapshots: watch::Receiver<Option<Snapshot>>,
 ) {
-    let sidecar_started = clock::now().at;
+    let mut publisher = NoticePublisher {
+        client: &client,
+        config: &config,
+        metrics: &metrics,
+        sidecar_started: clock::now().at,
+        series_by_reason: BTreeMap::new(),
+    };
     let pods = Api::<Pod>::namespaced(client.clone(), &config.namespace);
-    let mut series_by_reason = BTreeMap::<String, EventSeries>::new();
     let mut wrapper_started = None;
     let mut has_annotated = false;
     let mut rejections = 0_u32;
@@ -98,6 +103,7 @@ pub(super) async fn run(
         let Some(snapshot) = snapshots.borrow().clone() else { continue };
         rejections = if config.dkron.observed.is_rejected() { rejections.saturating_add(1) } else { 0 };
         if rejections == REJECTIONS_BEFORE_REPORT && !report_rejection(&client, &config, &snapshot, &metrics).await {
+            // The next poll then reaches the limit again, and retries the Event.
             rejections -= 1;
         }
         let lacks_annotation = !has_annotated && !snapshot.has_formed_annotation;
@@ -110,32 +116,49 @@ pub(super) async fn run(
         let Some(notices) = notices else { continue };
         // If the wrapper has restarted, it counts the occurrences of each message from zero again, so reset the counts
         // of published occurrences too.
-        if wrapper_started.replace(notices.began()) != Some(notices.began()) {
-            for series in series_by_reason.values_mut() {
+        if wrapper_started != Some(notices.began()) {
+            wrapper_started = Some(notices.began());
+            for series in publisher.series_by_reason.values_mut() {
                 series.count = 0;
             }
         }
         for notice in notices.all() {
-            let series = series_by_reason.entry(notice.reason.to_string()).or_insert_with(|| {
-                let is_already_published = sidecar_started.since(Moment(notice.at)) > ALREADY_PUBLISHED_AGE;
-                let count = if is_already_published { notice.count } else { 0 };
-                EventSeries { text: notice.text.clone(), count, recorder: new_recorder(&client, &config) }
-            });
-            if series.text != notice.text {
-                series.text.clone_from(&notice.text);
-                series.recorder = new_recorder(&client, &config);
-            }
-            series.count = series.count.max(notice.count.saturating_sub(MAX_BACKLOG));
-            while series.count < notice.count
-                && series.publish(notice, &snapshot, &metrics, config.timing.api_timeout).await
-            {
-                series.count += 1;
-            }
+            publisher.publish_new_occurrences(notice, &snapshot).await;
         }
     }
 }
 
-/// Returns `false` if the attempt should be retried.
+/// Publishes each occurrence of a notice once, although the wrapper serves the same notices at every poll.
+struct NoticePublisher<'a> {
+    client: &'a Client,
+    config: &'a SidecarConfig,
+    metrics: &'a Metrics,
+    sidecar_started: Moment,
+    series_by_reason: BTreeMap<String, EventSeries>,
+}
+
+impl NoticePublisher<'_> {
+    /// Stops at a failure. The remaining occurrences are then published after the next poll.
+    async fn publish_new_occurrences(&mut self, notice: &Notice, snapshot: &Snapshot) {
+        let Self { client, config, metrics, sidecar_started, .. } = *self;
+        let series = self.series_by_reason.entry(notice.reason.to_string()).or_insert_with(|| {
+            let is_already_published = sidecar_started.since(Moment(notice.at)) > ALREADY_PUBLISHED_AGE;
+            let count = if is_already_published { notice.count } else { 0 };
+            EventSeries { text: notice.text.clone(), count, recorder: new_recorder(client, config) }
+        });
+        if series.text != notice.text {
+            series.text.clone_from(&notice.text);
+            series.recorder = new_recorder(client, config);
+        }
+        series.count = series.count.max(notice.count.saturating_sub(MAX_BACKLOG));
+        while series.count < notice.count && series.publish(notice, snapshot, metrics, config.timing.api_timeout).await
+        {
+            series.count += 1;
+        }
+    }
+}
+
+/// Warns that dkron rejects the sidecar's credentials. Returns `false` if the attempt should be retried.
 async fn report_rejection(client: &Client, config: &SidecarConfig, snapshot: &Snapshot, metrics: &Metrics) -> bool {
     let code = diagnostics::CREDENTIALS_REJECTED;
     let note = format!(

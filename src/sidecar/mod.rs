@@ -81,8 +81,9 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
     tasks.spawn(events::run(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone()));
     let context =
         leader::Context::new(client.clone(), config.clone(), Arc::clone(&metrics), snapshots.clone(), status.clone());
-    let (monitoring, is_monitoring) = oneshot::channel::<()>();
-    tasks.spawn(leader::run(context, is_leader_tx.subscribe()).map(|()| drop(monitoring)));
+    // Nothing is sent on this channel. It closes when the leader's tasks have ended.
+    let (leader_running, leader_ended) = oneshot::channel::<()>();
+    tasks.spawn(leader::run(context, is_leader_tx.subscribe()).map(|()| drop(leader_running)));
     if config.dkron.needs_proxy() {
         tasks.spawn(api_proxy::serve(config.clone(), snapshots.clone()));
     }
@@ -115,7 +116,7 @@ pub async fn run(config: SidecarConfig, shutdown: impl Future<Output = ()>) -> R
     // dkron is gone. A last heartbeat tells the next leader that no run can have started since.
     is_leader_tx.send_replace(false);
     drop(is_leader_tx);
-    let _ = tokio::join!(labels.reset_on_shutdown(), timeout(config.timing.label_reset_timeout, is_monitoring));
+    let _ = tokio::join!(labels.reset_on_shutdown(), timeout(config.timing.label_reset_timeout, leader_ended));
     Ok(())
 }
 

@@ -79,7 +79,7 @@ pub(super) struct Snapshot {
     pub server_ips: Vec<IpAddr>,
     /// One for each of the cluster's injected server pods.
     pub server_lives: Vec<ServerLife>,
-    /// Whether this pod is terminating, and a server that is not runs dkron. That one may carry the jobs on.
+    /// Whether this pod is terminating while another server, which is not, runs dkron. That one may carry the jobs on.
     pub has_successor: bool,
     /// What this pod tells the agents while it is the leader.
     pub announcement: Option<Announcement>,
@@ -140,6 +140,7 @@ pub(super) async fn run(
     loop {
         let was_bare = peers.as_ref().is_some_and(PeerSelector::is_for_bare_pods);
         let result = timeout(config.timing.api_timeout, read_objects(&sets, &pods, &mut peers, &config.pod)).await;
+        // A StatefulSet has adopted this pod, so the watches have to be started again with its selector.
         if was_bare && !peers.as_ref().is_some_and(PeerSelector::is_for_bare_pods) {
             changes = None;
         }
@@ -147,6 +148,7 @@ pub(super) async fn run(
         metrics.record_read(result.is_ok());
         let delay = match result {
             Ok(mut objects) => {
+                // If the StatefulSet is gone and takes this pod with it, its last known version stands in for it.
                 objects.set = objects.set.or_else(|| desired::as_deleting(last_set.take()?, &objects.own_pod));
                 last_set.clone_from(&objects.set);
                 if is_failing {
@@ -159,7 +161,11 @@ pub(super) async fn run(
                 metrics.set_desired_replicas(objects.set.as_ref().and_then(|set| set.spec.as_ref()?.replicas));
                 write_desired_file(&objects, &config, boot_id.as_deref());
                 snapshots.send_replace(Some(to_snapshot(&objects)));
-                changes = changes.or_else(|| Some(Changes::watch(peers.as_ref()?, &client, &config.namespace)));
+                if changes.is_none()
+                    && let Some(peers) = &peers
+                {
+                    changes = Some(Changes::watch(peers, &client, &config.namespace));
+                }
                 config.timing.resync_interval
             }
             Err(error) => {
@@ -239,7 +245,9 @@ async fn list_peers(pods: &Api<Pod>, peers: Option<&PeerSelector>) -> kube::Resu
     let mut found = Vec::new();
     let Some(peers) = peers else { return Ok(found) };
     let keep_peer = |Measured { object, .. }| {
-        found.extend(Some(object).filter(|pod| desired::is_possible_peer(peers.set_name.as_deref(), pod)));
+        if desired::is_possible_peer(peers.set_name.as_deref(), &object) {
+            found.push(object);
+        }
         kube::Result::<()>::Ok(())
     };
     list::for_each(pods, &peers.selection(), keep_peer).await?;

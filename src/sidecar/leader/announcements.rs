@@ -40,6 +40,8 @@ struct NextAnnouncement {
     interval: Duration,
 }
 
+type Schedule = BTreeMap<Agent, NextAnnouncement>;
+
 /// Announces this pod whenever its dkron leads, forever.
 pub async fn run(context: &Context, mut is_leader: watch::Receiver<bool>) {
     while is_leader.wait_for(|leads| *leads).await.is_ok() {
@@ -54,7 +56,7 @@ pub async fn run(context: &Context, mut is_leader: watch::Receiver<bool>) {
 /// skipped until its next turn.
 async fn announce_repeatedly(context: &Context) {
     let mut changes = context.pods.changes();
-    let mut schedule = BTreeMap::new();
+    let mut schedule = Schedule::new();
     loop {
         let own_pod = context.snapshots.borrow().as_ref().and_then(|snapshot| snapshot.announcement.clone());
         let Some((own_pod, pods)) = own_pod.zip(context.pods.list(&context.config.namespace)) else {
@@ -62,15 +64,8 @@ async fn announce_repeatedly(context: &Context) {
             continue;
         };
         let now = Instant::now();
-        let agents =
-            pods.iter().filter_map(|pod| Some(Agent { ip: agent_address(pod)?, running_since: pod.running_since }));
-        let first = || NextAnnouncement { at: now, interval: FIRST_INTERVAL };
-        schedule = agents.map(|agent| (agent, schedule.remove(&agent).unwrap_or_else(first))).collect();
-        let mut due = Vec::new();
-        for (agent, next) in schedule.iter_mut().filter(|(_, next)| next.at <= now) {
-            *next = NextAnnouncement { at: now + next.interval, interval: MAX_INTERVAL.min(next.interval * 2) };
-            due.push(agent.ip);
-        }
+        schedule = schedule_for(&pods, schedule, now);
+        let due = take_due(&mut schedule, now);
         let path = own_pod.to_request_path();
         let send = |ip| wrapper_client::request(&context.config, ip, Method::POST, &path).map(drop);
         stream::iter(due).for_each_concurrent(CONCURRENT_REQUESTS, send).await;
@@ -82,10 +77,33 @@ async fn announce_repeatedly(context: &Context) {
     }
 }
 
+/// Returns the schedule of the agents among `pods`. Those in the `old` one keep their turn, and the others are due now.
+fn schedule_for(pods: &[PodSummary], mut old: Schedule, now: Instant) -> Schedule {
+    let mut schedule = Schedule::new();
+    for pod in pods {
+        let Some(ip) = agent_address(pod) else { continue };
+        let agent = Agent { ip, running_since: pod.running_since };
+        let next = old.remove(&agent).unwrap_or(NextAnnouncement { at: now, interval: FIRST_INTERVAL });
+        schedule.insert(agent, next);
+    }
+    schedule
+}
+
+/// Returns the addresses of the agents whose turn has come, and schedules their next turn.
+fn take_due(schedule: &mut Schedule, now: Instant) -> Vec<IpAddr> {
+    let mut due = Vec::new();
+    for (agent, next) in schedule.iter_mut().filter(|(_, next)| next.at <= now) {
+        *next = NextAnnouncement { at: now + next.interval, interval: MAX_INTERVAL.min(next.interval * 2) };
+        due.push(agent.ip);
+    }
+    due
+}
+
 /// The address of an agent's wrapper, if the agent is running and its wrapper listens. Otherwise the port may belong to
 /// another program.
 fn agent_address(pod: &PodSummary) -> Option<IpAddr> {
-    pod.ips.first().copied().filter(|_| !pod.is_server && pod.running_since.is_some() && pod.wrapper_port.is_some())
+    let is_listening_agent = !pod.is_server && pod.running_since.is_some() && pod.wrapper_port.is_some();
+    if is_listening_agent { pod.ips.first().copied() } else { None }
 }
 
 #[cfg(test)]

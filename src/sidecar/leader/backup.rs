@@ -1,6 +1,8 @@
 //! Backs up the jobs to a Secret, and restores them, while this server is the leader and its scheduler is running.
 //!
-//! This module runs a round of [`crate::job_backup::sync`] for each [job list](super::job_list), and reports its result.
+//! [`Backup::run_round`] is called with each [job list](super::job_list). It leaves the work to
+//! [`crate::job_backup::sync`], and reports the result in the status, the log and Events. The [`Round`] that it returns
+//! tells the caller when to read the jobs again.
 
 use std::time::{Duration, Instant};
 
@@ -46,7 +48,7 @@ pub(super) struct Round {
     /// Whether it may have left changes unsaved that a later round can save.
     pub needs_retry: bool,
     /// Whether the backup works, and so needs to see each change soon.
-    pub is_following: bool,
+    pub wants_frequent_lists: bool,
     pub is_restoring: bool,
     /// The delay before the next list for the job monitor, if it should come early.
     pub retry_after: Option<Duration>,
@@ -153,7 +155,7 @@ impl<'a> Backup<'a> {
         self.is_restore_over.send_replace(!is_restoring && job_count > 0);
         warn(self.context, &problem).await;
         // The heartbeat has expired by now, so the backup should notice soon that it works again.
-        Round { needs_retry, is_restoring, is_following: is_transient, ..Round::default() }
+        Round { needs_retry, is_restoring, wants_frequent_lists: is_transient, ..Round::default() }
     }
 
     /// Shows a failure in the status. Returns whether it is too recent for an Event or an alert.
@@ -187,6 +189,7 @@ impl<'a> Backup<'a> {
         self.has_marked_as_off = false;
         self.is_restore_over.send_replace(true);
         self.report(outcome).await;
+        // Only an empty cluster looks for the backups of vanished clusters, because it may be one of those, renamed.
         let others = if job_count == 0 && !is_restore { &self.synchronizer.other_backups[..] } else { &[] };
         if orphaned_backups::report(self.context, others).await {
             // The user may answer the finding by removing that backup.
@@ -195,7 +198,7 @@ impl<'a> Backup<'a> {
         self.report_losses().await;
         // The job monitor is waiting for the restored jobs.
         let retry_after = is_restore.then_some(self.context.config.timing.retry_delay);
-        Round { is_idle, needs_retry: false, is_following: true, is_restoring: false, retry_after }
+        Round { is_idle, needs_retry: false, wants_frequent_lists: true, is_restoring: false, retry_after }
     }
 
     /// Compares dkron's jobs with the backup Secret. Returns `None` while the cluster has no ID.
@@ -216,12 +219,15 @@ impl<'a> Backup<'a> {
             cluster.predecessor_stopped_by = Some(heartbeat.stopped_by);
             cluster.surroundings.predecessor_seen_at = Some(heartbeat.running_at);
         }
-        self.losses.retain(|loss| loss.missing.is_empty() || !loss.missing.iter().all(|job| jobs.names.contains(job)));
+        let is_repaired =
+            |loss: &Loss| !loss.missing.is_empty() && loss.missing.iter().all(|job| jobs.names.contains(job));
+        self.losses.retain(|loss| !is_repaired(loss));
         let outcome = self.synchronizer.sync(&environment, &cluster, jobs, listed_at, is_last).await;
         self.context.metrics.set_backup_size(self.synchronizer.compressed_bytes);
         outcome.map(Some)
     }
 
+    /// Shows the outcome of a round in the status, publishes its Events, and remembers the losses that it has found.
     async fn report(&mut self, outcome: SyncOutcome) {
         match outcome {
             SyncOutcome::Unchanged => {}
@@ -269,6 +275,7 @@ impl<'a> Backup<'a> {
         }
     }
 
+    /// Shows and warns about the recent losses, and forgets the older ones.
     async fn report_losses(&mut self) {
         self.losses.retain(|loss| loss.found_at.elapsed() < REPEAT_INTERVAL);
         let detail = "the cluster before this one had jobs, but its backup was off or failing";
@@ -290,6 +297,7 @@ impl<'a> Backup<'a> {
         self.context.show(|status| status.backup = backup);
     }
 
+    /// `current` says whether the backup is known to match dkron's jobs.
     fn set_saved(&self, latest: Option<ListSummary>, current: bool) {
         let saved = |list: ListSummary| BackupStatus::Saved { at: list.created_at, jobs: list.job_count, current };
         self.set_status(latest.map_or(BackupStatus::Empty, saved));

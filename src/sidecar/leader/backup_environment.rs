@@ -1,4 +1,7 @@
 //! Gives the [job backup](crate::job_backup::sync) its access to dkron, the Secret, the Lease and the other nodes.
+//!
+//! The backup does all its I/O through the traits [`DkronTransport`], [`Target`] and [`Environment`], so that tests can
+//! replace it. [`PodEnvironment`] is their real implementation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -65,14 +68,16 @@ impl<'a> PodEnvironment<'a> {
             surroundings.set_created_at = pod.set_created_at;
             servers.clone_from(&pod.server_lives);
         }
-        Ok(owner.cluster_id.as_ref().map(|id| ClusterIdentity {
+        let Some(id) = &owner.cluster_id else { return Ok(None) };
+        // A cluster that already ran before it was injected has no ID at first, and later takes its StatefulSet's UID.
+        let id_is_set_uid = owner.set_uid.iter().chain(&owner.former).any(|uid| uid == id);
+        Ok(Some(ClusterIdentity {
             surroundings,
             servers,
             namespace: self.context.config.namespace.clone(),
             name: owner.cluster.to_string(),
             id: id.to_string(),
-            // A cluster that already ran before it was injected has no ID at first, and later takes its StatefulSet's UID.
-            bootstrapped: !owner.set_uid.iter().chain(&owner.former).any(|uid| uid == id),
+            bootstrapped: !id_is_set_uid,
             predecessor_stopped_by: None,
         }))
     }
@@ -100,6 +105,7 @@ impl<'a> PodEnvironment<'a> {
         let mut nodes: BTreeMap<_, _> =
             stays.into_values().map(|stay| (stay.node.clone(), stay.tags.clone())).collect();
         nodes.extend(Dkron(self).members().await.ok()?.into_iter().map(|member| (member.name, member.tags)));
+        // An agent without a known pod gets a stand-in, with just enough to reach its wrapper.
         let to_pod = |(name, tags): (String, Tags)| {
             let ip = tags.rpc_address().map(|address| address.ip()).filter(|_| !tags.is_server())?;
             let wrapper_port = Some(self.context.config.wrapper_port);
@@ -109,6 +115,7 @@ impl<'a> PodEnvironment<'a> {
         Some(nodes.into_iter().filter_map(to_pod).collect())
     }
 
+    /// Sends a request to the API server with a timeout. Any failure counts as transient.
     async fn send<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, JobError> {
         match within(SECRET_REQUEST_TIMEOUT, request).await {
             Ok(response) => Ok(response),

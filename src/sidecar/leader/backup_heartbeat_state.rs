@@ -1,4 +1,8 @@
-//! Remembers the latest heartbeat of the backup during one scheduler's term.
+//! Remembers the latest [heartbeat of the backup](crate::common::k8s::backup_heartbeat), which says when the backup
+//! last had all changes of the jobs.
+//!
+//! Two tasks share it. The backup sets it after each check, and the audit copies it into the scheduler's heartbeat,
+//! which it writes to the Lease anyway. The backup only writes it itself if no such write is recent.
 
 use std::sync::Mutex;
 
@@ -22,13 +26,14 @@ impl BackupHeartbeats {
         lock(&self.0).latest
     }
 
-    /// Returns when a heartbeat was last written.
+    /// Sets the latest heartbeat. Returns when one was last written to the Lease.
     pub fn replace(&self, heartbeat: BackupHeartbeat) -> Option<Timestamp> {
         let mut state = lock(&self.0);
         state.latest = Some(heartbeat);
         state.written_at
     }
 
+    /// Takes note of a write to the Lease. `None` means that it has failed, or had no heartbeat of the backup.
     pub fn record_write(&self, written_at: Option<Timestamp>) {
         lock(&self.0).written_at = written_at;
     }

@@ -1,5 +1,12 @@
-//! Writes the [heartbeats of the backup](crate::common::k8s::backup_heartbeat). The scheduler's heartbeat usually carries
-//! them, so they only cost a write of their own in the first and last seconds of a term, and while there is no leader.
+//! Writes the [heartbeats of the backup](crate::common::k8s::backup_heartbeat) to the scheduler's Lease.
+//!
+//! A heartbeat says that the backup had all changes of the jobs at a certain time, and when that statement expires. A
+//! later restore enables the jobs only if the servers stopped before then. There are three occasions for one:
+//!
+//! - [`renew`] follows each check of the backup. The scheduler's heartbeat usually carries the result, so this only
+//!   costs a write of its own in the first and last seconds of a term.
+//! - [`write_final`] follows a stop that has left the backup as the only copy of the jobs.
+//! - [`renew_without_leader`] covers the time in which the cluster has no leader.
 
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
@@ -67,6 +74,7 @@ pub(super) async fn renew_without_leader(context: &Context, is_leader: &watch::R
     }
 }
 
+/// Renews the stored heartbeat if that is due, it has not lapsed while servers ran, and no server knows a leader.
 async fn extend(context: &Context, cluster: &str) -> kube::Result<()> {
     let (lease, now) = (context.read_lease().await?, Timestamp::now());
     let Some(last) = BackupHeartbeat::from_lease(&lease, cluster) else { return Ok(()) };
@@ -77,20 +85,23 @@ async fn extend(context: &Context, cluster: &str) -> kube::Result<()> {
     // A final heartbeat stays while the servers that it is about are stopping, and during an ordinary start of the next.
     let first_start = servers.iter().filter_map(|server| server.running_since).min();
     let is_start_slow = first_start.is_some_and(|start| start > last.checked_at && start + interval <= now);
-    if is_due && (!last.is_final || is_start_slow) && !ending.has_outlived(last) && lacks_leader(context).await {
+    let may_replace = !last.is_final || is_start_slow;
+    if is_due && may_replace && !ending.has_outlived(last) && lacks_leader(context).await {
         write(context, cluster, new_heartbeat(context, now, 0)).await?;
     }
     Ok(())
 }
 
-/// This server also knows no leader if only its own dkron is down or cut off, so the others are asked.
+/// Whether no server knows a leader, and those that do not answer are too few to elect one. This server also knows no
+/// leader if only its own dkron is down or cut off, so the others are asked.
 async fn lacks_leader(context: &Context) -> bool {
     let Some(pod) = context.snapshots.borrow().clone() else { return false };
     let ask = async |ip: &IpAddr| {
         let response = wrapper_client::request(&context.config, *ip, Method::GET, path::STATE).await.ok()?;
         let state = response.json::<WrapperState>()?;
-        (*state.namespace == *context.config.namespace && pod.cluster.as_deref() == Some(&state.cluster))
-            .then_some(state)
+        let is_same_cluster =
+            *state.namespace == *context.config.namespace && pod.cluster.as_deref() == Some(&state.cluster);
+        is_same_cluster.then_some(state)
     };
     let states: Vec<_> = join_all(pod.server_ips.iter().map(ask)).await.into_iter().flatten().collect();
     let running = pod.server_lives.iter().filter(|server| server.running_since.is_some()).count();

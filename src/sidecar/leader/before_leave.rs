@@ -18,7 +18,7 @@ use crate::sidecar::api_proxy;
 const MAX_REQUEST_BYTES: u64 = 1024;
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 
-/// Runs forever.
+/// Answers the requests on the Unix socket, one at a time, forever.
 pub async fn serve(context: &Context) {
     let socket = context.config.desired_file.with_file_name(path::LAST_BACKUP_SOCKET_NAME);
     let listener = match api_proxy::bind(&socket) {
@@ -34,7 +34,7 @@ pub async fn serve(context: &Context) {
         {
             tracing::warn!(%error, "failed to answer the wrapper's request before a stop");
         }
-        // Jobs can reach the socket too.
+        // Jobs can reach the socket too, so this limits the rate of requests.
         sleep(context.config.timing.retry_delay).await;
     }
 }
@@ -44,6 +44,7 @@ async fn answer(context: &Context, mut connection: UnixStream) -> io::Result<()>
     let mut reader = BufReader::new((&mut connection).take(MAX_REQUEST_BYTES));
     timeout(context.config.timing.local_request_timeout, reader.read_line(&mut line)).await??;
     let request: LeaveRequest = serde_json::from_str(&line)?;
+    // The first byte confirms the request, and the second one lets dkron leave.
     connection.write_all(b".").await?;
 
     let deadline = Instant::now() + request.max_wait.min(MAX_WAIT);

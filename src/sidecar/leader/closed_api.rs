@@ -1,4 +1,6 @@
 //! Finds out whether dkron's API is closed to the network. The sidecar then [hides the names of jobs](crate::sidecar::http_server).
+//!
+//! The API counts as closed if it needs a login, or listens only on the loopback interface.
 
 use std::future::pending;
 
@@ -10,6 +12,7 @@ use crate::common::protocol::diagnosis::Diagnosis;
 
 /// Runs forever. dkron's address and login cannot change during a term.
 pub async fn detect(context: &Context) {
+    // The names stay hidden until the wrapper has answered.
     context.show(|status| status.is_api_closed = true);
     let diagnosis = loop {
         match context.ask_wrapper::<Diagnosis>(path::DIAGNOSIS).await {

@@ -1,4 +1,8 @@
-//! The clients of the loops that run on the leader, and the status and the Events that those loops publish.
+//! The [`Context`] that all tasks of the leader's sidecar share.
+//!
+//! Its methods ask dkron, the wrappers and the API server, read the latest [`Snapshot`] of this pod, and publish the
+//! status and Events. It also holds the few values through which the backup and the handling of a stop signal each
+//! other.
 
 use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
@@ -67,6 +71,7 @@ pub struct Context {
     servers: tokio::sync::Mutex<KnownServers>,
 }
 
+/// A finished round of the backup, for a stop that waits until the jobs are saved.
 #[derive(Clone, Copy)]
 pub(super) struct BackupRound {
     pub began_at: Instant,
@@ -245,7 +250,10 @@ impl Context {
             return;
         }
         let is_published = self.warn(action, reason, note).await;
-        for key in keys.iter().filter(|_| is_published) {
+        if !is_published {
+            return;
+        }
+        for key in keys {
             lock(&self.limiter).record_published(key.clone(), Instant::now());
         }
     }

@@ -1,5 +1,9 @@
 //! Reads dkron's job list once for the backup, the unblocking and the audit. With 10,000 jobs, a read costs dkron a
-//! quarter of a second of CPU time. The backup reads more often than the other two.
+//! quarter of a second of CPU time.
+//!
+//! [`JobReader::run`] repeats a round that reads the list and hands it to the [`Backup`]. The unblocking and the audit,
+//! together called the *monitor*, need a list less often. When one is due for them, the round also parses the jobs, and
+//! publishes them in [`LatestJobs`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -63,14 +68,59 @@ impl LatestJobs {
     }
 }
 
+/// Collects the jobs of one read as they arrive, in the two forms that the monitor and the backup need. A list that is
+/// too large for the backup is still monitored, and one in an unknown format is still backed up.
+struct Listing {
+    jobs: Vec<Job>,
+    /// The number of jobs that have arrived, including those that are not in `jobs`.
+    count: usize,
+    /// `Ok(None)` if the backup does not need this list.
+    backup: Result<Option<JobListBuilder>, JobError>,
+    /// Why a job could not be parsed. The monitor then gets no list.
+    format_error: Option<DkronError>,
+    /// Why a job is not monitored, although the others are.
+    left_out: Option<DkronError>,
+}
+
+impl Listing {
+    fn new(expected_count: usize, for_backup: bool) -> Self {
+        let jobs = Vec::with_capacity(expected_count);
+        let backup = Ok(for_backup.then(|| JobListBuilder::new(list::MAX_JSON_BYTES)));
+        Self { jobs, count: 0, backup, format_error: None, left_out: None }
+    }
+
+    /// Fails only if there are too many jobs, which ends the read.
+    fn add(&mut self, json: &RawValue) -> Result<(), DkronError> {
+        if let Ok(Some(builder)) = &mut self.backup
+            && let Err(error) = builder.add(json)
+        {
+            self.backup = Err(error);
+        }
+        if self.count == MAX_JOBS {
+            return Err(DkronError::Failed(format!("dkron has more than {MAX_JOBS} jobs")));
+        }
+        self.count += 1;
+        match parse_listed_job(json) {
+            Ok(job) if job.name.len() > MAX_NAME_BYTES => {
+                let detail = format!("has a name of over {MAX_NAME_BYTES} bytes, and is not monitored");
+                self.left_out = Some(DkronError::Failed(format!("the job {} {detail}", list_names([&*job.name]))));
+            }
+            Ok(job) => self.jobs.push(job),
+            Err(error) => self.format_error = Some(error),
+        }
+        Ok(())
+    }
+}
+
 pub(super) struct JobReader<'a> {
     context: &'a Context,
     latest: &'a LatestJobs,
     marked: MarkedJobs,
     /// When the unblocking and the audit need their next list.
-    monitor_at: Instant,
+    monitor_due_at: Instant,
     /// When the last read for them began.
-    monitored_at: Timestamp,
+    monitor_read_at: Timestamp,
+    /// The latest comparison of the jobs with the nodes, for the status.
     survey: Option<Survey>,
     /// The time zones that have been read from dkron's container.
     zones: BTreeMap<Box<str>, Option<TimeZone>>,
@@ -82,8 +132,8 @@ impl<'a> JobReader<'a> {
             context,
             latest,
             marked: MarkedJobs::default(),
-            monitor_at: Instant::now(),
-            monitored_at: Timestamp::now(),
+            monitor_due_at: Instant::now(),
+            monitor_read_at: Timestamp::now(),
             survey: None,
             zones: BTreeMap::new(),
         }
@@ -94,6 +144,7 @@ impl<'a> JobReader<'a> {
     /// No list is read until `backup` is done with the previous one. It would take a list from the middle of a restore
     /// for the current jobs.
     pub async fn run(mut self, mut backup: Backup<'_>, mut is_leader: watch::Receiver<bool>) {
+        // Whether the round is one that `last_backup` has asked for, because dkron is about to stop.
         let mut is_last = false;
         while is_leader.wait_for(|is_leader| *is_leader).await.is_ok() {
             // Stop at the first sign of lost leadership. dkron would forward the rest of a restore to the next leader,
@@ -105,57 +156,66 @@ impl<'a> JobReader<'a> {
             is_last = tokio::select! {
                 () = self.pause(delay) => false,
                 () = self.context.last_backup.notified() => true,
-                () = self.context.wait_for_changed_jobs(self.monitored_at) => {
-                    self.monitor_at = Instant::now();
+                () = self.context.wait_for_changed_jobs(self.monitor_read_at) => {
+                    self.monitor_due_at = Instant::now();
                     false
                 }
             };
         }
     }
 
-    /// A terminating leader reads more often. The executions and the logs may be lost together with its pod, and each
-    /// run that has not been audited by then would be unknown.
+    /// Waits for `delay`, or for less if the pod is terminating. A terminating leader reads more often, because the
+    /// executions and the logs may be lost together with its pod, and each run that has not been audited by then would
+    /// be unknown.
     async fn pause(&self, delay: Duration) {
         let timing = self.context.config.timing;
-        let optional = timing.job_poll_interval.min(delay).saturating_sub(timing.retry_delay);
-        sleep(delay.saturating_sub(optional)).await;
-        let _ = timeout(optional, self.context.wait_until_terminating()).await;
+        let skippable = timing.job_poll_interval.min(delay).saturating_sub(timing.retry_delay);
+        sleep(delay.saturating_sub(skippable)).await;
+        let _ = timeout(skippable, self.context.wait_until_terminating()).await;
     }
 
-    /// Returns the delay before the next round.
+    /// Reads the jobs for whoever needs them now, and runs the backup. Returns the delay before the next round.
     async fn run_round(&mut self, backup: &mut Backup<'_>, is_last: bool) -> Duration {
         let (timing, began_at) = (self.context.config.timing, Instant::now());
         let Some(snapshot) = self.context.snapshots.borrow().clone() else {
             let error = "the sidecar cannot read its pod and its StatefulSet; run dkron-ha check";
             self.latest.error.send_replace(Some(DkronError::Failed(error.into())));
-            self.monitored_at = Timestamp::now();
+            self.monitor_read_at = Timestamp::now();
             backup.show_failure(JobError::transient(error));
             return timing.retry_delay;
         };
-        let is_monitored = !is_last && (began_at >= self.monitor_at || snapshot.is_terminating);
+        let is_for_monitor = !is_last && (began_at >= self.monitor_due_at || snapshot.is_terminating);
         let listed_at = Timestamp::now();
-        if is_monitored {
-            self.monitored_at = listed_at;
+        if is_for_monitor {
+            self.monitor_read_at = listed_at;
         }
-        let jobs = match (is_monitored, snapshot.backup_enabled) {
-            (true, for_backup) => self.read(for_backup).await,
-            (false, true) => restore::read_jobs(&self.context.config.dkron, list::MAX_JSON_BYTES).await.map(Some),
-            (false, false) => Ok(None),
+        let jobs = if is_for_monitor {
+            self.read(snapshot.backup_enabled).await
+        } else if snapshot.backup_enabled {
+            restore::read_jobs(&self.context.config.dkron, list::MAX_JSON_BYTES).await.map(Some)
+        } else {
+            Ok(None)
         };
         let count = self.latest.count();
         let round = backup.run_round(&snapshot, jobs, listed_at, count, is_last).await;
         let finished = BackupRound { began_at, is_last, is_idle: round.is_idle, needs_retry: round.needs_retry };
-        self.context.backup_round.send_replace(Some(finished).filter(|_| !round.is_restoring));
+        self.context.backup_round.send_replace(if round.is_restoring { None } else { Some(finished) });
         let mut retry_after = round.retry_after;
-        if is_monitored {
+        if is_for_monitor {
             let is_early = self.marked.follow_up(self.context).await;
             retry_after = retry_after.or(is_early.then(|| timing.backup_interval(count)));
-            self.monitor_at = Instant::now() + timing.job_list_interval(count);
+            self.monitor_due_at = Instant::now() + timing.job_list_interval(count);
         }
         let now = Instant::now();
-        self.monitor_at = retry_after.map_or(self.monitor_at, |delay| self.monitor_at.min(now + delay));
-        let until_monitored = self.monitor_at.saturating_duration_since(now);
-        if round.is_following { until_monitored.min(timing.backup_interval(count)) } else { until_monitored }
+        if let Some(delay) = retry_after {
+            self.monitor_due_at = self.monitor_due_at.min(now + delay);
+        }
+        let until_monitor_due = self.monitor_due_at.saturating_duration_since(now);
+        if round.wants_frequent_lists {
+            until_monitor_due.min(timing.backup_interval(count))
+        } else {
+            until_monitor_due
+        }
     }
 
     /// Reads and publishes the jobs. Returns them in the format of the backup if `for_backup` is set.
@@ -163,33 +223,12 @@ impl<'a> JobReader<'a> {
         let context = self.context;
         self.latest.list.send_replace(None);
         let read_at = Timestamp::now();
-        // A list that is too large for the backup is still monitored, and one in an unknown format is still backed up.
-        let mut jobs = Vec::with_capacity(self.latest.count());
-        let (mut count, mut format_error, mut left_out) = (0, None, None);
-        let mut backup = Ok(for_backup.then(|| JobListBuilder::new(list::MAX_JSON_BYTES)));
+        let mut listing = Listing::new(self.latest.count(), for_backup);
         let dkron = context.dkron();
         let nodes = dkron.nodes().await.ok();
-        let read = dkron.for_each_job(|json| {
-            if let Ok(Some(builder)) = &mut backup
-                && let Err(error) = builder.add(json)
-            {
-                backup = Err(error);
-            }
-            if count == MAX_JOBS {
-                return Err(DkronError::Failed(format!("dkron has more than {MAX_JOBS} jobs")));
-            }
-            count += 1;
-            match parse_listed_job(json) {
-                Ok(job) if job.name.len() > MAX_NAME_BYTES => {
-                    let detail = format!("has a name of over {MAX_NAME_BYTES} bytes, and is not monitored");
-                    left_out = Some(DkronError::Failed(format!("the job {} {detail}", list_names([&*job.name]))));
-                }
-                Ok(job) => jobs.push(job),
-                Err(error) => format_error = Some(error),
-            }
-            Ok(())
-        });
-        match read.await {
+        let result = dkron.for_each_job(|json| listing.add(json)).await;
+        let Listing { jobs, count, mut backup, format_error, mut left_out } = listing;
+        match result {
             Ok(()) => {}
             Err(error @ DkronError::JobTooLarge) => {
                 backup = backup.and(Err(JobError::new(diagnostics::BACKUP_TOO_LARGE, error.to_string())));
@@ -209,6 +248,7 @@ impl<'a> JobReader<'a> {
         backup?.map(JobListBuilder::finish).transpose()
     }
 
+    /// Passes the jobs to the monitor, and shows them in the status and the metrics.
     async fn publish(
         &mut self,
         mut jobs: Vec<Job>,
@@ -232,7 +272,8 @@ impl<'a> JobReader<'a> {
     /// Asks the wrapper for the zones that are new among the jobs.
     async fn read_zones(&mut self, jobs: &[Job]) -> Result<(), WrapperError> {
         let names = jobs.iter().map(|job| Zoned::new(&job.schedule, &job.timezone).zone);
-        for name in names.chain(jobs.first().map(|_| zones::LOCAL)) {
+        let local_zone = if jobs.is_empty() { None } else { Some(zones::LOCAL) };
+        for name in names.chain(local_zone) {
             if !self.zones.contains_key(name) {
                 self.zones.insert(name.into(), self.context.read_zone(name).await?);
             }

@@ -1,7 +1,9 @@
-//! Saves the jobs when the wrapper is about to stop the leader's dkron. Without volumes, their only other copy ends with
-//! that process.
+//! Saves the jobs when the wrapper is about to stop the leader's dkron. Without volumes, their only other copy ends
+//! with that process.
 //!
-//! dkron then stops its scheduler, but accepts changes until its runs have ended, so the backup goes on following it.
+//! Before the stop, [`save`] asks the [reader of the job list](super::job_list) for extra rounds of the backup. dkron
+//! then stops its scheduler, which ends that reader, but accepts changes until its runs have ended.
+//! [`follow_leaving_leader`] backs those up.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -29,7 +31,10 @@ pub async fn save(context: &Context, deadline: Option<tokio::time::Instant>) {
     let timing = context.config.timing;
     let attempt = async || timeout(timing.last_backup_timeout, run_rounds(context)).await == Ok(true);
     let is_done = attempt().await;
-    let Some(deadline) = deadline.filter(|_| !is_done) else { return };
+    if is_done {
+        return;
+    }
+    let Some(deadline) = deadline else { return };
     tracing::warn!("delaying the stop, because the backup may lack changes of the jobs, and the server has no volume");
     let retry = async {
         // Without leadership, the jobs can be neither changed nor saved.
@@ -40,7 +45,7 @@ pub async fn save(context: &Context, deadline: Option<tokio::time::Instant>) {
     let _ = timeout_at(deadline, retry).await;
 }
 
-/// Returns false if a later attempt may save more.
+/// Asks for rounds of the backup until one finds nothing to save. Returns false if a later attempt may save more.
 async fn run_rounds(context: &Context) -> bool {
     let mut rounds = context.backup_round.subscribe();
     let mut needs_retry = true;

@@ -3,6 +3,8 @@
 //! Each such job has a [`Mark`] that says why. A *held* job waits for a person, an *unfinished* one for the command that
 //! disabled it, and a *waiting* one for the end of an earlier run. The marks are in dkron, so this works under any leader,
 //! and whether or not the backup is on.
+//!
+//! The reader of the job list passes each list to [`MarkedJobs::record`], and then calls [`MarkedJobs::follow_up`].
 
 use std::time::{Duration, Instant};
 
@@ -27,12 +29,14 @@ const COMMAND_TIME: Duration = Duration::from_secs(180);
 /// That ends at this number of lists without a paused job.
 const EARLY_LISTS_AFTER_PAUSE: u8 = 2;
 
-/// One of the jobs that a command has disabled. Following a single one is enough to see that some stay so.
+/// One of the jobs that a command has disabled, and since when it has been seen so. Following a single one is enough to
+/// notice that the command has died.
 struct Witness {
     job: Box<str>,
     since: Instant,
 }
 
+/// What the latest job list has shown about marks and pauses.
 #[derive(Default)]
 pub(super) struct MarkedJobs {
     held: Names,
@@ -51,6 +55,7 @@ fn is_removed_by_sidecar(mark: Mark) -> bool {
 }
 
 impl MarkedJobs {
+    /// Takes note of the marks and pauses in a new job list.
     pub fn record(&mut self, jobs: &[Job]) {
         self.held = jobs.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_held)).map(|job| &*job.name).collect();
         let is_unfinished = |job: &&Job| job.disabled && Mark::of(job).is_some_and(Mark::is_from_command);
@@ -91,7 +96,8 @@ impl MarkedJobs {
         self.has_marks_to_remove || self.early_lists > 0
     }
 
-    /// Returns the problem of the jobs that go on waiting.
+    /// Removes the pauses that a user has overridden, and enables the jobs whose earlier run has ended. Returns the
+    /// problem of the jobs that go on waiting.
     async fn enable_waiting(context: &Context) -> Result<Option<JobError>, JobError> {
         let dkron = &PodEnvironment::new(context);
         let writer = Writer { dkron, distance: Distance::Local, progress: &Progress::default() };

@@ -1,5 +1,9 @@
 //! The tasks that only do their work while this pod's server is the leader.
 //!
+//! A *term* is the time for which this server's scheduler runs without interruption. It is not a Raft term. In each
+//! one, the *backup* saves the jobs in a Secret, the *unblocking* closes the executions whose result was lost, and the
+//! *audit* finds the runs that were missed.
+//!
 //! | module | purpose |
 //! | --- | --- |
 //! | `job_monitor` | follows the scheduler, and for each of its terms starts the backup, the unblocking and the audit |
@@ -7,6 +11,7 @@
 //! | `backup` | backs up and restores the jobs |
 //! | `backup_environment` | the backup's access to dkron, the Secret, the Lease and the other nodes |
 //! | `backup_heartbeats` | records that the backup is being kept up |
+//! | `backup_heartbeat_state` | remembers the latest such record |
 //! | `before_leave` | answers the wrapper before dkron leaves, with the next two |
 //! | `unscheduled_runs` | waits for the runs that dkron would abandon |
 //! | `last_backup` | saves the jobs before dkron stops |

@@ -1,5 +1,7 @@
-//! Waits for the runs that were started by hand or by catch-up. When dkron leaves, it waits for those of its scheduler,
-//! and loses the results of all others. It cannot stop its scheduler without leaving, so that goes on meanwhile.
+//! Delays a stop of the leader until the runs that were started by hand or by catch-up have ended.
+//!
+//! When dkron leaves, it waits for the runs that its scheduler has started, and loses the results of all others. It
+//! cannot stop its scheduler without leaving, so the scheduler keeps starting jobs during this wait.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -37,7 +39,8 @@ pub async fn wait_for_end(context: &Context) {
     }
 }
 
-/// Once the runs of `groups` have ended, replaces them with those that have begun meanwhile.
+/// Returns whether a run has to be waited for. `groups` holds the [`Execution::group`] of each run that is being waited
+/// for. Once those have all ended, they are replaced with the runs that have begun meanwhile.
 async fn has_runs(context: &Context, groups: &mut BTreeSet<i64>) -> Result<bool, DkronError> {
     let dispatched = context.dkron().dispatched_executions().await?;
     if dispatched.iter().any(|run| groups.contains(&run.group)) {
@@ -52,6 +55,7 @@ async fn has_runs(context: &Context, groups: &mut BTreeSet<i64>) -> Result<bool,
     Ok(!groups.is_empty())
 }
 
+/// Returns those of the `dispatched` executions that the scheduler has not started.
 async fn find(context: &Context, dispatched: &[Execution]) -> Result<Vec<Execution>, DkronError> {
     let names: BTreeSet<_> = dispatched.iter().map(|run| &*run.job_name).collect();
     let mut unscheduled = Vec::new();

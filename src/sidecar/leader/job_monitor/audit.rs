@@ -1,8 +1,12 @@
-//! Runs the steps of the [auditor](crate::job_runs::audit_loop) while the scheduler is running, announces their findings,
-//! and writes the scheduler's heartbeat.
+//! Runs the [auditor](crate::job_runs::audit_loop), which finds missed runs and starts catch-ups, while the scheduler
+//! is running. Announces its findings, and writes the scheduler's heartbeat.
 //!
-//! [`Steps`] and [`Heartbeats`] run side by side. The steps pass on how far the runs are checked, which the heartbeat
-//! carries. The heartbeats pass back their last error, which the steps report.
+//! The *heartbeat* is an annotation of a Lease that says when the scheduler was last seen running. From it, the next
+//! leader learns when the *gap* without a scheduler began.
+//!
+//! [`AuditLoop::run`] runs two loops side by side. [`Steps`] calls the auditor again and again, and passes on how far
+//! the runs are checked. [`Heartbeats`] writes that with each heartbeat, and passes back its last error, which the
+//! steps report.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -40,14 +44,17 @@ pub struct AuditLoop<'a> {
     context: &'a Context,
     /// Set once the gap before this scheduler has been recorded. A heartbeat would otherwise hide that gap.
     heartbeats: Option<Heartbeats<'a>>,
-    opened: Option<Opened>,
+    open_audit: Option<OpenAudit>,
 }
 
-struct Opened {
+/// An auditor that has read the stored report.
+struct OpenAudit {
     auditor: Auditor,
+    /// How long after its due time a run can still start, because dkron keeps trying to reach its node.
     dispatch_limit: SignedDuration,
 }
 
+/// The loop that writes the scheduler's heartbeat.
 struct Heartbeats<'a> {
     context: &'a Context,
     records: Records<'a>,
@@ -59,7 +66,7 @@ struct Heartbeats<'a> {
 
 impl<'a> AuditLoop<'a> {
     pub fn new(context: &'a Context) -> Self {
-        Self { context, heartbeats: None, opened: None }
+        Self { context, heartbeats: None, open_audit: None }
     }
 
     /// Audits the runs, and writes heartbeats, forever.
@@ -84,7 +91,7 @@ impl<'a> AuditLoop<'a> {
             let heartbeats = Heartbeats { context, records, interval, started_by, sighting, progress };
             self.heartbeats.insert(heartbeats).run(&heartbeat_error_tx).await;
         };
-        tokio::join!(steps.run(&mut self.opened, &progress_tx), heartbeats);
+        tokio::join!(steps.run(&mut self.open_audit, &progress_tx), heartbeats);
     }
 
     /// Writes a last heartbeat. If the scheduler is known to have stopped, that makes the start of the next gap precise. Then
@@ -92,7 +99,7 @@ impl<'a> AuditLoop<'a> {
     pub async fn record_stop(self, has_stopped: bool) {
         let Some(heartbeats) = &self.heartbeats else { return };
         heartbeats.write(Heartbeat { stopped_by: Timestamp::now(), has_stopped, ..heartbeats.latest() }).await;
-        if let Some(Opened { auditor, dispatch_limit }) = self.opened {
+        if let Some(OpenAudit { auditor, dispatch_limit }) = self.open_audit {
             // After this time, the next leader opens the report.
             let limit = self.context.config.timing.audit_interval;
             let result = timeout(limit, auditor.hand_over(&heartbeats.records, dispatch_limit)).await;
@@ -134,6 +141,7 @@ impl Heartbeats<'_> {
     }
 }
 
+/// The loop that runs the auditor's steps, and reports their results.
 struct Steps<'a> {
     context: &'a Context,
     term: &'a Term,
@@ -145,12 +153,12 @@ struct Steps<'a> {
     heartbeat_error: watch::Receiver<Option<AuditError>>,
 }
 
-impl Steps<'_> {
+impl<'c> Steps<'c> {
     /// Sends the audit's part of the heartbeat to `progress`, beginning when heartbeats may be written.
-    async fn run(&mut self, opened: &mut Option<Opened>, progress: &watch::Sender<Progress>) {
+    async fn run(&mut self, open_audit: &mut Option<OpenAudit>, progress: &watch::Sender<Progress>) {
         loop {
-            let Err(error) = self.audit(opened, progress).await;
-            *opened = None;
+            let Err(error) = self.audit(open_audit, progress).await;
+            *open_audit = None;
             self.record_result(Some(&error));
             sleep(self.context.config.timing.audit_interval).await;
         }
@@ -159,23 +167,13 @@ impl Steps<'_> {
     /// Opens the stored report, and runs steps until someone else changes it.
     async fn audit(
         &mut self,
-        opened: &mut Option<Opened>,
+        open_audit: &mut Option<OpenAudit>,
         progress: &watch::Sender<Progress>,
     ) -> Result<Infallible, AuditError> {
         let timing = self.context.config.timing;
-        let mut start = self.term.start;
-        let records = Records::find(self.context).await?;
-        let diagnosis = self.context.ask_wrapper::<Diagnosis>(path::DIAGNOSIS).await;
-        let diagnosis = diagnosis.map_err(|error| AuditError::Unavailable(error.to_string()))?.unwrap_or_default();
-        let dispatch_limit = dispatch_limit(&diagnosis.settings.dispatch_retries);
-        let heartbeat = records.read_heartbeat().await?;
-        if heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.is_from_other_cluster(records.cluster_id.as_deref())) {
-            // A new cluster has no jobs until the backup is restored, so its gap lasts until then.
-            let _ = self.term.is_restore_over.subscribe().wait_for(|is_over| *is_over).await;
-            start = SchedulerStart { started_by: Timestamp::now(), is_history_lost: true, ..start };
-        }
-        let auditor = Auditor::open(&records, start, heartbeat.as_ref()).await?;
-        let auditor = &mut opened.insert(Opened { auditor, dispatch_limit }).auditor;
+        let (records, start, opened) = self.open().await?;
+        let dispatch_limit = opened.dispatch_limit;
+        let auditor = &mut open_audit.insert(opened).auditor;
         let mut pause = timing.retry_delay;
         loop {
             let jobs = self.term.jobs.newer_than(start.started_by);
@@ -200,12 +198,31 @@ impl Steps<'_> {
                 self.announce(auditor, &status).await;
             }
             let has_progressed = auditor.open_answers() != unanswered_jobs && result.is_ok();
-            pause = if has_progressed { MIN_PAUSE } else { 2 * pause }.min(timing.retry_delay);
+            let next_pause = if has_progressed { MIN_PAUSE } else { 2 * pause };
+            pause = next_pause.min(timing.retry_delay);
             tokio::select! {
                 () = self.wait_for_next_step(auditor, pause, read_at) => {}
                 () = self.context.wait_for_other_requests(&requests) => {}
             }
         }
+    }
+
+    /// Reads dkron's settings, the previous heartbeat and the stored report. Also returns when the scheduler counts as
+    /// started, which in a new cluster is only after the restore.
+    async fn open(&self) -> Result<(Records<'c>, SchedulerStart, OpenAudit), AuditError> {
+        let mut start = self.term.start;
+        let records = Records::find(self.context).await?;
+        let diagnosis = self.context.ask_wrapper::<Diagnosis>(path::DIAGNOSIS).await;
+        let diagnosis = diagnosis.map_err(|error| AuditError::Unavailable(error.to_string()))?.unwrap_or_default();
+        let dispatch_limit = dispatch_limit(&diagnosis.settings.dispatch_retries);
+        let heartbeat = records.read_heartbeat().await?;
+        if heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.is_from_other_cluster(records.cluster_id.as_deref())) {
+            // A new cluster has no jobs until the backup is restored, so its gap lasts until then.
+            let _ = self.term.is_restore_over.subscribe().wait_for(|is_over| *is_over).await;
+            start = SchedulerStart { started_by: Timestamp::now(), is_history_lost: true, ..start };
+        }
+        let auditor = Auditor::open(&records, start, heartbeat.as_ref()).await?;
+        Ok((records, start, OpenAudit { auditor, dispatch_limit }))
     }
 
     /// Waits for `pause`. Unless jobs are being started, it then waits for a list that is newer than `read_at`, or for the
@@ -236,6 +253,8 @@ impl Steps<'_> {
         }
     }
 
+    /// Counts the failures of steps and heartbeats. Shows an error once it is a refusal or has lasted, and logs it
+    /// once.
     fn record_result(&mut self, error: Option<&AuditError>) {
         let error = error.cloned().or_else(|| self.heartbeat_error.borrow().clone());
         self.failures = if error.is_some() { self.failures.saturating_add(1) } else { 0 };

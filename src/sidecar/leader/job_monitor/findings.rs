@@ -1,5 +1,7 @@
 //! Derives the cluster's [findings](crate::health) while this server is the leader, and publishes them as metrics and
 //! Events.
+//!
+//! A *finding* is a problem that `dkron-ha status` would show, such as a job that no node can run.
 
 use k8s_openapi::jiff::Timestamp;
 use tokio::time::sleep;
@@ -22,17 +24,21 @@ pub async fn run(context: &Context) {
         for finding in &findings {
             let Some(reason) = event_reason(finding, &cluster) else { continue };
             let note = JobError::new(finding.code, format!("{}; {}", finding.problem, finding.fix)).to_string();
-            // The text about a long run has its age, which is different each time.
-            let key = if finding.code == diagnostics::RUN_TOO_LONG {
-                let runs = context.shown().long_runs;
-                let run = runs.iter().find(|run| finding.subjects.first.contains(&run.job));
-                format!("{reason} {} {:?}", finding.subjects, run.map(|run| run.started_at))
-            } else {
-                finding.problem.clone()
-            };
+            let key = repetition_key(context, finding, reason);
             context.warn_once(&[key], MONITORING, reason, &note).await;
         }
     }
+}
+
+/// Returns the text by which a repeated finding is recognized, so that it gets no further Event for a while.
+fn repetition_key(context: &Context, finding: &Finding, reason: &str) -> String {
+    if finding.code != diagnostics::RUN_TOO_LONG {
+        return finding.problem.clone();
+    }
+    // The text about a long run has its age, which is different each time.
+    let runs = context.shown().long_runs;
+    let run = runs.iter().find(|run| finding.subjects.first.contains(&run.job));
+    format!("{reason} {} {:?}", finding.subjects, run.map(|run| run.started_at))
 }
 
 /// Returns `None` for a finding that has an Event from elsewhere, or needs none.
@@ -55,6 +61,7 @@ fn event_reason(finding: &Finding, cluster: &Cluster) -> Option<&'static str> {
     }
 }
 
+/// Gathers the state of the cluster. Returns `None` while its name is unknown.
 async fn observe(context: &Context) -> Option<Cluster> {
     let pods = context.pods.list(&context.config.namespace).unwrap_or_default();
     let name = match pods.iter().find(|pod| pod.name == context.config.pod) {

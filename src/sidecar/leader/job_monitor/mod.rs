@@ -2,6 +2,11 @@
 //! runs that were missed, and starts those whose job asks for catch-up. It also runs the [job backup](super::backup),
 //! which needs a running scheduler too.
 //!
+//! A *term* lasts from the start of this server's scheduler to its stop. [`run_term`] runs all these loops side by
+//! side, and cancels them when the term ends. Each check that finds the scheduler running is a *sighting*. The time
+//! between one leader's last sighting and the start of the next scheduler is a *gap*, in which runs may have been
+//! missed.
+//!
 //! | module | purpose | I/O |
 //! | --- | --- | --- |
 //! | `term` | what the loops of one scheduler's term pass to each other | no |
@@ -53,9 +58,12 @@ pub async fn run(context: &Context, mut is_leader: watch::Receiver<bool>) {
     }
 }
 
+/// Runs one term, and then records its end: for the audit when the scheduler stopped, and for the backup the last
+/// changes of the jobs.
 async fn monitor(context: &Context, is_leader: &mut watch::Receiver<bool>) {
     let (mut audit, mut synchronizer) = (AuditLoop::new(context), Synchronizer::default());
-    // Stopping at any point is safe. The stored mark only moves on once the runs before it have been reported.
+    // Stopping at any point is safe. The stored time up to which runs are audited only moves on once the runs before it
+    // have been reported.
     let has_seen_stop = tokio::select! {
         has_seen_stop = run_term(context, &mut audit, &mut synchronizer, is_leader.clone()) => has_seen_stop,
         () = findings::run(context) => false,
@@ -72,7 +80,11 @@ async fn monitor(context: &Context, is_leader: &mut watch::Receiver<bool>) {
             backup_heartbeats::write_final(context).await;
         }
     };
-    tokio::join!(async { audit.record_stop(has_seen_stop || has_scheduler_stopped(context).await).await }, follow_jobs);
+    let record_stop = async {
+        let has_stopped = has_seen_stop || has_scheduler_stopped(context).await;
+        audit.record_stop(has_stopped).await;
+    };
+    tokio::join!(record_stop, follow_jobs);
     context.backup_heartbeats.clear();
     context.stop_loses_jobs.store(false, Ordering::Relaxed);
 }
@@ -91,9 +103,13 @@ async fn has_scheduler_stopped(context: &Context) -> bool {
 /// Returns once dkron has not been the leader for several polls. A single poll can fail because dkron is busy.
 async fn wait_for_lost_leadership(context: &Context, is_leader: &mut watch::Receiver<bool>) {
     let limit = context.config.timing.leader_poll_interval * TOLERATED_LEADER_POLLS;
-    while is_leader.wait_for(|is_leader| !*is_leader).await.is_ok()
-        && timeout(limit, is_leader.wait_for(|is_leader| *is_leader)).await.is_ok_and(|result| result.is_ok())
-    {}
+    while is_leader.wait_for(|is_leader| !*is_leader).await.is_ok() {
+        let leads_again =
+            timeout(limit, is_leader.wait_for(|is_leader| *is_leader)).await.is_ok_and(|result| result.is_ok());
+        if !leads_again {
+            return;
+        }
+    }
 }
 
 /// Waits for dkron's scheduler to start, and backs up and monitors the jobs until it stops. Returns whether it
@@ -118,7 +134,8 @@ async fn run_term(
     }
 }
 
-/// A new leader's job list is incomplete until this returns.
+/// Waits until the scheduler runs, and returns what is known about its start. Before that, a new leader's job list is
+/// incomplete.
 async fn wait_for_scheduler(context: &Context) -> SchedulerStart {
     let timing = context.config.timing;
     let mut idle_at = None;
@@ -179,6 +196,7 @@ async fn follow_scheduler(context: &Context, term: &Term, mut is_leader: watch::
 /// Runs are due at whole seconds, so the checks come just before those. A stop that is only seen after a due time leaves
 /// that run unknown, because the pod takes its log with it.
 fn until_next_check(now: Timestamp, interval: Duration) -> Duration {
+    // The checks come a tenth of the interval before each of its multiples: at 0.45 s and 0.95 s, for 500 ms.
     let phase = (now.as_duration().unsigned_abs() + interval / 10).as_nanos() % interval.as_nanos().max(1);
     interval.saturating_sub(Duration::from_nanos(phase.try_into().unwrap_or(0)))
 }

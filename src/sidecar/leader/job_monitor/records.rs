@@ -35,6 +35,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A request to run a job is kept open for at least this long, so that it reaches dkron even if the audit ends.
 const MIN_RUN_REQUEST_TIME: Duration = Duration::from_secs(2);
 
+/// The real [`Environment`] of the auditor, for this pod's cluster.
 pub struct Records<'a> {
     context: &'a Context,
     /// A round can read the executions of hundreds of jobs, so the requests share their connections.
@@ -124,16 +125,20 @@ impl Environment for Records<'_> {
         }
     }
 
+    /// Sends the request in a task of its own, because dkron only answers once the run has ended. If the outcome is
+    /// unknown, the channel is closed without an answer.
     fn request_run(&self, job: &str, head_start: Duration) -> oneshot::Receiver<RunAnswer> {
         let (mut answer, receiver) = oneshot::channel();
         let (api, job, turn) = (self.context.config.dkron.clone(), job.to_owned(), Arc::clone(&self.turn));
         tokio::spawn(async move {
             let (turn, dkron) = (turn.lock().await, Dkron(&api));
             let mut run = pin!(dkron.run_job(&job));
-            let early = if head_start.is_zero() { None } else { timeout(head_start, &mut run).await.ok() };
+            // The next request gets its turn when this one is answered, or when its head start is over.
+            let early_result = if head_start.is_zero() { None } else { timeout(head_start, &mut run).await.ok() };
             drop(turn);
             let result = tokio::select! {
-                result = async { if let Some(result) = early { result } else { run.await } } => result,
+                result = async { if let Some(result) = early_result { result } else { run.await } } => result,
+                // Nobody waits for the answer any more, and the request has had time to reach dkron.
                 _ = async { tokio::join!(answer.closed(), sleep(MIN_RUN_REQUEST_TIME)) } => return,
             };
             let _ = match result {

@@ -1,4 +1,5 @@
-//! What the loops of one scheduler's term pass to each other. Each value is written by one loop.
+//! What the loops of one term pass to each other. A *term* lasts from the start of this server's scheduler to its stop.
+//! Each value is written by one loop.
 
 use std::time::Duration;
 

@@ -1,7 +1,11 @@
 //! Asks the wrappers of the nodes with an untested release of dkron for a [trial run](TrialRun).
 //!
-//! A wrapper keeps the result, and the proofs read it from there. This loop only has the trials made before a proof needs
-//! them, and publishes the nodes on which they have failed.
+//! The proofs that a run has ended, or has never started, rely on the socket that dkron opens for a run and on the line
+//! that it logs. A new release might change either. In a *trial run*, a wrapper sends its own dkron a job, and watches
+//! for both signs.
+//!
+//! A wrapper keeps the result, and the proofs read it from there. This loop only has the trials made before a proof
+//! needs them, and publishes the nodes on which they have failed.
 
 use futures_util::{StreamExt as _, stream};
 use hyper::Method;

@@ -1,4 +1,15 @@
-//! Makes the requests for [`crate::job_runs::unblock`], and publishes what that finds.
+//! Unblocks the jobs whose last result was lost. Since 4.0.9, dkron skips every run of a job with `concurrency: forbid`
+//! while one of its executions is unfinished, so a result that never arrives blocks the job.
+//!
+//! [`crate::job_runs::unblock`] makes the decisions, and this module makes the requests. Each round of
+//! [`Unblocker::run`] does the following:
+//!
+//! 1. `handle_request` carries out a new `dkron-ha jobs unblock`.
+//! 2. `search` looks through a new job list for unfinished executions, and adds them to the [`Watchlist`].
+//! 3. `follow_up` asks whether the run behind each of those has ended. With a proof, it *closes* the execution, which
+//!    means that it records it as failed.
+//! 4. `change_waits` disables a job that dkron would start beside an earlier run, and enables it again afterwards.
+//! 5. `report` publishes the jobs that are still blocked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +45,7 @@ const CLOSED_OUTPUT: &str = "dkron-ha closed this execution because its result w
 
 pub struct Unblocker<'a> {
     context: &'a Context,
+    /// Limits the share of dkron's time that is spent on listing executions.
     budget: Budget,
     watchlist: Watchlist,
     /// The last request from `dkron-ha jobs unblock` that was carried out.
@@ -54,16 +66,22 @@ impl<'a> Unblocker<'a> {
     pub async fn run(mut self, latest_jobs: &LatestJobs, found: &watch::Sender<Unfinished>) {
         let timing = self.context.config.timing;
         let mut snapshots = self.context.snapshots.clone();
-        let mut searched = Timestamp::MIN;
+        let mut searched_list_at = Timestamp::MIN;
         let mut list_error = latest_jobs.error.subscribe();
         let mut last_search = Ok(());
         loop {
-            let result = self.handle_request().await;
-            if let Some(jobs) = latest_jobs.newer_than(searched) {
+            let request_result = self.handle_request().await;
+            if let Some(jobs) = latest_jobs.newer_than(searched_list_at) {
                 last_search = self.search(&jobs).await;
-                searched = if last_search.is_ok() { jobs.read_at } else { searched };
+                // After a failure, the same list is searched again.
+                if last_search.is_ok() {
+                    searched_list_at = jobs.read_at;
+                }
             }
-            let mut result = list_error.borrow_and_update().clone().map_or(last_search.clone(), Err).and(result);
+            // Only the first error is reported, in this order: the job list, the search, the request, and the rest.
+            let list_result = list_error.borrow_and_update().clone().map_or(Ok(()), Err);
+            let mut result = list_result.and(last_search.clone()).and(request_result);
+            // No job may be changed on the basis of answers whose format is not understood.
             if !matches!(result, Err(DkronError::UnknownFormat { .. })) {
                 result = result.and(self.follow_up().await);
                 if let Some(jobs) = latest_jobs.newer_than(Timestamp::MIN) {
@@ -73,15 +91,17 @@ impl<'a> Unblocker<'a> {
             let is_idle = self.watchlist.is_empty() && result.is_ok();
             self.report(result.err(), found).await;
 
-            let seen = self.request();
+            let seen_request = self.request();
             let has_new_request = |snapshot: &Option<Snapshot>| {
-                snapshot.as_ref().is_some_and(|snapshot| snapshot.unblock_request != seen)
+                snapshot.as_ref().is_some_and(|snapshot| snapshot.unblock_request != seen_request)
             };
-            let delay = if seen == self.handled_request { timing.unfinished_poll_interval } else { timing.retry_delay };
+            let delay =
+                if seen_request == self.handled_request { timing.unfinished_poll_interval } else { timing.retry_delay };
+            // With nothing to follow or retry, only a request, a new job list or an error starts the next round.
             tokio::select! {
-                () = sleep(delay), if !is_idle || seen != self.handled_request => {}
+                () = sleep(delay), if !is_idle || seen_request != self.handled_request => {}
                 () = snapshots.wait_for(has_new_request).map(drop) => {}
-                () = latest_jobs.wait_for_newer(searched), if is_idle => {}
+                () = latest_jobs.wait_for_newer(searched_list_at), if is_idle => {}
                 () = list_error.wait_for(Option::is_some).map(drop), if is_idle => {}
             }
         }
@@ -117,7 +137,11 @@ impl<'a> Unblocker<'a> {
             }
             let stored = self.read_executions(&candidate.job.name, candidate.job.forbids_overlap()).await;
             self.budget.charge(Timestamp::now().duration_since(read_at));
-            result = result.and(stored.map(|runs| self.watchlist.record_read(&candidate, jobs, &runs, read_at)));
+            match stored {
+                Ok(runs) => self.watchlist.record_read(&candidate, jobs, &runs, read_at),
+                // The other jobs are still read, and the first error is returned.
+                Err(error) => result = result.and(Err(error)),
+            }
         }
         let found = self.watchlist.long_runs(jobs);
         self.context.show(|status| status.long_runs = found);
@@ -144,7 +168,7 @@ impl<'a> Unblocker<'a> {
     /// Disables the jobs that have to wait for a run, and enables those that no longer have to.
     async fn change_waits(&mut self, jobs: &Jobs) -> Result<(), DkronError> {
         let mut needed = self.watchlist.jobs_to_mark(jobs, Timestamp::now());
-        // A plain leader would leave a marked job disabled for ever.
+        // A leader without dkron-ha would leave a marked job disabled for ever.
         if self.context.snapshots.borrow().as_ref().is_some_and(|snapshot| snapshot.may_get_plain_leader) {
             needed.clear();
         }
@@ -245,6 +269,7 @@ impl<'a> Unblocker<'a> {
         }
     }
 
+    /// Gathers the evidence of whether the run has ended, and judges it.
     async fn assess(&self, run: &mut WatchedRun, check: &mut Check) -> RunState {
         let (execution, now) = (&run.execution, Timestamp::now());
         let is_dispatched = check.dispatched.iter().any(|other| other.is_same(execution));
@@ -282,12 +307,14 @@ impl<'a> Unblocker<'a> {
         state
     }
 
-    /// Asks the port to which the servers send runs, because no network policy can close that one to them.
+    /// Whether the node still accepts connections. This tries the port to which the servers send runs, because no
+    /// network policy can close that one to them.
     async fn is_listening(&self, member: &Member) -> bool {
         let Some(address) = member.tags.rpc_address() else { return false };
         matches!(timeout(self.context.config.timing.api_timeout, TcpStream::connect(address)).await, Ok(Ok(_)))
     }
 
+    /// Records the execution as failed, with `reason` in its output.
     async fn close(&self, execution: &Execution, reason: &str) -> Result<(), String> {
         let tags = self.context.dkron().own_tags().await.map_err(|error| error.to_string())?;
         let address = tags.rpc_address().ok_or("dkron does not report the address of its gRPC API")?;

@@ -1,5 +1,8 @@
-//! Finds out whether the pods of a StatefulSet are injected. The webhook changes only the pods, so a StatefulSet does not
-//! show that itself.
+//! Finds out whether a StatefulSet runs dkron, and whether its pods are *injected*, which means that the webhook has
+//! added dkron-ha to them. Other pods are *plain*.
+//!
+//! The webhook changes only the pods, so a StatefulSet does not show that itself. [`DkronSet::of`] therefore looks at
+//! the pods that exist, and judges the template as the webhook would.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -50,11 +53,12 @@ impl<'a> DkronSet<'a> {
         let is_injected_member =
             |pod: &&Pod| pod.metadata.is_injected() && pod.metadata.owning_set() == Some(set.metadata.name());
         let injected: Vec<_> = objects.pods.iter().filter(is_injected_member).collect();
-        let injected_role = KnownSet::of(set, defaults).role;
+        // This is `None` if the webhook would not inject a pod of this template.
+        let role_if_injected = KnownSet::of(set, defaults).role;
         let role = match injected.first() {
             Some(pod) if pod.metadata.server_of().is_some() => Role::Server,
             Some(_) => Role::Agent,
-            None => match injected_role {
+            None => match role_if_injected {
                 Some(role) => role,
                 None => Profile::of_template(set)?.role.unwrap_or(Role::Server),
             },
@@ -69,7 +73,7 @@ impl<'a> DkronSet<'a> {
             NextPods::Plain(PlainReason::OptedOut)
         } else if !objects.is_opted_in {
             NextPods::Plain(PlainReason::NamespaceNotOptedIn)
-        } else if injected_role.is_some() || has_injected_template {
+        } else if role_if_injected.is_some() || has_injected_template {
             NextPods::Injected
         } else {
             NextPods::Plain(PlainReason::NotInjectable)
@@ -79,8 +83,10 @@ impl<'a> DkronSet<'a> {
 
     /// Whether it has an injected pod, or is about to get one.
     pub fn is_injected(self) -> bool {
+        if self.injected_pods > 0 {
+            return true;
+        }
         match self.next_pods {
-            _ if self.injected_pods > 0 => true,
             NextPods::InjectedByOldTemplate => true,
             NextPods::Injected => !self.awaits_restart(),
             NextPods::Plain(_) => false,
@@ -93,10 +99,11 @@ impl<'a> DkronSet<'a> {
 
     /// Whether it runs plain pods, and no rollout is replacing them.
     pub fn awaits_restart(self) -> bool {
-        self.object.status.as_ref().is_some_and(|status| {
-            usize::try_from(status.ready_replicas.unwrap_or(0)).is_ok_and(|ready| ready > self.injected_pods)
-                && status.updated_replicas >= Some(status.replicas)
-        })
+        let Some(status) = &self.object.status else { return false };
+        let has_ready_plain_pod =
+            usize::try_from(status.ready_replicas.unwrap_or(0)).is_ok_and(|ready| ready > self.injected_pods);
+        let is_rolled_out = status.updated_replicas >= Some(status.replicas);
+        has_ready_plain_pod && is_rolled_out
     }
 
     /// Whether its status counts more pods than the injected ones. The status lags, so this is no proof.

@@ -3,6 +3,9 @@
 //! The controller and every command filter the list that [`find`] returns, and never derive their own. A cluster exists
 //! as long as its StatefulSet or one of its servers does, whether it is injected or not.
 //!
+//! A pod is *injected* if the webhook has added dkron-ha to it, and *plain* otherwise. A *bare* pod is one that was
+//! created without a StatefulSet.
+//!
 //! | module | contents |
 //! | --- | --- |
 //! | `dkron_set` | whether the next pods of a StatefulSet are injected, judged as the webhook does |
@@ -76,15 +79,7 @@ pub fn find<'a>(objects: NamespaceObjects<'a>, defaults: &Options) -> Vec<Cluste
     }
     for pod in objects.pods {
         let Some(name) = cluster_name(pod) else { continue };
-        let is_server = if pod.metadata.is_injected() {
-            pod.metadata.server_of().is_some()
-        } else if by_name.contains_key(name) {
-            true
-        } else {
-            find_by_name(objects.sets, name).is_none()
-                && Profile::of(pod).is_some_and(|it| it.role != Some(Role::Agent))
-        };
-        if !is_server {
+        if !is_server(pod, name, by_name.contains_key(name), objects.sets) {
             continue;
         }
         let cluster = by_name.entry(name).or_insert(Cluster { name, owner: Owner::Orphaned, servers: Vec::new() });
@@ -94,6 +89,19 @@ pub fn find<'a>(objects: NamespaceObjects<'a>, defaults: &Options) -> Vec<Cluste
         cluster.servers.push(pod);
     }
     by_name.into_values().collect()
+}
+
+/// Whether `pod` is a server of the cluster `name`. `is_known_cluster` says whether a StatefulSet of servers, or an
+/// earlier pod, has shown that this cluster exists.
+fn is_server(pod: &Pod, name: &str, is_known_cluster: bool, sets: &[StatefulSet]) -> bool {
+    if pod.metadata.is_injected() {
+        return pod.metadata.server_of().is_some();
+    }
+    if is_known_cluster {
+        return true;
+    }
+    // A StatefulSet of this name has already been found to run no servers. Without one, only the pod itself can tell.
+    find_by_name(sets, name).is_none() && Profile::of(pod).is_some_and(|profile| profile.role != Some(Role::Agent))
 }
 
 /// The name of the cluster to which a server belongs. A plain server may have the label of a template that it was copied from.

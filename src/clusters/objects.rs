@@ -10,6 +10,7 @@ use crate::common::k8s::leader_service;
 use crate::common::k8s::pod::PodExt as _;
 use crate::common::names::{self, SERVICE_PORT_NAMES, env, label, port};
 
+/// Returns the four objects as JSON.
 pub fn all(namespace: &str, cluster: &Cluster<'_>) -> Vec<Value> {
     [headless_service, leader_service, join_service, budget].iter().map(|build| build(namespace, cluster)).collect()
 }
@@ -71,15 +72,19 @@ pub fn join_service(namespace: &str, cluster: &Cluster<'_>) -> Value {
     service
 }
 
-/// A headless Service translates no port. A service mesh only routes traffic between the pods on the ports that it lists.
+/// Lists every port on which a server listens, each once. A headless Service translates no port, and a service mesh
+/// only routes traffic between the pods on the ports that it lists.
 fn headless_ports(all_ports: &BTreeSet<ServerPorts>) -> Vec<Value> {
     let mut listed = BTreeSet::new();
     let mut ports = Vec::new();
     for (index, &ServerPorts { http, rpc, serf, wrapper }) in all_ports.iter().enumerate() {
         for (name, port) in SERVICE_PORT_NAMES.into_iter().zip([http, rpc, serf, serf, wrapper]) {
             let protocol = if name.starts_with("udp") { "UDP" } else { "TCP" };
+            // Servers have different ports during a rollout that changes them, and the names must stay unique.
             let name = if index == 0 { name.to_owned() } else { format!("{name}-{port}") };
-            ports.extend(listed.insert((port, protocol)).then(|| service_port(&name, port, port, protocol)));
+            if listed.insert((port, protocol)) {
+                ports.push(service_port(&name, port, port, protocol));
+            }
         }
     }
     ports

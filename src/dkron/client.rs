@@ -1,4 +1,8 @@
-//! The calls of dkron's HTTP API.
+//! The calls of dkron's HTTP API, as methods of [`Dkron`].
+//!
+//! [`Dkron`] builds the requests, applies the timeouts and parses the answers. A [`DkronTransport`] only carries them,
+//! so the sidecar and the CLI share these calls. Lists are parsed one item at a time as they arrive, because one can
+//! have many megabytes.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -50,6 +54,7 @@ pub trait DkronTransport: Sync {
     ) -> impl Future<Output = Result<Response<Body>, DkronError>> + Send;
 }
 
+/// dkron's answer to saving or deleting a job.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Written {
     Accepted,
@@ -140,7 +145,8 @@ impl<T: DkronTransport> Dkron<'_, T> {
         }
     }
 
-    /// Reading the whole response also lets the connection be reused.
+    /// Sends a request, and returns the response whatever its status. Reading the whole body also lets the connection
+    /// be reused.
     async fn exchange(
         &self,
         method: Method,
@@ -255,6 +261,7 @@ impl<T: DkronTransport> Dkron<'_, T> {
         Ok(list)
     }
 
+    /// Reads the JSON array at `path`, and passes each item to `visit` as soon as it has arrived.
     async fn for_each_item<E: From<DkronError>>(
         &self,
         path: &str,
@@ -351,6 +358,7 @@ pub(super) async fn with_timeout<V, E: From<DkronError>>(
 /// the line, so the last match counts: the variable sorts after the one that lists the jobs.
 #[derive(Default)]
 struct SchedulerSearch {
+    /// The end of the output so far, in case the key or its value is split between two chunks.
     window: Vec<u8>,
     is_running: Option<bool>,
 }

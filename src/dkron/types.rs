@@ -218,6 +218,7 @@ impl Job {
         checksum.sum()
     }
 
+    /// Says where the job's runs do their work, which depends on its executor.
     pub fn work(&self) -> Work {
         let seconds = match (&*self.executor, self.executor_config.as_ref().map(|config| &*config.timeout)) {
             ("shell", _) => return Work::Shell,
@@ -330,7 +331,7 @@ impl Execution {
     /// of the attempt before it.
     pub fn ended_at(&self) -> Option<Timestamp> {
         let end = self.finished_at.filter(|end| self.attempt <= 1 || *end >= self.started_at)?;
-        time_of_stop(end).filter(|_| !self.success).or(Some(end))
+        if self.success { Some(end) } else { Some(time_of_stop(end).unwrap_or(end)) }
     }
 
     /// Whether the node's own result is missing, so that dkron's record does not show that the run has ended.
@@ -471,7 +472,9 @@ fn expiry_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Time
     Ok(Option::<String>::deserialize(deserializer)?.and_then(|text| text.parse().ok()))
 }
 
-/// `dkron-ha jobs stop` records an end in the future, which would outrank the success of a run that follows at once.
+/// Returns when `dkron-ha jobs stop` stopped a run, if that command has recorded this `end`. It records an end in the
+/// future, with a recognizable fraction of a second. Taken as it is, that would outrank the success of a run that
+/// follows at once.
 fn time_of_stop(end: Timestamp) -> Option<Timestamp> {
     let nanos = end.subsec_nanosecond();
     end.checked_sub(END_DELAY).ok().filter(|_| nanos == mark_as_stopped(nanos))

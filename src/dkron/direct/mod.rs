@@ -1,5 +1,7 @@
 //! The sidecar's connection to the dkron in its pod, or to that of another server.
 //!
+//! [`DkronApi`] holds the settings, and a [`DkronSession`] sends requests with them over shared connections.
+//!
 //! Requests to dkron use TLS and credentials if those are configured. The CA and credentials files are read again
 //! each time they are needed, because Secrets can be updated while the pod runs.
 
@@ -170,12 +172,16 @@ impl DkronSession<'_> {
     async fn send(&self, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, DkronError> {
         let port = self.api.observed.port().unwrap_or(self.api.port);
         let first_address = SocketAddr::new(self.api.peer.unwrap_or(Ipv4Addr::LOCALHOST.into()), port);
-        match (self.send_to(first_address, spec).await, self.api.pod_ip.filter(|_| self.api.peer.is_none())) {
+        let response = self.send_to(first_address, spec).await;
+        // The pod's address leads to this pod's dkron, so it is no alternative for a peer.
+        let fallback_ip = if self.api.peer.is_none() { self.api.pod_ip } else { None };
+        match (response, fallback_ip) {
             (Err(DkronError::Unreachable { .. }), Some(ip)) => self.send_to(SocketAddr::new(ip, port), spec).await,
             (response, _) => response,
         }
     }
 
+    /// Chooses between TLS and plain HTTP, and sends the request. For Dkron Pro without a CA file, that is detected.
     async fn send_to(&self, address: SocketAddr, spec: &RequestSpec<'_>) -> Result<Response<Incoming>, DkronError> {
         match (&self.api.ca_file, &self.api.pro_uses_tls) {
             (Some(_), _) => self.send_https(address, spec).await,

@@ -1,4 +1,8 @@
 //! Finds out whether a pod is an agent, and whether it could join its cluster without injection.
+//!
+//! An *agent* is a dkron node that runs jobs, but is not a Raft server. It finds the servers through its *join
+//! setting*, `--join` or `--retry-join`, which holds addresses or a *discovery query* such as `provider=k8s
+//! namespace=billing`. Only the CLI calls this module, for example to find the agents that `uninject` would cut off.
 
 use super::Engine;
 use super::analysis::identity::Owner;
@@ -16,7 +20,7 @@ use crate::common::names::object;
 pub enum AgentJoin {
     /// It has no join setting, so injection adds one.
     Injected,
-    /// It has none either, unless a script or a configuration file has one.
+    /// The manifest shows no join setting, but a script or a configuration file may have one.
     MaybeInjected,
     /// Its own query lists pods, and it has no ServiceAccount of its own that could allow that.
     QueryWithoutAccount,
@@ -36,7 +40,10 @@ impl Engine {
             Owner::StatefulSet(_) => role == Some(Role::Agent),
             owner => role != Some(Role::Server) && !is_injected_as_server(&pod.metadata, &owner, role, false),
         };
-        (is_agent && opt_in != Some(false)).then(|| AgentJoin::of(&workload))
+        if !is_agent || opt_in == Some(false) {
+            return None;
+        }
+        Some(AgentJoin::of(&workload))
     }
 }
 
@@ -48,8 +55,8 @@ impl AgentJoin {
         }
         let targets: Vec<_> = container.join_targets().into_iter().flatten().collect();
         let only_lists_pods = !targets.is_empty() && targets.iter().all(|target| target.starts_with("provider=k8s"));
-        let is_ours = |account| object::ACCOUNTS.contains(&account);
-        if only_lists_pods && workload.spec().explicit_service_account().as_deref().is_none_or(is_ours) {
+        let is_dkron_ha_account = |account| object::ACCOUNTS.contains(&account);
+        if only_lists_pods && workload.spec().explicit_service_account().as_deref().is_none_or(is_dkron_ha_account) {
             Self::QueryWithoutAccount
         } else {
             Self::Own(targets)

@@ -1,5 +1,9 @@
-//! What the webhook knows about the StatefulSets of a namespace: whether to inject their pods, and which cluster an agent
-//! joins.
+//! What injection needs to know about the other objects in a namespace: whether a pod's StatefulSet is injected, and
+//! which clusters an agent could join.
+//!
+//! Injection does no I/O, so it asks a [`ClusterLookup`], which the webhook implements with its watches. The types
+//! named `Known…` are the summaries that those watches keep in place of whole objects. A *plain* pod is one that runs
+//! dkron without being injected.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -32,14 +36,14 @@ pub trait ClusterLookup: Send + Sync {
         false
     }
 
-    /// Returns the workloads that only the label of `namespace` keeps injected, as `kubectl` names them. Returns `None` while
-    /// the list of StatefulSets has not arrived.
+    /// Returns the workloads that only the label of `namespace` keeps injected, as `kubectl` names them. Returns `None`
+    /// while the list of StatefulSets has not arrived.
     fn find_dependents_of_label(&self, _namespace: &str) -> Option<BTreeSet<String>> {
         Some(BTreeSet::new())
     }
 
-    /// Calls `visit` with the JSON of each running pod of `namespace` that mentions dkron and is not injected, as far as those
-    /// can be read.
+    /// Calls `visit` with the JSON of each running pod of `namespace` that mentions dkron and is not injected, as far
+    /// as those can be read.
     fn visit_plain_pods(&self, _namespace: &str, _visit: &mut dyn FnMut(&str)) {}
 
     /// Whether `namespace` is known to lack the label that opts it in.
@@ -117,7 +121,9 @@ pub struct KnownSet {
 pub struct KnownPod {
     /// Its controller, or else the pod itself, as `kubectl` names it.
     pub(super) workload: String,
+    /// The StatefulSet that owns the pod.
     pub(super) set: Option<String>,
+    /// The cluster of which the pod is a server.
     pub server_of: Option<String>,
     pub(super) is_terminating: bool,
 }
@@ -125,8 +131,10 @@ pub struct KnownPod {
 impl KnownPod {
     /// Returns `None` for a pod that its user has labelled to opt out, or that ends by itself.
     pub fn of(pod: &ObjectMeta) -> Option<Self> {
+        if pod.has_opted_out() {
+            return None;
+        }
         let workload = match pod.controller() {
-            _ if pod.has_opted_out() => return None,
             Some(owner) if owner.kind == "Job" => return None,
             Some(owner) => format!("{}/{}", owner.kind.to_lowercase(), owner.name),
             None => format!("pod/{}", pod.name()),
@@ -141,7 +149,8 @@ impl KnownSet {
         self.cluster.is_some()
     }
 
-    /// The cluster that agents can join. It lasts as long as one of `pods` is its server, whatever the newest template says.
+    /// The cluster that agents can join. It lasts as long as one of `pods` is its server, whatever the newest template
+    /// says.
     pub fn joinable_cluster(self, pods: &[KnownPod]) -> Option<KnownCluster> {
         let has_server = || pods.iter().any(|pod| pod.server_of.as_ref() == Some(&self.name));
         if self.role == Some(Role::Server) || has_server() { self.cluster.map(|cluster| *cluster) } else { None }
@@ -149,7 +158,9 @@ impl KnownSet {
 
     /// Whether this StatefulSet would create the pod. If not, the watch has yet to deliver its latest version.
     pub fn has_member(&self, pod: &SetMember<'_>) -> bool {
-        pod.set_uid.is_none_or(|uid| uid == self.uid && pod.ordinal.is_none_or(|it| self.ordinals.contains(&it)))
+        // A pod without an owner has no UID that could show this summary to be out of date.
+        let Some(set_uid) = pod.set_uid else { return true };
+        set_uid == self.uid && pod.ordinal.is_none_or(|ordinal| self.ordinals.contains(&ordinal))
     }
 }
 

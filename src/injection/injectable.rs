@@ -1,4 +1,7 @@
-//! The mistakes that keep the pods of one revision of a StatefulSet from being injected.
+//! Checks for the mistakes that keep the pods of a StatefulSet from being injected: an unknown entry point, a name or
+//! mount path that dkron-ha needs for itself, and for servers an invalid name or cluster size.
+//!
+//! The admission of a StatefulSet and that of its pods share these checks, so that they come to the same answer.
 
 use super::analysis::identity;
 use super::analysis::workload::Workload;

@@ -1,5 +1,8 @@
 //! Decides what to add to a Pod or StatefulSet that runs dkron. Uses no I/O, no async code and no clock.
 //!
+//! To *inject* a pod is to run its dkron under the wrapper, and to add what the wrapper needs. dkron that runs without
+//! the wrapper is called *plain*.
+//!
 //! [`Engine::decide`] is the entry point. It takes an object and returns a [`Verdict`] in three steps:
 //!
 //! 1. `container` finds dkron and reads its role and settings, and `analysis` works out its cluster.
@@ -78,6 +81,7 @@ pub struct Request<'a> {
 pub struct Engine {
     settings: Settings,
     clusters: Box<dyn ClusterLookup>,
+    /// The injected containers for the installation's options. They are rendered once, because most pods use them.
     default_containers: Vec<CachedContainers>,
     /// Whether the installation's requests and limits differ from the built-in ones.
     has_custom_resources: bool,
@@ -133,9 +137,9 @@ impl Engine {
         let matches = |cached: &&CachedContainers| {
             cached.pod_runs_as_root == inputs.pod_runs_as_root && cached.resources == inputs.resources
         };
-        match self.default_containers.iter().find(matches).filter(|_| inputs.uses_defaults(&self.settings.options)) {
-            Some(cached) => Cow::Borrowed(&cached.containers),
-            None => Cow::Owned(inputs.render(&self.settings)),
+        match self.default_containers.iter().find(matches) {
+            Some(cached) if inputs.uses_defaults(&self.settings.options) => Cow::Borrowed(&cached.containers),
+            _ => Cow::Owned(inputs.render(&self.settings)),
         }
     }
 }

@@ -1,9 +1,10 @@
-//! Refuses a change to a namespace's label that would break its dkron at the next restart.
+//! Refuses to add or remove a namespace's label `dkron-ha.io/injection=enabled` if that would break its dkron at the
+//! next restart. The API server only sends new pods to the webhook if their namespace has that label.
 //!
-//! The API server only sends the pods of labelled namespaces to the webhook. Without the label, each pod would come back as
-//! plain dkron, which may have no way to find the others. A tool that applies a Namespace can drop the label unasked.
-//!
-//! With a new label, each pod would come back injected, and without its entry point if that is unknown.
+//! - Without the label, each pod would come back as plain dkron, which may have no way to find the others. A tool that
+//!   applies a Namespace can drop the label unasked.
+//! - With a new label, each pod would come back injected. If the webhook cannot determine the entry point of a pod's
+//!   image, that pod would be rejected or would run without its entry point.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +16,7 @@ use crate::common::diagnostics;
 use crate::common::names::label;
 use crate::common::text::list_names;
 
+/// Decides on the update of a Namespace. Only an update that adds or removes the label is checked.
 pub fn decide(engine: &Engine, request: &Request<'_>) -> Verdict {
     let is_opted_in = |it: &Object<'_>| it.metadata.labels.get(label::INJECTION) == Some(label::INJECTION_ENABLED);
     let namespace = &*request.object.metadata.name;
@@ -25,15 +27,13 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Verdict {
     }
 }
 
+/// Rejects the new label if the entry point of a running dkron pod is unknown.
 fn check_opt_in(engine: &Engine, namespace: &str) -> Verdict {
     let mut pods = BTreeSet::new();
     engine.clusters.visit_plain_pods(namespace, &mut |json| {
-        let Ok(pod) = serde_json::from_str::<Object<'_>>(json) else { return };
-        let verdict =
-            engine.decide(&Request { kind: Kind::Pod, namespace, object: &pod, old_object: None, templates: None });
-        let is_refused =
-            matches!(verdict.decision, Decision::Reject(it) if it.code == diagnostics::UNKNOWN_ENTRY_POINT);
-        if is_refused || verdict.warnings.iter().any(|warning| warning.code == diagnostics::ENTRY_POINT_SKIPPED) {
+        if let Ok(pod) = serde_json::from_str::<Object<'_>>(json)
+            && has_unknown_entry_point(engine, namespace, &pod)
+        {
             pods.insert(pod.metadata.name.to_string());
         }
     });
@@ -51,6 +51,15 @@ fn check_opt_in(engine: &Engine, namespace: &str) -> Verdict {
     })
 }
 
+/// Whether creating `pod` again would give a rejection or a warning about its entry point.
+fn has_unknown_entry_point(engine: &Engine, namespace: &str, pod: &Object<'_>) -> bool {
+    let verdict =
+        engine.decide(&Request { kind: Kind::Pod, namespace, object: pod, old_object: None, templates: None });
+    let is_refused = matches!(verdict.decision, Decision::Reject(it) if it.code == diagnostics::UNKNOWN_ENTRY_POINT);
+    is_refused || verdict.warnings.iter().any(|warning| warning.code == diagnostics::ENTRY_POINT_SKIPPED)
+}
+
+/// Rejects the removal of the label while a workload needs it to stay injected.
 fn check_opt_out(engine: &Engine, namespace: &str) -> Verdict {
     let Some(dependents) = engine.clusters.find_dependents_of_label(namespace) else {
         return Verdict::new(Decision::Retry, Vec::new());
@@ -69,7 +78,8 @@ fn check_opt_out(engine: &Engine, namespace: &str) -> Verdict {
     })
 }
 
-/// Returns the workloads that only their namespace's label keeps injected. `sets` and `pods` are those of that namespace.
+/// Returns the workloads that only their namespace's label keeps injected. `sets` and `pods` are those of that
+/// namespace.
 pub fn find_dependents_of_label(sets: &[KnownSet], pods: &[KnownPod]) -> BTreeSet<String> {
     let mut dependents = BTreeSet::new();
     for set in sets.iter().filter(|set| !set.is_terminating && !set.has_opted_out && !set.has_injected_template) {

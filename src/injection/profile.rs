@@ -1,4 +1,6 @@
 //! What the manifest of a pod says about its dkron, whether or not that pod is or would be injected.
+//!
+//! A [`Profile`] is an owned summary of injection's analysis, for code outside this module, such as `dkron-ha check`.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde::Serialize;
@@ -11,12 +13,14 @@ use super::object::Object;
 use crate::common::config::options::{Options, Role, Storage};
 use crate::common::names::port;
 
-/// A field is `None` if the manifest does not show its value.
+/// dkron's settings in one pod or pod template. A field is `None` if the manifest does not show its value.
 #[derive(Clone, Debug)]
 pub struct Profile {
     pub role: Option<Role>,
     pub storage: Option<Storage>,
+    /// The port of dkron's HTTP API, or the default port if the manifest does not show it.
     pub http_port: u16,
+    /// The addresses and discovery queries in `--join` and `--retry-join`.
     pub join_targets: Vec<Option<String>>,
     pub bootstrap_expect: Option<usize>,
     pub encrypts_gossip: bool,

@@ -1,8 +1,12 @@
 //! Admits a StatefulSet.
 //!
 //! Its pods are injected when they are created, so its template and its metadata stay as their owner wrote them, and a
-//! tool that compares them with its manifest sees no drift. The webhook checks the template now, because `kubectl apply`
-//! shows the rejection of a StatefulSet, but not that of its pods. It also sets the fields that no pod can stand in for.
+//! tool that compares them with its manifest sees no drift. The webhook checks the template now, because `kubectl
+//! apply` shows the rejection of a StatefulSet, but not that of its pods.
+//!
+//! [`decide`] is the entry point. For servers, it also sets the three fields that exist only on the StatefulSet:
+//! `podManagementPolicy`, `serviceName` and `updateStrategy`. [`injected_template`] handles the one case in which the
+//! template is patched, which is that an earlier release has injected it.
 
 use std::ops::ControlFlow::{Break, Continue};
 
@@ -31,7 +35,8 @@ use crate::injection::json::{List, Pointer};
 const POD_MANAGEMENT_POLICY: &str = "podManagementPolicy";
 const ORDERED_READY: &str = "OrderedReady";
 
-/// The field managers that never replace a StatefulSet whose stored policy differs from their manifest's. Terraform does.
+/// The field managers that never replace a StatefulSet whose stored policy differs from their manifest's. Terraform
+/// does.
 const TOLERANT_MANAGERS: [&str; 3] = ["kubectl-create", "helm", "helm-controller"];
 
 /// A value for `spec.updateStrategy`.
@@ -52,11 +57,13 @@ struct Template<'a> {
 }
 
 impl<'a> Template<'a> {
-    /// Returns `Break` with the verdict for a StatefulSet whose pods are not injected. `injected` is its pod template as
-    /// an earlier release has stored it.
+    /// Returns `Break` with the verdict for a StatefulSet whose pods are not injected. `injected` is its pod template
+    /// as an earlier release has stored it.
     fn examine(set: &'a Object<'a>, namespace: &str, defaults: &Options, injected: Option<&Object<'_>>) -> Flow<Self> {
         let Some(template) = &set.spec.template else { return Break(Verdict::skip()) };
-        let inject_labels = [inject_label(&set.metadata.labels), inject_label(&template.metadata.labels)];
+        let set_label = inject_label(&set.metadata.labels);
+        let template_label = inject_label(&template.metadata.labels);
+        let inject_labels = [set_label, template_label];
         if inject_labels.contains(&Some(false)) {
             return Break(Verdict::skip());
         }
@@ -66,7 +73,7 @@ impl<'a> Template<'a> {
         let mut join_warning = None;
         if injected.is_none() {
             let is_recognised = container.has_dkron_image || matches!(container.invocation, Invocation::Agent(_));
-            if inject_labels == [Some(true), None] && !is_recognised {
+            if set_label == Some(true) && template_label.is_none() && !is_recognised {
                 return Break(Verdict::reject(misplaced_inject_label()));
             }
             let service = set.spec.service_name.non_empty_string();
@@ -81,7 +88,8 @@ impl<'a> Template<'a> {
 }
 
 impl KnownSet {
-    /// `defaults` are the installation's options.
+    /// Summarizes a stored StatefulSet, and judges its template as an admission would. `defaults` are the
+    /// installation's options.
     pub fn of(set: &StatefulSet, defaults: &Options) -> Self {
         let json = serde_json::to_string(set).unwrap_or_default();
         let role = serde_json::from_str(&json).ok().and_then(|object: Object<'_>| {
@@ -129,8 +137,11 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     };
     let mut admission = SetAdmission { engine, request, template, edit: Edit::default(), warnings: Vec::new() };
     if !keeps_template {
-        admission.check(injected.is_some())?;
-        admission.keep_jobs().or_reject()?;
+        let was_injected = injected.is_some();
+        admission.validate(was_injected).or_reject()?;
+        admission.check_cluster(was_injected)?;
+        admission.warn_about_settings();
+        admission.check_rollout_keeps_jobs().or_reject()?;
     }
     let SetAdmission { template, edit, .. } = &mut admission;
     if let Some(injected) = injected {
@@ -144,33 +155,44 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
 }
 
 impl SetAdmission<'_, '_> {
-    /// Rejects the mistakes that a pod would only be warned about, and collects the warnings. A StatefulSet that an
-    /// earlier release has injected (`was_injected`) is not held to later rules, and only warned about dkron's settings.
-    fn check(&mut self, was_injected: bool) -> Flow<()> {
-        let Self { engine, request, template, warnings, .. } = self;
+    /// Rejects the mistakes in annotations, labels and the entry point for which the StatefulSet's pods would not be
+    /// rejected. A StatefulSet that an earlier release has injected (`was_injected`) is not held to later rules.
+    fn validate(&mut self, was_injected: bool) -> Result<(), Rejection> {
+        let Self { request, template, .. } = self;
         let (set, workload) = (request.object, &mut template.workload);
         if let Some(rejection) = workload.annotations.error.take() {
-            return Break(Verdict::reject(rejection));
+            return Err(rejection);
         }
-        validate_set_annotations(&set.metadata).or_reject()?;
-        workload.validate_resources().or_reject()?;
-        // The stored template of an earlier release differs from every manifest, so there only a new image counts as a change.
-        let old_template = request.old_object.and_then(|old| old.spec.template.as_deref()).filter(|_| was_injected);
+        validate_set_annotations(&set.metadata)?;
+        workload.validate_resources()?;
+        // The stored template of an earlier release differs from every manifest, so there only a new image counts as a
+        // change that needs a known entry point.
+        let old_template = request.old_object.and_then(|old| old.spec.template.as_deref());
         let image = &*workload.container.spec.image;
-        if !old_template.is_some_and(|old| old.spec.containers.iter().any(|container| *container.image == *image)) {
-            entry_point::require_known(&workload.container, &workload.options).or_reject()?;
+        let has_image = |old: &Object<'_>| old.spec.containers.iter().any(|container| *container.image == *image);
+        let keeps_injected_image = was_injected && old_template.is_some_and(has_image);
+        if !keeps_injected_image {
+            entry_point::require_known(&workload.container, &workload.options)?;
         }
-        let template_metadata = template_path().key("metadata");
         let service = request.old_object.unwrap_or(set).spec.service_name.non_empty_string();
-        if let (Role::Server, Some(service), Some(annotated)) =
-            (template.role, &service, &workload.annotations.options.service)
+        if template.role == Role::Server
+            && let Some(service) = &service
+            && let Some(annotated) = &workload.annotations.options.service
         {
-            validate_service_annotation(service, annotated, &template_metadata).or_reject()?;
+            validate_service_annotation(service, annotated, &template_metadata_path())?;
         }
         if !was_injected {
-            labels::validate(&set.metadata.labels, &Pointer::new("/metadata/labels")).or_reject()?;
-            labels::validate(&workload.object.metadata.labels, &template_metadata.key("labels")).or_reject()?;
+            labels::validate(&set.metadata.labels, &Pointer::new("/metadata/labels"))?;
+            labels::validate(&workload.object.metadata.labels, &template_metadata_path().key("labels"))?;
         }
+        Ok(())
+    }
+
+    /// Checks the size of the cluster that servers form, or which cluster agents join, and collects the warnings for
+    /// their pods. A template that an earlier release has injected gets none of that.
+    fn check_cluster(&mut self, was_injected: bool) -> Flow<()> {
+        let Self { engine, request, template, warnings, .. } = self;
+        let (set, workload) = (request.object, &template.workload);
         if was_injected || workload.object.metadata.is_injected() {
             if engine.clusters.has_opted_out(request.namespace) {
                 let text = "the namespace is not opted in, but this StatefulSet stays injected; to opt out, use dkron-ha opt-out";
@@ -185,34 +207,44 @@ impl SetAdmission<'_, '_> {
             // Agents may be applied before their servers, so they are only rejected if there are several clusters.
             let clusters = engine.clusters.as_ref();
             if let Break(verdict) =
-                discovery::plan(workload, request, Some(&set.metadata.name), clusters, template_metadata)
+                discovery::plan(workload, request, Some(&set.metadata.name), clusters, template_metadata_path())
                 && matches!(clusters.lookup(request.namespace, None), KnownClusters::Found(found) if found.len() > 1)
             {
                 return Break(verdict);
             }
             warnings.extend(workload.warnings(RoleDetails::Agent, engine.settings.ports));
         }
-        warnings.extend(workload.node_name_warning());
-        if template.role == Role::Server {
-            let shared_service = self.find_shared_service().filter(|_| self.request.old_object.is_none());
-            self.warnings.extend(shared_service.into_iter().chain(self.template.workload.setting_warnings()));
-        }
         Continue(())
     }
 
-    /// The only server has no peer to get its jobs from, and no backup before it is injected.
-    fn keep_jobs(&self) -> Result<(), Rejection> {
+    /// Collects the warnings about dkron's settings, and for new servers about a Service that another cluster uses.
+    fn warn_about_settings(&mut self) {
+        self.warnings.extend(self.template.workload.node_name_warning());
+        if self.template.role == Role::Server {
+            let shared_service = self.find_shared_service();
+            if self.request.old_object.is_none() {
+                self.warnings.extend(shared_service);
+            }
+            self.warnings.extend(self.template.workload.setting_warnings());
+        }
+    }
+
+    /// Rejects an update that would restart a single uninjected server without a volume. That server has no peer to get
+    /// its jobs from, and no backup before it is injected.
+    fn check_rollout_keeps_jobs(&self) -> Result<(), Rejection> {
         let Request { namespace, object, old_object, .. } = *self.request;
         let name = &*object.metadata.name;
-        let old = old_object.filter(|old| self.template.role == Role::Server && old.spec.replicas() == 1);
+        let Some(old) = old_object else { return Ok(()) };
         let is_ephemeral = |template: &Object<'_>| {
             let hints = Hints { is_opted_in: true, is_long_running: true };
             let workload = Workload::analyze(template, template_path(), &self.engine.settings.options, hints);
             workload.continue_value().is_some_and(|workload| workload.storage.value == Some(Storage::Ephemeral))
         };
-        if !old.and_then(|old| old.spec.template.as_deref()).is_some_and(is_ephemeral)
-            || !self.engine.clusters.is_running_plain(namespace, name)
-        {
+        let loses_jobs = self.template.role == Role::Server
+            && old.spec.replicas() == 1
+            && old.spec.template.as_deref().is_some_and(is_ephemeral)
+            && self.engine.clusters.is_running_plain(namespace, name);
+        if !loses_jobs {
             return Ok(());
         }
         Err(Rejection {
@@ -223,9 +255,9 @@ impl SetAdmission<'_, '_> {
         })
     }
 
-    /// Sets `podManagementPolicy` and `serviceName`, which Kubernetes does not allow to change after creation, unless the
-    /// manifest names them. A manifest that replaces the StatefulSet arrives with the defaults again, so an update keeps the
-    /// stored values.
+    /// Sets `podManagementPolicy` and `serviceName`, which Kubernetes does not allow to change after creation, unless
+    /// the manifest names them. A manifest that replaces the StatefulSet arrives with the defaults again, so an update
+    /// keeps the stored values.
     fn set_immutable_fields(&mut self) {
         let (set, spec_path) = (self.request.object, Pointer::new("/spec"));
         let has_default_policy = set.spec.pod_management_policy.non_empty_string().is_none_or(|it| it == ORDERED_READY);
@@ -262,6 +294,7 @@ impl SetAdmission<'_, '_> {
         self.edit.set(submitted, &Pointer::new("/spec"), "updateStrategy", &strategy);
     }
 
+    /// Returns a warning if another cluster in the namespace has the same headless Service.
     fn find_shared_service(&self) -> Option<Warning> {
         let Object { metadata, spec, .. } = self.request.object;
         let named = spec.service_name.non_empty_string();
@@ -277,8 +310,8 @@ impl SetAdmission<'_, '_> {
 
 /// Whether it is certain that another `podManagementPolicy` for this new StatefulSet makes no tool replace it.
 ///
-/// The API server has already filled in the default, so only the records of `kubectl apply` and of a server-side apply show
-/// whether the manifest names a policy.
+/// The API server has already filled in the default, so only the records of `kubectl apply` and of a server-side apply
+/// show whether the manifest names a policy.
 fn may_choose_policy(set: &Object<'_>) -> bool {
     if let Some(manifest) = set.metadata.annotations.get(annotation::LAST_APPLIED) {
         return !manifest.contains(POD_MANAGEMENT_POLICY);
@@ -320,6 +353,10 @@ pub fn validate_service_annotation(service: &str, annotated: &str, metadata_path
 
 fn template_path() -> Pointer {
     Pointer::new("/spec/template")
+}
+
+fn template_metadata_path() -> Pointer {
+    Pointer::new("/spec/template/metadata")
 }
 
 /// Rejects `dkron-ha.io/` options that are annotated on the StatefulSet instead of on its pod template. Pods do not

@@ -85,8 +85,8 @@ pub fn uninject(object: &mut Value) -> Vec<String> {
 pub fn uninject_live(set: &mut Value, cluster: Option<&str>) -> Vec<String> {
     let mut warnings = restore_live(set);
     if let Some(cluster) = cluster {
-        // The pods need the label `dkron-ha.io/server-of`, because agents and the headless Service still select the servers by
-        // it.
+        // The pods need the label `dkron-ha.io/server-of`, because agents and the headless Service still select the
+        // servers by it.
         set_or_remove(set, &["spec", "template", "metadata", "labels", label::SERVER_OF], Some(cluster.into()));
         warnings.push(format!(
             "the leader will no longer be labelled, so the Service {cluster}-leader will have no endpoints"
@@ -130,6 +130,7 @@ pub fn restore_live(set: &mut Value) -> Vec<String> {
 /// pods cannot find each other.
 pub fn has_join_configuration(set: &Value) -> bool {
     let text = set["spec"]["template"]["spec"]["containers"].to_string().to_lowercase();
+    // A longer word, such as `joined`, does not count.
     text.match_indices("join").any(|(at, word)| !text[at + word.len()..].starts_with(char::is_alphabetic))
 }
 
@@ -225,11 +226,9 @@ fn path_of<'a>(record_key: &'a str, container: &'a str, is_set: bool) -> Vec<&'a
     match record_key.split_once('/') {
         Some((map @ ("labels" | "annotations"), key)) => path.extend(["metadata", map, key]),
         Some(("container", rest)) => {
-            path.extend(
-                ["spec", "containers", container]
-                    .into_iter()
-                    .chain(rest.splitn(if rest.starts_with("lifecycle") { 3 } else { 2 }, '/')),
-            );
+            // `lifecycle/preStop/exec` has three segments, and keys such as `env/POD_IP` have at most two.
+            let max_segments = if rest.starts_with("lifecycle") { 3 } else { 2 };
+            path.extend(["spec", "containers", container].into_iter().chain(rest.splitn(max_segments, '/')));
         }
         _ => path.extend(["spec"].into_iter().chain(record_key.splitn(4, '/'))),
     }

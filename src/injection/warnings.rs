@@ -73,17 +73,21 @@ impl Workload<'_> {
     /// Whether the manifest sets a proxy, and shows that no range of addresses is exempt from it.
     fn has_proxy_for_members(&self) -> bool {
         let container = &self.container;
-        let first_set = |names: [&str; 2]| {
+        let first_non_empty = |names: [&str; 2]| {
             let mut values = names.into_iter().map(|name| container.env_value(container.env_var(name)));
             values.find(|it| it.is_configured() && it.value.as_deref() != Some(""))
         };
-        first_set(PROXY_VARIABLES).is_some()
-            && match first_set(NO_PROXY_VARIABLES) {
-                None => container.spec.env_from.is_empty(),
-                Some(list) => {
-                    list.value.is_some_and(|it| !it.contains(['/', '$']) && it.split(',').all(|it| it.trim() != "*"))
-                }
-            }
+        if first_non_empty(PROXY_VARIABLES).is_none() {
+            return false;
+        }
+        let Some(no_proxy) = first_non_empty(NO_PROXY_VARIABLES) else {
+            // `envFrom` may set `NO_PROXY`.
+            return container.spec.env_from.is_empty();
+        };
+        let Some(exemptions) = no_proxy.value else { return false };
+        // A slash marks a range such as `10.0.0.0/8`, a variable may expand to one, and `*` exempts every address.
+        let may_exempt_pods = exemptions.contains(['/', '$']) || exemptions.split(',').any(|entry| entry.trim() == "*");
+        !may_exempt_pods
     }
 
     fn warn_about_pod_spec(&self, ports: Ports, warnings: &mut Vec<Warning>) {

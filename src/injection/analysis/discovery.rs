@@ -1,4 +1,11 @@
 //! Decides which cluster an agent joins.
+//!
+//! The first of these rules that gives a cluster applies:
+//!
+//! 1. The cluster that the option `dkron-ha.io/cluster` names.
+//! 2. The only cluster in the agent's namespace.
+//! 3. For a StatefulSet of agents, the only cluster that existed when it was created. Adding a second cluster to the
+//!    namespace therefore does not break the existing agents.
 
 use std::ops::ControlFlow::{Break, Continue};
 
@@ -19,8 +26,7 @@ pub struct JoinPlan {
     pub cluster: Option<KnownCluster>,
 }
 
-/// Decides which cluster the agent joins, and how. The agents of the StatefulSet `set` stay with the cluster that was the
-/// only one when it was created.
+/// Decides which cluster the agent joins, and how. `set` is the agent's StatefulSet, if it has one.
 ///
 /// Returns `Break` with a verdict if the agent has no join configuration of its own, names no cluster, and the
 /// namespace does not have exactly one cluster. The verdict is a rejection that points at `metadata_path`, or
@@ -34,23 +40,23 @@ pub fn plan(
 ) -> Flow<JoinPlan> {
     let Workload { container, options, .. } = workload;
     let known = clusters.lookup(request.namespace, options.cluster.as_deref());
-    let cluster = select_cluster(options, &known).or_else(|| {
-        let KnownClusters::Found(found) = &known else { return None };
-        let agents = clusters.find_set(request.namespace, &SetMember { set: set?, set_uid: None, ordinal: None })?;
-        let mut earlier = found.iter().filter(|cluster| cluster.created_at <= agents.created_at);
-        earlier.next().filter(|_| earlier.next().is_none()).cloned()
-    });
+    let cluster =
+        select_cluster(options, &known).or_else(|| only_cluster_before_set(set?, request.namespace, &known, clusters));
     if container.has_join_setting() {
         return Continue(JoinPlan { joins_by_default: false, cluster });
     }
-    let cluster = match (cluster, known) {
-        (Some(cluster), _) => cluster,
-        (None, _) if container.may_have_hidden_settings() => return Continue(JoinPlan::default()),
-        (None, KnownClusters::NotSynced) => return Break(Verdict::new(Decision::Retry, Vec::new())),
-        (None, KnownClusters::Found(found)) => return Break(reject_unknown_cluster(metadata_path, &found)),
-        (None, KnownClusters::NotWatched) => return Break(reject_unknown_cluster(metadata_path, &[])),
-    };
-    Continue(JoinPlan { joins_by_default: true, cluster: Some(cluster) })
+    if cluster.is_some() {
+        return Continue(JoinPlan { joins_by_default: true, cluster });
+    }
+    // A script or a configuration file may have a join setting, so the agent is not rejected for the lack of one.
+    if container.may_have_hidden_settings() {
+        return Continue(JoinPlan::default());
+    }
+    Break(match known {
+        KnownClusters::NotSynced => Verdict::new(Decision::Retry, Vec::new()),
+        KnownClusters::Found(found) => reject_unknown_cluster(metadata_path, &found),
+        KnownClusters::NotWatched => reject_unknown_cluster(metadata_path, &[]),
+    })
 }
 
 /// Returns the cluster named by `options.cluster` (the annotation `dkron-ha.io/cluster`), even if it does not exist
@@ -63,6 +69,20 @@ fn select_cluster(options: &Options, known: &KnownClusters) -> Option<KnownClust
     let existing = found.iter().find(|cluster| cluster.name == *name).cloned();
     let service = options.service.as_ref().unwrap_or(name).clone();
     Some(existing.unwrap_or(KnownCluster { name: name.clone(), service, ..KnownCluster::default() }))
+}
+
+/// Returns the cluster that already existed when the StatefulSet `set` was created, provided that there is exactly one.
+fn only_cluster_before_set(
+    set: &str,
+    namespace: &str,
+    known: &KnownClusters,
+    clusters: &dyn ClusterLookup,
+) -> Option<KnownCluster> {
+    let KnownClusters::Found(found) = known else { return None };
+    let agents = clusters.find_set(namespace, &SetMember { set, set_uid: None, ordinal: None })?;
+    let mut earlier = found.iter().filter(|cluster| cluster.created_at <= agents.created_at);
+    let first = earlier.next()?;
+    if earlier.next().is_some() { None } else { Some(first.clone()) }
 }
 
 fn reject_unknown_cluster(path: Pointer, candidates: &[KnownCluster]) -> Verdict {

@@ -7,7 +7,8 @@ use crate::injection::json::Pointer;
 use crate::injection::object::Metadata;
 use crate::injection::verdict::Rejection;
 
-/// The first ordinal of a StatefulSet that the webhook does not know can be any number.
+/// How many servers with lower ordinals a pod is assumed to have at most, if the size of its cluster is unknown. The
+/// list needs a limit, because the ordinals of a StatefulSet that the webhook does not know can start at any number.
 const MAX_ASSUMED_PEERS: u32 = 8;
 
 /// The controller that owns a pod.
@@ -63,8 +64,8 @@ impl ServerIdentity {
     /// The wrapper appends the Kubernetes cluster domain to each name. A pod without an ordinal is the only server of
     /// its cluster.
     ///
-    /// If the `count` is unknown, the list ends with this pod, so that only the first server could bootstrap without its
-    /// sidecar's report on the StatefulSet.
+    /// If the `count` is unknown, the list ends with this pod, so that only the first server could bootstrap without
+    /// its sidecar's report on the StatefulSet.
     pub fn peers(&self, namespace: &str, first_ordinal: u32, count: Option<u32>) -> String {
         let suffix = [".", &self.service, ".", namespace, ".svc"].concat();
         let Some(own) = self.ordinal else { return self.cluster.clone() + &suffix };
@@ -81,8 +82,8 @@ impl ServerIdentity {
     }
 }
 
-/// Returns the StatefulSet that has created a pod without an owner, if one has. A pod that is restored from a backup has no
-/// owner until its StatefulSet adopts it, but keeps the label with its name.
+/// Returns the StatefulSet that has created a pod without an owner, if one has. A pod that is restored from a backup
+/// has no owner until its StatefulSet adopts it, but keeps the label with its name.
 pub fn set_of_ownerless_pod<'a>(name: &'a str, pod_name_label: Option<&str>) -> Option<&'a str> {
     let (set, ordinal) = split_ordinal(name);
     (pod_name_label == Some(name) && ordinal.is_some() && is_dns_name(set)).then_some(set)

@@ -1,4 +1,10 @@
 //! Finds dkron and its flags in a container's command line, including inside a shell script.
+//!
+//! [`classify`] is the entry point. It finds the same `dkron agent` and the same flag in each of these:
+//!
+//! - `agent --server`, as the `args` of a dkron image
+//! - `tini -- dkron agent --server`
+//! - `sh -c "sleep 5; exec dkron agent --server"`
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
@@ -72,8 +78,8 @@ impl Flags {
     }
 
     /// Whether dkron may get settings at run time beyond the flags that were parsed from the manifest. That is the case
-    /// if a variable appears where a flag could be, or if a script has several `dkron agent` commands or may change dkron's
-    /// variables or configuration file.
+    /// if a variable appears where a flag could be, or if a script has several `dkron agent` commands or may change
+    /// dkron's variables or configuration file.
     pub fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }
@@ -181,7 +187,9 @@ fn classify_script(script: &str) -> Invocation {
     for args in script_commands(script) {
         may_change_settings |= may_change_dkron_settings(&args);
         if let Some(invocation) = classify_simple_command(&args) {
-            agent_count += u32::from(matches!(invocation, Invocation::Agent(_)));
+            if matches!(invocation, Invocation::Agent(_)) {
+                agent_count += 1;
+            }
             result = prefer_agent([result, invocation].into_iter());
         }
     }
@@ -242,23 +250,34 @@ fn flag_arg_count(arg: &str) -> Option<usize> {
 
 /// Returns the command line with `flag` before `subcommand`, wherever it or its shell script runs `dkron <subcommand>`.
 pub fn add_flag_to_subcommand(args: &[Cow<'_, str>], subcommand: &str, flag: &str) -> Vec<String> {
-    let position = |words: &[Cow<'_, str>]| {
-        let call = dkron_calls(words).find(|call| call.subcommand == Some(subcommand))?;
-        Some(words.len() - call.args.len() + call.args.iter().position(|word| word == subcommand)?)
-    };
     let mut result: Vec<_> = args.iter().map(ToString::to_string).collect();
     let script = find_shell_script(args);
     if let Some(script) = result.iter_mut().find(|arg| Some(arg.as_str()) == script) {
-        let offset = |tokens: Vec<Token>| {
-            let words: Vec<_> = tokens.iter().map(|token| Cow::Borrowed(&*token.value)).collect();
-            Some(tokens[position(&words)?].offset)
-        };
-        let offsets: Vec<_> = dkron_args::tokenize_script(script, Environment::EMPTY).filter_map(offset).collect();
-        offsets.into_iter().rev().for_each(|offset| script.insert_str(offset, &format!("{flag} ")));
-    } else if let Some(index) = position(args) {
+        // Insert from the end, so that the remaining offsets stay valid.
+        for offset in subcommand_offsets(script, subcommand).into_iter().rev() {
+            script.insert_str(offset, &format!("{flag} "));
+        }
+    } else if let Some(index) = subcommand_index(args, subcommand) {
         result.insert(index, flag.into());
     }
     result
+}
+
+/// Returns the byte offset of `subcommand` in each command of `script` that runs `dkron <subcommand>`.
+fn subcommand_offsets(script: &str, subcommand: &str) -> Vec<usize> {
+    let offset_in_command = |tokens: Vec<Token>| {
+        let words: Vec<_> = tokens.iter().map(|token| Cow::Borrowed(&*token.value)).collect();
+        let index = subcommand_index(&words, subcommand)?;
+        Some(tokens[index].offset)
+    };
+    dkron_args::tokenize_script(script, Environment::EMPTY).filter_map(offset_in_command).collect()
+}
+
+/// Returns the index of `subcommand` in the first `dkron <subcommand>` among `words`.
+fn subcommand_index(words: &[Cow<'_, str>], subcommand: &str) -> Option<usize> {
+    let call = dkron_calls(words).find(|call| call.subcommand == Some(subcommand))?;
+    let first_arg_index = words.len() - call.args.len();
+    Some(first_arg_index + call.args.iter().position(|word| word == subcommand)?)
 }
 
 /// Splits a shell script into commands and their arguments, with the same parser as the wrapper. Any part of an

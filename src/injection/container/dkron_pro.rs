@@ -21,16 +21,18 @@ const PRO_SETTINGS: [&str; 5] = ["username", "cert-file", "auto-tls", "disable-h
 
 const CLIENT_CERT_AUTH: &str = "client-cert-auth";
 
-/// Says what shows that the container runs dkron Pro, if anything does.
+/// Returns the first sign that the container runs dkron Pro, in words for `inject --explain`, such as `has username`.
 pub fn find_sign(container: &Container<'_>, token_secret: Option<&str>) -> Option<Sourced<String>> {
-    let from_setting = |name: &&str| {
-        let setting = Some(container.setting(name)).filter(Sourced::is_configured)?;
-        Some(Sourced::known(format!("has {name}"), setting.source))
-    };
-    let from_image =
-        || image::is_pro(&container.spec.image).then(|| Sourced::known("named dkron-pro".into(), Source::Image));
-    let from_token = || token_secret.map(|_| Sourced::known("has an ACL token".into(), Source::Annotation));
-    from_image().or_else(|| PRO_SETTINGS.iter().find_map(from_setting)).or_else(from_token)
+    if image::is_pro(&container.spec.image) {
+        return Some(Sourced::known("named dkron-pro".into(), Source::Image));
+    }
+    for name in PRO_SETTINGS {
+        let setting = container.setting(name);
+        if setting.is_configured() {
+            return Some(Sourced::known(format!("has {name}"), setting.source));
+        }
+    }
+    token_secret.map(|_| Sourced::known("has an ACL token".into(), Source::Annotation))
 }
 
 /// Whether dkron may demand a client certificate, which the sidecar does not have.
@@ -46,7 +48,8 @@ pub fn sidecar_env(container: &Container<'_>, token_secret: Option<&str>) -> Vec
     let is_tls_disabled =
         container.setting("disable-http-tls").value.is_some_and(|value| parse_go_bool(&value) != Some(false));
     let may_need_login = container.setting("username").is_configured() || container.may_have_hidden_settings();
-    if token_secret.is_none() && (!is_pro || (is_tls_disabled && !may_need_login)) {
+    let serves_open_http = !is_pro || (is_tls_disabled && !may_need_login);
+    if token_secret.is_none() && serves_open_http {
         return Vec::new();
     }
     let mut entries = vec![env_entry(env::API_PROXY_SOCKET, path::API_PROXY_SOCKET, Raw::ABSENT)];

@@ -85,7 +85,9 @@ pub fn find_dkron_container<'a>(
         }
         let name = &*container_spec.name;
         let mistake = find_mistake(&container.command, &container.args);
-        if let Some(mistake) = mistake.filter(|_| container.has_dkron_image && criteria.options.command.is_none()) {
+        // Another image, or the entry point in `dkron-ha.io/command`, may accept arguments that dkron would not.
+        let follows_dkron_syntax = container.has_dkron_image && criteria.options.command.is_none();
+        if follows_dkron_syntax && let Some(mistake) = mistake {
             let text = format!("not injected: container {name:?}: {mistake}");
             mistake_verdict
                 .get_or_insert_with(|| Verdict::skip_with_warning(diagnostics::MALFORMED_COMMAND_LINE, text));
@@ -98,6 +100,7 @@ pub fn find_dkron_container<'a>(
             lookalike_verdict.get_or_insert_with(|| Verdict::skip_with_warning(diagnostics::NO_AGENT_COMMAND, text));
         }
     }
+    // A container with a dkron image takes precedence over those whose command line alone matches.
     if candidates.iter().any(|container| container.has_dkron_image) {
         candidates.retain(|container| container.has_dkron_image);
     }

@@ -1,4 +1,8 @@
 //! Reads dkron's settings from a container: its command line, environment and mounts.
+//!
+//! [`Container::analyze`] parses the command line once, and [`Container::setting`] then looks up a setting as dkron
+//! would: in the flags first, and then in the `DKRON_` variables. The manifest does not show a value that comes from a
+//! Secret, a script or a configuration file, so a result is a [`Sourced`] value, which can be unknown.
 
 pub mod argument_mistakes;
 pub mod command;
@@ -152,16 +156,7 @@ impl<'a> Container<'a> {
                 values.push(from_env.value);
             }
         }
-        let to_targets = |value: &Option<String>| -> Vec<Option<String>> {
-            let Some(value) = value.as_deref().filter(|value| value.len() <= MAX_ARG_BYTES) else { return vec![None] };
-            if let Some(query) = summarize_query(value) {
-                return vec![Some(query)];
-            }
-            let addresses = value.split(',').map(|address| address.trim_matches(['"', ' ']));
-            let addresses = addresses.filter(|address| !address.is_empty()).take(MAX_JOIN_TARGETS);
-            addresses.map(|address| Some(address.to_owned())).collect()
-        };
-        values.iter().flat_map(to_targets).take(MAX_JOIN_TARGETS).collect()
+        values.iter().flat_map(|value| split_join_value(value.as_deref())).take(MAX_JOIN_TARGETS).collect()
     }
 
     /// Returns the port of dkron's HTTP API.
@@ -251,6 +246,17 @@ impl<'a> Container<'a> {
             || !self.spec.env_from.is_empty()
             || self.spec.volume_mounts.iter().any(|mount| is_config_location(&mount.mount_path))
     }
+}
+
+/// Splits one value of `join` or `retry-join` into its addresses. A value that is unknown or too long gives one `None`.
+fn split_join_value(value: Option<&str>) -> Vec<Option<String>> {
+    let Some(value) = value.filter(|value| value.len() <= MAX_ARG_BYTES) else { return vec![None] };
+    if let Some(query) = summarize_query(value) {
+        return vec![Some(query)];
+    }
+    let addresses = value.split(',').map(|address| address.trim_matches(['"', ' ']));
+    let addresses = addresses.filter(|address| !address.is_empty()).take(MAX_JOIN_TARGETS);
+    addresses.map(|address| Some(address.to_owned())).collect()
 }
 
 /// Removes `…/dkron-ha-init run [--find-dkron] --` from a command line, and returns whether it was there.

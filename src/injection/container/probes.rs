@@ -49,8 +49,8 @@ pub fn analyze<'a>(container: &Container<'a>, pod: &Object<'_>, http_port: Optio
         target: classify(handler, container, pod, http_port),
     };
     let mut readiness = probe("readinessProbe", path::PROBE_READY, &container.spec.readiness_probe);
-    // Such a probe selects the leader for a Service. Earlier releases have redirected it, so the rollouts of a template
-    // that they have injected depend on followers that become ready.
+    // A readiness probe that asks whether dkron is the leader selects the leader for a Service, so it is left alone. It
+    // is still redirected in a template that an earlier release has injected, whose rollouts need ready followers.
     let action: NetworkAction<'_> = container.spec.readiness_probe.http_get.parse_or_default();
     if path::asks_for_leadership(&action.path) && !pod.metadata.is_injected() {
         readiness.target = ProbeTarget::Other;
@@ -85,13 +85,13 @@ fn classify<'a>(
     match http_port {
         Some(port) if probed_port == Some(port) => dkron_target,
         _ if probed_port == Some(port::DKRON_RPC) => ProbeTarget::MayFailBeforeJoin("RPC port"),
-        // A configuration file may set dkron's HTTP port to anything. A probe of another port than the default counts only
-        // if nothing else in the pod could answer it.
+        // A configuration file may set dkron's HTTP port to anything. A probe of another port than the default counts
+        // only if nothing else in the pod could answer it.
         None if is_dkron_path(&path) => {
             let is_alone = pod.spec.all_containers().filter(ContainerEntry::keeps_running).count() == 1
                 && command::is_only_dkron(&container.command);
-            let is_dkrons = probed_port == Some(port::DKRON_HTTP) || (is_http && probed_port.is_some() && is_alone);
-            if is_dkrons { dkron_target } else { ProbeTarget::Other }
+            let probes_dkron = probed_port == Some(port::DKRON_HTTP) || (is_http && probed_port.is_some() && is_alone);
+            if probes_dkron { dkron_target } else { ProbeTarget::Other }
         }
         _ => ProbeTarget::Other,
     }
@@ -108,8 +108,8 @@ fn resolve_named_port(name: &str, container: &Container<'_>) -> Option<u16> {
     declared.map_or_else(|| name.parse().ok(), |port| port.number.parse_or_default())
 }
 
-/// The JSON of the probe that waits for a new agent to join. Its command always succeeds, so the limits only keep a slow
-/// node from failing it.
+/// The JSON of the probe that waits for a new agent to join. Its command always succeeds, so the limits only keep a
+/// slow node from failing it.
 fn join_probe_json(period_seconds: Option<i32>) -> Box<RawValue> {
     let command = [path::WRAPPER].into_iter().chain(join_probe::ARGS).map(str::to_owned).collect();
     let probe = core::Probe {

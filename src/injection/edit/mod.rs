@@ -94,13 +94,8 @@ impl Edit {
         }
         for (key, value) in entries.iter().filter(|(key, value)| map.get(key) != Some(value)) {
             let old = map.get(key).map(to_raw);
-            self.overwrite(
-                old.as_ref().map_or(Raw::ABSENT, |old| Raw(old.get())),
-                &path,
-                key,
-                &[field, "/", key],
-                value,
-            );
+            let old = old.as_ref().map_or(Raw::ABSENT, |old| Raw(old.get()));
+            self.overwrite(old, &path, key, &[field, "/", key], value);
         }
     }
 

@@ -1,7 +1,9 @@
-//! Keeps a pod template as 0.8.0 or an earlier release has injected it.
+//! Keeps the pod template of a StatefulSet unchanged across updates, if dkron-ha 0.8.0 or earlier has injected it.
 //!
-//! Those releases labelled the template, raised its grace period, and *pinned* settings in its annotations. A manifest that
-//! is applied again lacks all that, so each update gets it back. Otherwise the update would replace the pods.
+//! Those releases changed the template itself: they labelled it, raised its grace period, and *pinned* settings, such
+//! as the initial cluster size, by writing them into its annotations. The user's manifest lacks all that, so applying
+//! it again would change the template and replace the pods. [`carry_forward`] prevents that by copying those changes
+//! from the *stored* template, which is the one from before the update.
 
 mod replaced_account;
 
@@ -12,7 +14,7 @@ use super::clusters::server_labels;
 use super::container::sourced::Source;
 use super::edit::Edit;
 use super::json::{Pointer, Raw, to_raw};
-use super::object::Object;
+use super::object::{Metadata, Object};
 use super::pod::grace_period;
 use crate::common::config::options::Role;
 use crate::common::names::{annotation, label};
@@ -21,7 +23,10 @@ use crate::common::names::{annotation, label};
 /// when a user removes a variable.
 pub fn role(workload: &Workload<'_>, stored: Option<&Object<'_>>) -> Option<Role> {
     let is_explicit = matches!(workload.role.source, Source::Annotation | Source::CommandLine | Source::Environment);
-    let injected = Some(workload.object).filter(|it| it.metadata.is_injected()).or(stored).filter(|_| !is_explicit)?;
+    if is_explicit {
+        return None;
+    }
+    let injected = if workload.object.metadata.is_injected() { workload.object } else { stored? };
     Some(if injected.metadata.labels.get(label::SERVER_OF).is_some() { Role::Server } else { Role::Agent })
 }
 
@@ -29,11 +34,13 @@ pub fn role(workload: &Workload<'_>, stored: Option<&Object<'_>>) -> Option<Role
 pub fn carry_forward(edit: &mut Edit, request: &Request<'_>, workload: &Workload<'_>, role: Role, stored: &Object<'_>) {
     let (set, template) = (&request.object.metadata, &workload.object.metadata);
     let (set_path, template_path) = (Pointer::new("/metadata"), workload.path.key("metadata"));
-    let missing = |key: &'static str| {
-        Some((key, stored.metadata.annotations.get(key)?)).filter(|_| template.annotations.get(key).is_none())
+    // Returns the stored template's annotation as a key and a value, if the update has dropped it.
+    let dropped_annotation = |key: &'static str| {
+        let stored_value = stored.metadata.annotations.get(key)?;
+        template.annotations.get(key).is_none().then_some((key, stored_value))
     };
 
-    let grace = missing(annotation::GRACE);
+    let grace = dropped_annotation(annotation::GRACE);
     let minimum = grace.and_then(|(_, seconds)| seconds.parse().ok()).or(workload.annotations.options.grace_seconds);
     grace_period::raise(edit, workload.spec(), &workload.path.key("spec"), minimum.unwrap_or_default());
 
@@ -42,17 +49,14 @@ pub fn carry_forward(edit: &mut Edit, request: &Request<'_>, workload: &Workload
     let mut annotations = Vec::from_iter(grace);
     if role == Role::Server {
         let keys = [annotation::INITIAL_CLUSTER_SIZE, annotation::ORDINALS_START, annotation::DEFAULTS_VERSION];
-        annotations.extend(keys.into_iter().filter_map(missing));
+        annotations.extend(keys.into_iter().filter_map(dropped_annotation));
     } else {
-        annotations.extend(missing(annotation::CLUSTER));
-        // If the StatefulSet used to run servers, its pods must no longer be discovered as servers.
-        for key in [label::CLUSTER, label::SERVER_OF] {
-            if let Some(value) = template.labels.get(key) {
-                edit.remove(&template_path.key("labels"), key, &["labels/", key], Raw(to_raw(value).get()));
-            }
-        }
+        annotations.extend(dropped_annotation(annotation::CLUSTER));
+        remove_server_labels(edit, template, &template_path);
     }
-    labels.extend(inject_label(&stored.metadata.labels).map(|_| (label::INJECT, "true")));
+    if inject_label(&stored.metadata.labels).is_some() {
+        labels.push((label::INJECT, "true"));
+    }
 
     edit.ensure_object(set.is_present, &set_path);
     edit.merge_map(&set.labels, &set_path, "labels", &[(label::INJECTED, "true")]);
@@ -60,6 +64,16 @@ pub fn carry_forward(edit: &mut Edit, request: &Request<'_>, workload: &Workload
     edit.merge_map(&template.labels, &template_path, "labels", &labels);
     edit.merge_map(&template.annotations, &template_path, "annotations", &annotations);
     replaced_account::keep_or_restore(edit, request, &workload.path.key("spec"));
-    let status = request.old_object.and_then(|old| old.metadata.annotations.get(annotation::STATUS));
-    edit.merge_map(&set.annotations, &set_path, "annotations", status.map(|it| (annotation::STATUS, it)).as_slice());
+    if let Some(status) = request.old_object.and_then(|old| old.metadata.annotations.get(annotation::STATUS)) {
+        edit.merge_map(&set.annotations, &set_path, "annotations", &[(annotation::STATUS, status)]);
+    }
+}
+
+/// Removes the labels by which pods are discovered as servers. A template of agents has them if it used to run servers.
+fn remove_server_labels(edit: &mut Edit, template: &Metadata<'_>, metadata_path: &Pointer) {
+    for key in [label::CLUSTER, label::SERVER_OF] {
+        if let Some(value) = template.labels.get(key) {
+            edit.remove(&metadata_path.key("labels"), key, &["labels/", key], Raw(to_raw(value).get()));
+        }
+    }
 }

@@ -38,13 +38,16 @@ impl Workload<'_> {
         })
     }
 
-    /// The grace period to which the pod's is raised. Beside other containers, that takes the pod's own annotation.
+    /// The seconds to which the pod's grace period is raised, or 0 to leave it as it is. If another container may
+    /// ignore SIGTERM, only the pod's own annotation counts, and not the installation's default.
     pub fn minimum_grace_seconds(&self) -> u32 {
-        let is_harmless = self.other_containers().all(|entry| PROMPT_CONTAINERS.contains(&&*entry.container.name));
-        let options = if is_harmless { &self.options } else { &self.annotations.options };
+        let others_exit_promptly =
+            self.other_containers().all(|entry| PROMPT_CONTAINERS.contains(&&*entry.container.name));
+        let options = if others_exit_promptly { &self.options } else { &self.annotations.options };
         options.grace_seconds.unwrap_or_default()
     }
 
+    /// Warns if the pod is left with Kubernetes' default grace period.
     pub fn grace_period_warning(&self) -> Option<Warning> {
         let text =
             "with other containers in the pod, jobs get only 30 s to finish; raise terminationGracePeriodSeconds";

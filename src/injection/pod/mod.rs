@@ -1,4 +1,9 @@
 //! Injects a Pod: wraps dkron's command, and adds the containers, volumes, variables and labels that dkron-ha needs.
+//!
+//! [`decide`] analyzes the pod, and then builds the patch in `inject_server` or `inject_agent`. Both begin with
+//! `inject_common`, add what their role needs, and end with `finish`, which adds the labels and annotations.
+//!
+//! A *bare pod* is one without a controller. A *reinjection* is the admission of a pod that is already injected.
 
 pub mod grace_period;
 pub mod injected_containers;
@@ -9,9 +14,11 @@ mod spread;
 
 use std::borrow::Cow;
 use std::ops::ControlFlow::{Break, Continue};
+use std::ops::Range;
 
 use k8s_openapi::api::core::v1::ExecAction;
 
+use super::analysis::cluster_size::SizeSources;
 use super::analysis::discovery::{self, JoinPlan};
 use super::analysis::identity::{self, Owner, ServerIdentity, split_ordinal};
 use super::analysis::labels::{self, inject_label};
@@ -68,23 +75,24 @@ pub fn decide(engine: &Engine, request: &Request<'_>) -> Flow<Verdict> {
     let analysis = Workload::analyze(request.object, Pointer::root(), &engine.settings.options, hints);
     let (mut workload, membership) = match &owner {
         Owner::StatefulSet(set) if !metadata.is_injected() => {
-            Membership::find(engine, request, set, analysis).map_continue(|(workload, it)| (workload, Some(it)))?
+            let (workload, membership) = Membership::find(engine, request, set, analysis)?;
+            (workload, Some(membership))
         }
         _ => (analysis?, None),
     };
     // Report an invalid `dkron-ha.io/` annotation only now that a dkron container has been found, so that a pod without
     // dkron is never rejected because of such an annotation.
     let mut warnings = Vec::new();
-    match (workload.annotations.error.take(), &owner) {
-        (None, _) => {}
+    if let Some(rejection) = workload.annotations.error.take() {
+        if !matches!(owner, Owner::StatefulSet(_)) {
+            return Break(Verdict::reject(rejection));
+        }
         // Only warn about an invalid annotation on a StatefulSet's pod. The StatefulSet was admitted with that
         // annotation, perhaps by a newer release of dkron-ha, and a rejection would keep it from replacing its pods.
-        (Some(rejection), Owner::StatefulSet(_)) => {
-            let text = format!("ignored {}: {}", rejection.path.to_field_path(), rejection.problem);
-            warnings.push(Warning::new(diagnostics::ANNOTATION_IGNORED, text));
-        }
-        (Some(rejection), _) => return Break(Verdict::reject(rejection)),
+        let text = format!("ignored {}: {}", rejection.path.to_field_path(), rejection.problem);
+        warnings.push(Warning::new(diagnostics::ANNOTATION_IGNORED, text));
     }
+    // Only bare pods get these checks, because a rejection would keep a controller from replacing its pods.
     if owner == Owner::None {
         labels::validate(&metadata.labels, &Pointer::new("/metadata/labels")).or_reject()?;
         workload.validate_resources().or_reject()?;
@@ -177,33 +185,9 @@ impl PodInjection<'_, '_> {
         let is_bare_pod = self.owner == Owner::None;
         let mut edit = self.inject_common(Role::Server)?;
 
-        let ordinals = self.membership.as_ref().and_then(|membership| membership.ordinals.as_ref());
-        let replicas = ordinals.map(|it| it.end - it.start).filter(|count| is_valid_cluster_size(*count));
+        let replicas = self.set_ordinals().map(|it| it.end - it.start).filter(|count| is_valid_cluster_size(*count));
         let sizes = self.workload.size_sources(&self.engine.settings.options, replicas)?;
-        let bare_pod_size = if identity.ordinal.is_some() { 3 } else { 1 };
-        let size = sizes.effective().value.or(is_bare_pod.then_some(bare_pod_size));
-        let pinned_ordinal = metadata.annotations.get(annotation::ORDINALS_START).and_then(|text| text.parse().ok());
-        let first_ordinal = pinned_ordinal.or(ordinals.map(|it| it.start)).unwrap_or(0);
-        let peers = identity.peers(self.request.namespace, first_ordinal, size);
-        // Never change an `INITIAL_CLUSTER_SIZE` variable that the user has set. If it differs from the cluster size
-        // that the webhook has chosen, add the variable `DKRON_HA_SIZE`, which overrides it.
-        let overrides_user_size =
-            self.workload.container.env_var(env::INITIAL_CLUSTER_SIZE).is_some() && sizes.env_var != size;
-        let size = size.map(|size| size.to_string());
-        // The wrapper must not judge this query again. An earlier release has injected StatefulSets whatever it was.
-        let targets = self.workload.container.join_targets();
-        let has_query = !is_bare_pod && targets.iter().flatten().any(|target| target.starts_with("provider="));
-        let server_env = [
-            (env::INITIAL_CLUSTER_SIZE, size.as_deref()),
-            (env::SIZE_OVERRIDE, size.as_deref().filter(|_| overrides_user_size)),
-            (env::STATEFULSET_NAME, Some(&identity.cluster)),
-            (env::PEERS, Some(&peers)),
-            (env::CLUSTER, Some(&identity.cluster)),
-            (env::API_PROXY_SOCKET, (!self.workload.dkron_pro_env.is_empty()).then_some(path::API_PROXY_SOCKET)),
-            (env::QUERY_ACCEPTED, has_query.then_some("true")),
-            (env::OTHER_CONTAINERS, self.workload.other_containers().any(|it| it.is_regular()).then_some("true")),
-        ];
-        self.add_env(&mut edit, &server_env, self.workload.storage.value);
+        self.add_server_env(&mut edit, identity, &sizes);
 
         // Change the probes and the preStop hook only at the first injection. Another webhook may have rewritten the
         // probes since, and its changes must stay.
@@ -223,6 +207,43 @@ impl PodInjection<'_, '_> {
             self.warnings.extend(self.workload.setting_warnings());
         }
         Ok(self.finish(edit, &server_labels(&identity.cluster), Role::Server))
+    }
+
+    /// The ordinals of the pod's StatefulSet, if they are known.
+    fn set_ordinals(&self) -> Option<&Range<u32>> {
+        self.membership.as_ref()?.ordinals.as_ref()
+    }
+
+    /// Adds the variables from which a server's wrapper learns its cluster, that cluster's size and its peers.
+    fn add_server_env(&self, edit: &mut Edit, identity: &ServerIdentity, sizes: &SizeSources) {
+        let metadata = &self.request.object.metadata;
+        let is_bare_pod = self.owner == Owner::None;
+        // A bare pod has no replica count. By default, one named like `dkron-0` is one of three servers.
+        let bare_pod_size = if identity.ordinal.is_some() { 3 } else { 1 };
+        let size = sizes.effective().value.or(is_bare_pod.then_some(bare_pod_size));
+        let pinned_ordinal = metadata.annotations.get(annotation::ORDINALS_START).and_then(|text| text.parse().ok());
+        let first_ordinal = pinned_ordinal.or(self.set_ordinals().map(|it| it.start)).unwrap_or(0);
+        let peers = identity.peers(self.request.namespace, first_ordinal, size);
+        // Never change an `INITIAL_CLUSTER_SIZE` variable that the user has set. If it differs from the cluster size
+        // that the webhook has chosen, add the variable `DKRON_HA_SIZE`, which overrides it.
+        let overrides_user_size =
+            self.workload.container.env_var(env::INITIAL_CLUSTER_SIZE).is_some() && sizes.env_var != size;
+        let size = size.map(|size| size.to_string());
+        // The wrapper must not judge a discovery query that the webhook has seen. An earlier release has injected
+        // StatefulSets whatever their query was, and those must stay injected.
+        let targets = self.workload.container.join_targets();
+        let has_query = !is_bare_pod && targets.iter().flatten().any(|target| target.starts_with("provider="));
+        let server_env = [
+            (env::INITIAL_CLUSTER_SIZE, size.as_deref()),
+            (env::SIZE_OVERRIDE, size.as_deref().filter(|_| overrides_user_size)),
+            (env::STATEFULSET_NAME, Some(&identity.cluster)),
+            (env::PEERS, Some(&peers)),
+            (env::CLUSTER, Some(&identity.cluster)),
+            (env::API_PROXY_SOCKET, (!self.workload.dkron_pro_env.is_empty()).then_some(path::API_PROXY_SOCKET)),
+            (env::QUERY_ACCEPTED, has_query.then_some("true")),
+            (env::OTHER_CONTAINERS, self.workload.other_containers().any(|it| it.is_regular()).then_some("true")),
+        ];
+        self.add_env(edit, &server_env, self.workload.storage.value);
     }
 
     fn inject_agent(mut self) -> Flow<Verdict> {
@@ -343,22 +364,29 @@ impl PodInjection<'_, '_> {
             sidecar_env: &sidecar_env,
         });
         let exists = |name: &str| spec.all_containers().any(|entry| *entry.container.name == *name);
-        let mut installer = Some(&containers.installer).filter(|installer| !exists(installer.name));
-        let mut sidecar = Some(&containers.sidecar).filter(|sidecar| role == Role::Server && !exists(sidecar.name));
+        let (installer, sidecar) = (&containers.installer, &containers.sidecar);
+        let needs_installer = !exists(installer.name);
+        let needs_sidecar = role == Role::Server && !exists(sidecar.name);
         let has_init_containers = !spec.init_containers.is_empty();
         // Make the container that installs the wrapper the first init container. It depends on no other container, and
         // later init containers can then use the wrapper.
-        if let Some(installer) = installer.take_if(|_| has_init_containers) {
+        if needs_installer && has_init_containers {
             edit.add(&spec_path.key("initContainers"), "0", &["initContainers/", installer.name], installer);
         }
+        let appended_installer = (needs_installer && !has_init_containers).then_some(installer);
         // A native sidecar becomes the last init container. The user's init containers do not need it, and should not
         // wait for it.
         let is_native_sidecar = self.workload.options.sidecar_mode == Some(SidecarMode::Native);
-        let init_containers = installer.into_iter().chain(sidecar.take_if(|_| is_native_sidecar));
+        let native_sidecar = (needs_sidecar && is_native_sidecar).then_some(sidecar);
+        let regular_sidecar = (needs_sidecar && !is_native_sidecar).then_some(sidecar);
+        let init_containers = appended_installer.into_iter().chain(native_sidecar);
         edit.append(&spec_path, "initContainers", !has_init_containers, "initContainers", init_containers);
-        edit.append(&spec_path, "containers", false, "containers", sidecar);
+        edit.append(&spec_path, "containers", false, "containers", regular_sidecar);
     }
 
+    /// Chooses the requests and limits of the injected containers. They normally keep the pod in its quality of service
+    /// class. [`defaults_version::keeps_quality_of_service`] says why the servers of older StatefulSets are an
+    /// exception.
     fn resource_policy(&self, role: Role) -> ResourcePolicy {
         let version = self.request.object.metadata.annotations.get(annotation::DEFAULTS_VERSION);
         let is_server_of_older_set = role == Role::Server
@@ -414,31 +442,7 @@ impl PodInjection<'_, '_> {
         let metadata_path = Pointer::new("/metadata");
         edit.ensure_object(metadata.is_present, &metadata_path);
         edit.merge_map(&metadata.labels, &metadata_path, "labels", labels);
-
-        let user_evictable =
-            metadata.annotations.get(annotation::SAFE_TO_EVICT_VOLUMES).filter(|names| !names.is_empty());
-        let evictable = volumes::safe_to_evict_volumes(user_evictable);
-        let mut annotations = vec![(annotation::SAFE_TO_EVICT_VOLUMES, &*evictable)];
-        annotations.extend((!self.is_reinjection).then_some((annotation::OWN_RIGHTS, "true")));
-        if role == Role::Server && self.membership.is_some() {
-            annotations.push((annotation::DEFAULTS_VERSION, defaults_version::CURRENT));
-        }
-        // If a server's Serf port is not the default, publish it in `consul.hashicorp.com/auto-join-port`. dkron's
-        // Kubernetes discovery needs that annotation to join the server.
-        let serf_port = self.workload.container.serf_port().value;
-        let needs_join_port = role == Role::Server && metadata.annotations.get(annotation::JOIN_PORT).is_none();
-        let join_port = serf_port.and_then(|port| non_default_port(port, port::DKRON_SERF));
-        let join_port = join_port.filter(|_| needs_join_port).map(|port| port.to_string());
-        annotations.extend(join_port.as_deref().map(|port| (annotation::JOIN_PORT, port)));
-        if role == Role::Server && self.workload.job_backup().value == Some(JobBackupMode::Secret) {
-            annotations.push((annotation::JOB_BACKUP, JobBackupMode::Secret.text()));
-        }
-        if role == Role::Server && self.workload.options.unblock_jobs == Some(UnblockMode::Manual) {
-            annotations.push((annotation::UNBLOCK_JOBS, UnblockMode::Manual.text()));
-        }
-        let catch_up = self.workload.options.catch_up.as_deref().filter(|_| role == Role::Server);
-        annotations.extend(catch_up.map(|window| (annotation::CATCH_UP, window)));
-        edit.merge_map(&metadata.annotations, &metadata_path, "annotations", &annotations);
+        self.add_annotations(&mut edit, &metadata_path, role);
 
         // Injecting an already injected pod only restores what was removed since the first injection. It keeps the
         // annotation `dkron-ha.io/status` of the first injection, and does not repeat its warnings.
@@ -450,6 +454,45 @@ impl PodInjection<'_, '_> {
             self.warnings
         };
         Verdict::new(Decision::Patch(edit.into_patch()), warnings)
+    }
+
+    /// Adds every annotation except `dkron-ha.io/status`, which has to be written last.
+    fn add_annotations(&self, edit: &mut Edit, metadata_path: &Pointer, role: Role) {
+        let existing = &self.request.object.metadata.annotations;
+        let options = &self.workload.options;
+        let user_evictable = existing.get(annotation::SAFE_TO_EVICT_VOLUMES).filter(|names| !names.is_empty());
+        let evictable = volumes::safe_to_evict_volumes(user_evictable);
+        let custom_serf_port =
+            self.workload.container.serf_port().value.and_then(|port| non_default_port(port, port::DKRON_SERF));
+        let join_port;
+
+        let mut annotations = vec![(annotation::SAFE_TO_EVICT_VOLUMES, &*evictable)];
+        if !self.is_reinjection {
+            annotations.push((annotation::OWN_RIGHTS, "true"));
+        }
+        if role == Role::Server {
+            if self.membership.is_some() {
+                annotations.push((annotation::DEFAULTS_VERSION, defaults_version::CURRENT));
+            }
+            // If a server's Serf port is not the default, publish it in `consul.hashicorp.com/auto-join-port`. dkron's
+            // Kubernetes discovery needs that annotation to join the server.
+            if existing.get(annotation::JOIN_PORT).is_none()
+                && let Some(port) = custom_serf_port
+            {
+                join_port = port.to_string();
+                annotations.push((annotation::JOIN_PORT, &join_port));
+            }
+            if self.workload.job_backup().value == Some(JobBackupMode::Secret) {
+                annotations.push((annotation::JOB_BACKUP, JobBackupMode::Secret.text()));
+            }
+            if options.unblock_jobs == Some(UnblockMode::Manual) {
+                annotations.push((annotation::UNBLOCK_JOBS, UnblockMode::Manual.text()));
+            }
+            if let Some(window) = &options.catch_up {
+                annotations.push((annotation::CATCH_UP, window));
+            }
+        }
+        edit.merge_map(existing, metadata_path, "annotations", &annotations);
     }
 }
 

@@ -1,5 +1,12 @@
-//! Decides whether the pod of a StatefulSet is injected. All pods of one revision must get the same answer, and a mistake
-//! in a template from before the opt-in must not keep a pod from being created again.
+//! Decides whether the pod of a StatefulSet is injected, and with which role.
+//!
+//! A *revision* is one version of the StatefulSet's pod template, and all pods of one revision must get the same
+//! answer.
+//!
+//! - A pod of the newest revision gets the answer for that template, because another webhook may have changed the pod.
+//! - Any other pod is judged by its own manifest. An older revision may date from before the namespace opted in, so
+//!   that the webhook has never checked it. A mistake in it leaves the pod uninjected, because a rejection would keep
+//!   the pod from being created again.
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::ops::Range;
@@ -24,6 +31,8 @@ pub struct Membership {
 }
 
 impl Membership {
+    /// Decides on a pod of the StatefulSet `set`. `analysis` is the result of [`Workload::analyze`] for that pod.
+    ///
     /// Returns `Break` with the most specific reason if the pod is not injected.
     pub fn find<'a>(
         engine: &Engine,
@@ -36,46 +45,64 @@ impl Membership {
             analysis => analysis,
         };
         let (namespace, metadata) = (request.namespace, &request.object.metadata);
-        let owner = metadata.owner_references.iter().find(|owner| *owner.name == *set);
-        let member = SetMember { set, set_uid: owner.map(|it| &*it.uid), ordinal: split_ordinal(&metadata.name).1 };
-        let known = engine.clusters.find_set(namespace, &member);
+        let known = find_known_set(engine, request, set);
         let ordinals = known.as_ref().map(|known| known.ordinals.clone());
         let revision = metadata.labels.get(label::REVISION);
-        // Another webhook may have changed the pod, so the template decides wherever it is known.
-        let is_newest = |known: &&KnownSet| revision.is_none() || revision == known.newest_revision.as_deref();
-        let newest = known.as_ref().filter(is_newest);
-        if let Some(role) = newest.and_then(|known| known.role) {
+        let is_newest_revision =
+            known.as_ref().is_some_and(|known| revision.is_none() || revision == known.newest_revision.as_deref());
+        // This is `None` if the StatefulSet is unknown, or if its newest template is not injected.
+        let template_role = known.as_ref().and_then(|known| known.role);
+        if is_newest_revision && let Some(role) = template_role {
             return Continue((analysis?, Self { role, ordinals }));
         }
-        let text =
-            format!("this pod's StatefulSet has opted out, or cannot be injected; see dkron-ha check -n {namespace}");
-        let skip = || Break(Verdict::skip_with_warning(diagnostics::STATEFUL_SET_NOT_INJECTED, text));
-        let Continue(workload) = analysis else { return skip() };
-        let service = workload.spec().subdomain.non_empty_string();
-        let (service, labels) = (service.as_deref().unwrap_or(set), Some(metadata.labels.iter().collect()));
+
+        // The pod's own checks run even if its template is not injected, because they can give a more specific reason.
+        let Continue(workload) = analysis else { return Break(skip_as_not_injected(namespace)) };
+        let subdomain = workload.spec().subdomain.non_empty_string();
+        let service = subdomain.as_deref().unwrap_or(set);
+        let labels = Some(metadata.labels.iter().collect());
         join_targets::check(&workload, &OwnNames { set, service, namespace, labels })?;
-        let role = workload.role.value.or(known.as_ref().and_then(|known| known.role)).unwrap_or(Role::Server);
+        let role = workload.role.value.or(template_role).unwrap_or(Role::Server);
         if let Some(known) = &known {
-            // A revision that the status does not name yet is the newest one, so a mistake is not from before the opt-in.
-            let is_vouched_for = known.role.is_some() && revision != known.current_revision.as_deref();
+            // A revision that the status does not name yet is taken for the newest one, which has passed the checks.
+            let has_checked_template = template_role.is_some() && revision != known.current_revision.as_deref();
             let is_injectable =
-                is_vouched_for || workload.check_injectable(set, role, &engine.settings.options).is_ok();
-            if known.has_opted_out || newest.is_some() || !is_injectable {
-                return skip();
+                has_checked_template || workload.check_injectable(set, role, &engine.settings.options).is_ok();
+            // A pod of the newest revision only gets here if that template is not injected.
+            if known.has_opted_out || is_newest_revision || !is_injectable {
+                return Break(skip_as_not_injected(namespace));
             }
         }
         Continue((workload, Self { role, ordinals }))
     }
 }
 
-/// Returns the patch that tells the guard that the webhook has seen this pod, if `code` is one of the reasons above. The
-/// guard sees only the pod, and cannot find those reasons itself.
+/// Looks up the StatefulSet `set`, which is creating the pod of `request`.
+fn find_known_set(engine: &Engine, request: &Request<'_>, set: &str) -> Option<KnownSet> {
+    let metadata = &request.object.metadata;
+    let owner = metadata.owner_references.iter().find(|owner| *owner.name == *set);
+    let (_, ordinal) = split_ordinal(&metadata.name);
+    let member = SetMember { set, set_uid: owner.map(|owner| &*owner.uid), ordinal };
+    engine.clusters.find_set(request.namespace, &member)
+}
+
+fn skip_as_not_injected(namespace: &str) -> Verdict {
+    let text =
+        format!("this pod's StatefulSet has opted out, or cannot be injected; see dkron-ha check -n {namespace}");
+    Verdict::skip_with_warning(diagnostics::STATEFUL_SET_NOT_INJECTED, text)
+}
+
+/// Returns the patch that exempts a skipped pod from the *guard*, the admission policy that rejects uninjected servers.
+///
+/// Returns `None` unless `code` is a reason that depends on the pod's StatefulSet. The guard sees only the pod, and
+/// cannot find those reasons itself.
 pub fn exemption(pod: &Object<'_>, code: Code) -> Option<Patch> {
-    [diagnostics::STATEFUL_SET_NOT_INJECTED, diagnostics::JOINS_OTHER_SERVERS].contains(&code).then(|| {
-        let mut edit = Edit::default();
-        let code = code.to_string();
-        let entry = [(annotation::SKIPPED, &*code)];
-        edit.merge_map(&pod.metadata.annotations, &Pointer::new("/metadata"), "annotations", &entry);
-        edit.into_patch()
-    })
+    if ![diagnostics::STATEFUL_SET_NOT_INJECTED, diagnostics::JOINS_OTHER_SERVERS].contains(&code) {
+        return None;
+    }
+    let mut edit = Edit::default();
+    let code = code.to_string();
+    let entry = [(annotation::SKIPPED, &*code)];
+    edit.merge_map(&pod.metadata.annotations, &Pointer::new("/metadata"), "annotations", &entry);
+    Some(edit.into_patch())
 }

@@ -1,5 +1,9 @@
 //! Splits a JSON array into its items while it arrives in chunks, so that a long list is never in memory as a whole.
 //! Does no I/O.
+//!
+//! Pass each chunk to [`JsonArray::extend`], call [`JsonArray::next_item`] until it returns `None`, and call
+//! [`JsonArray::finish`] after the last chunk. The items must be objects, because the end of an item is found by
+//! counting the braces outside strings.
 
 use std::ops::Range;
 
@@ -17,6 +21,7 @@ pub enum ArrayError {
     ItemTooLarge,
 }
 
+/// What may come next between the items of the array.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Expected {
     #[default]
@@ -40,6 +45,7 @@ pub struct JsonArray {
     accepts_any_size: bool,
 }
 
+/// The state of the search for an item's closing brace, which can span several chunks.
 #[derive(Default)]
 struct Scan {
     /// The number of the item's bytes that are in the buffer, and have been searched.
@@ -83,13 +89,15 @@ impl JsonArray {
         Self { accepts_any_size: true, ..Self::default() }
     }
 
+    /// Appends the next chunk, and drops the bytes that have been parsed.
     pub fn extend(&mut self, chunk: &[u8]) {
-        self.buffer.drain(..std::mem::take(&mut self.position));
+        self.buffer.drain(..self.position);
+        self.position = 0;
         self.buffer.extend_from_slice(chunk);
     }
 
-    /// Returns the next item, or `None` if it has not arrived completely. An item over the limit is skipped, so that the
-    /// others can be read. The end of the array then fails.
+    /// Returns the next item, or `None` if it has not arrived completely. An item over the limit is skipped, so that
+    /// the others can be read. The end of the array then fails.
     pub fn next_item(&mut self) -> Result<Option<&RawValue>, ArrayError> {
         while let Some(&byte) = self.buffer.get(self.position) {
             if let Some(scan) = self.scan.take() {
@@ -161,7 +169,8 @@ impl JsonArray {
 
     /// Fails unless the whole array has been read, and nothing follows it.
     pub fn finish(self) -> Result<(), ArrayError> {
-        self.into_remainder()?.trim_ascii().is_empty().then_some(()).ok_or(ArrayError::Invalid)
+        let remainder = self.into_remainder()?;
+        if remainder.trim_ascii().is_empty() { Ok(()) } else { Err(ArrayError::Invalid) }
     }
 }
 

@@ -1,4 +1,14 @@
 //! Decides whether dkron's settings `join` and `retry-join` name the servers of its own StatefulSet.
+//!
+//! Each *target* in those settings is a hostname, an IP address, or a *discovery query* with which dkron looks up
+//! addresses. [`OwnNames::judge`] classifies each target by its text alone, without DNS. For the StatefulSet `dkron`
+//! in the namespace `billing`:
+//!
+//! | target | refers to |
+//! | --- | --- |
+//! | `dkron-0.dkron`, `dkron.billing.svc`, `provider=k8s namespace=billing` | its own servers |
+//! | `dkron.other.svc`, `10.0.0.7`, `provider=aws` | other servers |
+//! | `cron` | a Service in the namespace that may or may not select its pods |
 
 use core::net::IpAddr;
 
@@ -10,8 +20,8 @@ use crate::common::text::leading_name;
 pub enum Joins<'a> {
     /// Those of its own StatefulSet, or none.
     OwnServers,
-    /// The only address is this other Service in the namespace, or a query whose result cannot be predicted. It is assumed
-    /// to select the StatefulSet's own pods.
+    /// The only address is this other Service in the namespace, or a query whose result cannot be predicted. It is
+    /// assumed to select the StatefulSet's own pods.
     UnknownService(&'a str),
     /// This address is outside the StatefulSet.
     OtherServers(&'a str),
@@ -35,14 +45,14 @@ const QUERY_KEYS: [&str; 4] = ["provider", "namespace", "label_selector", "kubec
 const ADDED_LABELS: [&str; 4] =
     ["dkron-ha.io/", "statefulset.kubernetes.io/", "apps.kubernetes.io/", "controller-revision-hash"];
 
-/// Turns a discovery query, such as `provider=k8s namespace=a`, into an address for [`OwnNames::judge`], which is safe to
-/// print. Returns `None` if `value` is no query.
+/// Turns a discovery query, such as `provider=k8s namespace=a`, into an address for [`OwnNames::judge`], which is safe
+/// to print. Returns `None` if `value` is no query.
 pub fn summarize_query(value: &str) -> Option<String> {
-    let query = value
-        .contains("provider=")
-        .then_some(value)?
-        .replace(",provider=", " provider=")
-        .replace(['"', '\'', '\\'], "");
+    if !value.contains("provider=") {
+        return None;
+    }
+    // A query can follow another address after a comma, and its values can be quoted.
+    let query = value.replace(",provider=", " provider=").replace(['"', '\'', '\\'], "");
     let settings = QUERY_KEYS.iter().filter_map(|key| Some(format!("{key}={}", query_setting(&query, key)?)));
     Some(settings.collect::<Vec<_>>().join(" "))
 }
@@ -57,6 +67,7 @@ pub fn describe_join_target(value: &str) -> String {
     summarize_query(value).unwrap_or_else(|| leading_name(value))
 }
 
+/// Returns the value of the first word `key=value` in a discovery query.
 fn query_setting<'a>(query: &'a str, key: &str) -> Option<&'a str> {
     let value = query.split_whitespace().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))?;
     // Except in a selector, a comma begins the next address of the list.
@@ -81,18 +92,24 @@ impl OwnNames<'_> {
         let addresses_of = |target| -> Vec<&str> {
             addresses.iter().filter(|address| classify(address) == target).flatten().map(String::as_str).collect()
         };
-        let mut foreign = addresses_of(Target::Foreign);
-        if addresses.iter().all(|address| classify(address) == Target::Ambiguous) {
-            foreign = addresses_of(Target::Ambiguous);
-            foreign.dedup();
-            if let [address] = foreign[..] {
-                return Joins::UnknownService(address);
-            }
+        if let Some(foreign) = addresses_of(Target::Foreign).first() {
+            return Joins::OtherServers(foreign);
         }
-        foreign.first().copied().map_or(Joins::OwnServers, Joins::OtherServers)
+        if addresses.iter().any(|address| classify(address) == Target::Own) {
+            return Joins::OwnServers;
+        }
+        // Only ambiguous addresses are left. A single one is assumed to select the StatefulSet's pods, but several are
+        // not.
+        let mut ambiguous = addresses_of(Target::Ambiguous);
+        ambiguous.dedup();
+        match ambiguous[..] {
+            [] => Joins::OwnServers,
+            [only] => Joins::UnknownService(only),
+            [first, ..] => Joins::OtherServers(first),
+        }
     }
 
-    /// Classifies a query of the library go-discover. All providers but these two find machines, not pods.
+    /// Classifies a query of the library go-discover. All providers but `k8s` and `mdns` find machines, not pods.
     fn classify_query(&self, provider: &str, query: &str) -> Target {
         let namespace = query_setting(query, "namespace");
         let is_elsewhere = namespace.is_some_and(|namespace| namespace != self.namespace)
@@ -108,10 +125,13 @@ impl OwnNames<'_> {
         }
     }
 
-    /// Whether a label selector may select the StatefulSet's pods. Only its terms of the form `key=value` are evaluated.
+    /// Whether a label selector may select the StatefulSet's pods. Only its terms of the form `key=value` are
+    /// evaluated.
     fn may_match(&self, selector: &str) -> bool {
         let Some(labels) = &self.labels else { return true };
         let terms = selector.split(',').filter_map(|term| term.split_once('='));
+        // Splitting at the first `=` leaves the `!` of `key!=value` on the key, and the second `=` of `key==value` on
+        // the value.
         let is_known = |key: &str| !key.ends_with('!') && !ADDED_LABELS.iter().any(|prefix| key.starts_with(prefix));
         terms
             .filter(|(key, _)| is_known(key))
@@ -134,6 +154,11 @@ impl OwnNames<'_> {
         if let Some(ip) = parse_ip(host) {
             return if ip.is_loopback() || ip.is_unspecified() { Target::Own } else { Target::Foreign };
         }
+        self.classify_hostname(host)
+    }
+
+    /// Classifies a hostname without a port.
+    fn classify_hostname(&self, host: &str) -> Target {
         let labels: Vec<&str> = host.trim_end_matches('.').split('.').collect();
         // Find the namespace in the hostname. In `[<pod>.]<service>.<namespace>.svc[.<domain>]`, it is the DNS label
         // before `svc`.
@@ -144,6 +169,7 @@ impl OwnNames<'_> {
         let ordinal = labels[0].strip_prefix(self.set).and_then(|rest| rest.strip_prefix('-'));
         let is_own_pod = ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok());
         let is_own_name = is_own_pod || [self.set, self.service, "localhost"].contains(&labels[0]);
+        // Only the DNS labels before `<namespace>.svc` are matched, or all of them if the name has no `svc`.
         match labels[..namespace_index.unwrap_or(labels.len())] {
             // A hostname `<pod>.<service>` refers to this StatefulSet if the pod or the Service belongs to it.
             [_, second] if is_own_pod || second == self.service => Target::Own,

@@ -1,8 +1,10 @@
 //! The records from which a restore learns whether the job backup was kept up until the servers stopped. Does no I/O.
 //!
-//! Whatever stops the backup also stops its [heartbeat](BackupHeartbeat), and so does a power loss. Only the time at which
-//! the servers stopped tells them apart. Kubernetes forgets that time with the pods, so the controller
-//! [records it](ServersStopped). Both records are annotations of the Lease `dkron-ha-scheduler`.
+//! A sidecar regularly writes a [heartbeat](BackupHeartbeat), which says when the backup last had all changes of the
+//! jobs. An old heartbeat has two possible causes: the servers stopped too, as in a power loss, or they ran on while
+//! the backup failed. Only the time at which the servers stopped tells those apart. Kubernetes forgets that time with
+//! the pods, so the controller [records it](ServersStopped). Both records are annotations of the Lease
+//! `dkron-ha-scheduler`.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -33,7 +35,8 @@ pub struct BackupHeartbeat {
     pub is_final: bool,
 }
 
-/// The field in which the scheduler's heartbeat carries that of the backup, so that an idle cluster writes only one.
+/// The scheduler has a heartbeat of its own, in another annotation of the Lease. This is the field in which it carries
+/// that of the backup, so that an idle cluster writes only one.
 #[derive(Deserialize)]
 struct Carried {
     backup: BackupHeartbeat,
@@ -54,7 +57,8 @@ impl BackupHeartbeat {
     }
 }
 
-/// The controller's record of when a cluster lost its last running server, for the first time since the latest heartbeat.
+/// The controller's record of when a cluster lost its last running server, for the first time since the latest
+/// heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServersStopped {
@@ -92,6 +96,7 @@ pub struct ServerLife {
 }
 
 impl ServerLife {
+    /// Reads the status of `pod`. On a silent node, dkron counts as stopped, whatever its container's status says.
     pub fn of(pod: &Pod) -> Self {
         if pod.has_lost_its_node() {
             // A pod that was not ready before does not show when its node fell silent.
@@ -100,6 +105,7 @@ impl ServerLife {
             return Self { running_since: None, earlier_life_until: noticed_at.map(|time| time - NODE_TIMEOUT) };
         }
         let earlier_life_until = match pod.dkron_exits().next() {
+            // The end was not seen, so the container is only known to have been alive at its start.
             Some(exit) if exit.reason.as_deref().is_some_and(|reason| UNSEEN_EXITS.contains(&reason)) => {
                 exit.started_at.as_ref().or(pod.metadata.creation_timestamp.as_ref())
             }

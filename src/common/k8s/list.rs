@@ -56,9 +56,7 @@ pub(super) fn parse<K: DeserializeOwned>(json: &RawValue) -> kube::Result<Measur
     }
 
     let text = json.get();
-    let starts_entry = |brace: &usize| matches!(text.as_bytes()[brace - 1..], [b'[' | b',', _, b'"' | b'}', ..]);
-    let entries = memchr::memchr_iter(b'{', text.as_bytes()).filter(|brace| *brace > 0).filter(starts_entry).count();
-    let bytes = text.len() + entries * ENTRY_BYTES;
+    let bytes = text.len() + count_list_entries(text.as_bytes()) * ENTRY_BYTES;
     let object = if bytes <= MAX_OBJECT_BYTES {
         serde_json::from_str(text)
     } else {
@@ -66,6 +64,16 @@ pub(super) fn parse<K: DeserializeOwned>(json: &RawValue) -> kube::Result<Measur
         outline.and_then(|outline| serde_json::from_str(&outline))
     };
     Ok(Measured { object: object.map_err(kube::Error::SerdeError)?, bytes })
+}
+
+/// Estimates how many objects in compact JSON are entries of a list, without parsing it. Such an object begins with
+/// `{"` or `{}`, right after a `[` or a comma.
+fn count_list_entries(json: &[u8]) -> usize {
+    let starts_entry = |brace: &usize| {
+        let follows_separator = matches!(json[..*brace].last(), Some(b'[' | b','));
+        follows_separator && matches!(json.get(brace + 1), Some(b'"' | b'}'))
+    };
+    memchr::memchr_iter(b'{', json).filter(starts_entry).count()
 }
 
 /// Calls `visit` with each object that `selection` selects. Returns the `resourceVersion` of the list.
@@ -129,7 +137,9 @@ fn malformed(error: ArrayError) -> kube::Error {
     kube::Error::Service(io::Error::other(error).into())
 }
 
-/// A partly received response to a list request.
+/// A partly received response to a list request, such as `{"metadata":{…},"items":[{…},{…}]}`.
+///
+/// The items are handed out as they arrive. The text around them is parsed at the end, with `null` in their place.
 #[derive(Default)]
 struct Page {
     /// The text before the array of items.
@@ -146,7 +156,9 @@ impl Page {
         self.head.extend_from_slice(chunk);
         let Some(start) = memchr::memmem::find(&self.head, ITEMS_KEY).map(|key| key + ITEMS_KEY.len()) else { return };
         if self.head[start..].trim_ascii_start().starts_with(b"[") {
-            self.items.insert(JsonArray::default()).extend(&self.head.split_off(start));
+            let mut items = JsonArray::default();
+            items.extend(&self.head.split_off(start));
+            self.items = Some(items);
         }
     }
 

@@ -1,6 +1,13 @@
-//! Helpers for Kubernetes: caches, errors, repeated Events, lists, manifest files,
-//! resource quantities, selectors, timeouts, tokens and watches. `metadata`, `pod` and `stateful_set` read the facts that several
-//! components need from those objects, and `backup_heartbeat` those on the scheduler's Lease.
+//! Helpers for Kubernetes that several components share.
+//!
+//! | modules | purpose |
+//! | --- | --- |
+//! | `request`, `list`, `watch`, `watched_set`, `cache` | read from the API server, with limits on time and memory |
+//! | `error`, `event_limiter` | describe the client's errors, and limit repeated Events |
+//! | `metadata`, `pod`, `stateful_set` | read facts from those objects |
+//! | `backup_heartbeat` | reads the records about the job backup on the Lease `dkron-ha-scheduler` |
+//! | `leader_service` | names the Service that routes to the Raft leader, and reads its endpoints |
+//! | `manifest`, `quantity`, `selector`, `token` | parse or evaluate Kubernetes' formats |
 
 pub mod backup_heartbeat;
 pub mod cache;

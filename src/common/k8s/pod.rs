@@ -16,7 +16,7 @@ pub enum Obstacle<'a> {
 }
 
 impl Obstacle<'_> {
-    /// Returns Kubernetes' own words, unless every start has this wait.
+    /// Describes the obstacle in Kubernetes' own words. Returns `None` for a wait that is part of every start.
     pub fn describe_if_unusual(self) -> Option<String> {
         match self {
             Self::Unscheduled { message } => Some(message.into()),
@@ -83,8 +83,8 @@ pub trait PodExt {
 
     fn condition(&self, type_: &str) -> Option<&PodCondition>;
 
-    /// Only the kubelet updates the containers' state. If it is silent, Kubernetes marks the pod as not ready, and later
-    /// evicts it.
+    /// Whether the pod's node has stopped reporting. Only the kubelet updates the containers' state, so they still
+    /// appear to run. But Kubernetes marks the pod as not ready, and later evicts it.
     fn has_lost_its_node(&self) -> bool;
 
     fn runs_dkron(&self) -> bool {
@@ -106,7 +106,7 @@ pub trait PodExt {
     /// When the pod's readiness last changed, or else when the pod was created.
     fn readiness_changed_at(&self) -> Option<Timestamp>;
 
-    /// In the order in which Kubernetes must get past them.
+    /// The reasons why the pod is not running yet, in the order in which Kubernetes must get past them.
     fn obstacles(&self) -> impl Iterator<Item = Obstacle<'_>>;
 }
 
@@ -145,7 +145,10 @@ impl PodExt for Pod {
         let has_gates = self.spec.iter().flat_map(|spec| &spec.readiness_gates).any(|gates| !gates.is_empty());
         let were_containers_ready = self.condition("ContainersReady").is_some_and(|it| it.status == "True");
         let disruption = self.condition("DisruptionTarget").and_then(|it| it.reason.as_deref());
-        !self.is_ready() && (disruption == Some("DeletionByTaintManager") || (were_containers_ready && !has_gates))
+        let is_evicted_by_taint = disruption == Some("DeletionByTaintManager");
+        // Without readiness gates, a working kubelet reports a pod as ready whenever its containers are.
+        let kubelet_would_report_ready = were_containers_ready && !has_gates;
+        !self.is_ready() && (is_evicted_by_taint || kubelet_would_report_ready)
     }
 
     fn readiness_changed_at(&self) -> Option<Timestamp> {

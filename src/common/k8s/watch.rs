@@ -59,22 +59,31 @@ pub async fn watch_forever<K>(api: Api<K>, selection: ListParams, mut on_event: 
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned,
 {
+    // The `resourceVersion` up to which events have been delivered. `None` means that the objects must be listed first.
     let mut version = None;
     let mut backoff = reconnect_backoff();
     let mut is_interrupted = false;
     loop {
         let version_before = version.clone();
         let result = match &mut version {
-            None => list_all(&api, &selection, &mut on_event).await.map(|listed| version = Some(listed)),
+            None => match list_all(&api, &selection, &mut on_event).await {
+                Ok(listed) => {
+                    version = Some(listed);
+                    Ok(())
+                }
+                Err(error) => Err(error),
+            },
             Some(version) => {
                 let earliest_reconnect = Instant::now() + MIN_REQUEST_INTERVAL;
                 let result = timeout(REQUEST_TIMEOUT, follow(&api, &selection, version, &mut on_event)).await;
                 if matches!(result, Ok(Ok(()))) {
                     sleep_until(earliest_reconnect).await;
                 }
+                // A request that has timed out is not reported, and the next one is sent at once.
                 result.unwrap_or(Ok(()))
             }
         };
+        // Any progress ends an interruption, even if the same request has failed afterwards.
         if version != version_before {
             is_interrupted = false;
             backoff = reconnect_backoff();
@@ -83,11 +92,12 @@ where
         if matches!(&error, kube::Error::Api(status) if status.code == GONE) {
             version = None;
         }
-        if std::mem::replace(&mut is_interrupted, true) {
+        if is_interrupted {
             tracing::debug!(error = %describe(&error), kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
         } else {
             tracing::warn!(error = %describe(&error), kind = %K::kind(&()), "{INTERRUPTED_MESSAGE}");
         }
+        is_interrupted = true;
         sleep(backoff.next().unwrap_or_default()).await;
     }
 }

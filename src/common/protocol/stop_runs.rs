@@ -1,5 +1,10 @@
-//! What `dkron-ha jobs stop` and `dkron-ha-init stop-runs` tell each other, as one line of JSON each. The request goes to
-//! the standard input of an `exec`, so it needs that right in Kubernetes, and stays out of the API server's audit log.
+//! What `dkron-ha jobs stop` and `dkron-ha-init stop-runs` tell each other, as one line of JSON each. The request goes
+//! to the standard input of an `exec`, so it needs that right in Kubernetes, and stays out of the API server's audit
+//! log.
+//!
+//! dkron would retry a killed run, so `stop-runs` can first give the leader a failure as the run's result. The
+//! *recorded end* of that failure lies in the future, because dkron 4.2 then ignores the run's own result, which ends
+//! earlier.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,10 +19,11 @@ pub const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// How far after the stop the recorded end of a run lies. The run's own result has to end before that.
 pub const END_DELAY: Duration = Duration::from_secs(13);
 
-/// A recorded end is the last nanosecond of such a period. That marks it in a job's `last_error` too.
+/// A recorded end is the last nanosecond of a period of this length. By that mark, a reader can tell it from a real
+/// end, even in a job's `last_error`, which is only a time.
 const MARK_PERIOD_NANOS: i32 = 100_000_000;
 
-/// Rounds the fraction of a second up to the next mark.
+/// Rounds the fraction of a second up to the next mark. For example, 0.123 s becomes 0.199999999 s.
 pub fn mark_as_stopped(nanos: i32) -> i32 {
     nanos - nanos % MARK_PERIOD_NANOS + MARK_PERIOD_NANOS - 1
 }
@@ -36,7 +42,7 @@ pub struct StopRequest {
     pub runs: Vec<RunToStop>,
     /// The job's other runs on this node. Their processes are left alone.
     pub other_runs: Vec<OtherRun>,
-    /// The leader's gRPC port, if its dkron ignores a second result for an execution.
+    /// The leader's gRPC address, if its dkron ignores a second result for an execution.
     pub leader: Option<SocketAddr>,
 }
 
@@ -64,6 +70,7 @@ pub struct OtherRun {
 pub struct StopReport {
     /// The `started_at` of each run that had a process. The others were not touched.
     pub signalled: Vec<i64>,
+    /// Whether a process had to be killed with SIGKILL.
     pub has_killed: bool,
     /// The processes that have outlasted SIGKILL.
     pub survivors: Vec<i32>,

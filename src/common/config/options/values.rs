@@ -1,6 +1,7 @@
 //! The types of option values, and their parsers.
 //!
-//! Parsing is strict: a value with different capitalization or with surrounding spaces is rejected.
+//! Parsing is strict: a keyword with different capitalization is rejected, and only durations and lists may have
+//! surrounding spaces.
 
 use k8s_openapi::jiff::{SignedDuration, Span, SpanRelativeTo};
 

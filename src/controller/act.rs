@@ -37,14 +37,18 @@ impl Executor {
         Self { reporter, client, limiter: Mutex::default() }
     }
 
-    /// Attempts every write of the plan, even after one has failed. The outcome names one failure.
+    /// Attempts every write of the plan, even after one has failed. Only the deletion of superseded objects and the
+    /// Events depend on earlier writes.
+    ///
+    /// The outcome names one failure. In `a.and(b)`, the write `b` is made in any case, and a failure in `a` is kept.
     pub async fn execute(&self, namespace: &str, plan: &Plan) -> Reconciled {
-        let is_marked = match &plan.lease_patch {
+        let is_lease_current = match &plan.lease_patch {
             Some(patch) => self.patch_lease(namespace, patch).await,
             None => Ok(true),
         };
-        let mut is_plan_outdated = is_marked == Ok(false);
-        let mut result = is_marked.map(drop);
+        // The plan is outdated if the Lease or a pod has changed since it was read.
+        let mut is_plan_outdated = is_lease_current == Ok(false);
+        let mut result = is_lease_current.map(drop);
         for patch in &plan.release {
             result = result.and(self.release(namespace, patch).await);
         }
@@ -52,8 +56,10 @@ impl Executor {
         for desired in &plan.apply {
             applied = applied.and(self.apply(namespace, desired).await);
         }
-        for object in plan.superseded.iter().filter(|_| applied.is_ok()) {
-            result = result.and(self.delete(namespace, object).await);
+        if applied.is_ok() {
+            for object in &plan.superseded {
+                result = result.and(self.delete(namespace, object).await);
+            }
         }
         result = applied.and(result);
         let secret_result = match &plan.backup_secret {
@@ -99,7 +105,8 @@ impl Executor {
         result.map(drop).map_err(|error| failed_to("apply", desired, &error))
     }
 
-    /// If the object has changed since it was read, the watch reports that, and the next reconcile releases it.
+    /// Hands an object over to the user who has applied it. If the object has changed since it was read, the watch
+    /// reports that, and the next reconcile releases it.
     async fn release(&self, namespace: &str, patch: &Value) -> Result<(), Failure> {
         let (name, kind) = (object_name(patch), &patch["kind"]);
         match self.api_for(namespace, patch).patch(name, &PatchParams::default(), &Patch::Merge(patch)).await {
@@ -216,7 +223,8 @@ impl Executor {
             action: EVENT_ACTION.into(),
             secondary: related.clone(),
         };
-        // A recorder keeps each Event for six minutes in order to count repetitions, which the limiter already prevents.
+        // A recorder keeps each Event for six minutes in order to count repetitions, which the limiter already
+        // prevents.
         let result = Recorder::new(self.client.clone(), self.reporter.clone()).publish(&event, regarding).await;
         result.map_err(|error| Failure::new(format!("publish the Event {reason}"), &error))?;
         lock(&self.limiter).record_published(key, Instant::now());

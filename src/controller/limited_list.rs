@@ -36,6 +36,7 @@ impl From<kube::Error> for ListError {
     }
 }
 
+/// Reads the objects of one namespace, and adds up the memory of all those that it has returned.
 pub struct Reader<'a> {
     client: &'a Client,
     namespace: &'a str,
@@ -73,7 +74,8 @@ impl<'a> Reader<'a> {
         let api = &Api::namespaced(self.client.clone(), self.namespace);
         let mut kept = Vec::new();
         let keep_if_needed = |Measured::<K> { mut object, bytes }| {
-            // On the controller's own objects, they show whether a user has taken one over.
+            // The managed fields are only needed on the controller's own objects, where they show whether a user has
+            // taken one over.
             if !has_managed_label(&object) {
                 object.meta_mut().managed_fields = None;
             }

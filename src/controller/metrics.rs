@@ -62,7 +62,8 @@ impl Metrics {
         metrics
     }
 
-    /// Replaces the series of one namespace. A scrape never misses a series that stays.
+    /// Replaces the series of one namespace. The new ones are set before the old ones are removed, so that a scrape
+    /// never misses a series that stays.
     pub fn update_clusters(&self, namespace: &str, before: &[ClusterState], after: &[ClusterState]) {
         let labels =
             |state: &ClusterState| [("namespace", namespace.to_owned()), ("dkron_cluster", state.name.clone())];
@@ -84,6 +85,7 @@ impl Metrics {
         }
     }
 
+    /// The metric in which the cluster has a series of its own. A running cluster has none, and is only counted.
     fn family_of(&self, state: &ClusterState) -> Option<&GaugeByCluster> {
         match state.servers {
             Availability::Running => None,
@@ -93,7 +95,8 @@ impl Metrics {
     }
 
     pub(super) fn record_reconcile(&self, succeeded: bool, duration: Duration) {
-        if succeeded { &self.successes } else { &self.errors }.inc();
+        let counter = if succeeded { &self.successes } else { &self.errors };
+        counter.inc();
         self.duration.observe(duration.as_secs_f64());
     }
 

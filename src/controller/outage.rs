@@ -1,4 +1,7 @@
 //! Finds the clusters that have no running server. No pod of such a cluster is left to report that. Does no I/O.
+//!
+//! Each reconcile calls [`find_states`] with the result of the previous one, which carries over when an outage began.
+//! The states feed the controller's metrics, and an outage that lasts gets the Event `NoServerRunning`.
 
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -13,7 +16,8 @@ use crate::common::k8s::pod::{Obstacle, PodExt as _};
 use crate::common::k8s::stateful_set::StatefulSetExt as _;
 use crate::common::text::excerpt;
 
-/// A first installation, and each restart of a single server, has no running server for a moment.
+/// How long an outage must last to get an Event. A first installation, and each restart of a single server, has no
+/// running server for a moment.
 const EVENT_DELAY: SignedDuration = SignedDuration::from_secs(90);
 
 const MAX_CAUSE_BYTES: usize = 600;
@@ -45,34 +49,56 @@ pub struct Outage {
 /// Returns the state of each cluster that is not being deleted. `previous` is the result of the last reconcile.
 pub fn find_states(observed: &ObservedState, previous: &[ClusterState]) -> Vec<ClusterState> {
     let state_of = |cluster: &Cluster<'_>| {
-        let (name, set) = (cluster.name, cluster.set().map(|set| set.object));
-        let pods = || cluster.injected_servers();
-        // Pods that are not injected, as during an opt-in, only show in the StatefulSet's status.
-        let has_ready_pod = set.and_then(|set| set.status.as_ref()?.ready_replicas).is_some_and(|count| count > 0);
-        let earlier = previous.iter().find(|state| state.name == name);
-        let servers = match set {
-            Some(set) if set.metadata.is_terminating() => return None,
-            Some(set) if set.ordinals().is_empty() => Availability::ScaledToZero,
-            _ if has_ready_pod || pods().any(Pod::runs_dkron) => Availability::Running,
-            None if pods().all(|pod| pod.metadata.is_terminating()) => return None,
-            _ => {
-                let since = earlier.and_then(ClusterState::outage).map_or(observed.now, |outage| outage.since);
-                let cause = match pods().next() {
-                    Some(_) => pods().find_map(describe_obstacle).unwrap_or("its pods are starting or stopping".into()),
-                    None => format!(
-                        "Kubernetes has not created its pods; the StatefulSet's Event FailedCreate says why, and so \
-                         does `dkron-ha check -n {}`",
-                        observed.namespace
-                    ),
-                };
-                Availability::Down(Box::new(Outage { since, cause, event_target: event_target(cluster) }))
-            }
+        let earlier = previous.iter().find(|state| state.name == cluster.name);
+        let servers = find_availability(observed, cluster, earlier)?;
+        let last_running = if cluster.injected_servers().any(Pod::runs_dkron) {
+            Some(observed.now)
+        } else {
+            earlier.and_then(|state| state.last_running)
         };
-        let last_running =
-            if pods().any(Pod::runs_dkron) { Some(observed.now) } else { earlier.and_then(|state| state.last_running) };
-        Some(ClusterState { name: name.into(), servers, last_running })
+        Some(ClusterState { name: cluster.name.into(), servers, last_running })
     };
     observed.managed_clusters().iter().filter_map(state_of).collect()
+}
+
+/// Returns `None` if the cluster is being deleted. `earlier` is its state at the last reconcile.
+fn find_availability(
+    observed: &ObservedState,
+    cluster: &Cluster<'_>,
+    earlier: Option<&ClusterState>,
+) -> Option<Availability> {
+    let set = cluster.set().map(|set| set.object);
+    if let Some(set) = set {
+        if set.metadata.is_terminating() {
+            return None;
+        }
+        if set.ordinals().is_empty() {
+            return Some(Availability::ScaledToZero);
+        }
+    }
+    // Pods that are not injected, as during an opt-in, only show in the StatefulSet's status.
+    let has_ready_pod = set.and_then(|set| set.status.as_ref()?.ready_replicas).is_some_and(|count| count > 0);
+    if has_ready_pod || cluster.injected_servers().any(Pod::runs_dkron) {
+        return Some(Availability::Running);
+    }
+    // A cluster without a StatefulSet ends with its pods.
+    if set.is_none() && cluster.injected_servers().all(|pod| pod.metadata.is_terminating()) {
+        return None;
+    }
+    let since = earlier.and_then(ClusterState::outage).map_or(observed.now, |outage| outage.since);
+    let cause = describe_cause(cluster, &observed.namespace);
+    Some(Availability::Down(Box::new(Outage { since, cause, event_target: event_target(cluster) })))
+}
+
+/// Says why no server of the cluster is running.
+fn describe_cause(cluster: &Cluster<'_>, namespace: &str) -> String {
+    if cluster.injected_servers().next().is_none() {
+        return format!(
+            "Kubernetes has not created its pods; the StatefulSet's Event FailedCreate says why, and so \
+             does `dkron-ha check -n {namespace}`"
+        );
+    }
+    cluster.injected_servers().find_map(describe_obstacle).unwrap_or("its pods are starting or stopping".into())
 }
 
 fn describe_obstacle(pod: &Pod) -> Option<String> {
@@ -86,6 +112,7 @@ impl ClusterState {
         if let Availability::Down(outage) = &self.servers { Some(outage) } else { None }
     }
 
+    /// Returns the warning about the cluster's outage, once that has lasted for `EVENT_DELAY`.
     pub fn event(&self, now: Timestamp) -> Option<PlannedEvent> {
         let outage = self.outage().filter(|outage| now.duration_since(outage.since) >= EVENT_DELAY)?;
         let note = format!("{NO_SCHEDULER}: no server of {} is running, so no job starts: {}", self.name, outage.cause);

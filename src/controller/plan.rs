@@ -1,4 +1,8 @@
 //! Decides what to apply, delete and report in one namespace. Does no I/O.
+//!
+//! [`plan`] compares the [`ObservedState`] with what the namespace's clusters need, and returns the writes as a
+//! [`Plan`]. An object is *managed* if the controller has created it and no user has taken it over. A *budget* is a
+//! PodDisruptionBudget, and a *plain* pod is one that runs dkron without being injected.
 
 mod rollouts;
 
@@ -112,10 +116,12 @@ pub fn plan(observed: &ObservedState) -> Plan {
     plan
 }
 
+/// Returns the merge patch for the annotations of the scheduler's Lease, or `None` if they need no change.
 fn lease_patch(observed: &ObservedState, clusters: &[Cluster<'_>]) -> Option<Value> {
     let lease = observed.leases.first()?;
     let mut changes = plain_leader::annotation_changes(lease, clusters);
-    // A conflict with a sidecar's last heartbeat must not delay the record of a stop.
+    // Only the changes for a plain leader require that the Lease is unchanged since it was read. A conflict with a
+    // sidecar's last heartbeat must not delay the record of a stop.
     let version = lease.metadata.resource_version.as_ref().filter(|_| !changes.is_empty());
     for cluster in clusters {
         let last_running = observed.last_running.get(cluster.name).copied();
@@ -268,10 +274,13 @@ impl Plan {
     /// deleted instead, because Kubernetes refuses to evict a pod that two budgets select.
     fn ensure_budget(&mut self, observed: &ObservedState, cluster: &Cluster<'_>) -> Option<String> {
         let managed = |name: &str| find_by_name(&observed.budgets, name).filter(|budget| is_deletable_budget(budget));
-        let (current, with_old_name) = (managed(&objects::budget_name(cluster.name)), managed(cluster.name));
+        let current = managed(&objects::budget_name(cluster.name));
+        // Up to 0.4.0, the budget had the cluster's own name.
+        let with_old_name = managed(cluster.name);
         let mut others = observed.budgets.iter().filter(|budget| ![current, with_old_name].contains(&Some(*budget)));
-        // A budget counts the ready pods that it selects. It would block evictions for good if the other servers are not
-        // meant to be ready, or are not injected. The StatefulSet's status lags, so it alone does not remove a budget.
+        // A budget counts the ready pods that it selects. It would block evictions for good if the other servers are
+        // not meant to be ready, or are not injected. The StatefulSet's status lags, so it alone does not remove a
+        // budget.
         let is_mixed = |set: DkronSet<'_>| set.has_plain_pods() && (current.is_none() || !set.next_pods.are_injected());
         if others.any(|other| budget_selects(other, &cluster.pod_labels()))
             || cluster.injected_servers().any(Pod::is_ready_only_as_leader)
@@ -281,6 +290,7 @@ impl Plan {
             return None;
         }
         let created = self.ensure(&observed.budgets, objects::budget(&observed.namespace, cluster));
+        // The budget with the old name is only deleted once its successor exists.
         if created.is_some() {
             self.superseded.extend(with_old_name.map(to_json));
         } else {

@@ -28,7 +28,8 @@ use crate::common::names::{label, object};
 
 /// Reads the objects of a namespace that the controller needs in order to plan its changes.
 ///
-/// `defaults` are the installation's options. `explain` returns the reason why a StatefulSet is not injected, or `None` if there is nothing to report.
+/// `defaults` are the installation's options. `explain` returns the reason why a StatefulSet is not injected, or `None`
+/// if there is nothing to report.
 pub async fn observe(
     client: &Client,
     namespace: &str,
@@ -63,16 +64,26 @@ pub async fn observe(
     Ok(ObservedState { now: Timestamp::now(), ..observed })
 }
 
+/// Reads the injected pods that have not finished. Keeps every server, but only one agent of each StatefulSet and one
+/// of all other agents, because a namespace can have any number of them.
 async fn read_pods(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
-    let mut agents = BTreeSet::new();
+    let mut sets_with_kept_agent = BTreeSet::new();
     let is_needed = |pod: &mut Pod| {
-        let set = pod.metadata.owning_set().map(str::to_owned);
-        !pod.has_finished() && (pod.metadata.server_of().is_some() || agents.insert(set))
+        if pod.has_finished() {
+            return false;
+        }
+        if pod.metadata.server_of().is_some() {
+            return true;
+        }
+        // `insert` returns true only for the first agent of a StatefulSet.
+        sets_with_kept_agent.insert(pod.metadata.owning_set().map(str::to_owned))
     };
     observed.pods = reader.list(&ListParams::default().labels(&format!("{}=true", label::INJECTED)), is_needed).await?;
     Ok(())
 }
 
+/// Reads the StatefulSets that run dkron, or that use one of the managed Services or `ServiceAccount`s. In a namespace
+/// that is opted in, also collects the reasons why some of them are not injected.
 async fn read_sets(
     reader: &mut Reader<'_>,
     observed: &mut ObservedState,
@@ -119,12 +130,20 @@ async fn read_rollouts(reader: &mut Reader<'_>, observed: &mut ObservedState) ->
     Ok(())
 }
 
-/// Reads what shows whether a plain server may lead a cluster, and whether its backup has been marked for that.
+/// Reads the servers that are *plain*, which means not injected. Then reads the scheduler's Lease if one of them may
+/// lead a cluster, or if the stop or start of a cluster's servers may have to be recorded there.
 async fn read_plain_clusters(reader: &mut Reader<'_>, observed: &mut ObservedState) -> Result<(), ReadError> {
     let mut plain_servers = Vec::new();
     for set in observed.clusters().iter().filter_map(Cluster::set).filter(|set| set.has_plain_pods()) {
-        let mut is_first = true;
-        let is_needed = |pod: &Pod| !pod.metadata.is_injected() && std::mem::take(&mut is_first);
+        // One plain server of each StatefulSet is enough to show that it has any.
+        let mut has_plain_server = false;
+        let is_needed = |pod: &Pod| {
+            if has_plain_server || pod.metadata.is_injected() {
+                return false;
+            }
+            has_plain_server = true;
+            true
+        };
         plain_servers.extend(read_members(reader, set.object, is_needed).await?);
     }
     observed.pods.extend(plain_servers);
@@ -136,7 +155,8 @@ async fn read_plain_clusters(reader: &mut Reader<'_>, observed: &mut ObservedSta
     Ok(())
 }
 
-/// Uses the StatefulSet's own selector, because a plain pod has none of dkron-ha's labels.
+/// Reads the unfinished pods of `set` for which `is_needed` returns true. Uses the StatefulSet's own selector, because
+/// a plain pod has none of dkron-ha's labels.
 async fn read_members(
     reader: &mut Reader<'_>,
     set: &StatefulSet,
@@ -160,6 +180,7 @@ async fn read_cluster_objects(reader: &mut Reader<'_>, observed: &mut ObservedSt
         if has_managed_label(other) {
             return true;
         }
+        // A user's budget is only kept if it is the first to select a cluster's pods, or has the name of one of ours.
         let covered_before = covered.len();
         let selected = clusters.iter().filter(|cluster| budget_selects(other, &cluster.pod_labels()));
         covered.extend(selected.map(|cluster| cluster.name));

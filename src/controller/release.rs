@@ -2,6 +2,9 @@
 //!
 //! An apply merges the manifest into the existing object. The controller's label, owner reference, ports and selector
 //! would therefore stay, and the object would be deleted with the StatefulSet.
+//!
+//! To *release* an object is to remove those leftovers. What the user has applied is read from the annotation that
+//! `kubectl apply` writes, or else from the `managedFields` of a server-side apply.
 
 use std::collections::BTreeMap;
 
@@ -49,12 +52,17 @@ impl Manifest {
         if let Some(manifest) = last_applied.filter(|manifest| has_fields(&manifest["spec"])) {
             return Some(Self::deserialize(manifest).unwrap_or_default());
         }
-        let fields = metadata.managed_fields.iter().flatten().find_map(applied_fields)?;
+        metadata.managed_fields.iter().flatten().find_map(applied_fields).map(Self::from_managed_fields)
+    }
+
+    /// Reconstructs a manifest from the `fieldsV1` of a server-side apply. It has keys without values, such as `f:app`
+    /// for a label and `k:{"port":80,"protocol":"TCP"}` for a port.
+    fn from_managed_fields(fields: &Value) -> Self {
         let keys = |pointer| fields.pointer(pointer).and_then(Value::as_object).into_iter().flat_map(|map| map.keys());
         let labels = keys("/f:metadata/f:labels").filter_map(|key| Some((key.strip_prefix("f:")?.into(), Value::Null)));
         let ports = keys("/f:spec/f:ports").filter_map(|key| serde_json::from_str(key.strip_prefix("k:")?).ok());
         let spec = ManifestSpec { selector: None, ports: ports.collect() };
-        Some(Self { metadata: ManifestMetadata { labels: Some(labels.collect()) }, spec })
+        Self { metadata: ManifestMetadata { labels: Some(labels.collect()) }, spec }
     }
 
     fn lists(&self, port: &ServicePort) -> bool {
@@ -70,7 +78,8 @@ impl Manifest {
 fn applied_fields(entry: &ManagedFieldsEntry) -> Option<&Value> {
     let is_foreign =
         entry.operation.as_deref() == Some("Apply") && entry.manager.as_deref() != Some(object::CONTROLLER);
-    Some(&entry.fields_v1.as_ref()?.0).filter(|fields| is_foreign && has_fields(&fields["f:spec"]))
+    let fields = &entry.fields_v1.as_ref()?.0;
+    (is_foreign && has_fields(&fields["f:spec"])).then_some(fields)
 }
 
 /// A typed client sends `spec: {}` even if it sets nothing there.
@@ -84,9 +93,11 @@ pub fn is_taken_over<K: Resource<DynamicType = ()>>(resource: &K) -> bool {
     matches!(&*K::kind(&()), "Service" | "PodDisruptionBudget") && Manifest::applied_to(resource.meta()).is_some()
 }
 
-/// Returns a merge patch that removes the controller's marks from an object that a user has applied, if it still has them.
+/// Returns a merge patch that removes the controller's labels and owner reference from an object that a user has
+/// applied, if it still has them.
 ///
-/// An object keeps them if the user's manifest has the controller's label too. The next sync would put that back.
+/// An object keeps them if the user's manifest has the controller's label too, because the next apply would put it
+/// back.
 pub fn release<K: Resource<DynamicType = ()>>(resource: &K) -> Option<Value> {
     let metadata = resource.meta();
     let manifest = Manifest::applied_to(metadata)?;
@@ -113,11 +124,13 @@ pub fn release<K: Resource<DynamicType = ()>>(resource: &K) -> Option<Value> {
 
 /// Like [`release`], but also removes the controller's ports and selector labels that the user's manifest lacks.
 ///
-/// An earlier release may have reverted the user's changes. The Service then keeps what it has until their next apply.
+/// An earlier version of dkron-ha may have reverted the user's changes. So the ports are only changed if one of them is
+/// the user's, and likewise the selector. Otherwise the Service keeps what it has until their next apply.
 pub fn release_service(service: &Service) -> Option<Value> {
     let mut patch = release(service)?;
     let (manifest, spec) = (Manifest::applied_to(&service.metadata)?, service.spec.as_ref()?);
     let ports = || spec.ports.iter().flatten();
+    // The name of one of the controller's ports may end in `-<port number>`.
     let is_ours = |port: &ServicePort| {
         let name = port.name.as_deref().unwrap_or_default();
         SERVICE_PORT_NAMES.contains(&name.strip_suffix(&format!("-{}", port.port)).unwrap_or(name))
@@ -127,7 +140,9 @@ pub fn release_service(service: &Service) -> Option<Value> {
         patch["spec"]["ports"] = json!(ports().filter(is_kept).collect::<Vec<_>>());
     }
     let keys = || spec.selector.iter().flat_map(BTreeMap::keys);
-    if let Some(applied) = manifest.spec.selector.filter(|applied| keys().any(|key| applied.contains_key(key))) {
+    if let Some(applied) = manifest.spec.selector
+        && keys().any(|key| applied.contains_key(key))
+    {
         let is_left_over = |key: &&String| [label::SERVER_OF, label::CLUSTER, label::LEADER].contains(&key.as_str());
         for key in keys().filter(is_left_over).filter(|key| !applied.contains_key(*key)) {
             patch["spec"]["selector"][key] = Value::Null;

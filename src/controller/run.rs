@@ -112,6 +112,7 @@ impl Controller {
         }
     }
 
+    /// Takes the next namespace that is due from the queue. Forgets those on the way that need no reconcile.
     fn start_next(&self) -> Option<ActiveNamespace> {
         let mut queue = lock(&self.watches.queue);
         loop {
@@ -162,7 +163,8 @@ impl Controller {
         states.iter().filter_map(|state| state.event(observed.now)).collect()
     }
 
-    /// That series silences an alert, so it needs a current reading. An outage stays reported.
+    /// Removes the namespace's series `cluster_scaled_to_zero` after a failed reconcile. That series silences an alert,
+    /// so it needs a current reading. An outage stays reported.
     fn forget_scaled_to_zero(&self, namespace: &str) {
         if let Some(states) = lock(&self.clusters).get_mut(namespace) {
             let stale: Vec<_> = states.extract_if(.., |state| state.servers == Availability::ScaledToZero).collect();

@@ -1,5 +1,7 @@
-//! Watches the namespaces, and the objects in them that concern dkron-ha. A change to any of them
-//! queues its namespace.
+//! Watches the namespaces, and the objects in them that concern dkron-ha. A change to any of them queues its namespace.
+//!
+//! [`Watches::run`] starts one watch for each kind. Only the namespaces are cached. The other watches are just
+//! triggers, because each reconcile reads its objects from the API server.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -123,16 +125,18 @@ impl Watches {
         }
     }
 
-    /// No label selects the StatefulSets that run dkron. The others can change their status many times a second, and each
-    /// reconcile reads all of them, so they only count when they are deleted.
+    /// No label selects the StatefulSets that run dkron. The others can change their status many times a second, and
+    /// each reconcile reads all of them, so they only count when they are deleted.
     fn on_set_event(&self, event: &Event<WatchedSet>) {
         let (Event::InitApply(WatchedSet(set)) | Event::Apply(WatchedSet(set)) | Event::Delete(WatchedSet(set))) =
             event
         else {
             return;
         };
-        let matters = set.mentions_dkron() || matches!(event, Event::Delete(_));
-        if set.metadata.is_injected() || (matters && self.namespace_to_reconcile(set.metadata.namespace()).is_some()) {
+        let may_affect_plan = set.mentions_dkron() || matches!(event, Event::Delete(_));
+        if set.metadata.is_injected()
+            || (may_affect_plan && self.namespace_to_reconcile(set.metadata.namespace()).is_some())
+        {
             self.on_object_event(event);
         }
     }
@@ -145,12 +149,14 @@ impl Watches {
             budget.status.as_ref().and_then(|status| status.observed_generation) != budget.metadata.generation;
         if has_managed_label(budget) {
             self.on_object_event(event);
-        } else if has_new_spec || matches!(event, Event::Delete(_)) {
-            let namespace = self.namespace_to_reconcile(budget.metadata.namespace.as_deref().unwrap_or_default());
-            namespace.inspect(|namespace| self.request(&namespace.name, Priority::Urgent));
+        } else if (has_new_spec || matches!(event, Event::Delete(_)))
+            && let Some(namespace) = self.namespace_to_reconcile(budget.metadata.namespace())
+        {
+            self.request(&namespace.name, Priority::Urgent);
         }
     }
 
+    /// Queues the object's namespace, and keeps reconciling it even if it is not opted in.
     fn track(&self, object: &impl Resource, priority: Priority) {
         if let Some(namespace) = &object.meta().namespace {
             lock(&self.tracked).insert(namespace.clone());

@@ -1,5 +1,12 @@
-//! What dkron has logged about runs, as the wrappers of all nodes report it. Times are on the sidecar's clock. Does no
-//! I/O.
+//! What dkron has logged about runs, as the wrappers of all nodes report it. Times are on the sidecar's clock.
+//! Does no I/O.
+//!
+//! Each wrapper *recognizes* a few [kinds of lines](LineKind) in its dkron's output, and serves them in pages. The
+//! sidecar [adds](Logs::add) the pages, calls [`Logs::finish`], and can then ask for the lines [about a
+//! job](Logs::about).
+//!
+//! The absence of a line only proves something if the log has no hole at that time, and if the wrapper is able to
+//! recognize such a line from this release of dkron. [`Logs::would_show`] checks both.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,14 +26,17 @@ const MAX_LINES: usize = 100_000;
 /// The limit on the lines that a leader leaves for the next one.
 const MAX_HANDED_OVER: usize = 2000;
 
+/// One line that the dkron on `node` has logged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
+    /// The [`job_key`] of the job that the line names, or [`NO_JOB`].
     job: u64,
     pub at: Timestamp,
     pub kind: LineKind,
     pub node: Arc<str>,
 }
 
+/// The recent lines of all nodes, and how complete each node's log is.
 #[derive(Debug, Default)]
 pub struct Logs {
     /// Sorted by job, and then by time.
@@ -45,6 +55,7 @@ pub struct NodeLog {
     since: Timestamp,
     until: Timestamp,
     pub scheduler_started_at: Option<Timestamp>,
+    /// The kinds of lines that the node's wrapper has recognized so far.
     recognized: Vec<LineKind>,
     /// Whether the node has a version of dkron whose lines the wrapper is known to recognize.
     has_tested_version: bool,
@@ -72,15 +83,19 @@ pub enum Dispatch {
 impl NodeLog {
     /// Whether a line of this kind would have been noticed at any time from `from` to `to`.
     fn covers(&self, kind: LineKind, from: Timestamp, to: Timestamp) -> bool {
+        // A node that has never logged this kind still counts if its release is known to log it in a recognizable way,
+        // and its lines reach the wrapper, which `Started` shows.
         let is_known = self.has_tested_version || self.recognized_in_release.contains(&kind);
         let is_readable = self.recognized.contains(&kind) || (is_known && self.recognized.contains(&LineKind::Started));
         self.since <= from && self.reaches(to) && is_readable && !self.lacks_lines()
     }
 
+    /// Whether the log has been read up to `time`.
     pub fn reaches(&self, time: Timestamp) -> bool {
         time <= self.until
     }
 
+    /// Whether dkron must have written a kind of line that the wrapper has never recognized.
     fn lacks_lines(&self) -> bool {
         self.expected.iter().any(|kind| !self.recognized.contains(kind))
     }
@@ -96,7 +111,8 @@ impl Logs {
     /// Returns the latest lines, or none if no line names a job.
     pub fn into_latest(mut self) -> Vec<Line> {
         self.lines.sort_unstable_by_key(|line| Reverse(line.at));
-        self.lines.truncate(if self.lines.iter().any(|line| line.job != NO_JOB) { MAX_HANDED_OVER } else { 0 });
+        let names_a_job = self.lines.iter().any(|line| line.job != NO_JOB);
+        self.lines.truncate(if names_a_job { MAX_HANDED_OVER } else { 0 });
         self.lines
     }
 
@@ -108,6 +124,7 @@ impl Logs {
         };
         let node = Arc::<str>::from(node);
         let log = self.nodes.entry(Arc::clone(&node)).or_default();
+        // If the page does not continue the previous one, the log is only complete from this page on.
         if page.since != log.position {
             log.since = convert(page.since);
         }
@@ -127,22 +144,27 @@ impl Logs {
             self.lines.push(Line { job: line.job, at: convert(line.at), kind: line.kind, node: Arc::clone(&node) });
         }
         if self.lines.len() > MAX_LINES {
-            let oldest_kept = self.lines.select_nth_unstable_by_key(MAX_LINES / 4, |line| line.at).1.at;
-            self.forget_until(oldest_kept);
+            // Forget about the oldest quarter.
+            let (_, newest_dropped, _) = self.lines.select_nth_unstable_by_key(MAX_LINES / 4, |line| line.at);
+            let cutoff = newest_dropped.at;
+            self.forget_until(cutoff);
         }
     }
 
+    /// Takes note that the node keeps no record of its log.
     pub fn add_absent(&mut self, node: &str) {
         let log = self.nodes.entry(node.into()).or_default();
         (log.is_absent, log.silent_since) = (true, None);
         log.expected.clear();
     }
 
+    /// Takes note that the node's wrapper has not answered.
     pub fn add_silent(&mut self, node: &str, now: Timestamp) {
         self.nodes.entry(node.into()).or_default().silent_since.get_or_insert(now);
     }
 
-    /// Forgets what is older than `horizon`, and the nodes without tags. Call this after adding pages, and before any query.
+    /// Forgets what is older than `horizon`, and the nodes without tags. Call this after adding pages, and before any
+    /// query.
     pub fn finish<'a>(&mut self, horizon: Timestamp, tags_of: impl Fn(&str) -> Option<&'a Tags>) {
         self.forget_until(horizon);
         self.nodes.retain(|node, _| **node == *self.leader || tags_of(node).is_some());
@@ -203,6 +225,8 @@ impl Logs {
         &self.lines[start..self.lines.partition_point(|line| line.job <= key)]
     }
 
+    /// Tells from the sender's later lines what has become of a dispatch.
+    ///
     /// `sent` begins the dispatch, and its server gives up by `deadline`. A line has no execution ID, so the failure of
     /// another run of the job counts too.
     pub fn dispatch(&self, sent: &Line, deadline: Timestamp, now: Timestamp) -> Dispatch {
@@ -220,7 +244,8 @@ impl Logs {
         }
     }
 
-    /// Takes note of the lines that an execution implies.
+    /// Takes note of the lines that a finished execution implies: `Received` on its node, and `Sent` on this leader if
+    /// that has sent it. A log in which the wrapper has never recognized such a line proves nothing from then on.
     pub fn expect_lines_of(&mut self, execution: &Execution, is_from_this_leader: bool) {
         let sender = is_from_this_leader.then_some((&*self.leader, LineKind::Sent));
         for (node, kind) in sender.into_iter().chain([(&*execution.node_name, LineKind::Received)]) {

@@ -1,5 +1,8 @@
 //! Sums up the log lines about one run, for both the audit and the catch-up. Does no I/O.
 //!
+//! A *dispatch* is a server's attempt to send the run to one node, and begins with a line `Sent`. A [`Tracer`] turns
+//! the lines into a [`Trace`], which says whether the run was sent, whether it has arrived, and why not.
+//!
 //! dkron's lines name the job but not the run, so the caller chooses the time that belongs to the run.
 
 use std::ops::Range;
@@ -15,6 +18,7 @@ use crate::dkron::types::Job;
 /// dkron tries this long to connect to a node.
 pub const CONNECT_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
 
+/// What the logs say about one run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Trace {
     /// When a node first received the run.
@@ -52,6 +56,7 @@ impl Trace {
     }
 }
 
+/// The facts that are needed to tell whether a dispatch is still in progress.
 #[derive(Clone, Copy)]
 pub struct Tracer<'a> {
     pub logs: &'a Logs,
@@ -68,7 +73,7 @@ impl Tracer<'_> {
         self.trace(&lines, time..Timestamp::MAX, Some(history))
     }
 
-    /// `lines` are about one job and lie within `span`, oldest first.
+    /// Sums up `lines`, which are about one job and lie within `span`, oldest first.
     pub fn trace(&self, lines: &[&Line], span: Range<Timestamp>, history: Option<&History>) -> Trace {
         let of_kind = |kind| lines.iter().copied().filter(move |line| line.kind == kind);
         let is_refused_since =
@@ -78,13 +83,16 @@ impl Tracer<'_> {
             if is_refused_since(sent.at - CONNECT_TIMEOUT) {
                 return Dispatch::Failed;
             }
-            // A former leader that was frozen logs no failure, so its dispatches get time until the next one is at work.
+            // A former leader that was frozen logs no failure, so its dispatches get time until the next one is at
+            // work.
             let deadline = self.scheduler_start.into_iter().fold(sent.at, Timestamp::max) + self.dispatch_limit;
             self.logs.dispatch(sent, deadline, self.now)
         };
         let is_unsent =
             |line: &&&Line| matches!(line.kind, LineKind::NoNode | LineKind::NotCommitted | LineKind::Skipped);
         let unsent = lines.iter().find(is_unsent);
+        // Each dispatch ends with its own `Unreachable`, so all have failed once there are as many of those as of
+        // `Sent`.
         let last_failure = |first: &Line| {
             self.logs.after(first, LineKind::Unreachable).nth(of_kind(LineKind::Sent).count() - 1).map(|line| line.at)
         };
@@ -95,6 +103,7 @@ impl Tracer<'_> {
             was_refused: is_refused_since(span.start),
             unsent: unsent.map(|line| line.kind),
             unsent_at: unsent.map(|line| line.at),
+            // After a `Doubtful`, an earlier attempt to connect may have started the run.
             unreachable_at: of_kind(LineKind::Sent)
                 .next()
                 .filter(|first| self.logs.after(first, LineKind::Doubtful).next().is_none())

@@ -1,4 +1,7 @@
 //! Lists the times at which a job was due: by its schedule, after its parent's success, and after a failed attempt.
+//!
+//! [`JobAudit::due_times`] merges the three kinds. A cron expression or `@at` gives fixed times. An `@every` job is due
+//! at whole periods after its last start: with `@every 10m` and a start at 12:03, at 12:13, 12:23 and so on.
 
 use std::collections::BTreeMap;
 use std::iter::successors;
@@ -69,7 +72,8 @@ impl Due<'_> {
         if self.trigger == Trigger::Retry { backoff } else { SignedDuration::ZERO }
     }
 
-    /// Whether starting the job would repeat more than this run. dkron retries only the node that has failed.
+    /// Whether this is the retry of a run on several nodes. dkron retries only the node that has failed, so starting
+    /// the job would repeat more than this run.
     pub fn is_part_of_a_run(&self, history: Option<&History>) -> bool {
         let failed = self.after.filter(|_| self.trigger == Trigger::Retry);
         let is_elsewhere =
@@ -79,22 +83,14 @@ impl Due<'_> {
 }
 
 impl JobAudit<'_> {
-    /// Returns the due times that have not been checked yet, oldest first. Without `history`, the job list stands in for
-    /// the executions: it shows the latest result of each job.
+    /// Returns the due times that have not been checked yet, oldest first. Without `history`, the job list stands in
+    /// for the executions: it shows the latest result of each job.
     pub(super) fn due_times<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
         let mut others = self.after_parent(history);
         others.extend(self.after_failure(history));
-        if let Some(late) = self.mark.late_result {
-            let mut executions = history.iter().flat_map(|history| history.parent.iter().chain(&history.own));
-            let late_run = executions.find(|run| run.ended_at() == Some(late.ended_at));
-            let follows_it = |after: &Execution| {
-                late_run.is_some_and(|run| (run.group, run.attempt) == (after.group, after.attempt))
-            };
-            for due in others.iter_mut().filter(|due| due.after.is_none_or(follows_it)) {
-                due.at = due.at.max(late.due_at);
-            }
-        }
+        self.postpone_after_late_result(&mut others, history);
         let mut due_times = self.by_schedule(history);
+        // dkron's own timer for an `@every` job is a due time too. See `earlier_timer`.
         let timer = self.mark.timer_ends_at.filter(|end| due_times.iter().all(|due| due.at != *end));
         others.extend(timer.map(|end| Due::new(end, Trigger::Schedule)));
         due_times.extend(others.into_iter().filter(|due| self.checked_until() < due.at && due.at <= self.audit.until));
@@ -103,6 +99,20 @@ impl JobAudit<'_> {
         due_times
     }
 
+    /// A result can appear after the mark has passed its time. This moves the due times that follow from it to after
+    /// the mark, so that they are still checked.
+    fn postpone_after_late_result(&self, follow_ups: &mut [Due<'_>], history: Option<&History>) {
+        let Some(late) = self.mark.late_result else { return };
+        let mut executions = history.iter().flat_map(|history| history.parent.iter().chain(&history.own));
+        let late_run = executions.find(|run| run.ended_at() == Some(late.ended_at));
+        let follows_it =
+            |after: &Execution| late_run.is_some_and(|run| (run.group, run.attempt) == (after.group, after.attempt));
+        for due in follow_ups.iter_mut().filter(|due| due.after.is_none_or(follows_it)) {
+            due.at = due.at.max(late.due_at);
+        }
+    }
+
+    /// The times between the mark and the end of this round at which the job's own schedule was due.
     fn by_schedule<'h>(&self, history: Option<&History>) -> Vec<Due<'h>> {
         let until = self.job.expires_at.map_or(self.audit.until, |end| end.min(self.audit.until));
         let Schedule::Every(period) = self.schedule else {
@@ -155,11 +165,13 @@ impl JobAudit<'_> {
             let last = executions.iter().max_by_key(|last| last.ended_at())?;
             let may_be_early =
                 executions.iter().any(|run| !run.success) && executions.iter().any(|run| !run.is_same_run(last));
-            Some(Due { may_be_early, ..follow(last, Trigger::Parent)? })
+            Some(Due { may_be_early, ..due_after(last, Trigger::Parent)? })
         };
         succeeded.filter_map(follow_last).collect()
     }
 
+    /// A retry is due at the end of each failed attempt, while the job has retries left.
+    ///
     /// Up to dkron 4.0.9, an attempt with a broken stream gets no retry, because it may have succeeded. Only for those
     /// versions is the output read that shows it.
     fn after_failure<'h>(&self, history: Option<&'h History>) -> Vec<Due<'h>> {
@@ -172,11 +184,12 @@ impl JobAudit<'_> {
             let has_failed = !execution.success && execution.has_started() && !execution.was_closed();
             has_failed && execution.attempt <= *retries && execution.given_up != Some(GivenUp::BrokenStream)
         };
-        history.own.iter().filter(needs_retry).filter_map(|execution| follow(execution, Trigger::Retry)).collect()
+        history.own.iter().filter(needs_retry).filter_map(|execution| due_after(execution, Trigger::Retry)).collect()
     }
 }
 
-fn follow(execution: &Execution, trigger: Trigger) -> Option<Due<'_>> {
+/// The due time of the child or the retry that follows `execution`. `None` if that has not ended.
+fn due_after(execution: &Execution, trigger: Trigger) -> Option<Due<'_>> {
     Some(Due { after: Some(execution), ..Due::new(execution.ended_at()?, trigger) })
 }
 

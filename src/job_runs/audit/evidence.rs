@@ -16,8 +16,8 @@
 //! About the clocks:
 //!
 //! - A scheduler and its sidecar share a clock, so a heartbeat can be compared with the due times of that scheduler.
-//! - The times of log lines are converted to the sidecar's clock. The times of results are not, so the nodes' clocks must
-//!   agree to within a few seconds.
+//! - The times of log lines are converted to the sidecar's clock. The times of results are not, so the nodes' clocks
+//!   must agree to within a few seconds.
 //! - No clock is set back while a run is being judged.
 
 #![expect(clippy::struct_excessive_bools, reason = "these are independent observations")]
@@ -27,6 +27,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use crate::job_runs::report::Doubt;
 use crate::job_runs::trace::Trace;
 
+/// The facts about one run that was due. `gather` collects them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evidence {
     pub start: StartSign,
@@ -40,6 +41,7 @@ pub(super) struct Evidence {
     pub times: Times,
 }
 
+/// How sure it is that the run has started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum StartSign {
     #[default]
@@ -49,6 +51,7 @@ pub(super) enum StartSign {
     Certain,
 }
 
+/// How sure it is that `dkron-ha jobs pause` had disabled the job at the due time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum PauseSign {
     #[default]
@@ -67,6 +70,7 @@ pub(super) enum Obstacle {
     Unexamined,
 }
 
+/// What the job's definition, and its changes, say about whether the run was due.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct JobFacts {
     pub forbids_overlap: bool,
@@ -89,7 +93,8 @@ pub(super) struct JobFacts {
     pub may_follow_old_result: bool,
     /// The run is the retry of an attempt that dkron may only have closed because of its age.
     pub may_follow_stale_attempt: bool,
-    /// A restore has left the job disabled. Its owner may have deleted it, or a scheduler without heartbeats may have run it.
+    /// A restore has left the job disabled. Its owner may have deleted it, or a scheduler without heartbeats may have
+    /// run it.
     pub is_held: bool,
     /// The cluster's records come from a backup, and would not show this run.
     pub is_restored: bool,
@@ -100,14 +105,14 @@ pub(super) struct JobFacts {
 pub(super) struct SchedulerFacts {
     /// The due time lies between the last sighting of one scheduler and the first sighting of the next.
     pub is_in_gap: bool,
-    /// No scheduler was running at the due time. Inferred from an expired heartbeat or a seen stop, and from the lack of any
-    /// sign of a scheduler until the next one started.
+    /// No scheduler was running at the due time. Inferred from an expired heartbeat or a seen stop, and from the lack
+    /// of any sign of a scheduler until the next one started.
     pub was_absent: bool,
-    /// The previous scheduler had stopped. Inferred by its sidecar from dkron's answer, or from a closed port while the pod
-    /// was terminating.
+    /// The previous scheduler had stopped. Inferred by its sidecar from dkron's answer, or from a closed port while the
+    /// pod was terminating.
     pub was_stop_seen: bool,
-    /// Another scheduler has started since, and knows nothing of the run. Inferred from a recorded gap that ends after the
-    /// due time.
+    /// Another scheduler has started since, and knows nothing of the run. Inferred from a recorded gap that ends after
+    /// the due time.
     pub was_replaced: bool,
     /// A new leader had restarted the period of this `@every` job, so its timer ended later.
     pub has_later_timer: bool,
@@ -146,6 +151,7 @@ pub(super) struct Coverage {
     pub has_silent_sender: bool,
 }
 
+/// How far the job's executions can be trusted to show the run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ExecutionFacts {
     /// The executions have been read, or the job list shows that there is none for a run that was never sent. If other
@@ -159,7 +165,7 @@ pub(super) struct ExecutionFacts {
     pub reach_back: bool,
     /// The job has had a result that can be this run's, and whose execution is gone.
     pub has_erased_result: bool,
-    /// That result is from the scheduler that was in charge of the run.
+    /// `has_erased_result` is about the last result from before the next scheduler started, and not about a later one.
     pub is_result_before_gap: bool,
     /// The job looks as it would if the run had started, and its execution had been erased.
     pub may_be_erased: bool,
@@ -180,6 +186,7 @@ pub(super) struct Times {
 }
 
 impl Evidence {
+    /// Whether a node has received the run, or a server has logged that it sent, dropped or skipped it.
     pub fn was_attempted(&self) -> bool {
         self.start != StartSign::None || self.trace.shows_attempt()
     }

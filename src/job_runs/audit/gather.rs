@@ -1,5 +1,8 @@
 //! Collects the [`Evidence`] about one due time from the job list, the executions, the logs and the stored report. It
 //! gives no verdict, but wrong evidence can start a job.
+//!
+//! [`JobAudit::gather`] picks the log lines about the run, and then fills each part of the evidence with one method of
+//! [`RunSources`]. `evidence.rs` says what each fact means.
 
 use std::ops::Range;
 
@@ -46,26 +49,15 @@ struct RunSources<'a> {
     trace: Trace,
     /// See [`JobAudit::turn_of`].
     turn: Timestamp,
+    /// See [`SchedulerFacts::was_absent`].
     had_no_scheduler: bool,
     /// Until when a node can have received the run.
     last_arrival: Timestamp,
 }
 
 impl JobAudit<'_> {
-    /// The node on which a run in doubt may have started: one that has received it, or else one without a complete log.
-    pub(super) fn find_suspected_node(&self, due: &Due<'_>, lines: &[&Line]) -> Option<Box<str>> {
-        let Audit { logs, nodes, dispatch_limit, .. } = *self.audit;
-        if let Start::Received(at) = due.start {
-            return lines.iter().find(|line| line.at == at).map(|line| (*line.node).into());
-        }
-        let during = due.earliest_dispatch()..(due.at + dispatch_limit).min(self.audit.until).max(due.at);
-        let stays = nodes.stays_between(self.job, during.start, during.end);
-        let mut unlogged =
-            stays.filter(|stay| !logs.would_show(&stay.node, LineKind::Received, &self.job.name, during.clone()));
-        let first = unlogged.next()?;
-        unlogged.all(|other| other.node == first.node).then(|| (*first.node).into())
-    }
-
+    /// Collects the evidence about `due`. A run whose start dkron has recorded needs no other facts.
+    ///
     /// `lines` are those about the job that belong to no execution. The ones within `span` count for this due time.
     pub(super) fn gather(
         &self,
@@ -96,6 +88,7 @@ impl JobAudit<'_> {
             had_no_scheduler: false,
             last_arrival: turn,
         };
+        // These two replace the placeholders above. The methods that compute them need the other fields.
         sources.had_no_scheduler = sources.infer_no_scheduler();
         sources.last_arrival = sources.find_last_arrival();
         let executions = sources.executions();
@@ -110,12 +103,28 @@ impl JobAudit<'_> {
             times: sources.times(),
         }
     }
+
+    /// The node on which a run in doubt may have started: one that has received it, or else the only one without a
+    /// complete log.
+    pub(super) fn find_suspected_node(&self, due: &Due<'_>, lines: &[&Line]) -> Option<Box<str>> {
+        let Audit { logs, nodes, dispatch_limit, .. } = *self.audit;
+        if let Start::Received(at) = due.start {
+            return lines.iter().find(|line| line.at == at).map(|line| (*line.node).into());
+        }
+        let during = due.earliest_dispatch()..(due.at + dispatch_limit).min(self.audit.until).max(due.at);
+        let stays = nodes.stays_between(self.job, during.start, during.end);
+        let mut unlogged =
+            stays.filter(|stay| !logs.would_show(&stay.node, LineKind::Received, &self.job.name, during.clone()));
+        let first = unlogged.next()?;
+        unlogged.all(|other| other.node == first.node).then(|| (*first.node).into())
+    }
 }
 
 /// One method for each part of the evidence.
 impl RunSources<'_> {
     fn start(&self, executions: ExecutionFacts) -> StartSign {
         let Start::Received(at) = self.due.start else { return StartSign::None };
+        // A node starts no command if its connection to the leader breaks just after it has received the run.
         let may_be_cut_off = self.trace.was_refused || self.next_gap().is_some_and(|gap| gap.start < at);
         if may_be_cut_off && !executions.has_erased_result { StartSign::Possible } else { StartSign::Certain }
     }
@@ -129,20 +138,16 @@ impl RunSources<'_> {
             trigger == Trigger::Retry || self.was_attempted() || (mark.predates_gap && self.had_no_scheduler);
         let first_seen = mark.known_since.filter(|since| at <= *since && !has_existed);
         // A job in the first list after the loss of the disks has probably come from the backup.
-        let is_restored =
+        let may_be_from_backup =
             self.gap().is_some_and(|gap| gap.is_history_lost && first_seen < Some(gap.end + RESTORED_LIST_DELAY));
-        let is_frequent = || !is_restored && schedule.next_after(at).is_some_and(|next| next < at + FREQUENT_PERIOD);
+        let is_frequent =
+            || !may_be_from_backup && schedule.next_after(at).is_some_and(|next| next < at + FREQUENT_PERIOD);
         let is_too_late = mark.never_runs == Some(NeverRuns::CreatedTooLate);
         let is_stale = |failed: &Execution| at.duration_since(failed.started_at) >= STALE_AGE;
         let is_disagreement = |doubt: &Doubt| matches!(doubt, Doubt::DkronDisagrees | Doubt::Other);
         JobFacts {
             forbids_overlap: job.forbids_overlap(),
-            pause: match Pauses::of(job).map(|pauses| pauses.since().duration_since(at)) {
-                Some(lead) if !lead.is_positive() => PauseSign::Certain,
-                Some(lead) if lead < PAUSE_TOLERANCE => PauseSign::Possible,
-                _ if mark.resumed_by >= Some(at) => PauseSign::Possible,
-                _ => PauseSign::None,
-            },
+            pause: self.pause_sign(),
             is_held: job.is_held(),
             is_periodic: period.is_some(),
             first_seen_after: first_seen.map(|since| since.duration_since(at)),
@@ -158,6 +163,18 @@ impl RunSources<'_> {
                 .audit
                 .restored_at
                 .is_some_and(|time| at.duration_since(time) <= period.unwrap_or_default()),
+        }
+    }
+
+    fn pause_sign(&self) -> PauseSign {
+        let JobAudit { job, mark, .. } = self.job;
+        let at = self.due.at;
+        // `delay` is the time from the due time to the start of the job's current pause.
+        match Pauses::of(job).map(|pauses| pauses.since().duration_since(at)) {
+            Some(delay) if !delay.is_positive() => PauseSign::Certain,
+            Some(delay) if delay < PAUSE_TOLERANCE => PauseSign::Possible,
+            _ if mark.resumed_by >= Some(at) => PauseSign::Possible,
+            _ => PauseSign::None,
         }
     }
 
@@ -196,6 +213,7 @@ impl RunSources<'_> {
     fn coverage(&self) -> Coverage {
         let Audit { logs, nodes, jobs, dispatch_limit, .. } = *self.audit;
         let (job, from, to) = (self.job.job, self.due.earliest_dispatch(), self.last_arrival);
+        // These are the logs of the job's nodes that are still to be read up to the end of that time.
         let silent = || {
             let logs = nodes.stays_between(job, from, to).map(|stay| logs.node(&stay.node));
             logs.filter(|log| !log.is_some_and(|log| log.is_absent || log.reaches(to)))
@@ -208,6 +226,7 @@ impl RunSources<'_> {
         } else {
             nodes.knows(from) && servers().next().is_some() && servers().all(|stay| would_log_dispatch(&stay.node))
         };
+        // A former leader keeps trying to deliver a run until its dispatch limit has passed.
         let may_be_retrying =
             !self.is_only_sender() && self.next_gap().is_some_and(|gap| jobs.read_at < gap.end + dispatch_limit);
         Coverage {
@@ -228,12 +247,15 @@ impl RunSources<'_> {
         let has_erased_result = before_gap.map_or(job.last_result(), |result| result.ended_at) > Some(at)
             && self.history.is_none_or(|history| history.is_erased_since(at, job));
         let reach_back = self.history.is_some_and(|history| history.reaches_back_to(at));
+        // Clearing a job's history removes its last result, but its status still counts as one.
         let was_cleared = job.results() > 0 && job.last_result().is_none() && !reach_back;
         let lacks_dispatched = self.audit.dispatched.is_none();
-        let is_plain = self.is_scheduled() && !job.forbids_overlap();
-        let is_silent = !lacks_dispatched && (self.was_never_sent() || job.is_paused()) && self.job.is_silent_since(at);
+        // No other run can hold up a scheduled run of a job that may overlap, so that needs no `/v1/busy`.
+        let is_independent = self.is_scheduled() && !job.forbids_overlap();
+        let list_shows_no_run =
+            !lacks_dispatched && (self.was_never_sent() || job.is_paused()) && self.job.is_silent_since(at);
         ExecutionFacts {
-            are_known: (self.history.is_some() && (is_plain || !lacks_dispatched)) || is_silent,
+            are_known: (self.history.is_some() && (is_independent || !lacks_dispatched)) || list_shows_no_run,
             has_read_failed: lacks_dispatched || self.audit.has_read_failed,
             are_read: self.history.is_some(),
             were_lost: self.audit.gaps.iter().any(|gap| gap.is_history_lost && at <= gap.stopped_by),
@@ -277,13 +299,17 @@ impl RunSources<'_> {
         self.audit.gaps.iter().find(|gap| self.due.at <= gap.end)
     }
 
+    /// The gap that contains the due time.
     fn gap(&self) -> Option<&Gap> {
         self.next_gap().filter(|gap| gap.contains(self.due.at))
     }
 
+    /// Whether no scheduler was running at the due time. A gap alone does not show that, because its ends are only the
+    /// times at which the two schedulers were seen.
     fn infer_no_scheduler(&self) -> bool {
         let at = self.due.at;
-        // The wrapper knows when dkron has started, even if neither its log nor a poll shows the start of the scheduler.
+        // The wrapper knows when dkron has started, even if neither its log nor a poll shows the start of the
+        // scheduler.
         let was_down =
             |gap: &Gap| gap.idle_at.is_none() && gap.stopped_by < at && self.has_leader_restarted(at..gap.end);
         self.is_scheduled()
@@ -295,8 +321,8 @@ impl RunSources<'_> {
         logs.unnamed(LineKind::Exited).any(|line| *line.node == *logs.leader && during.contains(&line.at))
     }
 
-    /// Whether the job list suggests that a scheduler was at work in the gap. It writes no heartbeat while the API server
-    /// is down, or in its first seconds.
+    /// Whether the job list suggests that a scheduler was at work in the gap. It writes no heartbeat while the API
+    /// server is down, or in its first seconds.
     fn shows_a_scheduler(&self, gap: &Gap) -> bool {
         let Audit { jobs, logs, .. } = *self.audit;
         let at = self.due.at;
@@ -320,6 +346,8 @@ impl RunSources<'_> {
             .filter(|_| self.is_scheduled() && matches!(self.job.schedule, Schedule::Cron { .. } | Schedule::Every(_)))
     }
 
+    /// Whether the job's nodes have complete logs from `from` on. After a change of its tags, it is not known which
+    /// nodes those were.
     fn would_receivers_have_logged(&self, from: Timestamp) -> bool {
         self.job.mark.retagged_at < Some(self.due.earliest_dispatch())
             && would_receivers_have_logged(self.audit.logs, self.audit.nodes, self.job.job, from..self.last_arrival)
@@ -331,6 +359,9 @@ impl RunSources<'_> {
         self.audit.gaps.last().is_none_or(|gap| gap.idle_at.unwrap_or(gap.end) < began_at)
     }
 
+    /// Whether the sender never got a connection to the run's node: either it has logged that it gave up, or the nodes'
+    /// logs show no arrival since its last failure.
+    ///
     /// A failed connection only counts while its server was the leader. Afterwards it may follow an attempt that has
     /// started the run, and that could not be recorded.
     fn could_not_connect(&self) -> bool {
@@ -341,7 +372,8 @@ impl RunSources<'_> {
             .iter()
             .find(|gap| sent.at <= gap.end && !self.is_only_sender())
             .map_or(Timestamp::MAX, |gap| gap.start);
-        // If the leader stopped before it gave up, its last attempt is open. But Serf has usually found the node dead by then.
+        // If the leader stopped before it gave up, its last attempt is open. But Serf has usually found the node dead
+        // by then.
         let last_failure =
             logs.after(sent, LineKind::Redialing).take_while(|line| line.at < led_until.min(self.last_arrival)).last();
         let is_unreceived_since = |line: &Line| {
@@ -371,15 +403,19 @@ impl RunSources<'_> {
             // Before it sends the run of a `forbid` job, a scheduler may be waiting for a dead server.
             Some(self.turn + CONNECT_TIMEOUT + DISPATCH_DELAY)
         } else {
-            // Only a write to Raft comes before the line about a scheduled run, unless the job forbids overlapping runs.
+            // Only a write to Raft comes before the line about a scheduled run, unless the job forbids overlapping
+            // runs.
             let is_prompt = self.is_scheduled() && !self.job.job.forbids_overlap() && !self.was_attempted();
             let queue = DELAY_PER_JOB * i32::try_from(self.audit.jobs.all().len()).unwrap_or(i32::MAX);
             Some(self.turn + queue + if is_prompt && self.leader_would_have_logged() { CONNECT_TIMEOUT } else { limit })
         }
     }
 
+    /// Until when a node can have received the run: the dispatch limit after the latest possible dispatch, but no later
+    /// than the read of the job list.
     fn find_last_arrival(&self) -> Timestamp {
-        // The logs may lack the dispatch, so its time can be as late as the end of that scheduler, or as the job's timer.
+        // The logs may lack the dispatch, so its time can be as late as the end of that scheduler, or as the job's
+        // timer.
         let unlogged = || self.next_gap().map(|gap| gap.stopped_by).max(self.restarted_timer());
         let sent = self.trace.sent_at.or_else(unlogged).into_iter().fold(self.turn, Timestamp::max);
         self.audit.jobs.read_at.min(sent + self.audit.dispatch_limit)

@@ -1,8 +1,12 @@
 //! Decides which runs were missed: for every time at which an enabled job was due, there must be an execution. Does no
 //! I/O.
 //!
-//! A job is checked from its mark on. The mark moves past a due time once the run has an execution, was rightly skipped,
-//! or has been reported. The due times come from the schedule and not from dkron's field `next`, because a restart
+//! A job's *mark* ([`JobMark`]) says how far it has been checked. For each new job list, the caller creates a
+//! [`JobAudit`] for every job, reads the executions if [`JobAudit::need`] asks for them, and gets the misses and the
+//! new mark from [`JobAudit::check`].
+//!
+//! The mark moves past a due time once the run has an execution, was rightly skipped, or has been reported. Until then
+//! the run is *undecided*. The due times come from the schedule and not from dkron's field `next`, because a restart
 //! recomputes that field, and because it also advances for a run that is never dispatched.
 //!
 //! | module | question |
@@ -86,6 +90,7 @@ pub struct Audit<'a> {
 /// How much the check of a job depends on its executions. The greatest need sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
+    /// Only the executions can show whether the job has run.
     Required,
     /// The job was only due while it was paused or no scheduler was running, and has no result since.
     ConfirmsMiss,
@@ -93,6 +98,7 @@ pub enum Need {
     ConfirmsRun,
 }
 
+/// The result of checking one job.
 #[derive(Debug)]
 pub struct CheckedJob {
     pub mark: JobMark,
@@ -128,6 +134,8 @@ pub struct JobAudit<'a> {
 }
 
 impl<'a> JobAudit<'a> {
+    /// Prepares the check of `job`, and brings its mark up to date with what has changed since the `previous` round.
+    ///
     /// # Errors
     /// Returns the reason why the job's schedule cannot be evaluated.
     pub fn new(audit: &'a Audit<'a>, job: &'a Job, previous: &Previous) -> Result<Self, String> {
@@ -146,6 +154,7 @@ impl<'a> JobAudit<'a> {
     pub fn need(&self) -> Option<Need> {
         let due_times = self.due_times(None);
         let Some(first) = due_times.first() else {
+            // Nothing is due. But a new start of an `@every` job, such as one by hand, begins a new period.
             let has_unseen_start = self.job.last_result() > self.mark.period_start.map(|_| self.checked_until());
             return (self.period().is_some() && has_unseen_start).then_some(Need::ConfirmsRun);
         };
@@ -164,6 +173,9 @@ impl<'a> JobAudit<'a> {
     }
 
     /// Compares the due times with the executions. `history` is `None` if they have not been read.
+    ///
+    /// The due times are judged oldest first. The mark stops before the first undecided one, so the next round judges
+    /// all later ones again. Their misses are therefore *held back*: counted in the mark, but not reported yet.
     pub fn check(&self, history: Option<&History>) -> CheckedJob {
         let mut due_times = self.due_times(history);
         let lines = if due_times.is_empty() { Vec::new() } else { self.unmatched_lines(history) };
@@ -171,14 +183,13 @@ impl<'a> JobAudit<'a> {
         let mut misses = Vec::new();
         let mut judgements = Vec::new();
         let mut undecided = None;
+        // The latest due time of an `@every` job that a save has moved.
         let mut postponed = None;
         let mut held_back = None;
         for (index, due) in due_times.iter().enumerate() {
             let span = self.span_of(due, &due_times[index + 1..]);
             let evidence = self.gather(due, span.clone(), &lines, history);
-            // The job list shows only the latest result, so earlier runs may have been due as well.
-            let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
-            let undecided_since = if is_exact { due.at } else { self.checked_until() };
+            let undecided_since = self.undecided_since(due, history);
             let verdict = rule::judge(&evidence);
             let mut miss = Miss::new(&self.job.name, due.at, explain::find_cause(&evidence)).with_trigger(due.trigger);
             miss.at_least = due.follows_omitted;
@@ -195,12 +206,14 @@ impl<'a> JobAudit<'a> {
                         miss.with_outcome(Doubt::PartlyStarted.into())
                     }
                 },
+                // More evidence can still change either of the verdicts below, but a run in a pause waits for none.
                 _ if verdict != Verdict::Missed(Proof::Paused) && wait::is_too_early(&evidence) => {
                     undecided.get_or_insert(undecided_since);
                     continue;
                 }
                 Verdict::Missed(proof) => {
                     miss.proof = Some(proof);
+                    // The retry of a run on several nodes gets no stamp, and so is not caught up.
                     miss.with_stamp((!due.is_part_of_a_run(history)).then(|| JobStamp::of(self.job)))
                 }
                 Verdict::Unknown => match explain::explain(&evidence) {
@@ -224,11 +237,20 @@ impl<'a> JobAudit<'a> {
         }
         let mark = self.next_mark(history, undecided, held_back);
         self.add_unexpected(&mut misses, &due_times, history, mark.checked_until.unwrap_or(self.audit.until));
-        let never_runs = self.find_never_runs(postponed, due_times.iter().any(|due| due.start != due::Start::None));
+        let has_started = due_times.iter().any(|due| due.start != due::Start::None);
+        let never_runs = self.find_never_runs(postponed, has_started);
         CheckedJob { mark: JobMark { never_runs, ..mark }, misses, judgements }
     }
 
-    /// Moves the mark to the end of this round, or to just before the first undecided due time.
+    /// The time before which the mark has to stop if `due` stays undecided.
+    fn undecided_since(&self, due: &Due<'_>, history: Option<&History>) -> Timestamp {
+        // The job list shows only the latest result, so earlier runs may have been due as well.
+        let is_exact = history.is_some() || due.trigger == Trigger::Schedule;
+        if is_exact { due.at } else { self.checked_until() }
+    }
+
+    /// Moves the mark to the end of this round, or to just before the first undecided due time. The mark keeps only the
+    /// notes that can still matter for a later due time.
     fn next_mark(
         &self,
         history: Option<&History>,
@@ -274,6 +296,7 @@ impl<'a> JobAudit<'a> {
         Timestamp::from_second(marked.map_or(start, Timestamp::as_second)).unwrap_or(time)
     }
 
+    /// Adds `miss`, or counts it in the last entry if both are alike and lie in the same gap or in none.
     fn add(&self, misses: &mut Vec<Miss>, miss: Miss) {
         let gap = |miss: &Miss| self.audit.gaps.iter().position(|gap| gap.contains(miss.last_due));
         let is_same_series = |last: &&mut Miss| {
@@ -304,6 +327,7 @@ impl<'a> JobAudit<'a> {
         Activity { dispatched: self.audit.dispatched, unfinished: self.audit.unfinished }
     }
 
+    /// The job's runs that were due until this time are decided.
     pub fn checked_until(&self) -> Timestamp {
         self.mark.checked_until.unwrap_or(self.audit.checked_until)
     }
@@ -321,6 +345,7 @@ impl<'a> JobAudit<'a> {
         self.audit.jobs.get(&self.job.parent_job)
     }
 
+    /// The job's executions in `/v1/busy`.
     fn dispatched<'s>(&'s self, job: &'s str) -> impl Iterator<Item = &'s Execution> {
         self.activity().dispatched_of(job)
     }

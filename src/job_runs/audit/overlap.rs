@@ -1,4 +1,9 @@
-//! Finds the other runs that a run has to wait for: the previous one of a `forbid` job, and the siblings of a child.
+//! Finds the other runs that a run has to wait for. There are two cases:
+//!
+//! - dkron skips a `forbid` job while its previous run is unfinished. That includes the run's *chain*: the runs of its
+//!   children, their children, and so on. [`JobAudit::find_obstacle`] tells whether such a run was in the way.
+//! - dkron starts the children of one parent one after the other, so a child can start long after its due time. The
+//!   methods from [`JobAudit::is_waiting_for_relatives`] on tell whether its turn has come.
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -11,8 +16,8 @@ use crate::job_runs::history::History;
 use crate::job_runs::report::Trigger;
 
 impl JobAudit<'_> {
-    /// Looks at the runs that were dispatched before `due`, if the job forbids overlapping runs. `was_skipped` is whether
-    /// dkron has logged a skip.
+    /// Returns what was in the way of a `forbid` job at `due`, if anything was. `was_skipped` is whether dkron has
+    /// logged a skip.
     pub(super) fn find_obstacle(&self, due: &Due<'_>, history: &History, was_skipped: bool) -> Option<Obstacle> {
         if !self.job.forbids_overlap() {
             return None;
@@ -24,6 +29,8 @@ impl JobAudit<'_> {
         earlier_run.or(was_waiting.then_some(Obstacle::LostResult))
     }
 
+    /// Examines the job's runs from before `due`, and the chain of the latest one. A run in progress comes first,
+    /// because it makes the skip correct whatever else is wrong.
     fn find_earlier_run(&self, due: &Due<'_>, history: &History, was_skipped: bool) -> Option<Obstacle> {
         let Audit { jobs, gaps, unfinished, .. } = *self.audit;
         let dispatched = self.audit.dispatched.unwrap_or_default();
@@ -39,7 +46,7 @@ impl JobAudit<'_> {
             !unfinished.blocked.contains(&run.job_name)
                 && (is_running || dispatched.iter().any(|other| other.is_same(run)))
         };
-        let has_ended_later = |run: &Execution| {
+        let ended_after_due = |run: &Execution| {
             // A stopped run can last until its recorded end.
             let latest_end = run.ended_at().and(run.finished_at);
             !run.was_closed() && latest_end.is_some_and(|end| due.at.duration_since(end) <= history.clock_lag(run))
@@ -66,7 +73,7 @@ impl JobAudit<'_> {
                     && unfinished.lost.get(&run.job_name).is_some_and(|lost| lost.contains_key(&run.dispatched_at())))
         };
 
-        if earlier().chain(descendants().filter(is_in_chain)).any(|run| is_at_work(run) || has_ended_later(run)) {
+        if earlier().chain(descendants().filter(is_in_chain)).any(|run| is_at_work(run) || ended_after_due(run)) {
             Some(Obstacle::RunInProgress)
         } else if unfinished.blocked.contains(&*self.job.name) {
             Some(Obstacle::LostResult)
@@ -92,6 +99,7 @@ impl JobAudit<'_> {
         is_ambiguous || ((self.is_in_progress(due) || self.follows_latest_success(due)) && relatives.any(is_relative))
     }
 
+    /// Whether the parent has had no further success since the one that made this child due.
     fn follows_latest_success(&self, due: &Due<'_>) -> bool {
         self.parent().is_some_and(|parent| parent.last_success <= Some(due.at))
     }

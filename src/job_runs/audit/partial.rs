@@ -21,14 +21,17 @@ const SAME_DISPATCH: SignedDuration = SignedDuration::from_millis(250);
 /// A job that has had fewer nodes for this long is meant to run on those.
 const SHORTAGE_PERIOD: SignedDuration = SignedDuration::from_mins(15);
 
+/// On how many of its nodes a run has started.
 pub(super) enum Reach {
     AllNodes,
     StillSending,
+    /// At least one node was left out, for this reason.
     SomeNodes(Cause),
 }
 
 impl JobAudit<'_> {
-    /// Examines a run that has started. `lines` are those about the job that belong to no execution.
+    /// Examines a run that has started. `lines` are those about the job that belong to no execution. The leader logs
+    /// one `Sent` for each node, so one that is left in `lines` stands for a node that has not started the run.
     pub(super) fn find_reach(
         &self,
         due: &Due<'_>,
@@ -64,8 +67,8 @@ impl JobAudit<'_> {
         }
     }
 
-    /// Whether the job's tags name a number of nodes, and a recent failure has left it with fewer. To dkron, that number is
-    /// only a maximum, so a node that has left gracefully or has never existed does not count.
+    /// Whether the job's tags name a number of nodes, and a recent failure has left it with fewer. To dkron, that
+    /// number is only a maximum, so a node that has left gracefully or has never existed does not count.
     fn has_lost_a_node(&self, time: Timestamp) -> bool {
         let (nodes, wanted) = (self.audit.nodes, self.job.max_nodes());
         let count_at =

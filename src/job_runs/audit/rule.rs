@@ -21,22 +21,25 @@ pub(super) enum Verdict {
     Unknown,
 }
 
+/// Gives the verdict on one due time.
 pub(super) fn judge(evidence: &Evidence) -> Verdict {
     if evidence.start == StartSign::Certain {
         return Verdict::Started;
     }
+    // Outside a gap, a job that a restore has left disabled was not due. In a gap, it may still have been enabled.
     let was_disabled = evidence.job.is_held && !evidence.scheduler.is_in_gap;
     if evidence.job.is_too_new || was_disabled || was_rightly_skipped(evidence) {
         return Verdict::NotDue;
     }
     match find_proof(evidence) {
+        // A pause is its own proof, so it needs none of the other conditions.
         _ if was_paused(evidence) => Verdict::Missed(Proof::Paused),
         Some(proof) if was_certainly_due(evidence) && was_given_up(evidence) => Verdict::Missed(proof),
         _ => Verdict::Unknown,
     }
 }
 
-/// Only a person can have a job started for such a run.
+/// Whether a pause has kept the run from starting. Only a person can have a job started for such a run.
 pub(super) fn was_paused(evidence: &Evidence) -> bool {
     let is_explained = match evidence.job.pause {
         PauseSign::Certain => true,
@@ -55,6 +58,8 @@ fn was_rightly_skipped(Evidence { obstacle, trace, executions, .. }: &Evidence) 
     }
 }
 
+/// Returns what shows that the run has not started, if anything does. The proofs follow a run's way from the scheduler
+/// to its node. The first four only apply if no server has logged that it sent the run.
 pub(super) fn find_proof(
     Evidence { start, job, scheduler, trace, coverage, executions, .. }: &Evidence,
 ) -> Option<Proof> {
@@ -74,6 +79,7 @@ pub(super) fn find_proof(
     }
 }
 
+/// Whether nothing suggests that dkron was right to leave the run out.
 fn was_certainly_due(Evidence { job, scheduler, executions, obstacle, .. }: &Evidence) -> bool {
     // Without the executions, nothing shows whether a running scheduler was right to skip a `forbid` job.
     let may_have_overlapped = *obstacle == Some(Obstacle::Unexamined)
@@ -84,8 +90,10 @@ fn was_certainly_due(Evidence { job, scheduler, executions, obstacle, .. }: &Evi
         && !(job.is_restored || job.may_follow_old_result || job.may_follow_stale_attempt || may_have_overlapped)
 }
 
-/// A proof only says that the run has not started so far. Without a fault, dkron may just be slow, or the job may have been
-/// disabled for a moment. A dispatch that has never failed may be waiting on a stalled node.
+/// Whether dkron is not going to start the run any more.
+///
+/// A proof only says that the run has not started so far. Without a fault, dkron may just be slow, or the job may have
+/// been disabled for a moment. A dispatch that has never failed may be waiting on a stalled node.
 fn was_given_up(evidence @ Evidence { scheduler, trace, .. }: &Evidence) -> bool {
     let is_at_work =
         scheduler.may_still_send || scheduler.is_busy_with_parent || trace.dispatch == Some(Dispatch::Delivered);

@@ -1,4 +1,13 @@
-//! Matches a job's executions and log lines with its due times.
+//! Finds out which of a job's due times have led to a start.
+//!
+//! Neither an execution nor a log line says for which due time it is, so they are matched by time, in two steps:
+//!
+//! 1. [`JobAudit::unmatched_lines`] removes the log lines that an execution accounts for. A run usually has a line
+//!    `Sent` on the leader, and a line `Received` on its node.
+//! 2. [`JobAudit::match_starts`] credits each execution, and each remaining `Received`, to the latest due time before
+//!    it.
+//!
+//! For example, if a job was due at 12:00 and 12:01, and has one execution from 12:01, then 12:00 has no start.
 
 use std::collections::BTreeSet;
 
@@ -23,20 +32,34 @@ impl<'a> JobAudit<'a> {
         let horizon = self.checked_until() - self.audit.dispatch_limit;
         let all = self.audit.logs.about(&self.job.name);
         let mut lines: Vec<_> = all[all.partition_point(|line| line.at < horizon)..].iter().collect();
+        self.remove_lines_of_executions(&mut lines, history);
+        self.remove_sent_lines_that_arrived(&mut lines);
+        lines
+    }
+
+    /// Removes one `Sent` and one `Received` for each execution, the latest execution first.
+    fn remove_lines_of_executions(&self, lines: &mut Vec<&Line>, history: Option<&History>) {
         let stored = history.map_or(&[][..], |history| &history.own);
         let unstored = self.dispatched(&self.job.name).filter(|run| !stored.iter().any(|other| other.is_same(run)));
         let mut executions: Vec<_> = stored.iter().chain(unstored).filter(|run| run.has_started()).collect();
         executions.sort_by_key(|run| run.started_at);
         for run in executions.into_iter().rev() {
             let started_at = run.started_at + history.map(|history| history.clock_lag(run)).unwrap_or_default();
+            // A retry has the dispatch time of the first attempt, so only its start shows when it was sent.
             let from = if run.attempt > 1 { started_at - DISPATCH_DELAY } else { run.dispatched_at() };
             let during = from..=from.max(started_at) + DISPATCH_DELAY;
             for kind in [LineKind::Sent, LineKind::Received] {
                 let is_on_its_node = |line: &Line| kind == LineKind::Sent || *line.node == *run.node_name;
                 let is_its_line = |line: &&Line| line.kind == kind && during.contains(&line.at) && is_on_its_node(line);
-                lines.iter().position(is_its_line).map(|index| lines.remove(index));
+                if let Some(index) = lines.iter().position(is_its_line) {
+                    lines.remove(index);
+                }
             }
         }
+    }
+
+    /// Removes the latest `Sent` before each `Received`, if it is within the dispatch limit.
+    fn remove_sent_lines_that_arrived(&self, lines: &mut Vec<&Line>) {
         for received in lines.clone().into_iter().filter(|line| line.kind == LineKind::Received) {
             // Two nodes' times can be out of order by the latency of a request.
             let earlier = &lines[..lines.partition_point(|line| line.at <= received.at + DISPATCH_DELAY / 4)];
@@ -45,10 +68,9 @@ impl<'a> JobAudit<'a> {
                 lines.remove(earlier.len() - 1 - distance);
             }
         }
-        lines
     }
 
-    /// Sets [`Due::start`].
+    /// Sets [`Due::start`] from the executions, and then from `lines`, which are the unmatched ones.
     pub(super) fn match_starts(&self, due_times: &mut [Due<'_>], history: Option<&History>, lines: &[&Line]) {
         let next_due = self.due_after_round(due_times, history);
         let is_in_round = |start: &Timestamp| next_due.is_none_or(|due| *start < due);
@@ -69,6 +91,7 @@ impl<'a> JobAudit<'a> {
         }
     }
 
+    /// Credits the job's executions, and the results whose executions were erased, to the due times.
     fn match_executions(&self, due_times: &mut [Due<'_>], history: &History, is_in_round: impl Fn(&Timestamp) -> bool) {
         // A run is in `/v1/busy` before its execution is stored.
         let executions = || history.own.iter().chain(self.dispatched(&self.job.name));
@@ -79,28 +102,32 @@ impl<'a> JobAudit<'a> {
             due.start = Start::Recorded;
         }
 
-        // Each start counts for the latest due time before it that has no run yet. It can be very late: a dkron that was
-        // frozen starts each overdue job once.
+        // Each start counts for the latest due time before it that has no run yet. It can be very late: a dkron that
+        // was frozen starts each overdue job once.
         let starts = executions().filter(|run| run.has_started()).map(Execution::dispatched_at);
         let starts: BTreeSet<_> = starts.chain(history.erased_results(self.job)).collect();
-        let mut credited_chains = 0;
+        let mut possibly_miscredited = 0;
         for start in starts.into_iter().filter(is_in_round) {
             let is_candidate = |due: &&mut Due<'_>| {
                 due.start == Start::None && due.trigger != Trigger::Retry && due.earliest_dispatch() <= start
             };
             if let Some(due) = due_times.iter_mut().rfind(is_candidate) {
                 due.start = Start::Recorded;
-                credited_chains += usize::from(self.is_in_progress(due));
+                possibly_miscredited += usize::from(self.is_in_progress(due));
             }
         }
-        // Children start one after the other. If several runs of the parent are working through theirs, a start may have
-        // been credited to a later one that has yet to reach this child.
+        // Children start one after the other. If several runs of the parent are working through theirs, a start may
+        // have been credited to a later one that has yet to reach this child.
         let owns_a_start = |due: &&mut Due<'_>| {
             (due.start, due.trigger) == (Start::None, Trigger::Parent)
                 && self.audit.now.duration_since(due.at) > MAX_AMBIGUITY
                 && !self.is_in_progress(due)
         };
-        due_times.iter_mut().filter(owns_a_start).take(credited_chains).for_each(|due| due.start = Start::Recorded);
+        due_times
+            .iter_mut()
+            .filter(owns_a_start)
+            .take(possibly_miscredited)
+            .for_each(|due| due.start = Start::Recorded);
     }
 
     /// The first due time that a later round examines. A start after it belongs to that round.

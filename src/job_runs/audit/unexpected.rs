@@ -13,7 +13,8 @@ use crate::job_runs::logs::Line;
 use crate::job_runs::report::{Cause, DISPATCH_DELAY, Miss, Trigger};
 
 impl JobAudit<'_> {
-    /// Examines the lines from the job's mark up to `until`, where its next mark will be.
+    /// Adds a miss for each log line by which dkron gave up a run, and which no due time explains. Examines the lines
+    /// from the job's mark up to `until`, where its next mark will be.
     pub(super) fn add_unexpected(
         &self,
         misses: &mut Vec<Miss>,
@@ -27,10 +28,15 @@ impl JobAudit<'_> {
         let trigger = if self.job.parent_job.is_empty() { Trigger::Schedule } else { Trigger::Parent };
         let lines = self.audit.logs.about(&self.job.name);
         for line in lines.iter().filter(|line| self.checked_until() < line.at && line.at <= until) {
-            // `NotCommitted` is no loss. A former leader that was frozen logs it for the runs that its successor has started.
+            let follows_a_due_time = due_times.iter().chain(&upcoming).any(|due| due.earliest_dispatch() <= line.at);
+            if follows_a_due_time {
+                continue;
+            }
+            // `NotCommitted` is no loss. A former leader that was frozen logs it for the runs that its successor has
+            // started.
             let cause = match line.kind {
-                _ if due_times.iter().chain(&upcoming).any(|due| due.earliest_dispatch() <= line.at) => continue,
                 LineKind::NoNode => Cause::NoNode,
+                // A failure from before `tried_until` may be that of a catch-up, whose miss is already listed.
                 LineKind::Unreachable if self.tried_until < Some(line.at) && self.has_reached_no_node(line, lines) => {
                     Cause::NodeGone
                 }
@@ -40,10 +46,12 @@ impl JobAudit<'_> {
         }
     }
 
-    /// If the run has reached one of several nodes, it has a start, and `partial` reports it.
+    /// Whether every dispatch around `failure` has failed to connect. If the run has reached one of several nodes, it
+    /// has a start, and `partial` reports it.
     fn has_reached_no_node(&self, failure: &Line, lines: &[Line]) -> bool {
         let dispatch = failure.at - self.audit.dispatch_limit..failure.at + DISPATCH_DELAY;
         let count = |kind| lines.iter().filter(|line| line.kind == kind && dispatch.contains(&line.at)).count();
-        (1..=count(LineKind::Unreachable)).contains(&count(LineKind::Sent)) && count(LineKind::Received) == 0
+        let (unreachable, sent) = (count(LineKind::Unreachable), count(LineKind::Sent));
+        sent > 0 && sent <= unreachable && count(LineKind::Received) == 0
     }
 }

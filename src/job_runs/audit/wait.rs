@@ -20,6 +20,7 @@ const FIRST_SEARCH_TIME: SignedDuration = SignedDuration::from_secs(10);
 /// How long a due time stays undecided because the job's executions have not been read.
 const READ_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
+/// Whether the due time has to stay undecided until a later round.
 pub(super) fn is_too_early(evidence: &Evidence) -> bool {
     // The next round would report a line again that lies beyond this one.
     evidence.trace.unsent_at > Some(evidence.times.round_end)
@@ -28,15 +29,19 @@ pub(super) fn is_too_early(evidence: &Evidence) -> bool {
         || awaits_logs(evidence)
 }
 
+/// Whether a missing result may still be stored, or the job's executions may still be read.
 fn awaits_executions(Evidence { start, obstacle, executions, times, .. }: &Evidence) -> bool {
+    // The time without a scheduler does not count as waiting.
     let waited_since = |time| times.now.duration_since(times.resumed_at.into_iter().fold(time, Timestamp::max));
     let is_new_leader = times.scheduler_start.is_some_and(|start| times.now < start + FIRST_SEARCH_TIME);
     let lacks_result = *start == StartSign::Possible || *obstacle == Some(Obstacle::Unexamined);
     // A result that was lost with the disks never arrives, and the wait would hold back the job's later misses.
-    (lacks_result && !executions.were_lost && (waited_since(times.due) < RESULT_TIMEOUT || is_new_leader))
-        || (!executions.are_known && waited_since(times.unread_since) < READ_TIMEOUT)
+    let awaits_result =
+        lacks_result && !executions.were_lost && (waited_since(times.due) < RESULT_TIMEOUT || is_new_leader);
+    awaits_result || (!executions.are_known && waited_since(times.unread_since) < READ_TIMEOUT)
 }
 
+/// Whether a wrapper that has not answered yet may still deliver a log that changes the verdict.
 fn awaits_logs(evidence: &Evidence) -> bool {
     let Evidence { coverage, times, scheduler, .. } = evidence;
     let may_answer = times.now < times.due + times.dispatch_limit

@@ -1,4 +1,8 @@
-//! Collects what has to be announced in Events, and words their notes. Does no I/O.
+//! Collects what the audit has to announce in Kubernetes Events, and words their messages, which Kubernetes calls
+//! notes. Does no I/O.
+//!
+//! The audit adds its findings to [`News`]. For each of the three Events, the sidecar asks for the next note, such as
+//! [`News::missed_note`], writes the Event, and then calls the matching `clear_` method.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -43,6 +47,8 @@ struct Misses {
 }
 
 impl News {
+    /// Queues a miss for `RunsMissed`. One that only continues an entry of the report is left out if its cause was
+    /// announced recently.
     pub(super) fn add_miss(&mut self, miss: &Miss, is_new: bool, now: Timestamp) {
         let announced_at = self.announced_at.get(&miss.cause);
         if !is_new && announced_at.is_some_and(|time| now < *time + REPEAT_INTERVAL) {
@@ -63,6 +69,7 @@ impl News {
         misses.has_catch_up |= miss.outcome().deadline().is_some();
     }
 
+    /// Counts a finished catch-up for the metrics, and queues an Event if it has started the job or has failed.
     pub(super) fn add_outcome(&mut self, miss: &Miss, outcome: &Outcome) {
         let Miss { job, last_due: due, .. } = miss;
         let (label, problem) = match outcome {
@@ -121,9 +128,11 @@ impl News {
     /// The note of the next Event `RunCaughtUp`.
     pub fn caught_up_note(&self) -> Option<String> {
         let count = self.starts_in_next_note();
-        let names = list_names(self.caught_up.iter().take(count).map(|start| &*start.job));
-        let shared = (count > 1).then(|| format!("started {names}, because a person asked for that"));
-        shared.or_else(|| Some(self.caught_up.front()?.note.clone()))
+        if count > 1 {
+            let names = list_names(self.caught_up.iter().take(count).map(|start| &*start.job));
+            return Some(format!("started {names}, because a person asked for that"));
+        }
+        self.caught_up.front().map(|start| start.note.clone())
     }
 
     pub fn clear_caught_up(&mut self) {

@@ -1,4 +1,8 @@
 //! Records that a job has run since its miss. dkron's own record of that run is erased whenever the job is recreated.
+//!
+//! A job is *open* while one of its misses is left to a person. For each new job list, this module looks for a later
+//! start of each open job: first in the nodes' logs, and then, if there is a sign of a run, in its executions. If the
+//! job's history was erased while a run could have gone unseen, its lost runs become unknown.
 
 use std::collections::{HashMap, HashSet};
 
@@ -50,6 +54,8 @@ impl OpenJob {
 }
 
 impl Auditor {
+    /// Records for each open job that it has run, that its history was erased, or else how many results it has now.
+    /// Does nothing if this job list has been followed up already.
     pub(super) async fn follow_later_runs(
         &mut self,
         env: &impl Environment,
@@ -73,7 +79,8 @@ impl Auditor {
             let has_new_result =
                 last_result >= Some(open.since) && self.later_runs.explained.get(name) != Some(&last_result);
             let mut start = logged.received_at;
-            if start.is_none() && (has_new_result || (logged.sent_at.is_some() && !logged.has_failed())) {
+            let may_have_run = has_new_result || (logged.sent_at.is_some() && !logged.has_failed());
+            if start.is_none() && may_have_run {
                 self.later_runs.unread.insert(name.clone());
                 reads += 1;
                 if reads <= MAX_READS
@@ -107,6 +114,7 @@ impl Auditor {
             .since(&open.name, open.since, history)
     }
 
+    /// Whether a server has sent a run of the job since the previous job list.
     fn was_just_sent(&self, job: &str) -> bool {
         self.logs.about(job).iter().any(|line| line.kind == LineKind::Sent && Some(line.at) > self.later_runs.until)
     }

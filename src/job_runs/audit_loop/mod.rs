@@ -1,6 +1,10 @@
 //! Runs the audit and the catch-up for one scheduler: reads from dkron what the decisions need, and keeps the stored
 //! report up to date.
 //!
+//! The leader's sidecar [opens](Auditor::open) one [`Auditor`], and then calls [`Auditor::step`] again and again. A
+//! step reads the nodes and their logs, checks the jobs if their list is new, stores the report, and only then starts
+//! jobs. The *mark* is the time up to which all runs are checked.
+//!
 //! A step may fail or be cancelled at any point. The stored report holds everything that the next leader needs in order
 //! to continue, and is only replaced if no other sidecar has changed it. All I/O goes through [`Environment`], so that
 //! tests can interleave it with failures.
@@ -62,8 +66,8 @@ pub trait Environment: DkronTransport {
     /// Asks the wrapper at this address.
     fn read_run_log(&self, ip: IpAddr, query: RunLogQuery) -> impl Future<Output = LogAnswer> + Send;
 
-    /// Asks dkron in the background to run a job. The receiver gets a message once it is certain that dkron will not start
-    /// the run later: it has answered, or has never received the request.
+    /// Asks dkron in the background to run a job. The receiver gets a message once it is certain that dkron will not
+    /// start the run later: it has answered, or has never received the request.
     ///
     /// The requests are sent in order. The next one waits for this one's answer, but for at most `head_start`.
     fn request_run(&self, job: &str, head_start: Duration) -> oneshot::Receiver<RunAnswer>;
@@ -117,6 +121,7 @@ pub struct Observed<'a> {
     pub requests: Vec<Request>,
 }
 
+/// The state of the audit and the catch-up under one scheduler.
 pub struct Auditor {
     report: Report,
     /// Whether `report` differs from the stored one in more than its mark.
@@ -212,6 +217,7 @@ impl Auditor {
         }
     }
 
+    /// Reads the nodes and the logs if they are needed, and brings the report in memory up to date. Starts no job.
     async fn audit(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), DkronError> {
         let new_list = observed.jobs.filter(|jobs| jobs.read_at > self.rounds.last_list);
         if let Some(Jobs { nodes: Some(nodes), read_at, .. }) = new_list {
@@ -219,16 +225,17 @@ impl Auditor {
         }
         let is_due_within = |delay| self.rounds.next_due.is_some_and(|due| due <= env.now() + delay);
         let (is_run_near, is_run_due) = (is_due_within(NODE_LOOKAHEAD), is_due_within(SignedDuration::ZERO));
-        let is_waiting =
+        let may_start_jobs =
             !observed.requests.is_empty() || self.report.misses.iter().any(|miss| miss.outcome().deadline().is_some());
         let lacks_nodes = new_list.is_some_and(|jobs| jobs.nodes.is_none() || !self.rounds.has_begun);
-        if is_run_near || is_waiting || lacks_nodes {
+        if is_run_near || may_start_jobs || lacks_nodes {
             let nodes = Dkron(env).nodes().await?;
             self.record_nodes(&nodes, env.now());
         }
         // A node takes its log with it when it leaves, so the logs are read between two job lists too.
-        let has_read_logs = is_run_due || is_waiting || !self.rounds.has_begun || self.logs.unrecognized().count() > 0;
-        if has_read_logs {
+        let reads_all_logs =
+            is_run_due || may_start_jobs || !self.rounds.has_begun || self.logs.unrecognized().count() > 0;
+        if reads_all_logs {
             self.read_logs(env, observed.dispatch_limit, Scope::AllNodes).await;
         } else if new_list.is_some() {
             // dkron may have given up on a run that the audit does not expect.
@@ -236,7 +243,7 @@ impl Auditor {
         }
         self.report_lost_results(observed, env.now());
         if let Some(jobs) = new_list {
-            self.check_jobs(env, jobs, observed, has_read_logs).await?;
+            self.check_jobs(env, jobs, observed, reads_all_logs).await?;
         }
         match observed.jobs.filter(|_| self.rounds.has_begun) {
             Some(jobs) => self.follow_later_runs(env, jobs, observed.dispatch_limit).await,
@@ -291,6 +298,7 @@ impl Auditor {
         !self.is_changed
     }
 
+    /// What the next heartbeat tells a later leader about the audit.
     pub fn progress(&self) -> Progress {
         Progress { checked_until: self.stored_mark, latest_result: self.rounds.latest_result }
     }
@@ -305,11 +313,11 @@ impl Auditor {
         self.replies.iter().flat_map(|reply| &reply.jobs).filter(|job| !job.answer.is_final()).count()
     }
 
+    /// Sums up the report for `dkron-ha status` and the metrics.
     pub fn status(&self, now: Timestamp) -> AuditStatus {
         let last_lost_at = self.report.misses.iter().filter_map(Miss::lost_at).max();
         let repaired_at = self.report.misses.iter().filter_map(|miss| Some(miss.repair()?.at)).max();
         let has_alerted = |miss: &&Miss| miss.lost_at().is_some() || miss.repair().is_some();
-        let is_open = |miss: &&Miss| self.report.is_open(miss);
         let mut status = AuditStatus {
             checked_since: self.report.checked_since,
             checked_until: self.report.checked_until,
@@ -330,17 +338,33 @@ impl Auditor {
             status.never_run.entry(reason).or_default().push(job.clone());
         }
         for misses in self.report.by_job() {
-            let recent = || misses.iter().filter(|miss| self.report.is_shown(miss, now));
-            let unknown = || recent().filter(|miss| miss.is_unknown() && miss.state() != MissState::Closed);
-            status.lost_jobs += usize::from(recent().any(|miss| miss.lost_at().is_some() && !miss.is_unknown()));
-            status.unknown_jobs += usize::from(unknown().count() > 0);
-            status.edited_jobs +=
-                usize::from(unknown().count() > 0 && unknown().all(|miss| miss.outcome().follows_an_edit()));
-            let open = || misses.iter().filter(is_open);
-            status.open_lost_jobs += usize::from(open().any(|miss| !miss.outcome().is_in_doubt()));
-            status.open_unknown_jobs += usize::from(open().any(|miss| miss.outcome().is_in_doubt()));
-            status.waiting_jobs += usize::from(misses.iter().any(|miss| miss.outcome().deadline().is_some()));
+            self.count_job(&mut status, misses, now);
         }
         status
+    }
+
+    /// Adds the job with these `misses` to each of the counters in `status` that applies to it.
+    fn count_job(&self, status: &mut AuditStatus, misses: &[Miss], now: Timestamp) {
+        let shown = || misses.iter().filter(|miss| self.report.is_shown(miss, now));
+        let unknown = || shown().filter(|miss| miss.is_unknown() && miss.state() != MissState::Closed);
+        let open = || misses.iter().filter(|miss| self.report.is_open(miss));
+        if shown().any(|miss| miss.lost_at().is_some() && !miss.is_unknown()) {
+            status.lost_jobs += 1;
+        }
+        if unknown().next().is_some() {
+            status.unknown_jobs += 1;
+            if unknown().all(|miss| miss.outcome().follows_an_edit()) {
+                status.edited_jobs += 1;
+            }
+        }
+        if open().any(|miss| !miss.outcome().is_in_doubt()) {
+            status.open_lost_jobs += 1;
+        }
+        if open().any(|miss| miss.outcome().is_in_doubt()) {
+            status.open_unknown_jobs += 1;
+        }
+        if misses.iter().any(|miss| miss.outcome().deadline().is_some()) {
+            status.waiting_jobs += 1;
+        }
     }
 }

@@ -36,8 +36,8 @@ struct Source {
 }
 
 impl Auditor {
-    /// Adds the latest lines to the stored report after the scheduler has stopped. A node takes its log with it, and may
-    /// be gone before the next leader can ask. This server is no longer the leader, so it changes nothing else.
+    /// Adds the latest lines to the stored report after the scheduler has stopped. A node takes its log with it, and
+    /// may be gone before the next leader can ask. This server is no longer the leader, so it changes nothing else.
     ///
     /// # Errors
     /// Fails if a request fails.
@@ -64,7 +64,9 @@ impl Auditor {
             .await
     }
 
-    /// A node that has left the member list is asked too, because a leader that has just started may not know it yet.
+    /// Reads the new lines of this pod, whose answer tells the leader's node name, and then those of the other nodes in
+    /// `scope`. A node that has left the member list is asked too, because a leader that has just started may not know
+    /// it yet.
     pub(super) async fn read_logs(&mut self, env: &impl Environment, dispatch_limit: SignedDuration, scope: Scope) {
         let horizon = self.report.decided_until() - dispatch_limit - RETENTION;
         let own = Source { node: None, ip: Ipv4Addr::LOCALHOST.into(), is_server: true };
@@ -87,6 +89,7 @@ impl Auditor {
         }
     }
 
+    /// Asks all `sources` for their next page, and repeats that with those whose page was full.
     async fn read_pages(&mut self, env: &impl Environment, mut sources: Vec<Source>, horizon: Timestamp) {
         for _page in 0..MAX_PAGES {
             let max_age = env.now().duration_since(horizon).as_secs();
@@ -106,7 +109,9 @@ impl Auditor {
                 match answer {
                     LogAnswer::Page(page) if source.is_author_of(&page, env.namespace()) => {
                         self.logs.add(&node, &page, now);
-                        sources.extend((page.lines.len() == PAGE_SIZE).then_some(source));
+                        if page.lines.len() == PAGE_SIZE {
+                            sources.push(source);
+                        }
                     }
                     LogAnswer::Page(_) | LogAnswer::Absent => self.logs.add_absent(&node),
                     LogAnswer::Silent => self.logs.add_silent(&node, now),
@@ -117,6 +122,8 @@ impl Auditor {
 }
 
 impl Source {
+    /// Whether the page is from the node that was asked. The address of a node that is gone may belong to another pod
+    /// by now.
     fn is_author_of(&self, page: &RunLog, namespace: &str) -> bool {
         let signature = Signature { namespace: &page.namespace, node: page.node.as_deref() };
         self.node.as_ref().is_none_or(|node| signature.is_of(node, self.is_server, namespace))

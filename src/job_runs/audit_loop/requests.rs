@@ -1,5 +1,9 @@
-//! Carries out the [requests](crate::job_runs::requests) of `dkron-ha jobs run` and `jobs dismiss`. A start uses the decision
-//! and the claim of catch-up.
+//! Carries out the [requests](crate::job_runs::requests) of `dkron-ha jobs run` and `jobs dismiss`.
+//!
+//! A request takes several steps of the audit. Each step derives a [`Reply`] from the report, with one answer for each
+//! job. A job whose answer is `Pending` is then *examined*: it is read again with its executions, and the rules of
+//! catch-up decide about it. It either gets a final answer, or goes to `starts`, which claims and starts it like a
+//! catch-up. A *plan* is a request that only says what it would do.
 
 use std::collections::HashMap;
 
@@ -71,6 +75,7 @@ impl Auditor {
             let dispatched = self.tolerate(Dkron(env).dispatched_executions().await)?;
             let activity = Activity { dispatched: dispatched.as_deref(), unfinished: &observed.unfinished };
             let facts = Facts { observed, jobs, activity, now: env.now() };
+            // A plan starts nothing, so it needs no room.
             let limit = if request.is_repair() { room - wanted.len() } else { usize::MAX };
             let mut candidates = Vec::new();
             for JobAnswer { job: name, answer, .. } in &reply.jobs {
@@ -80,6 +85,7 @@ impl Auditor {
                 if let Some(ruling) = decide::settle(*answer, jobs.get(name), request.id, facts.now) {
                     self.carry_out(request, name, ruling, facts.now);
                 }
+                // A job is examined once no earlier request wants it, and its ancestors have their answers.
                 if *answer == Answer::Pending
                     && candidates.len() < limit
                     && wanted.iter().all(|other| *other.job.name != **name)
@@ -93,8 +99,9 @@ impl Auditor {
             let reads = read_candidates(env, &candidates).await?;
             for (candidate, read) in candidates.into_iter().zip(reads) {
                 let _span = error_span!("request", id = request.id).entered();
-                wanted
-                    .extend(self.tolerate(read)?.and_then(|current| self.examine(request, candidate, current, &facts)));
+                if let Some(current) = self.tolerate(read)? {
+                    wanted.extend(self.examine(request, candidate, current, &facts));
+                }
             }
         }
         Ok(wanted)
@@ -114,9 +121,8 @@ impl Auditor {
         let has_node = job.as_ref().is_some_and(|job| self.report.nodes.has_node_for(job));
         let (miss, knows_runs) = (&pending.miss, facts.activity.dispatched.is_some());
         tracing::debug!(job = miss.job, ?decision, is_left_to_parent, has_node, "examined a job for a command");
-        match (Examination { miss, job: job.as_ref(), decision, is_left_to_parent, has_node, knows_runs })
-            .rule(request.id)
-        {
+        let examination = Examination { miss, job: job.as_ref(), decision, is_left_to_parent, has_node, knows_runs };
+        match examination.rule(request.id) {
             Some(Ruling { answer: Answer::WouldStart, .. }) if request.is_repair() => {
                 let claim = Transition::ClaimFor { request: request.id, due: miss.last_due, deadline };
                 return job.map(|job| Wanted { job, claim });
@@ -127,6 +133,7 @@ impl Auditor {
         None
     }
 
+    /// Remembers the answer for a job. Unless the request is a plan, it also changes the job's misses.
     fn carry_out(&mut self, request: &Request, job: &str, Ruling { answer, transition }: Ruling, now: Timestamp) {
         if let Some(transition) = transition.filter(|_| request.is_repair()) {
             self.change(job, &transition, now);
@@ -138,7 +145,10 @@ impl Auditor {
         self.examined.get(&request.id)?.get(job).copied()
     }
 
-    /// A person acts on a doubt, so that answer waits for a job list which shows what they have done before the request.
+    /// The reply that the command gets to see.
+    ///
+    /// A person acts on a doubt, so that answer waits for a job list which shows what they have done before the
+    /// request.
     pub(super) fn public_reply(&self, request: &Request, observed: &Observed<'_>, now: Timestamp) -> Reply {
         let mut reply = self.reply(request, observed, now);
         if self.later_runs.until < self.arrivals.get(&request.id).copied() {
@@ -149,6 +159,7 @@ impl Auditor {
         reply
     }
 
+    /// The current answer for each job that the request covers, from the report and from what has been examined so far.
     fn reply(&self, request: &Request, observed: &Observed<'_>, now: Timestamp) -> Reply {
         let describe = |miss: &Miss, answer| {
             let job = observed.jobs.and_then(|jobs| jobs.get(&miss.job)).filter(|_| answer == Answer::WouldStart);
@@ -158,12 +169,12 @@ impl Auditor {
         let jobs = match &request.action {
             Action::Record { .. } => Vec::new(),
             action @ (Action::RunMissed { since } | Action::Plan { since } | Action::Named { since, .. }) => {
-                let answer = |losses: JobMisses<'_>| {
-                    if matches!(action, Action::Named { jobs, .. } if !jobs.contains(&losses.latest.job)) {
+                let answer = |job_misses: JobMisses<'_>| {
+                    if matches!(action, Action::Named { jobs, .. } if !jobs.contains(&job_misses.latest.job)) {
                         return None;
                     }
-                    let examined = self.examined(request, &losses.latest.job);
-                    Some(describe(losses.latest, losses.answer(&self.report, request.id, examined)?))
+                    let examined = self.examined(request, &job_misses.latest.job);
+                    Some(describe(job_misses.latest, job_misses.answer(&self.report, request.id, examined)?))
                 };
                 JobMisses::list(&self.report, *since, request.until).into_iter().filter_map(answer).collect()
             }
@@ -173,7 +184,8 @@ impl Auditor {
                     let answer = decide::answer_dismissal(misses, request.id, request.until);
                     Some(describe(latest, answer.or(jobs.names(&latest.job).then_some(Answer::AlreadyClosed))?))
                 };
-                // A run that was due may not be listed yet, and must not be started after the command has reported success.
+                // A run that was due may not be listed yet, and must not be started after the command has reported
+                // success.
                 let undecided = self.report.marks.iter().filter_map(|(job, mark)| {
                     let due = mark.checked_until.filter(|time| *time < request.until && jobs.includes(job))?;
                     Some(JobAnswer { job: job.clone(), due, answer: Answer::Pending, caution: None })
@@ -185,8 +197,8 @@ impl Auditor {
     }
 }
 
-/// Reads each job with its executions. Only a plan can have more than [`MAX_READS`] candidates. It starts nothing, so it
-/// then makes do with one new job list: dkron would scan its whole store for the executions of each job.
+/// Reads each job with its executions. Only a plan can have more than [`MAX_READS`] candidates. It starts nothing, so
+/// it then makes do with one new job list: dkron would scan its whole store for the executions of each job.
 async fn read_candidates(
     env: &impl Environment,
     candidates: &[Candidate],

@@ -1,4 +1,12 @@
 //! One round of the audit: checks every enabled job, and reads the executions of those that were due.
+//!
+//! [`Auditor::check_jobs`] has three steps:
+//!
+//! 1. `find_due_jobs` checks the jobs for which the job list is enough, and lists the others.
+//! 2. `check_due_jobs` reads the executions of those, as far as the read budget allows, and checks them.
+//! 3. `apply` puts the misses and the new *marks*, which say how far each job is checked, into the report.
+//!
+//! The decisions themselves are in [`crate::job_runs::audit`].
 
 use std::collections::BTreeMap;
 
@@ -90,6 +98,7 @@ impl Findings {
 }
 
 impl Auditor {
+    /// Runs one round for a new job list. `has_read_logs` is whether this step has already read the logs of all nodes.
     pub(super) async fn check_jobs(
         &mut self,
         env: &impl Environment,
@@ -118,12 +127,17 @@ impl Auditor {
         }
     }
 
-    /// See [`Report::notice_dispatch`]. A leader goes on starting children and retries after its scheduler has stopped, so
-    /// only the first attempts of other jobs count.
+    /// Returns whether a dispatch at one of these `times` shows a scheduler in a gap that was thought to have none.
+    ///
+    /// See [`Report::notice_dispatch`]. A leader goes on starting children and retries after its scheduler has stopped,
+    /// so only the first attempts of other jobs count.
     fn notice_dispatches(&mut self, job: &Job, times: impl Iterator<Item = Timestamp>, now: Timestamp) -> bool {
-        let news = times.filter(|time| job.parent_job.is_empty() && self.report.notice_dispatch(*time, now)).count();
-        self.is_changed |= news > 0;
-        news > 0
+        let mut is_news = false;
+        for time in times {
+            is_news |= job.parent_job.is_empty() && self.report.notice_dispatch(time, now);
+        }
+        self.is_changed |= is_news;
+        is_news
     }
 
     /// A line does not say which attempt it is about, so those of jobs with retries are left out.
@@ -148,13 +162,17 @@ impl Auditor {
     /// Whether a restore has held the job, or has disabled it as a one-off job that may have run, and its runs in the
     /// outage have yet to be decided.
     fn is_held(&self, job: &Job, jobs: &Jobs) -> bool {
-        (job.ephemeral || job.is_held()) && self.report.gaps.last().is_some_and(|gap| gap.is_history_lost) && {
-            let Previous { mark, change, .. } = self.previous(job, jobs);
-            change != Some(Change::New) && (!self.rounds.has_begun || mark.checked_until.is_some())
+        let may_be_held = job.ephemeral || job.is_held();
+        let follows_restore = self.report.gaps.last().is_some_and(|gap| gap.is_history_lost);
+        if !(may_be_held && follows_restore) {
+            return false;
         }
+        let Previous { mark, change, .. } = self.previous(job, jobs);
+        change != Some(Change::New) && (!self.rounds.has_begun || mark.checked_until.is_some())
     }
 
-    /// See [`Previous::new_result`].
+    /// When the job's own failed attempt, or else its parent's success, has ended, if that result is new in this job
+    /// list. See [`Previous::new_result`].
     fn find_new_result(&self, job: &Job, jobs: &Jobs) -> Option<Timestamp> {
         // The stored counters are lower bounds, so the first round takes any recent result that nothing has followed.
         let may_be_unseen = |end: Timestamp| {
@@ -185,6 +203,7 @@ impl Auditor {
         }
     }
 
+    /// What the round knows before it has read `/v1/busy` or any executions.
     fn facts<'a>(&'a self, jobs: &'a Jobs, observed: &'a Observed<'_>, now: Timestamp) -> Audit<'a> {
         Audit {
             jobs,
@@ -220,6 +239,7 @@ impl Auditor {
                     }
                 }
                 Err(reason) => {
+                    // The schedule cannot be evaluated, so an unknown number of runs may have been due in a new gap.
                     findings.unchecked_jobs.push(job.name.to_string());
                     let gap = audit.gaps.last().filter(|gap| !self.rounds.has_begun && gap.end > audit.checked_until);
                     if let Some(gap) = gap {
@@ -234,6 +254,7 @@ impl Auditor {
         due_jobs
     }
 
+    /// Reads the executions of each job, and checks it. If the budget is used up, a job is checked without them.
     async fn check_due_jobs(
         &mut self,
         env: &impl Environment,
@@ -306,8 +327,11 @@ impl Auditor {
         self.add_misses(misses, jobs, now);
     }
 
+    /// Adds misses to the report and to the next Event, together with the descendants of each run whose result was
+    /// lost.
     fn add_misses(&mut self, mut misses: Vec<Miss>, jobs: &Jobs, now: Timestamp) {
-        // dkron starts no children without their parent's result. Neither does catch-up, because the parent may have failed.
+        // dkron starts no children without their parent's result. Neither does catch-up, because the parent may have
+        // failed.
         let result_lost = Outcome::from(Doubt::ResultLost);
         let children = misses.iter().filter(|miss| *miss.outcome() == result_lost).flat_map(|parent| {
             let enabled = jobs.descendants(&parent.job, MAX_DESCENDANTS).into_iter().filter(|child| !child.disabled);
@@ -358,13 +382,14 @@ impl Auditor {
         changed.flat_map(move |(job, held)| held.into_misses(job, now))
     }
 
+    /// Puts the findings of a complete round into the report, and remembers what the next round needs.
     fn apply(&mut self, findings: Findings, jobs: &Jobs, observed: &Observed<'_>, now: Timestamp) {
         let Findings { marks, mut misses, next_due, unchecked_jobs } = findings;
-        let enabled = || jobs.all().iter().filter(|job| !job.disabled);
         let known_jobs =
             KnownJobs::new(jobs.all().iter().filter(|job| !job.is_switched_off() || marks.contains_key(&*job.name)));
         self.is_changed |= marks != self.report.marks || self.report.known_jobs.is_outdated_by(&known_jobs);
 
+        // A proven miss waits for catch-up if it has a stamp, and its job asks for that. Otherwise it alerts.
         for miss in misses.iter_mut().filter(|miss| !miss.is_unknown() && miss.cause != Cause::Paused) {
             if let Some(job) = jobs.get(&miss.job) {
                 let outcome =
@@ -379,7 +404,11 @@ impl Auditor {
         self.alert_for_paused_one_offs(jobs, now);
         self.report.checked_until = examined_until(&self.report, jobs);
         self.report.known_jobs = known_jobs;
+        self.remember_round(jobs, next_due, unchecked_jobs);
+    }
 
+    fn remember_round(&mut self, jobs: &Jobs, next_due: Option<Timestamp>, unchecked_jobs: Vec<String>) {
+        let enabled = || jobs.all().iter().filter(|job| !job.disabled);
         let has_invalid_window = |job: &&Job| catch_up::window_of(job, None).is_err();
         self.rounds.invalid_catch_up = enabled().filter(has_invalid_window).map(|job| job.name.to_string()).collect();
         self.rounds.unchecked_jobs = unchecked_jobs;
@@ -393,12 +422,15 @@ impl Auditor {
     }
 }
 
+/// The end of the time that a round examines.
+///
 /// Leaves out the runs that dkron is just sending, because each undecided run costs a write of the report.
 fn examined_until(report: &Report, jobs: &Jobs) -> Timestamp {
     report.checked_until.max(jobs.read_at - DISPATCH_DELAY)
 }
 
-/// Returns `None` if the job has been deleted.
+/// Reads the executions of the job, of its parent, and of its descendants if it is a `forbid` job. Returns `None` if
+/// the job has been deleted.
 async fn read_history(
     env: &impl Environment,
     jobs: &Jobs,

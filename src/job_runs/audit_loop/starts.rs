@@ -1,8 +1,12 @@
 //! Starts the jobs that are waiting for catch-up, or that a person has asked for.
 //!
+//! A *claim* is a note in the stored report that a sidecar is about to start a job. Each call of [`Auditor::catch_up`]
+//! first looks for the executions of earlier claims. It then selects the next jobs, claims them, stores the report,
+//! and asks dkron to run them.
+//!
 //! A job is started only after its claim has been stored, and only by the sidecar that stored it. The claim is given up
-//! only if dkron has answered, and its log or those of the nodes prove that the run did not arrive. In any other case, a
-//! second start could repeat the run.
+//! only if dkron has answered, and its log or those of the nodes prove that the run did not arrive. In any other case,
+//! a second start could repeat the run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -35,8 +39,8 @@ const MAX_REQUESTED_CLAIMS: usize = 25;
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
 /// A request starts a job once the previous one has ended, or has had this long to start. That keeps their order, and
-/// gives dkron no burst. Catch-up does not wait, because a claim that has not reached dkron when the leader stops is left
-/// to a person.
+/// gives dkron no burst. Catch-up does not wait, because a claim that has not reached dkron when the leader stops is
+/// left to a person.
 const HEAD_START: Duration = Duration::from_millis(50);
 
 /// The alert fires once dkron has failed this often to deliver a catch-up.
@@ -52,6 +56,7 @@ pub(super) struct Starts {
     failures: BTreeMap<String, u32>,
     /// What has become of the claims that have been resolved since that was last logged.
     resolved: Vec<String>,
+    /// Whether the last step has started jobs, or has left some unexamined, so that the next should follow soon.
     pub has_backlog: bool,
 }
 
@@ -61,12 +66,23 @@ impl Starts {
     }
 }
 
+/// This sidecar's request to dkron to run one job.
 struct RunCall {
     receiver: oneshot::Receiver<RunAnswer>,
     answer: Option<RunAnswer>,
+    /// When the answer was first seen.
     answered_by: Option<Timestamp>,
     /// The [checksum of the tags](Job::tags_checksum) with which the job was started.
     tags: u32,
+}
+
+impl RunCall {
+    /// Returns dkron's answer if it has arrived, and remembers when that was first seen.
+    fn poll_answer(&mut self, now: Timestamp) -> Option<RunAnswer> {
+        self.answer = self.answer.or(self.receiver.try_recv().ok());
+        self.answered_by = self.answered_by.or(self.answer.map(|_| now));
+        self.answer
+    }
 }
 
 /// The latest miss of a job whose catch-up is not finished.
@@ -98,6 +114,8 @@ pub(super) struct Wanted {
 }
 
 impl Auditor {
+    /// Resolves the earlier claims, and claims and starts the next batch of jobs. Requests only get their turn in a
+    /// step in which no catch-up is started.
     pub(super) async fn catch_up(&mut self, env: &impl Environment, observed: &Observed<'_>) -> Result<(), AuditError> {
         self.starts.has_backlog = false;
         self.starts.postponed.retain(|_, until| *until > env.now());
@@ -106,15 +124,7 @@ impl Auditor {
         if claimed.is_empty() && waiting.is_empty() && observed.requests.is_empty() {
             return Ok(());
         }
-        let mut open_claims = 0;
-        for claim in &claimed {
-            let is_resolved = self.confirm(env, claim, observed.dispatch_limit).await;
-            open_claims += usize::from(self.tolerate(is_resolved)? != Some(true));
-        }
-        let resolved = std::mem::take(&mut self.starts.resolved);
-        if !resolved.is_empty() {
-            tracing::info!(jobs = resolved.join("; "), "resolved the claims of missed runs");
-        }
+        let open_claims = self.resolve_claims(env, &claimed, observed.dispatch_limit).await?;
         let (mut batch, mut wanted) = (Vec::new(), Vec::new());
         if let Some(jobs) = observed.jobs.filter(|_| open_claims < MAX_OPEN_CLAIMS && !observed.is_terminating) {
             batch = self.select(env, jobs, observed, waiting).await?;
@@ -127,6 +137,7 @@ impl Auditor {
 
         let at = env.now();
         let head_start = if wanted.is_empty() { Duration::ZERO } else { HEAD_START };
+        // Claim each job. One whose misses do not accept the claim drops out of the batch.
         batch.retain(|job| self.change(&job.name, &Transition::Claim, at));
         for Wanted { job, claim } in wanted {
             batch.extend(self.change(&job.name, &claim, at).then_some(job));
@@ -156,6 +167,25 @@ impl Auditor {
         Ok(())
     }
 
+    /// Looks for the execution of each claim. Returns the number of claims that are still open.
+    async fn resolve_claims(
+        &mut self,
+        env: &impl Environment,
+        claimed: &[Pending],
+        dispatch_limit: SignedDuration,
+    ) -> Result<usize, DkronError> {
+        let mut open_claims = 0;
+        for claim in claimed {
+            let is_resolved = self.confirm(env, claim, dispatch_limit).await;
+            open_claims += usize::from(self.tolerate(is_resolved)? != Some(true));
+        }
+        let resolved = std::mem::take(&mut self.starts.resolved);
+        if !resolved.is_empty() {
+            tracing::info!(jobs = resolved.join("; "), "resolved the claims of missed runs");
+        }
+        Ok(open_claims)
+    }
+
     fn describe_claim(&self, job: &str) -> Option<String> {
         let miss = self.report.listed(job).rfind(|miss| miss.state() == MissState::Starting)?;
         let asker = miss.request().map_or("catch-up".into(), |request| format!("request {request}"));
@@ -183,11 +213,7 @@ impl Auditor {
     ) -> Result<bool, DkronError> {
         let Pending { miss: Miss { job, .. }, claimed_at: Some(at), .. } = claim else { return Ok(true) };
         let now = env.now();
-        let answer = self.starts.requests.get_mut(job).and_then(|request| {
-            request.answer = request.answer.or(request.receiver.try_recv().ok());
-            request.answered_by = request.answered_by.or(request.answer.map(|_| now));
-            request.answer
-        });
+        let answer = self.starts.requests.get_mut(job).and_then(|request| request.poll_answer(now));
         let history = History { own: Dkron(env).executions_or_empty(job).await?, ..History::default() };
         let has_execution = history.own.iter().any(|run| run.has_started() && run.dispatched_at() >= *at);
         let current = if has_execution { None } else { if_found(Dkron(env).job(job).await)? };
@@ -270,6 +296,7 @@ impl Auditor {
             let facts = Facts { observed, jobs, activity, now: env.now() };
             let mut decision = self.describe(&pending, jobs.get(&pending.miss.job), &facts).decide_without_history();
             let mut job = None;
+            // The job list can only rule a start out. Any other job is read again, with its executions.
             if decision.is_none() && examined < BATCH_SIZE {
                 examined += 1;
                 let current = self.tolerate(Current::read(env, &pending.miss.job).await)?;
@@ -299,6 +326,7 @@ impl Auditor {
         Ok(batch)
     }
 
+    /// Puts together the input of the decision about one catch-up.
     pub(super) fn describe<'a>(&'a self, pending: &'a Pending, job: Option<&'a Job>, facts: &Facts<'a>) -> CatchUp<'a> {
         CatchUp {
             job,
@@ -317,6 +345,7 @@ impl Auditor {
         }
     }
 
+    /// When this leader's scheduler started, according to its log, or else to the end of the last gap.
     pub(super) fn scheduler_start(&self) -> Option<Timestamp> {
         let logged = self.logs.node(&self.logs.leader).and_then(|log| log.scheduler_started_at);
         logged.or(self.report.gaps.last().map(|gap| gap.end))

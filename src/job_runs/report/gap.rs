@@ -1,4 +1,13 @@
 //! Scheduling gaps, and the heartbeat from which a new leader learns where its gap began.
+//!
+//! The leader's sidecar writes a [`Heartbeat`] to a Lease while its scheduler runs. The next leader reads the last one,
+//! and records a [`Gap`] from there to the start of its own scheduler. The times of a gap are normally in this order:
+//!
+//! ```text
+//! start ........... stopped_by ........... idle_at ........... end
+//!    the old scheduler  |    no scheduler     |  the new scheduler
+//!    may still run      |    is running       |  may already run
+//! ```
 
 use std::ops::Range;
 
@@ -114,11 +123,12 @@ pub struct Gap {
 }
 
 impl Gap {
-    /// The gap between the scheduler that wrote `heartbeat` and the current one. An earlier leader may have recorded the
-    /// gap `previous`, and failed before its first heartbeat.
+    /// The gap between the scheduler that wrote `heartbeat` and the current one. An earlier leader may have recorded
+    /// the gap `previous`, and failed before its first heartbeat.
     pub(super) fn before(current: SchedulerStart, heartbeat: &Heartbeat, previous: Option<&Self>) -> Self {
         let SchedulerStart { elected_by, idle_at, started_by, is_history_lost } = current;
         let start = previous.iter().map(|gap| gap.end).fold(heartbeat.running_at - DISPATCH_DELAY, Timestamp::max);
+        // The heartbeat only tells when scheduling stopped if no later scheduler can have run.
         let is_last_sign = start <= heartbeat.running_at && !heartbeat.is_from_backup;
         let stopped_by = if is_last_sign { heartbeat.stopped_by.min(elected_by) } else { elected_by };
         let is_history_lost = is_history_lost || heartbeat.is_from_backup;

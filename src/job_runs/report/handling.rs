@@ -1,5 +1,9 @@
 //! The state of a miss, and the transitions between the states.
 //!
+//! A miss of a job that asks for catch-up begins as `Waiting`. A sidecar then *claims* it, which means that it stores
+//! its intent to start the job before it does so. Any other miss begins as `Lost`, or as `InDoubt` if the run may have
+//! started. A *command* is a person's `dkron-ha jobs run` or `jobs dismiss`, and `request` is its ID.
+//!
 //! The stored form spreads the state over several fields. [`Miss::state`] decodes them, and [`Miss::apply`]
 //! changes them.
 //!
@@ -32,16 +36,13 @@ pub enum MissState {
     Closed,
 }
 
+/// An event that can change a miss. [`Miss::apply`] says in which states each one applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Transition {
     /// Catch-up is about to start the job.
     Claim,
     /// A command is about to start the job, for the miss that was last due at `due`.
-    ClaimFor {
-        request: u32,
-        due: Timestamp,
-        deadline: Timestamp,
-    },
+    ClaimFor { request: u32, due: Timestamp, deadline: Timestamp },
     /// The claim has certainly started nothing.
     Release,
     /// The claim has led to this outcome.
@@ -60,26 +61,16 @@ pub enum Transition {
     Erased,
     /// The job now has this many results.
     Recount(u32),
-    StartedByHand {
-        request: u32,
-        at: Timestamp,
-    },
-    LeaveToDkron {
-        request: u32,
-    },
+    /// A command has started the job at this time.
+    StartedByHand { request: u32, at: Timestamp },
+    /// A command has not started the job, because dkron is about to.
+    LeaveToDkron { request: u32 },
     /// A command has told a person that `outcome` makes a start needless.
-    SetAside {
-        request: u32,
-        outcome: Outcome,
-    },
+    SetAside { request: u32, outcome: Outcome },
     /// A command has told a person that the job is deleted or disabled, so that no doubt is left to decide.
-    Abandon {
-        request: u32,
-    },
-    Dismiss {
-        request: u32,
-        until: Timestamp,
-    },
+    Abandon { request: u32 },
+    /// A person wants no start for the runs that were due until this time.
+    Dismiss { request: u32, until: Timestamp },
 }
 
 impl MissState {
@@ -90,6 +81,8 @@ impl MissState {
 }
 
 impl Miss {
+    /// Decodes the state. `lost_at` is set if the miss has fired the alert and no person has closed it, and `repair` if
+    /// a command has acted on it.
     pub fn state(&self) -> MissState {
         match self.outcome {
             Outcome::Waiting { .. } => MissState::Waiting,
@@ -110,6 +103,7 @@ impl Miss {
         let deadline = self.outcome.deadline().unwrap_or(now);
         let repair = |request| Repair { request, at: now };
         match (self.state(), transition.clone()) {
+            // These transitions are about starting the job, and about the alert if that does not happen.
             (Waiting, Transition::Claim) => self.set_outcome(Outcome::Claimed { at: now, deadline }, now),
             (Lost | LeftToDkron, Transition::ClaimFor { request, due, deadline }) if self.last_due == due => {
                 self.set_outcome(Outcome::Claimed { at: now, deadline }, now);
@@ -126,6 +120,7 @@ impl Miss {
             (Waiting, Transition::Undelivered) | (Lost, Transition::Strand) => self.lost_at = Some(now),
             (Waiting | Starting, Transition::Distrust(doubt)) => self.set_outcome(doubt.into(), now),
 
+            // These record what the audit has seen of the job since.
             (Lost | LeftToDkron, Transition::RanAt(at)) if self.last_due <= at => match self.repair {
                 Some(Repair { request, .. }) => self.close(Outcome::Superseded { at }, repair(request)),
                 None => self.set_outcome(Outcome::Superseded { at }, now),
@@ -136,12 +131,13 @@ impl Miss {
                 (self.outcome, self.stamp, self.repair) = (Doubt::ErasedSince.into(), None, None);
             }
             (Lost | LeftToDkron, Transition::Recount(results)) => {
-                return self
-                    .stamp
-                    .as_mut()
-                    .is_some_and(|stamp| std::mem::replace(&mut stamp.results, results) != results);
+                let Some(stamp) = &mut self.stamp else { return false };
+                let has_changed = stamp.results != results;
+                stamp.results = results;
+                return has_changed;
             }
 
+            // These record what a command has done.
             (Lost | LeftToDkron | InDoubt | RanSince, Transition::StartedByHand { request, at })
                 if self.last_due <= at =>
             {

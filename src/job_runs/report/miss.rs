@@ -1,4 +1,8 @@
 //! An entry of the report: runs of one job that were due and have no execution.
+//!
+//! A [`Miss`] says what made the runs due ([`Trigger`]), which fault hit them ([`Cause`]), and what became of them
+//! ([`Outcome`]). Similar misses share an entry: a job that is due every minute has one entry with `runs: 10` after an
+//! outage of ten minutes.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -27,6 +31,7 @@ pub struct Miss {
     /// The node on which a run in doubt may have started, if one is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Box<str>>,
+    /// See [`Self::lost_at`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) lost_at: Option<Timestamp>,
     /// The job as it was when the miss was found, for as long as the run can be made up. Earlier releases store none.
@@ -59,6 +64,7 @@ pub enum Trigger {
     Schedule,
 }
 
+/// The fault that kept a run from starting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Cause {
@@ -287,12 +293,18 @@ impl Miss {
         }
     }
 
+    /// Sets the outcome, renews the alert if it needs a person, and drops the stamp if the run can no longer be made
+    /// up.
     pub(super) fn set_outcome(&mut self, outcome: Outcome, now: Timestamp) {
         let is_alarming =
             outcome.is_lost() || (matches!(outcome, Outcome::Unknown { .. }) && !outcome.follows_an_edit());
         // One start makes up for one run, even if that has fired the alert while it was waiting.
         let is_made_up = self.runs == 1 && matches!(outcome, Outcome::CaughtUp { .. });
-        self.lost_at = is_alarming.then_some(now).or(self.lost_at.filter(|_| !is_made_up));
+        if is_alarming {
+            self.lost_at = Some(now);
+        } else if is_made_up {
+            self.lost_at = None;
+        }
         let is_certainly_lost = outcome.is_lost() && !outcome.is_in_doubt();
         self.stamp = self.stamp.filter(|_| outcome.deadline().is_some() || is_certainly_lost);
         self.outcome = outcome;
@@ -322,6 +334,7 @@ impl Miss {
         self.node.clone_from(&later.node);
     }
 
+    /// Merges `later` into this entry, which takes over its outcome.
     pub(super) fn extend(&mut self, later: Self, now: Timestamp) {
         // Each new miss moves the deadline, so a job that keeps missing runs would otherwise never count as lost.
         let window = later.outcome.deadline().map(|deadline| deadline.duration_since(later.last_due));

@@ -1,5 +1,9 @@
-//! The durable state of the audit: the missed runs, and how far each job has been checked. It is stored in the ConfigMap
-//! `dkron-ha-missed-runs`, so that it survives the loss of all pods and disks.
+//! The durable state of the audit: the missed runs, and how far each job has been checked. It is stored in the
+//! ConfigMap `dkron-ha-missed-runs`, so that it survives the loss of all pods and disks.
+//!
+//! A new leader reads the [`Report`], and [resumes](Report::resume) it with the gap since the last heartbeat. Each
+//! round of the audit then [adds](Report::add) its misses, and moves the *mark* on: the time up to which all runs are
+//! checked. What happens to a miss afterwards is a [`Transition`].
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -59,6 +63,7 @@ pub const RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// How long a gap without misses is kept after the end of the next one. It may still be the cause of an undecided run.
 const EMPTY_GAP_RETENTION: SignedDuration = SignedDuration::from_mins(15);
 
+/// The stored state of one cluster's audit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Report {
@@ -72,7 +77,8 @@ pub struct Report {
     pub misses: Vec<Miss>,
     /// The number of misses outside of gaps that were dropped because the report was full.
     pub omitted: usize,
-    /// The jobs for which `checked_until` does not say everything. A mark is large, and half of a map's slots are empty.
+    /// The jobs for which `checked_until` does not say everything. A mark is large, and half of a map's slots are
+    /// empty.
     pub marks: BTreeMap<String, Box<JobMark>>,
     #[serde(flatten)]
     pub known_jobs: KnownJobs,
@@ -95,7 +101,8 @@ impl Report {
         self.alerts_from.get_or_insert(start.started_by - ALERT_PERIOD);
         let is_stored = self.checked_until > Timestamp::UNIX_EPOCH;
         let no_jobs = || KnownJobs::new([].iter());
-        // Without the Lease, the report's own mark is the last sign of a scheduler, and nothing shows that it is recent.
+        // Without the Lease, the report's own mark is the last sign of a scheduler, and nothing shows that it is
+        // recent.
         let at_mark = Heartbeat { running_at: self.checked_until, is_from_backup: true, ..Heartbeat::default() };
         let Some(heartbeat) = heartbeat.or(is_stored.then_some(&at_mark)) else {
             self.begin_at(start.started_by, no_jobs());
@@ -103,11 +110,14 @@ impl Report {
         };
         let gap = Gap::before(start, heartbeat, self.gaps.last());
         match heartbeat.progress.checked_until {
+            // The previous leader has audited, and its heartbeat can be further than the stored report.
             Some(mark) if is_stored => {
                 self.checked_until = self.checked_until.max(mark);
                 self.nodes.confirm_until(mark);
             }
+            // The report already covers the time until the last heartbeat.
             None if heartbeat.running_at <= self.checked_until => {}
+            // The report is missing, or the previous leader has not audited. Every job counts as known.
             _ if gap.start < gap.end => self.begin_at(gap.start, KnownJobs::default()),
             // The heartbeat is this scheduler's own, so the report was deleted while it was running.
             _ => self.begin_at(gap.start, no_jobs()),
@@ -120,6 +130,7 @@ impl Report {
         }
     }
 
+    /// Begins the audit anew at `time`. The misses and the gaps are kept.
     fn begin_at(&mut self, time: Timestamp, known_jobs: KnownJobs) {
         self.checked_since = time;
         self.checked_until = time;
@@ -128,6 +139,8 @@ impl Report {
         self.nodes = NodeHistory::default();
     }
 
+    /// Takes note that the report comes from a backup.
+    ///
     /// A catch-up that was waiting at the time of a backup may have been started since.
     fn distrust_until(&mut self, time: Timestamp) {
         self.restored_at = Some(time);
@@ -136,9 +149,9 @@ impl Report {
         }
     }
 
-    /// Takes note that a scheduler has dispatched a run at `time`. If that is in a gap, between the stop of one scheduler
-    /// and the election of the next, another has been at work without heartbeats. Nothing shows when that one started or
-    /// stopped, so no time before the election counts as idle any more. Returns whether that is news.
+    /// Takes note that a scheduler has dispatched a run at `time`. If that is in a gap, between the stop of one
+    /// scheduler and the election of the next, another has been at work without heartbeats. Nothing shows when that one
+    /// started or stopped, so no time before the election counts as idle any more. Returns whether that is news.
     pub fn notice_dispatch(&mut self, time: Timestamp, now: Timestamp) -> bool {
         let Some(gap) = self.gaps.iter_mut().find(|gap| gap.unwatched().contains(&time)) else { return false };
         let Range { start, end } = gap.unwatched();
@@ -150,23 +163,15 @@ impl Report {
         true
     }
 
-    /// Adds misses. Calls `on_added` for each with the entry
+    /// Adds each miss as a new entry, or merges it into one that it continues. Calls `on_added` for each with the entry
     /// that holds it, and with whether that entry is new.
     pub fn add(&mut self, mut misses: Vec<Miss>, now: Timestamp, mut on_added: impl FnMut(&Miss, bool)) {
         misses.sort_by(|a, b| a.job.cmp(&b.job));
-        let known = self.misses.len();
+        let sorted_count = self.misses.len();
         // Growing step by step would keep a third copy of the entries in memory.
         self.misses.reserve(misses.len());
         for miss in misses {
-            // The job's entries are among the sorted ones, or at the end of those that this call has added.
-            let is_same_job = |index: &usize| self.misses[*index].job == miss.job;
-            let end = self.misses[..known].partition_point(|other| other.job <= miss.job);
-            let added = (known..self.misses.len()).rev().take_while(is_same_job);
-            let is_continued = |index: &usize| {
-                let earlier = &self.misses[*index];
-                earlier.is_continued_by(&miss) && self.gap_of(earlier) == self.gap_of(&miss)
-            };
-            if let Some(index) = added.chain((0..end).rev().take_while(is_same_job)).find(is_continued) {
+            if let Some(index) = self.find_entry_continued_by(&miss, sorted_count) {
                 self.misses[index].extend(miss, now);
                 on_added(&self.misses[index], false);
             } else {
@@ -177,10 +182,27 @@ impl Report {
         self.sort_misses();
     }
 
+    /// Returns the index of the latest entry into which `miss` belongs. The first `sorted_count` entries are sorted.
+    /// The others have just been added in the order of their jobs, so any of this job are at the very end.
+    fn find_entry_continued_by(&self, miss: &Miss, sorted_count: usize) -> Option<usize> {
+        let is_same_job = |index: &usize| self.misses[*index].job == miss.job;
+        let end = self.misses[..sorted_count].partition_point(|other| other.job <= miss.job);
+        let added = (sorted_count..self.misses.len()).rev().take_while(is_same_job);
+        let sorted = (0..end).rev().take_while(is_same_job);
+        added.chain(sorted).find(|index| {
+            let earlier = &self.misses[*index];
+            earlier.is_continued_by(miss) && self.gap_of(earlier) == self.gap_of(miss)
+        })
+    }
+
     /// Applies `transition` to each of the job's misses. Returns whether any has changed.
     pub fn apply(&mut self, job: &str, transition: &Transition, now: Timestamp) -> bool {
         let range = self.range_of(job);
-        self.misses[range].iter_mut().map(|miss| usize::from(miss.apply(transition, now))).sum::<usize>() > 0
+        let mut has_changed = false;
+        for miss in &mut self.misses[range] {
+            has_changed |= miss.apply(transition, now);
+        }
+        has_changed
     }
 
     /// Whether the miss has fired the alert, its job has not run since, and no person has dealt with it.
@@ -212,6 +234,7 @@ impl Report {
         self.misses.chunk_by(|a, b| a.job == b.job)
     }
 
+    /// The entries of one job, the oldest first.
     pub fn listed(&self, job: &str) -> std::slice::Iter<'_, Miss> {
         self.misses[self.range_of(job)].iter()
     }
@@ -229,13 +252,14 @@ impl Report {
         self.misses.iter().filter(|miss| is_caused_by(miss, gap))
     }
 
-    /// Whether a gap deserves a lasting place. A job whose schedule cannot be evaluated is unknown in every gap, so that
-    /// alone does not make a transfer of leadership notable.
+    /// Whether a gap deserves a lasting place. A job whose schedule cannot be evaluated is unknown in every gap, so
+    /// that alone does not make a transfer of leadership notable.
     fn is_notable(&self, gap: &Gap) -> bool {
         gap.omitted > 0 || self.misses_in(gap).any(|miss| miss.runs > 0 || !gap.is_transfer())
     }
 
-    /// Drops old gaps and misses.
+    /// Drops old gaps and misses. A gap is kept if it is recent, or among the latest notable ones. A miss is kept if it
+    /// is recent, open, waiting for catch-up, or caused by a gap that is kept.
     fn prune(&mut self, now: Timestamp) {
         let mut notable = 0;
         let mut kept = Vec::new();
@@ -243,7 +267,8 @@ impl Report {
         for gap in std::mem::take(&mut self.gaps).into_iter().rev() {
             let is_notable = self.is_notable(&gap);
             notable += usize::from(is_notable);
-            let is_recent = now.duration_since(std::mem::replace(&mut next_end, gap.end)) < EMPTY_GAP_RETENTION;
+            let is_recent = now.duration_since(next_end) < EMPTY_GAP_RETENTION;
+            next_end = gap.end;
             if is_recent || (is_notable && notable <= MAX_NOTABLE_GAPS) {
                 kept.insert(0, gap);
             } else if !is_notable {

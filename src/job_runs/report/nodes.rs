@@ -1,5 +1,9 @@
 //! Remembers which nodes were alive, to know whose logs can show a run. It is stored, because leadership can change
 //! before a run has been decided.
+//!
+//! The sidecar [records](NodeHistory::record) each member list that it reads. A node has one [`Stay`] for each unbroken
+//! time in which it was alive with the same tags. Nothing is known about the time between two reads, so a node *may
+//! have been alive* from the read before its stay to the read after it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,6 +22,7 @@ const MAX_ENDED_STAYS: usize = 500;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NodeHistory {
+    /// The history is complete from this time on. It moves forward when a stay is forgotten.
     first_read: Option<Timestamp>,
     last_read: Timestamp,
     stays: Vec<Stay>,
@@ -94,6 +99,7 @@ impl NodeHistory {
     pub(super) fn prune(&mut self, time: Timestamp) {
         let ended = self.stays.iter().filter(|stay| stay.end.is_some()).count();
         let mut excess = ended.saturating_sub(MAX_ENDED_STAYS);
+        // The first `excess` stays that have ended are dropped however recent they are.
         let mut is_obsolete = |end: End| {
             let is_excess = excess > 0;
             excess -= usize::from(is_excess);
@@ -125,6 +131,7 @@ impl NodeHistory {
         self.knows(time) && !self.stays.iter().any(|stay| stay.node == node && covers(stay))
     }
 
+    /// Whether the history reaches back to `time`.
     pub fn knows(&self, time: Timestamp) -> bool {
         self.first_read.is_some_and(|first| first <= time)
     }

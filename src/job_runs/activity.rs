@@ -12,6 +12,7 @@ use crate::dkron::types::{Execution, Tags};
 pub struct Unfinished {
     /// The run is active, although no server is waiting for its result.
     pub running: BTreeSet<String>,
+    /// The job is a `forbid` job that does not run, because an execution is stuck without a result.
     pub blocked: BTreeSet<String>,
     /// The job is disabled until an earlier run has ended.
     pub waiting: BTreeSet<String>,
@@ -76,6 +77,7 @@ impl<'a> Activity<'a> {
             .or(self.dispatched.is_none().then_some(Overlap::Unknown))
     }
 
+    /// The job's executions in `/v1/busy`.
     pub fn dispatched_of(self, job: &str) -> impl Iterator<Item = &'a Execution> {
         self.dispatched.into_iter().flatten().filter(move |run| run.job_name == job)
     }

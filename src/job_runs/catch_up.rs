@@ -1,4 +1,12 @@
 //! Decides whether to start a job for a run that it has missed. Does no I/O.
+//!
+//! A job asks for such a *catch-up* with `dkron-ha.io/catch-up`, whose value is its *window*: with `30m`, a run that
+//! was due at 12:00 may be started until the *deadline* 12:30. A miss passes three decisions:
+//!
+//! 1. [`first_outcome`] says whether it waits for catch-up at all.
+//! 2. [`CatchUp::decide`] says whether to start the job now. The sidecar then stores a *claim*, so that no other
+//!    sidecar starts the job too, and asks dkron to run it.
+//! 3. [`Claim::confirm`] says whether that has led to a run.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -56,6 +64,7 @@ pub fn first_outcome(job: &Job, default: Window, due: Timestamp, now: Timestamp)
     }
 }
 
+/// What to do about a job that is waiting for catch-up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     Start,
@@ -94,6 +103,7 @@ impl CatchUp<'_> {
         self.find_obstacle(job, &History::default())
     }
 
+    /// Decides with the job's executions. The job is started only if nothing is in the way, and it is not due again.
     pub fn decide(&self, history: &History) -> Decision {
         let Some(job) = self.job else { return Decision::Finish(Outcome::Cancelled) };
         // A later due time will get a run, or replace this miss once the audit has found that it did not.
@@ -105,6 +115,7 @@ impl CatchUp<'_> {
     /// Returns why the miss no longer applies to the job, if that is so.
     fn find_objection(&self, job: &Job) -> Option<Outcome> {
         let Miss { stamp, trigger, last_due, cause, .. } = *self.miss;
+        // The stamp has the job's schedule as it was when the miss was found.
         if let Some(stamp) = stamp {
             return (job.fingerprint() != stamp.fingerprint).then_some(Outcome::Cancelled);
         }
@@ -128,6 +139,8 @@ impl CatchUp<'_> {
         (timer.duration_since(self.now) < period / 2 + SCHEDULER_MARGIN + CONNECT_TIMEOUT).then_some(timer)
     }
 
+    /// Returns the decision if anything speaks against a start now. The reasons that end the catch-up come before those
+    /// that only delay it. A later run comes first of all, because it has made up for the miss.
     fn find_obstacle(&self, job: &Job, history: &History) -> Option<Decision> {
         let due = self.miss.last_due;
         let dispatched = self.activity.dispatched_of(&job.name);
@@ -181,8 +194,10 @@ pub struct Claim<'a> {
     pub now: Timestamp,
 }
 
+/// What has become of a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Confirmation {
+    /// It is too early to say.
     Open,
     /// dkron has not started the job, and will not.
     Withdraw,
@@ -190,6 +205,8 @@ pub enum Confirmation {
 }
 
 impl Claim<'_> {
+    /// Any sign of a start confirms the claim. It is withdrawn only if dkron has answered, and the run has provably not
+    /// arrived. With neither, it ends as unconfirmed after a timeout, and the job is not started again.
     pub fn confirm(&self) -> Confirmation {
         let Self { at, answer, history, logs, dispatch_limit, now, .. } = *self;
         let logged = Tracer { logs, dispatch_limit, scheduler_start: None, now }.since(self.name, at, history);

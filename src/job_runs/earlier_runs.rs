@@ -51,6 +51,9 @@ pub fn describe(obstacles: &Obstacles) -> Option<String> {
 }
 
 /// Whether the node has a run, of whatever job, that is not among the cluster's `dispatched` executions.
+///
+/// Each socket is paired with a dispatched run that started at about the time of its creation. A socket that is left
+/// over, or whose age is not known, may belong to an unknown run.
 pub fn has_unknown_run(activity: &RunActivity, dispatched: &[Execution]) -> bool {
     let is_here = |run: &&Execution| activity.node.as_deref() == Some(&run.node_name) && run.ended_at().is_none();
     let mut known: Vec<_> = dispatched.iter().filter(is_here).map(|run| run.started_at.as_millisecond()).collect();
@@ -58,18 +61,19 @@ pub fn has_unknown_run(activity: &RunActivity, dispatched: &[Execution]) -> bool
     // The windows of runs overlap, so each socket must take the earliest run that fits.
     known.sort_unstable();
     sockets.sort_unstable();
-    let mut is_unknown = |time: i64| match known.iter().position(|start| start_window(*start).contains(&time)) {
+    // A run that fits is taken from `known`, so that it explains only one socket.
+    let mut finds_no_run = |time: i64| match known.iter().position(|start| start_window(*start).contains(&time)) {
         Some(index) => {
             known.remove(index);
             false
         }
         None => activity.now - time >= MIN_RUN_AGE_MILLIS,
     };
-    activity.orphaned_plugins > 0 || sockets.into_iter().any(|created_at| created_at.is_none_or(&mut is_unknown))
+    activity.orphaned_plugins > 0 || sockets.into_iter().any(|created_at| created_at.is_none_or(&mut finds_no_run))
 }
 
-/// Whether the wrapper's answer about a shell job shows a process that can be its run. An orphan that names no job is an
-/// application beside dkron.
+/// Whether the wrapper's answer about a shell job shows a process that can be its run. An orphan that names no job is
+/// an application beside dkron.
 pub fn has_process(activity: &RunActivity) -> bool {
     activity.processes.iter().any(|process| process.identified || !process.orphaned)
 }

@@ -1,8 +1,8 @@
 //! Finds the runs that take too long. Does no I/O.
 //!
-//! While a run is believed to be in progress, the audit takes every skip of its `forbid` job as correct. This check puts
-//! a time limit on that belief. It uses only the job list and the unfinished executions, so it also holds if the belief
-//! is wrong. Nothing is started, stopped or unblocked because of it.
+//! While a run is believed to be in progress, the audit takes every skip of its `forbid` job as correct. This check
+//! puts a time limit on that belief. It uses only the job list and the unfinished executions, so it also holds if the
+//! belief is wrong. Nothing is started, stopped or unblocked because of it.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,8 @@ pub fn has_invalid_limit(job: &Job) -> bool {
     job.expected_duration().is_some_and(|text| catch_up::parse_window(text).is_err())
 }
 
-/// `unfinished` are the executions that have no result, or that a server is still busy with.
+/// Returns the oldest run of each job that takes too long. `unfinished` are the executions that have no result, or that
+/// a server is still busy with.
 pub fn find<'a>(jobs: &Jobs, unfinished: impl Iterator<Item = &'a Execution>) -> Vec<LongRun> {
     let mut found: Vec<_> = unfinished.filter_map(|execution| check(jobs, execution)).collect();
     found.sort_by(|a, b| a.job.cmp(&b.job).then(a.started_at.cmp(&b.started_at)));
@@ -43,9 +44,11 @@ pub fn find<'a>(jobs: &Jobs, unfinished: impl Iterator<Item = &'a Execution>) ->
     found
 }
 
+/// A run is too long once it has exceeded the job's own limit. Without one, it must also have caused a skip.
 fn check(jobs: &Jobs, execution: &Execution) -> Option<LongRun> {
     let job = jobs.get(&execution.job_name).filter(|job| !job.disabled && execution.has_started())?;
     let own_limit = match job.expected_duration().map(catch_up::parse_window) {
+        // The value 0 turns the check off.
         Some(Ok(None)) => return None,
         Some(Ok(limit)) => limit,
         Some(Err(_)) | None => None,
@@ -66,6 +69,7 @@ fn check(jobs: &Jobs, execution: &Execution) -> Option<LongRun> {
     })
 }
 
+/// Whether the job has been due again between `time` and the read of the job list.
 fn was_due_since(job: &Job, jobs: &Jobs, time: Timestamp) -> bool {
     let due = match Schedule::of(job, &jobs.zones) {
         _ if !job.parent_job.is_empty() => jobs.get(&job.parent_job).and_then(|parent| parent.last_success),

@@ -4,6 +4,10 @@
 //! command can tell the job from one that its owner has disabled.
 //!
 //! A job can have several pauses, which differ in their [`Scope`] or their reason. It runs again when all have ended.
+//!
+//! [`begin`] and [`end`] compute the new pauses for `jobs pause` and `jobs resume`. For example, one person pauses
+//! `--all` jobs for an upgrade, and another pauses `billing` by name. `resume --all` then ends the first pause, and
+//! `billing` stays paused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -99,19 +103,10 @@ pub type Selection<'a> = BTreeMap<&'a str, Option<Pauses>>;
 
 /// Adds `pause` to each job, or extends it.
 ///
-/// Without a reason, it continues the newest pause of its scope. If it would cut that one short, it gets a reason of its own
-/// instead, because the longer pause may be another person's.
+/// Without a reason, it continues the newest pause of its scope. If it would cut that one short, it gets a reason of
+/// its own instead, because the longer pause may be another person's.
 pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
-    let is_continued = |old: &Pause| {
-        (old.scope == Scope::Unknown && old.until <= pause.until)
-            && (pause.reason.is_empty() || old.reason == pause.reason)
-    };
-    // A pause of 0.9.0 that every job has was one of all jobs.
-    if pause.scope == Scope::All
-        && jobs.values().all(|pauses| pauses.as_ref().is_some_and(|it| is_continued(&it.first)))
-    {
-        jobs.values_mut().flatten().for_each(|pauses| pauses.first.scope = Scope::All);
-    }
+    adopt_pause_without_scope(jobs, pause);
     for_each_group(jobs, &pause.scope, |group| {
         let reason = match newest(all_pauses(group), &pause.scope).filter(|_| pause.reason.is_empty()) {
             Some(longer) if longer.until > pause.until => format!("begun at {:.0}", pause.since),
@@ -129,23 +124,30 @@ pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
     });
 }
 
+/// A pause of 0.9.0 has no scope. If every job has one that `pause` for all jobs continues, it was one of all jobs too.
+fn adopt_pause_without_scope(jobs: &mut Selection<'_>, pause: &Pause) {
+    let is_continued = |old: &Pause| {
+        (old.scope == Scope::Unknown && old.until <= pause.until)
+            && (pause.reason.is_empty() || old.reason == pause.reason)
+    };
+    if pause.scope == Scope::All
+        && jobs.values().all(|pauses| pauses.as_ref().is_some_and(|it| is_continued(&it.first)))
+    {
+        jobs.values_mut().flatten().for_each(|pauses| pauses.first.scope = Scope::All);
+    }
+}
+
 /// Ends the pause that has this `scope` and `reason`. Without a reason, it ends the newest pause of the scope, or else
 /// the only one.
 pub fn end(jobs: &mut Selection<'_>, scope: &Scope, reason: Option<&str>) {
     for_each_group(jobs, scope, |group| {
-        let is_only = |only: &&Pause| all_pauses(group).all(|it| it.is_same(only) && !it.outlasted.contains(scope));
-        let only = || all_pauses(group).next().filter(is_only).filter(|_| !matches!(scope, Scope::Owner(_)));
-        let with_reason =
-            |scope: &Scope| all_pauses(group).find(|it| it.scope == *scope && Some(&*it.reason) == reason);
-        let chosen = match reason {
-            Some(_) => with_reason(scope).or_else(|| with_reason(&Scope::Unknown)),
-            None => newest(all_pauses(group), scope).or_else(only),
-        };
-        let Some(chosen) = chosen.cloned() else { return };
+        let Some(chosen) = choose_pause_to_end(group, scope, reason) else { return };
         for pauses in group {
             let Some(old) = pauses.take() else { continue };
             let left = old.iter().filter(|pause| !pause.is_same(&chosen)).cloned().map(|mut pause| {
-                pause.outlasted.extend(reason.is_none().then(|| scope.clone()));
+                if reason.is_none() {
+                    pause.outlasted.insert(scope.clone());
+                }
                 pause
             });
             **pauses =
@@ -154,7 +156,21 @@ pub fn end(jobs: &mut Selection<'_>, scope: &Scope, reason: Option<&str>) {
     });
 }
 
-/// Jobs that were named may have been paused by separate commands, so each is decided by itself.
+fn choose_pause_to_end(group: &[&mut Option<Pauses>], scope: &Scope, reason: Option<&str>) -> Option<Pause> {
+    let with_reason = |scope: &Scope| all_pauses(group).find(|it| it.scope == *scope && Some(&*it.reason) == reason);
+    // The group's only pause ends whatever its scope, unless the command is for an owner or only repeats an earlier
+    // one.
+    let is_only = |only: &&Pause| all_pauses(group).all(|it| it.is_same(only) && !it.outlasted.contains(scope));
+    let only = || all_pauses(group).next().filter(is_only).filter(|_| !matches!(scope, Scope::Owner(_)));
+    let chosen = match reason {
+        Some(_) => with_reason(scope).or_else(|| with_reason(&Scope::Unknown)),
+        None => newest(all_pauses(group), scope).or_else(only),
+    };
+    chosen.cloned()
+}
+
+/// Calls `change` with each group of jobs for which one pause is chosen. That is the whole selection, unless the jobs
+/// were named: those may have been paused by separate commands, so each is a group by itself.
 fn for_each_group(jobs: &mut Selection<'_>, scope: &Scope, change: impl FnMut(&mut [&mut Option<Pauses>])) {
     let size = if *scope == Scope::Named { 1 } else { usize::MAX };
     jobs.values_mut().collect::<Vec<_>>().chunks_mut(size).for_each(change);

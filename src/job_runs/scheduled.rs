@@ -1,4 +1,8 @@
-//! Tells the runs that dkron's scheduler has started from those that a request has. dkron does not record that. Does no I/O.
+//! Tells the runs that dkron's scheduler has started from those that a request has, such as a run by hand. dkron does
+//! not record that, so it is inferred from the time of the dispatch. Does no I/O.
+//!
+//! This matters when a leader stops: dkron waits for the runs of its scheduler, and the sidecar has to wait for all
+//! others.
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -6,10 +10,11 @@ use super::schedule::Schedule;
 use super::zones::Zones;
 use crate::dkron::types::{Execution, Job};
 
-/// Whether `run`, which is one of the `dispatched` runs, needs no wait of its own before dkron leaves. That holds for a run
-/// that began in a second in which its job was due, and for a child that runs as a part of its parent's run.
+/// Whether `run`, which is one of the `dispatched` runs, needs no wait of its own before dkron leaves. That holds for a
+/// run that began in a second in which its job was due, and for a child that runs as a part of its parent's run.
 pub fn is_scheduled_run(run: &Execution, job: &Job, zones: &Zones, dispatched: &[Execution]) -> bool {
     if !job.parent_job.is_empty() {
+        // The parent's run stays in `/v1/busy` after its end, until its children have ended.
         let is_parent_run = |other: &Execution| {
             *other.job_name == *job.parent_job && other.ended_at().is_some() && other.group < run.group
         };

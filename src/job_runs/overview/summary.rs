@@ -1,4 +1,4 @@
-//! Sums up the states of all jobs, and the nodes that can run them. Does no I/O.
+//! Sums up the states of all jobs, and the nodes that can run them, in a [`Survey`]. Does no I/O.
 //!
 //! The leader's sidecar may serve the survey without a login, so it holds no output or command of a job.
 
@@ -24,6 +24,7 @@ const MAX_TAGS_BYTES: usize = 200;
 /// The tags that dkron sets for its own use, and by which no job should select nodes.
 const INTERNAL_TAGS: [&str; 5] = ["bootstrap", "expect", "port", "rpc_addr", "version"];
 
+/// Which jobs are failing, inactive or without a node, and which members are alive, as of one job list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Survey {
@@ -92,6 +93,7 @@ impl<'a> NodeCounter<'a> {
 }
 
 impl Survey {
+    /// `previous` is the last survey, which tells since when jobs have been without a node.
     pub fn new(jobs: &Jobs, nodes: &Nodes, previous: Option<&Self>) -> Self {
         let live = |member: &&Member| member.is_alive();
         let members = nodes.local.iter().chain(&nodes.in_other_regions).filter(live).map(|member| LiveMember {
@@ -132,6 +134,7 @@ impl Survey {
         }
     }
 
+    /// Adds the job to the group for its tags.
     fn add_without_node(&mut self, job: &Job, nodes: &Nodes, previous: Option<&Self>) {
         let tags: Vec<_> = job.tags.iter().map(|JobTag { key, value }| format!("{key}={value}")).collect();
         let mut tags = excerpt(&tags.join(", "), MAX_TAGS_BYTES);

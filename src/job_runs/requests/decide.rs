@@ -1,4 +1,12 @@
-//! Decides what a request does about each job.
+//! Decides what a request of `dkron-ha jobs run --missed` or `jobs dismiss` does about each job.
+//!
+//! For a run request, there are two stages:
+//!
+//! 1. [`JobMisses::answer`] answers from the stored report alone, and [`settle`] closes the misses that need no start.
+//!    The answer is `Pending` if the job has certainly lost its latest run.
+//! 2. The sidecar reads such a job again, and [`Examination::rule`] says whether to start it, or why not.
+//!
+//! Both give a [`Ruling`]: the answer for the command, and the change to the job's misses.
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -14,6 +22,7 @@ pub struct JobMisses<'a> {
     /// Not empty.
     misses: &'a [Miss],
     pub latest: &'a Miss,
+    /// Whether a miss was due in the time that the request covers. If not, the job is only listed because of its alert.
     is_in_range: bool,
 }
 
@@ -29,12 +38,12 @@ impl<'a> JobMisses<'a> {
             (is_in_range || is_alerting).then_some(Self { misses, latest, is_in_range })
         };
         let mut all: Vec<_> = report.by_job().filter_map(of_job).collect();
-        all.sort_by_key(|losses| (losses.latest.last_due, losses.latest.trigger == Trigger::Parent));
+        all.sort_by_key(|job| (job.latest.last_due, job.latest.trigger == Trigger::Parent));
         all
     }
 
-    /// `examined` is what this request has found out about the job. Returns `None` if another command has closed all of
-    /// its misses without a run.
+    /// Answers from the report. `examined` is what this request has found out about the job. Returns `None` if another
+    /// command has closed all of its misses without a run.
     pub fn answer(&self, report: &Report, request: u32, examined: Option<Answer>) -> Option<Answer> {
         let latest = self.latest;
         // A request starts a job only once, even if the job loses another run in the meantime.
@@ -48,6 +57,8 @@ impl<'a> JobMisses<'a> {
         let unfinished = self.misses.iter().find(|miss| miss.outcome().deadline().is_some());
         let has_open_doubt =
             self.misses.iter().any(|miss| miss.state() == MissState::InDoubt && miss.lost_at().is_some());
+        // The first five answers hold whatever an examination has found, because a start has happened, is under way, or
+        // is not allowed. For the others, `examined` takes precedence.
         let answer = match latest.state() {
             _ if own_start.is_some() => return own_start,
             _ if !self.is_in_range => return Some(Answer::TooOld),
@@ -102,6 +113,7 @@ pub struct Examination<'a> {
     pub job: Option<&'a Job>,
     /// What the rules of catch-up say.
     pub decision: Decision,
+    /// See [`will_parent_start`].
     pub is_left_to_parent: bool,
     pub has_node: bool,
     /// Whether dkron has listed the runs in progress.
@@ -113,6 +125,7 @@ impl Examination<'_> {
     pub fn rule(self, request: u32) -> Option<Ruling> {
         let Self { miss, job, decision, .. } = self;
         let answer = match (&decision, job) {
+            // First come the reasons for which the miss no longer applies to the job.
             (_, None) => Answer::Deleted,
             (Decision::Finish(Outcome::Superseded { .. }), _) => Answer::RanSince,
             (Decision::Finish(Outcome::Cancelled), Some(job)) if job.is_switched_off() => Answer::Disabled,
@@ -126,12 +139,14 @@ impl Examination<'_> {
             (Decision::Finish(_), _) => Answer::InDoubt,
             // The audit has yet to decide whether the erased history can have held a run.
             _ if miss.stamp.is_some_and(|stamp| stamp.is_erased_from(job)) => return None,
+            // These rule a start out for now, even if the rules of catch-up would allow one.
             (_, Some(job)) if job.is_paused() => Answer::Paused,
             (_, Some(job)) if !self.knows_runs && (job.forbids_overlap() || !job.parent_job.is_empty()) => {
                 Answer::Unchecked
             }
             _ if self.is_left_to_parent => Answer::LeftToParent,
             (Decision::Start, _) => Answer::WouldStart,
+            // Catch-up would wait, so the answer says for what.
             _ if !self.has_node => Answer::NoNode,
             _ => Answer::Busy,
         };
@@ -173,8 +188,11 @@ pub fn will_parent_start(
         }
         _ => false,
     };
-    ancestors().all(|other| other.answer.is_final()).then(|| {
-        ancestors().any(|JobAnswer { answer, .. }| matches!(answer, Answer::WouldStart | Answer::LeftToCatchUp))
+    let are_ancestors_decided = ancestors().all(|other| other.answer.is_final());
+    are_ancestors_decided.then(|| {
+        let will_start_ancestor =
+            ancestors().any(|JobAnswer { answer, .. }| matches!(answer, Answer::WouldStart | Answer::LeftToCatchUp));
+        will_start_ancestor
             || report.misses.iter().any(may_be_running)
             || starters.iter().any(|ancestor| activity.is_busy(ancestor))
     })

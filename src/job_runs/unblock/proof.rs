@@ -3,6 +3,10 @@
 //! dkron's records cannot tell: a healthy run whose dispatching server has restarted looks exactly like one that died.
 //! Only two things count as proof. Either the wrapper of the container that ran it sees nothing that could be the run,
 //! or Kubernetes has reported that this container terminated.
+//!
+//! [`assess`] is the entry point. A *member* is the run's node as dkron's Serf cluster lists it, and the wrapper's
+//! [`RunActivity`] lists the job's processes and dkron's sockets in that container. An *orphan* is a process whose
+//! parent is not a dkron plugin, for example because dkron has died.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -76,7 +80,8 @@ pub enum FollowUp {
 }
 
 impl FollowUp {
-    /// `family` are the dispatched executions of the job and of its descendants.
+    /// Tells how far the work after `execution` is. `family` are the dispatched executions of the job and of its
+    /// descendants.
     pub fn of<'a>(execution: &Execution, family: impl Iterator<Item = &'a Execution>, now: Timestamp) -> Self {
         let mut follow_up = Self::NotBegun;
         for other in family {
@@ -113,10 +118,14 @@ pub fn needs_wrapper(execution: &Execution, is_dispatched: bool, member: &Member
     !is_dispatched || now.duration_since(execution.started_at) >= LONG_RUN || member.has_left()
 }
 
+/// Tells whether the run is in progress, has provably ended, or neither. A run that a server still lists in `/v1/busy`
+/// never counts as ended. For any other, the container that ran it is asked first, and Kubernetes only if that gives no
+/// answer.
 pub fn assess(execution: &Execution, evidence: &EndEvidence<'_>) -> RunState {
     let is_alive = evidence.member.is_some_and(Member::is_alive);
     let activity = answer_of_its_node(execution, evidence);
     let started_at = execution.started_at.as_millisecond();
+    // The answer is only about this run if the container is older than the run.
     let same_container = activity.filter(|activity| activity.since.is_some_and(|since| since <= started_at));
     if evidence.is_dispatched {
         // dkron also sends a notification at the start of a run, and reads no result until that has been answered.
@@ -145,8 +154,8 @@ pub fn assess(execution: &Execution, evidence: &EndEvidence<'_>) -> RunState {
     RunState::Unproven(if activity.is_some() { BlockCause::PodReplaced } else { BlockCause::NodeUnreachable })
 }
 
-/// Whether the node shows this very run. [`RunState::Running`] only says that something may be it, which includes a later
-/// run of the same job. `next_start` is when the job was next dispatched.
+/// Whether the node shows this very run. [`RunState::Running`] only says that something may be it, which includes a
+/// later run of the same job. `next_start` is when the job was next dispatched.
 pub fn is_seen(execution: &Execution, evidence: &EndEvidence<'_>, next_start: Option<Timestamp>) -> bool {
     let Some(activity) = answer_of_its_node(execution, evidence) else { return false };
     let is_of_this_run = |time: i64| {
@@ -160,6 +169,7 @@ pub fn is_seen(execution: &Execution, evidence: &EndEvidence<'_>, next_start: Op
     }
 }
 
+/// The wrapper's answer, unless another pod has given it. That can have taken over the address of the run's node.
 fn answer_of_its_node<'a>(execution: &Execution, evidence: &EndEvidence<'a>) -> Option<&'a RunActivity> {
     let is_alive = evidence.member.is_some_and(Member::is_alive);
     let is_server = evidence.member.is_none_or(Member::is_server);

@@ -1,10 +1,13 @@
-//! Which jobs have the mark that makes them [wait](super::watch) for a run, and which marks have to change.
+//! Tracks which jobs are disabled to [wait](super::watch) for a run, and which have to be disabled or enabled next.
+//!
+//! dkron sometimes overlooks a run of a `forbid` job, and would start the next one beside it. The sidecar prevents that
+//! with a *mark*: it disables the job, and notes the reason in the job's metadata.
 //!
 //! The mark is stored in dkron, so a wait outlasts a change of leader. The next leader finds the run in the job's
 //! executions, and removes no mark before it has read them.
 //!
-//! The mark disables the job, and dkron only retries a disabled job if it is a child. So any other job whose run may still
-//! be retried only has the mark while it [may start soon](may_start_soon).
+//! The mark disables the job, and dkron only retries a disabled job if it is a child. So any other job whose run may
+//! still be retried only has the mark while it [may start soon](may_start_soon).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,18 +29,20 @@ const OVERLAP_REPORT_TIME: SignedDuration = SignedDuration::from_hours(1);
 /// The number of overlaps that are remembered.
 const MAX_OVERLAPS: usize = 100;
 
+/// The jobs with a mark, and the runs that have overlapped in spite of that.
 #[derive(Default)]
 pub struct Waits {
-    marked: BTreeMap<String, History>,
+    marked: BTreeMap<String, MarkedExecutions>,
     /// When this sidecar last changed a mark. A job list from before then is outdated.
     changed_at: Timestamp,
+    /// When this leader last ended the wait of each job.
     ended_at: BTreeMap<String, Timestamp>,
     overlaps: Vec<OverlappedRun>,
 }
 
 /// What this leader knows about a marked job's executions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum History {
+enum MarkedExecutions {
     Unread,
     Read,
     Erased,
@@ -45,7 +50,9 @@ enum History {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
+    /// Set the mark, which disables the job.
     Begin,
+    /// Remove the mark, and enable the job.
     End,
     /// Nothing says any more which node has the run, so every node has to be asked, as after a restore.
     AskAllNodes,
@@ -75,7 +82,8 @@ impl Waits {
         }
         let known = std::mem::take(&mut self.marked);
         for job in jobs.all().iter().filter(|job| job.awaits_result()) {
-            self.marked.insert(job.name.to_string(), known.get(&*job.name).copied().unwrap_or(History::Unread));
+            self.marked
+                .insert(job.name.to_string(), known.get(&*job.name).copied().unwrap_or(MarkedExecutions::Unread));
         }
     }
 
@@ -85,16 +93,17 @@ impl Waits {
 
     /// Whether the job has a mark whose run this leader has yet to find.
     pub fn is_unread(&self, job: &str) -> bool {
-        self.marked.get(job) == Some(&History::Unread)
+        self.marked.get(job) == Some(&MarkedExecutions::Unread)
     }
 
     pub fn record_read(&mut self, job: &str, has_executions: bool) {
-        if let Some(history @ History::Unread) = self.marked.get_mut(job) {
-            *history = if has_executions { History::Read } else { History::Erased };
+        if let Some(history @ MarkedExecutions::Unread) = self.marked.get_mut(job) {
+            *history = if has_executions { MarkedExecutions::Read } else { MarkedExecutions::Erased };
         }
     }
 
-    /// `needed` are the jobs that must have the mark. Each gets a `Begin`, because a client may have erased its mark.
+    /// Returns the changes to make in dkron. `needed` are the jobs that must have the mark. Each gets a `Begin`,
+    /// because a client may have erased its mark.
     pub fn changes(&self, needed: &BTreeSet<&str>) -> BTreeMap<String, Change> {
         let mut changes = BTreeMap::new();
         for job in needed {
@@ -102,9 +111,9 @@ impl Waits {
         }
         for (job, history) in self.marked.iter().filter(|(job, _)| !needed.contains(job.as_str())) {
             match history {
-                History::Unread => None,
-                History::Read => changes.insert(job.clone(), Change::End),
-                History::Erased => changes.insert(job.clone(), Change::AskAllNodes),
+                MarkedExecutions::Unread => None,
+                MarkedExecutions::Read => changes.insert(job.clone(), Change::End),
+                MarkedExecutions::Erased => changes.insert(job.clone(), Change::AskAllNodes),
             };
         }
         changes
@@ -116,7 +125,7 @@ impl Waits {
         }
         self.changed_at = now;
         if change == Change::Begin {
-            self.marked.insert(job, History::Read);
+            self.marked.insert(job, MarkedExecutions::Read);
         } else {
             self.marked.remove(&job);
             self.ended_at.insert(job, now);

@@ -1,11 +1,17 @@
 //! Follows one unfinished execution until it is finished or closed.
 //!
-//! Each round begins with [`Input::Assessed`]. If the step is `Read`, `Recheck` or `Close`, its result is the next input.
+//! [`WatchedRun::advance`] is a state machine: it takes an [`Input`], and returns the [`Step`] that the sidecar has to
+//! take. Each round begins with [`Input::Assessed`]. If the step is `Read`, `Recheck` or `Close`, its result is the
+//! next input.
 //!
-//! A `forbid` job must not start while an earlier run may be alive. dkron sees to that itself, as long as it lists the run
-//! as busy or stores it as unfinished. It *overlooks* a retry whose dispatching server is gone, because that is stored
-//! with the end of the attempt before it, and a run that it has [given up](crate::dkron::types::GivenUp). Only for those
-//! does the job *wait*, which takes a [mark](super::waits) that disables it.
+//! For example, a run has died with its node. The first assessment `Ended` gives `Keep`, and the second gives `Read`.
+//! If the execution is `StillUnfinished` then, and blocks its job, the step is `Close`. Without a proof of the end, the
+//! execution is *stuck*, and its job is reported as blocked after [`Policy::blocked_delay`].
+//!
+//! A `forbid` job must not start while an earlier run may be alive. dkron sees to that itself, as long as it lists the
+//! run as busy or stores it as unfinished. It *overlooks* a retry whose dispatching server is gone, because that is
+//! stored with the end of the attempt before it, and a run that it has [given up](crate::dkron::types::GivenUp). Only
+//! for those does the job *wait*, which takes a [mark](super::waits) that disables it.
 
 use std::time::Duration;
 
@@ -20,9 +26,11 @@ use crate::job_runs::overview::response::{BlockCause, BlockedJob, OverlappedRun}
 /// dkron gives up a run whose node has been silent for a little longer than this.
 const EARLIEST_KEEPALIVE_FAILURE: SignedDuration = SignedDuration::from_mins(5);
 
-/// dkron gives up an unfinished execution after four hours. The margin allows for a slow search, and for the node's clock.
+/// dkron gives up an unfinished execution after four hours. The margin allows for a slow search, and for the node's
+/// clock.
 const ALMOST_STALE: SignedDuration = SignedDuration::from_mins(4 * 60 - 10);
 
+/// An unfinished execution, and what has been found out about its run.
 #[derive(Clone, Debug)]
 pub struct WatchedRun {
     pub execution: Execution,
@@ -80,9 +88,11 @@ struct Stuck {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StuckStage {
+    /// It has been stuck for less than [`Policy::blocked_delay`].
     Recent,
     /// The job counts as blocked, although its executions could not be read again.
     Overdue,
+    /// The delay has passed, and the executions have been read again.
     Confirmed,
 }
 
@@ -137,10 +147,12 @@ impl WatchedRun {
         }
     }
 
+    /// Returns the next step for the execution, and updates whether its job has to wait.
     pub fn advance(&mut self, input: Input, policy: Policy, now: Timestamp) -> Step {
         let previous = self.state;
-        let (is_assessment, is_confirmation) =
-            (matches!(input, Input::Assessed(_)), matches!(input, Input::StillUnfinished | Input::StillWithoutResult));
+        let is_assessment = matches!(input, Input::Assessed(_));
+        // A wait only begins once a new read has confirmed that the result is missing.
+        let is_confirmation = matches!(input, Input::StillUnfinished | Input::StillWithoutResult);
         let step = self.follow_execution(input, policy, now);
         if is_confirmation && self.must_begin_wait(now) {
             self.wait = Wait::Needed;
@@ -161,7 +173,10 @@ impl WatchedRun {
         }
     }
 
+    /// Whether the job is not waiting yet, but has to, because the run may be alive and dkron overlooks it or soon
+    /// will.
     fn must_begin_wait(&self, now: Timestamp) -> bool {
+        // dkron only skips the job for a stored execution without `finished_at`.
         let is_overlooked = self.execution.finished_at.is_some() || self.age(now) >= ALMOST_STALE;
         let can_be_presumed_alive = self.execution.given_up.is_none();
         let is_needed = match (self.state, self.next_run) {
@@ -175,7 +190,8 @@ impl WatchedRun {
             | (RunState::Unproven(_), NextRun::None | NextRun::UnderThisLeader(_)) => {
                 is_overlooked && can_be_presumed_alive
             }
-            // What is running may be the next run. And a job that has long been running again is not stopped on a doubt.
+            // What is running may be the next run. And a job that has long been running again is not stopped on a
+            // doubt.
             (RunState::Running | RunState::Unproven(_), _) => false,
         };
         self.is_blocking && self.wait == Wait::NotNeeded && is_needed
@@ -215,6 +231,7 @@ impl WatchedRun {
         Some(OverlappedRun::new(&self.execution, next_started_at, self.was_seen))
     }
 
+    /// The step for the execution itself, without regard to the job's wait.
     fn follow_execution(&mut self, input: Input, policy: Policy, now: Timestamp) -> Step {
         // A read only follows an end that has been seen twice, or a wait that is overdue.
         let proof = if let RunState::Ended(proof) = self.state { Some(proof) } else { None };
@@ -223,26 +240,27 @@ impl WatchedRun {
             (Input::Assessed(state), _) => self.assess(state, policy, now),
             (Input::StillWithoutResult | Input::RecheckFailed, _) => Step::Keep,
             (Input::StillUnfinished, Some(proof)) => Step::Close(proof),
-            (Input::StillUnfinished, None) => self.reach(StuckStage::Confirmed, Step::ReportLost),
+            (Input::StillUnfinished, None) => self.enter_stage(StuckStage::Confirmed, Step::ReportLost),
             // A stuck notification follows a result that has been stored.
             (Input::Finished, _)
                 if self.is_blocking && self.state == RunState::Unproven(BlockCause::NotificationStuck) =>
             {
-                self.reach(StuckStage::Confirmed, Step::Keep)
+                self.enter_stage(StuckStage::Confirmed, Step::Keep)
             }
             (Input::Finished, _) => Step::Forget,
-            (Input::ReadFailed(_), None) => self.reach(StuckStage::Overdue, Step::Keep),
+            (Input::ReadFailed(_), None) => self.enter_stage(StuckStage::Overdue, Step::Keep),
             (Input::ReadFailed(error), Some(_)) => {
-                let is_overdue = self.stick(BlockCause::CloseFailed, error, policy, now);
-                if is_overdue { self.reach(StuckStage::Overdue, Step::Keep) } else { Step::Keep }
+                let is_overdue = self.record_stuck(BlockCause::CloseFailed, error, policy, now);
+                if is_overdue { self.enter_stage(StuckStage::Overdue, Step::Keep) } else { Step::Keep }
             }
             (Input::CloseFailed(error), _) => {
-                let is_overdue = self.stick(BlockCause::CloseFailed, error, policy, now);
-                if is_overdue { self.reach(StuckStage::Confirmed, Step::ReportLost) } else { Step::Keep }
+                let is_overdue = self.record_stuck(BlockCause::CloseFailed, error, policy, now);
+                if is_overdue { self.enter_stage(StuckStage::Confirmed, Step::ReportLost) } else { Step::Keep }
             }
         }
     }
 
+    /// Takes a new assessment of the run.
     fn assess(&mut self, state: RunState, policy: Policy, now: Timestamp) -> Step {
         let was_cut_off = matches!(state, RunState::Ended(proof) if proof != ProofOfEnd::NothingRunning);
         let may_overlap = was_cut_off && self.is_blocking && self.may_go_on_elsewhere(now);
@@ -264,23 +282,25 @@ impl WatchedRun {
             RunState::Ended(_) if self.is_blocking && policy.is_manual => BlockCause::Manual,
             RunState::Ended(_) => return Step::Read,
         };
-        if self.stick(cause, String::new(), policy, now) { Step::Read } else { Step::Keep }
+        if self.record_stuck(cause, String::new(), policy, now) { Step::Read } else { Step::Keep }
     }
 
+    /// Whether the job calls a service that may still be working on the run, although dkron has stopped.
     fn may_go_on_elsewhere(&self, now: Timestamp) -> bool {
         let Work::Remote { timeout } = self.work else { return false };
         timeout.is_none_or(|timeout| now.duration_since(self.execution.started_at) < timeout)
     }
 
     /// Records why the execution is stuck. Returns whether that is overdue, and has not been confirmed yet.
-    fn stick(&mut self, cause: BlockCause, error: String, policy: Policy, now: Timestamp) -> bool {
+    fn record_stuck(&mut self, cause: BlockCause, error: String, policy: Policy, now: Timestamp) -> bool {
         let since = self.stuck.as_ref().map_or(now, |stuck| stuck.since.min(now));
         let stage = self.stuck.as_ref().map_or(StuckStage::Recent, |stuck| stuck.stage);
         self.stuck = Some(Stuck { since, cause, error, stage });
         stage != StuckStage::Confirmed && now.duration_since(since).unsigned_abs() >= policy.blocked_delay
     }
 
-    fn reach(&mut self, stage: StuckStage, step: Step) -> Step {
+    /// Moves a stuck execution to `stage`, and returns `step`.
+    fn enter_stage(&mut self, stage: StuckStage, step: Step) -> Step {
         if let Some(stuck) = &mut self.stuck {
             stuck.stage = stage;
         }

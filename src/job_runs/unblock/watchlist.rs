@@ -1,4 +1,15 @@
-//! Decides whose executions a search reads, and keeps the unfinished ones that it finds.
+//! Decides whose executions to read in the search for unfinished ones, and keeps those that it finds.
+//!
+//! Reading executions is expensive for dkron, so each search takes these steps:
+//!
+//! 1. [`Watchlist::begin_search`] forgets the jobs that are gone.
+//! 2. [`Watchlist::consider`] is called for each job, and returns a [`Candidate`] if its executions are worth a read.
+//! 3. The sidecar reads the most urgent candidates, and passes the executions to [`Watchlist::record_read`].
+//! 4. It [takes](Watchlist::take_runs) the unfinished runs, checks each, and gives back those to
+//!    [keep](Watchlist::keep).
+//!
+//! A job is *blocking* if it is a `forbid` job that this release of dkron skips because of a lost result. An
+//! *inherited* run was dispatched by an earlier leader. A *limit* is a job's `dkron-ha.io/expected-duration`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -73,6 +84,7 @@ fn next_dispatch(run: &Execution, stored: &[Execution]) -> Option<Timestamp> {
     stored.iter().filter(|other| other.has_started() && other.group > run.group).map(Execution::dispatched_at).min()
 }
 
+/// Whether every run of the job is followed, because it can block the job or exceed its limit.
 fn is_followed(job: &Job) -> bool {
     job.can_be_blocked() || (!job.disabled && long_runs::has_limit(job))
 }
@@ -114,6 +126,7 @@ impl Watchlist {
         if self.may_have_overlooked_run(job, &dispatched, is_blocking, now) {
             return Some(Candidate { job, is_blocking, priority: Priority::RunOverlooked, last_read, dispatched });
         }
+        // The stored executions are read if they may show a run that `/v1/busy` does not.
         let priority = if may_hide_a_run && (!inherited.is_empty() || !self.searched.contains(&job.name)) {
             self.track(job, jobs, [dispatched, inherited].concat(), false);
             Some(Priority::ResultMissing)
@@ -145,10 +158,12 @@ impl Watchlist {
             || (is_blocking && is_new_suspect)
     }
 
-    /// Takes the candidate's `stored` executions, whose read began at `read_at`.
+    /// Takes the candidate's `stored` executions, whose read began at `read_at`, and follows the unfinished ones.
     pub fn record_read(&mut self, candidate: &Candidate<'_>, jobs: &Jobs, stored: &[Execution], read_at: Timestamp) {
         let Candidate { job, is_blocking, .. } = *candidate;
-        self.searched.extend((is_blocking || long_runs::has_limit(job)).then(|| job.name.clone()));
+        if is_blocking || long_runs::has_limit(job) {
+            self.searched.insert(job.name.clone());
+        }
         let mut unfinished: Vec<_> =
             stored.iter().filter(|run| self.is_worth_following(candidate, run, stored, read_at)).cloned().collect();
         let is_settled = unfinished.iter().all(|run| run.given_up.is_some());
@@ -166,7 +181,15 @@ impl Watchlist {
             }
         }
         self.track(job, jobs, unfinished, is_blocking);
+        self.update_next_runs_and_waits(job, stored);
+        if is_blocking {
+            self.find_recorded_overlaps(stored);
+        }
+    }
 
+    /// Notes for each followed run when the job was next dispatched. If an earlier leader has left the job waiting, the
+    /// wait is for the runs that no other has followed.
+    fn update_next_runs_and_waits(&mut self, job: &Job, stored: &[Execution]) {
         let has_inherited_mark = self.waits.is_unread(&job.name);
         self.waits.record_read(&job.name, !stored.is_empty());
         let first_start = self.first_start();
@@ -180,11 +203,9 @@ impl Watchlist {
                 run.wait = Wait::Needed;
             }
         }
-        if is_blocking {
-            self.find_recorded_overlaps(stored);
-        }
     }
 
+    /// Whether a stored execution lacks a result that may never arrive, or that its job depends on.
     fn is_worth_following(
         &self,
         candidate: &Candidate<'_>,
@@ -199,6 +220,7 @@ impl Watchlist {
                 let is_inherited = run.dispatched_at() < self.elected_by && !self.is_lost(run);
                 is_blocking || is_inherited || (long_runs::has_limit(job) && is_followed)
             }
+            // dkron has given the run up, but it may still be alive.
             Some(end) if is_blocking && run.lacks_result() => {
                 is_followed || now.duration_since(end) < RECENTLY_GIVEN_UP || next_dispatch(run, all).is_none()
             }

@@ -46,16 +46,23 @@ impl RunSearch<'_> {
         obstacles
     }
 
-    /// A pod of this cluster has to answer. Another node, for which `is_pod` is false, may be gone or not injected.
-    async fn ask(&self, wrappers: &impl Wrappers, pod: &PodSummary, is_pod: bool, jobs: &[ForbidJob<'_>]) -> Obstacles {
+    /// Asks one node whether it has any run that the cluster does not know, and only then about each job. Without
+    /// `must_answer`, the node may be gone or not injected, and its silence is no obstacle.
+    async fn ask(
+        &self,
+        wrappers: &impl Wrappers,
+        pod: &PodSummary,
+        must_answer: bool,
+        jobs: &[ForbidJob<'_>],
+    ) -> Obstacles {
         // dkron allows no job of this name, so the answer has all sockets.
         match read_activity(wrappers, pod, "any.job").await {
             // The address of a node that is gone may belong to another pod by now.
-            Ok(activity) if !is_pod && activity.node.as_deref() != Some(&pod.name) => Obstacles::new(),
+            Ok(activity) if !must_answer && activity.node.as_deref() != Some(&pod.name) => Obstacles::new(),
             Ok(activity) if earlier_runs::has_unknown_run(&activity, self.dispatched) => {
                 find_running_jobs(wrappers, pod, jobs).await
             }
-            Err(error) if is_pod => unanswered(pod, jobs, &error),
+            Err(error) if must_answer => unanswered(pod, jobs, &error),
             _ => Obstacles::new(),
         }
     }

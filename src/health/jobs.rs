@@ -12,7 +12,7 @@ use crate::common::diagnostics::{
 };
 use crate::common::text::{Names, as_argument, count_of, excerpt, list_names};
 use crate::job_runs::long_runs::LongRun;
-use crate::job_runs::overview::response::{BlockCause, BlockedJob, JobsStatus, OverlappedRun};
+use crate::job_runs::overview::response::{AuditStatus, BlockCause, BlockedJob, JobsStatus, OverlappedRun};
 use crate::job_runs::overview::summary::{FailingJob, Survey, TagGroup};
 use crate::job_runs::report::NeverRuns;
 use crate::job_runs::requests::{hours_covering, since_flag};
@@ -23,8 +23,9 @@ const SCHEDULER_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 /// The number of blocked jobs, of long runs, and of overlaps that get a finding of their own.
 const MAX_EXPLAINED_JOBS: usize = 5;
 
+/// Returns the findings about the jobs. There are none without a leader, which `servers` reports.
 pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
-    let Cluster { namespace, name, .. } = cluster;
+    let namespace = &cluster.namespace;
     let status = match &cluster.jobs {
         JobsReport::NoLeader => return Vec::new(),
         JobsReport::Failed(error) => {
@@ -44,36 +45,38 @@ pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
         findings.push(Finding::new(Error, NO_SCHEDULER, problem, fix));
     }
     if let Some(survey) = &status.survey {
-        // A single survey may have been taken just while an agent was being replaced.
-        let lasting = survey.without_node.iter().filter(|group| group.since < survey.at);
-        findings.extend(lasting.map(|group| describe_missing_node(group, survey)));
-        findings.extend(check_failing(cluster, survey));
-        for paused in survey.pauses.iter().filter(|paused| paused.pause.until < cluster.now) {
-            let place = format!("-n {namespace} --set {name}");
-            let fix = format!("dkron-ha jobs resume --all {place}, or repeat `dkron-ha jobs pause` with a new --for");
-            findings.push(
-                Finding::new(Error, PAUSE_OVERDUE, format!("still paused: {paused}"), fix).about(paused.jobs.clone()),
-            );
-        }
-        if survey.repeated_children.count > 0 {
-            let children = survey.repeated_children.clone();
-            let problem =
-                format!("the parent's dependent_jobs lists {children} more than once, so dkron repeats each run");
-            let fix = "delete the child, and create it again with only parent_job";
-            findings.push(Finding::new(Warning, CHILD_DECLARED_TWICE, problem, fix).about(children));
-        }
-        let inactive: usize = survey.inactive.values().map(|jobs| jobs.count).sum();
-        if inactive > 0 && Some(inactive) == status.count {
-            let problem = "every job is disabled or expired, or is not due again";
-            findings.push(Finding::new(
-                Warning,
-                NO_ACTIVE_JOB,
-                problem,
-                format!("dkron-ha jobs list -n {namespace} {name}"),
-            ));
-        }
+        findings.extend(check_survey(cluster, survey, status.count));
     }
     findings.extend(check_audit(cluster, status));
+    findings
+}
+
+/// Reports the jobs that have no node, are failing, are paused for too long, or run twice, and a cluster whose jobs are
+/// all inactive.
+fn check_survey(cluster: &Cluster, survey: &Survey, job_count: Option<usize>) -> Vec<Finding> {
+    let Cluster { namespace, name, .. } = cluster;
+    // A single survey may have been taken just while an agent was being replaced.
+    let lasting = survey.without_node.iter().filter(|group| group.since < survey.at);
+    let mut findings: Vec<_> = lasting.map(|group| describe_missing_node(group, survey)).collect();
+    findings.extend(check_failing(cluster, survey));
+    for paused in survey.pauses.iter().filter(|paused| paused.pause.until < cluster.now) {
+        let place = format!("-n {namespace} --set {name}");
+        let fix = format!("dkron-ha jobs resume --all {place}, or repeat `dkron-ha jobs pause` with a new --for");
+        let problem = format!("still paused: {paused}");
+        findings.push(Finding::new(Error, PAUSE_OVERDUE, problem, fix).about(paused.jobs.clone()));
+    }
+    if survey.repeated_children.count > 0 {
+        let children = survey.repeated_children.clone();
+        let problem = format!("the parent's dependent_jobs lists {children} more than once, so dkron repeats each run");
+        let fix = "delete the child, and create it again with only parent_job";
+        findings.push(Finding::new(Warning, CHILD_DECLARED_TWICE, problem, fix).about(children));
+    }
+    let inactive: usize = survey.inactive.values().map(|jobs| jobs.count).sum();
+    if inactive > 0 && Some(inactive) == job_count {
+        let problem = "every job is disabled or expired, or is not due again";
+        let fix = format!("dkron-ha jobs list -n {namespace} {name}");
+        findings.push(Finding::new(Warning, NO_ACTIVE_JOB, problem, fix));
+    }
     findings
 }
 
@@ -207,26 +210,36 @@ fn describe_never_run(Cluster { namespace, name, .. }: &Cluster, reason: NeverRu
     Finding::new(Warning, JOB_NEVER_RUNS, format!("dkron does not start {jobs}, because {cause}"), fix).about(jobs)
 }
 
-/// Reports what the audit of runs has found.
-fn check_audit(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let audit = status.audit.clone().unwrap_or_default();
-    let unexplained = audit.unknown_jobs.saturating_sub(audit.edited_jobs);
+/// Reports how many jobs have lost a run, and how many may have.
+fn check_missed_runs(cluster: &Cluster, audit: &AuditStatus) -> Vec<Finding> {
     let Cluster { namespace, name, .. } = cluster;
+    // An unknown run is no problem if the job's owner has changed it at about that time.
+    let unexplained = audit.unknown_jobs.saturating_sub(audit.edited_jobs);
+    let hours = hours_covering(audit.oldest_open_run, cluster.now);
+    let since = since_flag(audit.oldest_open_run, cluster.now);
     let list = format!("list the runs with `dkron-ha jobs missed -n {namespace} {name}`");
-    let (hours, since) =
-        (hours_covering(audit.oldest_open_run, cluster.now), since_flag(audit.oldest_open_run, cluster.now));
     let start =
         format!("{list}, then start their jobs with `dkron-ha jobs run --missed --set {name} -n {namespace}{since}`");
+    let mut findings = Vec::new();
     for (count, what, fix) in [(audit.lost_jobs, "lost", start), (unexplained, "may have lost", list)] {
-        let problem = format!("{} {what} a run in the last {hours}h", count_of(count, "job"));
-        let finding = Finding::new(Warning, RUNS_MISSED, problem, fix).about(Names { count, first: Vec::new() });
-        findings.extend((count > 0).then_some(finding));
+        if count > 0 {
+            let problem = format!("{} {what} a run in the last {hours}h", count_of(count, "job"));
+            findings.push(Finding::new(Warning, RUNS_MISSED, problem, fix).about(Names { count, first: Vec::new() }));
+        }
     }
+    findings
+}
+
+/// Reports the missed runs, and the jobs whose runs cannot be checked or made up as their owner expects.
+fn check_audit(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
+    let audit = status.audit.clone().unwrap_or_default();
+    let mut findings = check_missed_runs(cluster, &audit);
     findings.extend(audit.never_run.iter().map(|(reason, jobs)| describe_never_run(cluster, *reason, jobs)));
     let mut warn_about = |jobs: &[String], code, describe: fn(&Names) -> String, fix: &str| {
         let jobs: Names = jobs.iter().map(String::as_str).collect();
-        findings.extend((jobs.count > 0).then(|| Finding::new(Warning, code, describe(&jobs), fix).about(jobs)));
+        if jobs.count > 0 {
+            findings.push(Finding::new(Warning, code, describe(&jobs), fix).about(jobs));
+        }
     };
     warn_about(
         &status.long_periods,

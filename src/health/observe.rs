@@ -16,7 +16,8 @@ const JOIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 /// The number of agents that are asked why they are not members. Any others are assumed to be like the last of them.
 const MAX_ASKED_AGENTS: usize = 10;
 
-/// A member's wrapper may know why runs fail. Members are asked for this long after a failure, and while a job is failing.
+/// A member's wrapper may know why runs fail. Members are asked for this long after a failure, and while a job is
+/// failing.
 const FAILURE_RETENTION: SignedDuration = SignedDuration::from_mins(15);
 
 const MAX_ASKED_MEMBERS: usize = 100;
@@ -40,6 +41,9 @@ pub async fn observe_servers(wrappers: &impl Wrappers, cluster: &str, pods: &[Po
 }
 
 /// Observes those of a namespace's `pods` that may be agents of `cluster`.
+///
+/// There can be many agents, so only two kinds are asked: the first few that are missing from the members in the
+/// leader's `survey`, and, while runs fail, the others.
 pub async fn observe_agents(
     wrappers: &impl Wrappers,
     cluster: &str,
@@ -51,7 +55,7 @@ pub async fn observe_agents(
     let mut unasked = Vec::new();
     for pod in pods.iter().filter(|pod| !pod.is_server && pod.cluster.as_deref().is_none_or(|name| name == cluster)) {
         let agent = Agent { pod: pod.clone(), is_outside: false, diagnosis: Diagnosis::default() };
-        if !survey.is_some_and(|survey| should_be_in(survey, pod)) {
+        if !survey.is_some_and(|survey| is_overdue_to_join(survey, pod)) {
             agents.push(agent);
         } else if requests.len() < MAX_ASKED_AGENTS {
             requests.push(async move {
@@ -65,18 +69,23 @@ pub async fn observe_agents(
         }
     }
     if survey.is_some_and(has_failed_runs) {
-        let mut questions = Vec::new();
-        for member in agents.iter_mut().take(MAX_ASKED_MEMBERS) {
-            questions.push(async {
-                member.diagnosis = get(wrappers, &member.pod, path::DIAGNOSIS).await.unwrap_or_default();
-            });
-        }
-        join_all(questions).await;
+        read_diagnoses(wrappers, &mut agents).await;
     }
     agents.extend(join_all(requests).await);
+    // The missing agents that were not asked are assumed to be like the last one that was.
     let is_outside = agents.last().is_some_and(|agent| agent.is_outside);
     agents.extend(unasked.into_iter().map(|agent| Agent { is_outside, ..agent }));
     agents
+}
+
+async fn read_diagnoses(wrappers: &impl Wrappers, members: &mut [Agent]) {
+    let mut questions = Vec::new();
+    for member in members.iter_mut().take(MAX_ASKED_MEMBERS) {
+        questions.push(async {
+            member.diagnosis = get(wrappers, &member.pod, path::DIAGNOSIS).await.unwrap_or_default();
+        });
+    }
+    join_all(questions).await;
 }
 
 fn has_failed_runs(survey: &Survey) -> bool {
@@ -84,7 +93,7 @@ fn has_failed_runs(survey: &Survey) -> bool {
 }
 
 /// Whether the agent has had the time to join, but is not among the survey's members.
-fn should_be_in(survey: &Survey, pod: &PodSummary) -> bool {
+fn is_overdue_to_join(survey: &Survey, pod: &PodSummary) -> bool {
     let is_member = || {
         survey.members.iter().any(|member| member.name == pod.name || member.ip.is_some_and(|ip| pod.ips.contains(&ip)))
     };

@@ -1,4 +1,7 @@
 //! The findings about single servers and agents: those that crash, need a restart, do not become ready, or do not join.
+//!
+//! Each check describes every pod's [`Problem`], and then [groups](group) the pods, so that ten agents with the same
+//! problem give one finding.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +43,7 @@ struct Problem {
     text: String,
 }
 
+/// Reports the pods whose dkron keeps exiting, or has crashed recently.
 pub(super) fn check_crashes(cluster: &Cluster) -> Vec<Finding> {
     let servers =
         cluster.servers.iter().map(|server| (&server.pod, describe_crash(cluster, &server.pod, Some(server))));
@@ -59,12 +63,9 @@ pub(super) fn check_crashes(cluster: &Cluster) -> Vec<Finding> {
 pub(super) fn check_faults(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = Vec::new();
     for code in [PLUGIN_EXITED, RESTART_NEEDED, ALL_CUT_OFF, NODE_NAME_SHARED, PROXY_IN_THE_WAY] {
-        let problems = cluster.faults().map(|(pod, fault)| {
-            (
-                pod,
-                (fault.code == code)
-                    .then(|| Problem { severity: Error, text: excerpt(&fault.detail, MAX_REASON_BYTES) }),
-            )
+        let faults = cluster.faults().filter(|(_, fault)| fault.code == code);
+        let problems = faults.map(|(pod, fault)| {
+            (pod, Some(Problem { severity: Error, text: excerpt(&fault.detail, MAX_REASON_BYTES) }))
         });
         findings.extend(group(problems).into_iter().map(|(Problem { severity, text }, pods)| {
             let fix = match code {
@@ -80,6 +81,8 @@ pub(super) fn check_faults(cluster: &Cluster) -> Vec<Finding> {
     findings
 }
 
+/// Describes the latest crash that Kubernetes, or the wrapper of a `server`, has recorded. It is an error while dkron
+/// keeps failing to start, and otherwise a warning for some time.
 fn describe_crash(cluster: &Cluster, pod: &PodSummary, server: Option<&Server>) -> Option<Problem> {
     let crashes = || server.iter().flat_map(|server| &server.diagnosis.last_crash).chain(&pod.last_crash);
     let Crash { at, exit_code, cause } = crashes().max_by_key(|crash| crash.at).filter(|_| !pod.is_terminating)?;
@@ -98,27 +101,15 @@ fn describe_crash(cluster: &Cluster, pod: &PodSummary, server: Option<&Server>) 
     }
 }
 
-/// Leaves out the pods that an error in `known` names.
+/// Reports the pods that are missing, not ready or not members. Leaves out those that an error in `known` names.
 pub(super) fn check_pods(cluster: &Cluster, known: &[Finding]) -> Vec<Finding> {
-    let Cluster { namespace, name, .. } = cluster;
+    let namespace = &cluster.namespace;
     let is_unexplained = |pod: &PodSummary| {
         let is_crashing = describe_crash(cluster, pod, None).is_some_and(|crash| crash.severity == Error);
         !pod.is_terminating && !is_crashing && !known.iter().any(|finding| finding.is_error_about(&pod.name))
     };
     let mut findings = Vec::new();
-    // With `OrderedReady`, a StatefulSet creates no pod while another one is starting or stopping.
-    let is_waiting_for_pod = cluster.servers.iter().any(|Server { pod, .. }| {
-        pod.is_terminating || pod.not_ready_since.is_some_and(|_| !cluster.has_lasted(pod.created_at, OBSTACLE_TIMEOUT))
-    });
-    if let Some(replicas) =
-        cluster.replicas.filter(|replicas| cluster.has_lasted(replicas.created_at, OBSTACLE_TIMEOUT))
-        && let Ok(missing @ 1..) = usize::try_from(replicas.desired - replicas.existing)
-        && !is_waiting_for_pod
-    {
-        let problem = format!("the StatefulSet lacks {}, which Kubernetes has not created", count_of(missing, "pod"));
-        let fix = format!("look for a quota or a policy in: kubectl -n {namespace} describe statefulset {name}");
-        findings.push(Finding::new(Error, SERVER_DOWN, problem, fix));
-    }
+    findings.extend(check_missing_pods(cluster));
 
     let servers = cluster.servers.iter().filter(|server| is_unexplained(&server.pod));
     let agents = cluster.agents.iter().filter(|agent| is_unexplained(&agent.pod));
@@ -134,8 +125,28 @@ pub(super) fn check_pods(cluster: &Cluster, known: &[Finding]) -> Vec<Finding> {
     findings
 }
 
+/// Reports that Kubernetes does not create all of the StatefulSet's pods.
+fn check_missing_pods(cluster: &Cluster) -> Option<Finding> {
+    let Cluster { namespace, name, .. } = cluster;
+    // With `OrderedReady`, a StatefulSet creates no pod while another one is starting or stopping.
+    let is_waiting_for_pod = cluster.servers.iter().any(|Server { pod, .. }| {
+        let is_starting = pod.not_ready_since.is_some() && !cluster.has_lasted(pod.created_at, OBSTACLE_TIMEOUT);
+        pod.is_terminating || is_starting
+    });
+    let replicas = cluster.replicas.filter(|replicas| cluster.has_lasted(replicas.created_at, OBSTACLE_TIMEOUT))?;
+    let missing = usize::try_from(replicas.desired - replicas.existing).ok()?;
+    if missing == 0 || is_waiting_for_pod {
+        return None;
+    }
+    let problem = format!("the StatefulSet lacks {}, which Kubernetes has not created", count_of(missing, "pod"));
+    let fix = format!("look for a quota or a policy in: kubectl -n {namespace} describe statefulset {name}");
+    Some(Finding::new(Error, SERVER_DOWN, problem, fix))
+}
+
+/// Describes a server that has not been ready for too long.
 fn describe_server(cluster: &Cluster, server: &Server) -> Option<Problem> {
     let reason = server.state.as_ref().ok().and_then(|state| state.reason.as_deref());
+    // A reason with a code is a fault that the wrapper has found. Any other only says how far the start has come.
     let obstacle = server.pod.obstacle.as_deref().or(reason.filter(|reason| reason.starts_with("DKHA-")));
     let timeout = if obstacle.is_some() { OBSTACLE_TIMEOUT } else { READY_TIMEOUT };
     let cause = obstacle.or(reason).or(server.state.as_ref().err().map(String::as_str)).unwrap_or("a probe fails");
@@ -143,6 +154,7 @@ fn describe_server(cluster: &Cluster, server: &Server) -> Option<Problem> {
     cluster.has_lasted(server.pod.not_ready_since?, timeout).then_some(Problem { severity: Error, text })
 }
 
+/// Describes an agent that runs without being a member, or whose container has not started in time.
 fn describe_agent(cluster: &Cluster, agent: &Agent) -> Option<Problem> {
     let text = if agent.is_outside {
         let leader_key = cluster.leaders().next().and_then(|leader| leader.diagnosis.settings.key_check.as_ref());
@@ -156,10 +168,10 @@ fn describe_agent(cluster: &Cluster, agent: &Agent) -> Option<Problem> {
         format!("the agent is not a member, and receives no runs; {cause}")
     } else {
         let timeout = if agent.pod.obstacle.is_some() { OBSTACLE_TIMEOUT } else { READY_TIMEOUT };
-        agent
-            .pod
-            .not_ready_since
-            .filter(|since| agent.pod.running_since.is_none() && cluster.has_lasted(*since, timeout))?;
+        let not_ready_since = agent.pod.not_ready_since?;
+        if agent.pod.running_since.is_some() || !cluster.has_lasted(not_ready_since, timeout) {
+            return None;
+        }
         format!("the agent does not start: {}", agent.pod.obstacle.as_deref().unwrap_or("its pod is still pending"))
     };
     Some(Problem { severity: Warning, text })

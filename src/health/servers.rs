@@ -24,65 +24,68 @@ const MAX_VALUE_BYTES: usize = 60;
 
 const NO_LEADER: &str = "there is no leader, so no job starts";
 
+/// Reports a cluster that does not have exactly one leader, or whose leader is not injected.
 pub(super) fn check_leader(cluster: &Cluster) -> Vec<Finding> {
-    let Cluster { namespace, name, replicas, servers, .. } = cluster;
+    let Cluster { namespace, name, replicas, .. } = cluster;
     if replicas.is_some_and(|replicas| replicas.desired == 0) {
         let fix = format!("if that is not intended: kubectl -n {namespace} scale statefulset/{name} --replicas=3");
         return vec![Finding::new(Warning, SCALED_TO_ZERO, "the servers are scaled to 0, so no job starts", fix)];
     }
     let leaders: Names = cluster.leaders().map(|server| &*server.pod.name).chain(cluster.plain_leaders()).collect();
-    let states = || servers.iter().flat_map(|server| &server.state);
-    // A leader that is not injected, or whose wrapper cannot be reached, is only known through its followers.
-    let mut followed = states().filter_map(|state| state.leader.as_ref());
-    let has_silent_leader = followed.any(|leader| states().all(|state| state.node != leader.name));
-    let mut ready = servers.iter().filter(|server| server.pod.not_ready_since.is_none());
-    let unreachable = ready.find_map(|server| server.state.as_ref().err());
-    let unreachable = unreachable.or(cluster.plain_servers.iter().find_map(|server| server.leads.as_ref().err()));
-    let mut creation_times = servers.iter().map(|server| server.pod.created_at).collect::<Vec<_>>();
-    creation_times.extend(replicas.filter(|_| servers.is_empty()).map(|replicas| replicas.created_at));
-    let below_quorum = check_replicas(cluster);
-    let finding = match (leaders.count, unreachable) {
-        (1, _) if cluster.leaders().next().is_none() => {
+    let has_injected_leader = cluster.leaders().next().is_some();
+    match leaders.count {
+        0 => explain_missing_leader(cluster).into_iter().collect(),
+        1 if has_injected_leader => Vec::new(),
+        1 => {
             let problem =
                 format!("the leader {leaders} is not injected, so missed runs are neither reported nor caught up");
-            Some(Finding::new(
-                Warning,
-                RUNS_NOT_CHECKED,
-                problem,
-                "none if you are opting out; otherwise finish the rollout",
-            ))
-        }
-        (1, _) => None,
-        (0, _) if has_silent_leader || (states().next().is_none() && servers.iter().any(is_unmanaged)) => None,
-        (0, Some(error)) if states().next().is_none() => {
-            let problem = format!("the leader is unknown, because a server cannot be queried: {error}");
-            Some(Finding::new(
-                Unknown,
-                RUNS_NOT_CHECKED,
-                problem,
-                "check the pods, and your permission to get pods/proxy",
-            ))
-        }
-        (0, _) if servers.iter().any(|server| server.volume_fault().is_some()) => {
-            Some(Finding::new(Error, NO_SCHEDULER, NO_LEADER, "make the data volumes writable again"))
-        }
-        (0, _) if below_quorum.is_some() => below_quorum,
-        (0, _) if creation_times.iter().all(|time| !cluster.has_lasted(*time, START_TIME)) => Some(Finding::new(
-            Warning,
-            NO_SCHEDULER,
-            "the servers are starting, and have no leader yet",
-            "wait a minute",
-        )),
-        (0, _) => {
-            let fix = "bring back the servers that are down, until a majority is running";
-            Some(Finding::new(Error, NO_SCHEDULER, NO_LEADER, fix))
+            let fix = "none if you are opting out; otherwise finish the rollout";
+            vec![Finding::new(Warning, RUNS_NOT_CHECKED, problem, fix)]
         }
         _ => {
             let problem = format!("each of {leaders} is a leader, so jobs may run twice");
-            Some(Finding::new(Error, SEVERAL_LEADERS, problem, explain(SEVERAL_LEADERS)))
+            vec![Finding::new(Error, SEVERAL_LEADERS, problem, explain(SEVERAL_LEADERS))]
         }
-    };
-    finding.into_iter().collect()
+    }
+}
+
+/// Says why no server reports itself as the leader. The cases in which there may be one after all come first, and then
+/// the causes that have a fix of their own.
+fn explain_missing_leader(cluster: &Cluster) -> Option<Finding> {
+    let Cluster { replicas, servers, .. } = cluster;
+    let states = || servers.iter().flat_map(|server| &server.state);
+    let has_no_answer = states().next().is_none();
+    // A leader that is not injected, or whose wrapper cannot be reached, is only known through its followers.
+    let mut followed = states().filter_map(|state| state.leader.as_ref());
+    let has_silent_leader = followed.any(|leader| states().all(|state| state.node != leader.name));
+    if has_silent_leader || (has_no_answer && servers.iter().any(is_unmanaged)) {
+        return None;
+    }
+
+    let mut ready = servers.iter().filter(|server| server.pod.not_ready_since.is_none());
+    let unreachable = ready.find_map(|server| server.state.as_ref().err());
+    let unreachable = unreachable.or(cluster.plain_servers.iter().find_map(|server| server.leads.as_ref().err()));
+    if has_no_answer && let Some(error) = unreachable {
+        let problem = format!("the leader is unknown, because a server cannot be queried: {error}");
+        let fix = "check the pods, and your permission to get pods/proxy";
+        return Some(Finding::new(Unknown, RUNS_NOT_CHECKED, problem, fix));
+    }
+    if servers.iter().any(|server| server.volume_fault().is_some()) {
+        return Some(Finding::new(Error, NO_SCHEDULER, NO_LEADER, "make the data volumes writable again"));
+    }
+    if let Some(below_quorum) = check_replicas(cluster) {
+        return Some(below_quorum);
+    }
+
+    // Without any pod, the age of the StatefulSet counts.
+    let mut creation_times = servers.iter().map(|server| server.pod.created_at).collect::<Vec<_>>();
+    creation_times.extend(replicas.filter(|_| servers.is_empty()).map(|replicas| replicas.created_at));
+    if creation_times.iter().all(|time| !cluster.has_lasted(*time, START_TIME)) {
+        let problem = "the servers are starting, and have no leader yet";
+        return Some(Finding::new(Warning, NO_SCHEDULER, problem, "wait a minute"));
+    }
+    let fix = "bring back the servers that are down, until a majority is running";
+    Some(Finding::new(Error, NO_SCHEDULER, NO_LEADER, fix))
 }
 
 /// Reports that a server needs more replicas for a quorum than the StatefulSet has.
@@ -94,8 +97,11 @@ fn check_replicas(cluster: &Cluster) -> Option<Finding> {
     Some(Finding::new(Error, NO_SCHEDULER, format!("{NO_LEADER}: {}", ScaleUp::CAUSE), fix.to_string()))
 }
 
+/// Reports the flags that differ between the servers or defeat their purpose, and the Services and disruption budgets
+/// that conflict.
 pub(super) fn check_settings(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = Vec::new();
+    // A key is secret, so the finding only says which servers share one.
     let describe_key = |key: &str, index| match (key.is_empty(), index) {
         (true, _) => "no key".into(),
         (false, 0) => "a key".into(),
@@ -142,6 +148,7 @@ pub(super) fn check_settings(cluster: &Cluster) -> Vec<Finding> {
     findings
 }
 
+/// Whether the wrapper leaves the server as it was started, without high availability.
 fn is_unmanaged(server: &Server) -> bool {
     server.diagnosis.unmanaged.is_some()
 }
@@ -153,7 +160,8 @@ fn has_unused_volume(server: &Server) -> bool {
 }
 
 /// Compares a setting that all servers must share. `describe` gets a value, and the number of earlier ones that are not
-/// empty. The finding is about the servers that differ from the oldest pod, which has the setting from before a rollout.
+/// empty. The finding is about the servers that differ from the oldest pod, which has the setting from before a
+/// rollout.
 fn find_difference(
     cluster: &Cluster,
     flag: &str,

@@ -18,6 +18,7 @@ use crate::job_runs::overview::response::{JobsStatus, MAX_AUDIT_DELAY, OtherBack
 /// The leader Service follows a new leader within this time.
 const SERVICE_DELAY: SignedDuration = SignedDuration::from_secs(15);
 
+/// Reports problems with the sidecar's token, its checks of the jobs, the leader Service and the backup.
 pub(super) fn check(cluster: &Cluster) -> Vec<Finding> {
     let Some(status) = cluster.jobs_status() else { return Vec::new() };
     let mut findings = Vec::from_iter(status.token_problem.map(describe_token_problem));
@@ -46,6 +47,7 @@ fn describe_token_problem(problem: TokenProblem) -> Finding {
     Finding::new(severity, TOKEN_NOT_RENEWED, text, explain(TOKEN_NOT_RENEWED))
 }
 
+/// A problem of the backup is a warning, except for those that are listed here.
 fn describe_backup_problem(Cluster { namespace, name, .. }: &Cluster, error: &JobError) -> Finding {
     let finding = describe(Warning, error.code.title(), error);
     let fix = match error.code {
@@ -65,6 +67,7 @@ fn describe_backup_problem(Cluster { namespace, name, .. }: &Cluster, error: &Jo
     Finding { severity: Error, fix, ..finding }
 }
 
+/// Reports that the sidecar cannot check the jobs, or that its audit of runs has failed or stalled.
 fn check_monitor(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
     const NO_AUDIT: &str = "missed runs may be neither reported nor caught up";
     let mut findings = Vec::new();
@@ -85,23 +88,23 @@ fn check_monitor(cluster: &Cluster, status: &JobsStatus) -> Vec<Finding> {
     findings
 }
 
+/// Reports that the leader Service may not route to the leader, once it has had the time to follow that.
 fn check_leader_service(cluster: &Cluster, status: &JobsStatus) -> Option<Finding> {
-    let leading_since = status.running_since.or(status.waiting_since).or(status.last_gap.map(|gap| gap.end));
-    leading_since.filter(|since| cluster.has_lasted(*since, SERVICE_DELAY))?;
-    let error = status.label_error.clone().or_else(|| {
-        let pods = list_names(cluster.wrong_endpoints()?.iter().map(String::as_str));
-        let detail = if pods.is_empty() {
-            "it has no endpoint, or does not exist".into()
-        } else {
-            format!("it routes to {pods}")
-        };
-        Some(JobError::new(LEADER_SERVICE_WRONG, detail))
-    })?;
-    Some(describe(
-        Error,
-        &format!("clients of the Service {} may not reach the leader", leader_service::name(&cluster.name)),
-        &error,
-    ))
+    let leading_since = status.running_since.or(status.waiting_since).or(status.last_gap.map(|gap| gap.end))?;
+    if !cluster.has_lasted(leading_since, SERVICE_DELAY) {
+        return None;
+    }
+    let error = status.label_error.clone().or_else(|| describe_wrong_endpoints(cluster))?;
+    let consequence =
+        format!("clients of the Service {} may not reach the leader", leader_service::name(&cluster.name));
+    Some(describe(Error, &consequence, &error))
+}
+
+fn describe_wrong_endpoints(cluster: &Cluster) -> Option<JobError> {
+    let pods = list_names(cluster.wrong_endpoints()?.iter().map(String::as_str));
+    let detail =
+        if pods.is_empty() { "it has no endpoint, or does not exist".into() } else { format!("it routes to {pods}") };
+    Some(JobError::new(LEADER_SERVICE_WRONG, detail))
 }
 
 fn describe_orphaned(Cluster { namespace, name, .. }: &Cluster, backup: &OtherBackup) -> Finding {

@@ -13,7 +13,7 @@ use super::container::probes::ProbeTarget;
 use super::container::sourced::{Source, Sourced};
 use super::container::{dkron_pro, entry_point};
 use super::object::Object;
-use super::{Decision, Engine, Kind, Request, pod};
+use super::{Decision, Engine, Kind, Request, Warning, pod};
 use crate::common::config::options::Role;
 use crate::common::diagnostics::INFORMATIONAL;
 use crate::common::dkron_args::describe_join_target;
@@ -43,10 +43,9 @@ impl Engine {
             None => (&object, Pointer::root(), Kind::Pod),
         };
         let inject_labels = [inject_label(&object.metadata.labels), inject_label(&pod.metadata.labels)];
-        let hints = Hints {
-            is_opted_in: inject_labels.contains(&Some(true)),
-            is_long_running: kind != Kind::Pod || pod::is_long_running(&object.metadata),
-        };
+        let is_long_running =
+            if kind == Kind::Pod { pod::is_long_running(&object.metadata) } else { !pod.spec.runs_to_completion() };
+        let hints = Hints { is_opted_in: inject_labels.contains(&Some(true)), is_long_running };
         let workload = Workload::analyze(pod, pod_path, &self.settings.options, hints).continue_value()?;
         if inject_labels.contains(&Some(false)) {
             return Some(format!("not injected: the label {} is \"false\"\n", label::INJECT));
@@ -60,19 +59,26 @@ impl Engine {
             Decision::Skip(Some(code)) => return Some(format!("not injected ({code}): {}\n", code.title())),
             Decision::Reject(_) => return None,
         }
-        // Writing to a `String` cannot fail.
-        let mut output = format!("dkron runs in container {:?}\n", &*workload.container.spec.name);
-        for Row { name, setting } in table_rows(&workload, self, &request) {
-            let value = setting.value.as_deref().unwrap_or("determined at run time");
-            _ = writeln!(output, "  {name:<16} {value:<24} {}", setting.source);
-        }
-        for warning in verdict.warnings.iter().filter(|warning| INFORMATIONAL.contains(&warning.code)) {
-            _ = writeln!(output, "  {warning}");
-        }
-        Some(output)
+        let rows = table_rows(&workload, self, &request);
+        Some(render(&workload.container.spec.name, rows, &verdict.warnings))
     }
 }
 
+/// Formats the table, followed by those of `warnings` that are only informational.
+fn render(container_name: &str, rows: Vec<Row>, warnings: &[Warning]) -> String {
+    // Writing to a `String` cannot fail.
+    let mut output = format!("dkron runs in container {container_name:?}\n");
+    for Row { name, setting } in rows {
+        let value = setting.value.as_deref().unwrap_or("determined at run time");
+        _ = writeln!(output, "  {name:<16} {value:<24} {}", setting.source);
+    }
+    for warning in warnings.iter().filter(|warning| INFORMATIONAL.contains(&warning.code)) {
+        _ = writeln!(output, "  {warning}");
+    }
+    output
+}
+
+/// Whether an object with a pod template is something other than a StatefulSet, such as a Deployment.
 fn is_other_workload(json: &str) -> bool {
     #[derive(Deserialize)]
     struct Typed {
@@ -108,7 +114,10 @@ fn table_rows(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -
         add_row("job backup", workload.job_backup().map(|backup| backup.text().to_owned()));
     }
     let pro_sign = dkron_pro::find_sign(&workload.container, workload.options.acl_token_secret.as_deref());
-    if let Some(sign) = pro_sign.filter(|_| is_server && !workload.dkron_pro_env.is_empty()) {
+    if is_server
+        && !workload.dkron_pro_env.is_empty()
+        && let Some(sign) = pro_sign
+    {
         add_row("Dkron Pro", sign.map(|reason| format!("yes, {reason}")));
     }
     add_row("HTTP port", workload.http_port.clone().map(|port| port.to_string()));
@@ -119,7 +128,11 @@ fn table_rows(workload: &Workload<'_>, engine: &Engine, request: &Request<'_>) -
     let default_join = if is_server { "the other servers" } else { "servers in its namespace" };
     add_row("joins", configured_join.unwrap_or(Sourced::known(default_join.into(), Source::Default)));
 
-    for probe in workload.probes.iter().filter(|_| is_server) {
+    // Injection only redirects the probes of servers.
+    if !is_server {
+        return rows;
+    }
+    for probe in &workload.probes {
         let treatment = match probe.target {
             ProbeTarget::DkronHttp(_) | ProbeTarget::DkronTcp(_) => "answered by the wrapper".into(),
             ProbeTarget::MayFailBeforeJoin(kind) => format!("unchanged ({kind})"),

@@ -47,6 +47,7 @@ objects! {
         node_selector: StringMap<'a> = "nodeSelector",
         resources: Raw<'a> = "resources",
         os: PodOs<'a> = "os",
+        restart_policy: Raw<'a> = "restartPolicy",
         security_context: SecurityContext<'a> = "securityContext",
         affinity: Affinity<'a> = "affinity",
         topology_spread_constraints: Raw<'a> = "topologySpreadConstraints",
@@ -186,6 +187,11 @@ impl<'a> Spec<'a> {
         lists.into_iter().flat_map(|(list, containers)| {
             containers.iter().enumerate().map(move |(index, container)| ContainerEntry { list, index, container })
         })
+    }
+
+    /// Whether a pod's containers stay stopped after a success. Among workloads, that is so only for a Job.
+    pub fn runs_to_completion(&self) -> bool {
+        matches!(self.restart_policy.parse_or_default::<String>().as_str(), "Never" | "OnFailure")
     }
 
     /// Returns a StatefulSet's number of replicas.

@@ -1,7 +1,7 @@
 //! Checks the pod template of a Deployment, a DaemonSet, a ReplicaSet, a Job or a CronJob.
 //!
 //! The pods of these workloads are injected when a controller creates them, and a warning or a rejection at that time
-//! never reaches the user. So their mistakes are reported here, when the workload is applied.
+//! never reaches the user. So the template is checked here, when the workload is applied.
 
 use std::ops::ControlFlow::Continue;
 
@@ -16,7 +16,8 @@ use crate::common::diagnostics;
 use crate::injection::json::Pointer;
 
 /// Never changes the workload. It is rejected only if its image's entry point is unknown, because injection would skip
-/// that entry point without any error. Other mistakes get a warning.
+/// that entry point without any error. The role of a server, a fixed node name and a short grace period get a warning.
+/// A template in which no single container is found to run dkron gets neither.
 pub fn decide(engine: &Engine, request: &Request<'_>) -> Verdict {
     let (spec, path) = match &request.object.spec.job_template {
         Some(job) => (&job.spec, Pointer::new("/spec/jobTemplate/spec/template")),

@@ -8,7 +8,7 @@ use crate::common::text::excerpt;
 
 const MAX_BYTES: usize = 200;
 
-/// A word of this length that has a digit could be a key or a token.
+/// A word of this length that has a digit or a capital letter could be a key or a token.
 const MIN_TOKEN_LENGTH: usize = 16;
 
 const REMOVED: &str = "[removed]";
@@ -31,24 +31,39 @@ pub fn find_error(line: &str) -> Option<String> {
 
 /// Removes quoted text other than the name of a flag, and every word that looks like a value.
 fn remove_values(error: &str) -> String {
-    let mut without_quotes = String::new();
+    remove_unquoted_values(&remove_quoted_text(error)).replace('"', "")
+}
+
+/// Replaces all quoted text except the name of a flag. A flag keeps its quotes, which show that no value follows it.
+fn remove_quoted_text(error: &str) -> String {
+    let mut result = String::new();
     let mut rest = error;
     while let Some((before, after)) = rest.split_once('"') {
         let quoted;
         (quoted, rest) = split_at_closing_quote(after);
         let is_flag = quoted.starts_with("--") && quoted.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-        // A flag keeps its quotes for now, which show that no value follows it.
-        without_quotes.extend(if is_flag { [before, "\"", quoted, "\""] } else { [before, "", REMOVED, ""] });
+        result.push_str(before);
+        if is_flag {
+            result.extend(["\"", quoted, "\""]);
+        } else {
+            result.push_str(REMOVED);
+        }
     }
-    without_quotes.push_str(rest);
+    result.push_str(rest);
+    result
+}
+
+/// Replaces each word that could be a secret, and cuts the text off at the first value of a flag or of `name=value`.
+fn remove_unquoted_values(error: &str) -> String {
     let mut words = Vec::new();
     let mut follows_flag = false;
-    for word in without_quotes.split_whitespace() {
+    for word in error.split_whitespace() {
         // dkron quotes a whole argument that it does not know, such as `--password VALUE` in a single item of `args`.
-        if std::mem::replace(&mut follows_flag, word.len() > 1 && word.starts_with('-')) {
+        if follows_flag {
             words.push(REMOVED.to_owned());
             break;
         }
+        follows_flag = word.len() > 1 && word.starts_with('-');
         // A value can contain spaces, so nothing after its start is kept.
         if let Some((name, _)) = word.split_once('=').filter(|(name, _)| !could_be_secret(name)) {
             words.push(format!("{name}={REMOVED}"));
@@ -56,7 +71,7 @@ fn remove_values(error: &str) -> String {
         }
         words.push(if could_be_secret(word) { REMOVED } else { word }.to_owned());
     }
-    words.join(" ").replace('"', "")
+    words.join(" ")
 }
 
 fn could_be_secret(word: &str) -> bool {

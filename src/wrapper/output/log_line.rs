@@ -1,4 +1,8 @@
 //! Parses dkron's log lines, which have the form `time="…" level=info msg="…" key=value`. Does no I/O.
+//!
+//! [`field`] reads one value from a line. [`RunLineReader`] turns the lines about job runs into [`RunLine`]s, from
+//! which the leader's sidecar finds out whether a run has started. Most lines can be understood alone. A failed
+//! connection cannot, because dkron logs the address in one line and the job in a later one.
 
 use crate::common::hash::fnv1a;
 use crate::common::protocol::run_log::{LineKind, NO_JOB, job_key};
@@ -11,17 +15,26 @@ pub const RECORDED_LEVEL_FLAG: &str = "--log-level=info";
 /// The most failed connections that can wait for the line that names their job.
 const MAX_FAILED_DIALS: usize = 1000;
 
-/// The levels that a user who has chosen `level` does not want to see, although the wrapper needs them.
+/// Returns the log levels to keep out of the container's log, if the user has configured `level`.
+///
+/// The wrapper needs dkron's lines of the level `info`. So it runs a quieter dkron at that level, and hides the lines
+/// that the user has not asked for. The result spells the levels as dkron's lines do.
 pub fn hidden_levels(level: Option<&str>) -> &'static [&'static str] {
-    const LEVELS: [&str; 4] = ["info", "warning", "error", "fatal"];
-    let names = ["info", "warn", "error", "fatal", "panic"];
-    let level = level.unwrap_or_default().to_ascii_lowercase().replace("warning", "warn");
-    &LEVELS[..names.iter().position(|name| *name == level).unwrap_or(0)]
+    match level.unwrap_or_default().to_ascii_lowercase().as_str() {
+        "warn" | "warning" => &["info"],
+        "error" => &["info", "warning"],
+        "fatal" => &["info", "warning", "error"],
+        "panic" => &["info", "warning", "error", "fatal"],
+        _ => &[],
+    }
 }
 
 /// Returns the value of a field without its quotes, but still escaped. Text within another value never matches.
 pub fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
-    let mut rest = Some(line.trim_end()).filter(|line| line.starts_with(LINE_START))?;
+    let mut rest = line.trim_end();
+    if !rest.starts_with(LINE_START) {
+        return None;
+    }
     loop {
         let (name, after) = rest.split_once('=')?;
         let value;
@@ -51,20 +64,27 @@ pub fn find_redirected_result(line: &str) -> Option<&str> {
     if is_redirect { field(line, "job") } else { None }
 }
 
-/// Splits the text after an opening `"` into the quoted part and the rest.
+/// Splits the text after an opening `"` into the quoted part and the rest. A backslash escapes the character after it.
+/// Without a closing quote, the whole text counts as quoted.
 pub fn split_at_closing_quote(text: &str) -> (&str, &str) {
     let mut is_escaped = false;
-    let closes = |character| {
-        let was_escaped = std::mem::replace(&mut is_escaped, false);
-        is_escaped = character == '\\' && !was_escaped;
-        character == '"' && !was_escaped
-    };
-    text.split_once(closes).unwrap_or((text, ""))
+    for (index, character) in text.char_indices() {
+        if is_escaped {
+            is_escaped = false;
+        } else if character == '\\' {
+            is_escaped = true;
+        } else if character == '"' {
+            return (&text[..index], &text[index + 1..]);
+        }
+    }
+    (text, "")
 }
 
+/// One fact that a log line states about a job's run, or about dkron's scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunLine {
     pub kind: LineKind,
+    /// The [hash](job_key) of the job's name, or [`NO_JOB`].
     pub job: u64,
 }
 
@@ -81,7 +101,19 @@ impl<'a> ParsedLine<'a> {
     }
 }
 
-/// Recognizes the lines about job runs of dkron 3.2 to 4.2.
+/// Recognizes the lines about job runs of dkron 3.2 to 4.2. It must get the lines of one stream in their order.
+///
+/// This server cannot connect to the node `a:6868`, tries again, and gives up. The lines are shortened:
+///
+/// ```text
+/// msg="grpc: error dialing." method=AgentRun server_addr="a:6868"        nothing, but the address is remembered
+/// msg="grpc: Retrying AgentRun after failure" job=bill node="a:6868"     Redialing
+/// msg="grpc: error dialing." method=AgentRun server_addr="a:6868"        nothing, but the address is remembered
+/// msg="agent: Error calling AgentRun" job_name=bill node="a:6868"        Unreachable, and then Failed
+/// ```
+///
+/// Without the lines about dialing, the run may have reached the node. The retry is then `Doubtful`, and the last line
+/// is only `Failed`.
 #[derive(Debug, Default)]
 pub struct RunLineReader {
     /// The hashed addresses to which dkron could not connect. Only its next line about an address names the job.
@@ -89,33 +121,51 @@ pub struct RunLineReader {
 }
 
 impl RunLineReader {
+    /// Returns what `line` says about a run: nothing, one fact, or two. The line with which dkron gives up on a node
+    /// that it could not connect to yields `Unreachable` and then `Failed`.
     pub fn read(&mut self, line: ParsedLine<'_>) -> impl Iterator<Item = RunLine> + use<> {
-        self.find_failed_dial(line.text).into_iter().chain(line.run)
+        let about_connection = match field(line.text, "msg") {
+            Some("grpc: error dialing.") if field(line.text, "method") == Some("AgentRun") => {
+                self.remember_failed_dial(line.text);
+                None
+            }
+            Some("grpc: Retrying AgentRun after failure") => self.read_retry(line.text),
+            Some("agent: Error calling AgentRun") => self.read_final_failure(line.text),
+            _ => None,
+        };
+        about_connection.into_iter().chain(line.run)
     }
 
-    fn find_failed_dial(&mut self, line: &str) -> Option<RunLine> {
-        let hash_of = |key| field(line, key).map(|address| fnv1a(address.as_bytes()));
-        let found = match field(line, "msg")? {
-            "grpc: error dialing." if field(line, "method") == Some("AgentRun") => {
-                self.failed_dials.truncate(MAX_FAILED_DIALS - 1);
-                self.failed_dials.extend(hash_of("server_addr"));
-                return None;
-            }
-            "grpc: Retrying AgentRun after failure" => {
-                RunLine { kind: LineKind::Redialing, job: job_key(field(line, "job")?) }
-            }
-            "agent: Error calling AgentRun" => {
-                RunLine { kind: LineKind::Unreachable, job: job_key(field(line, "job_name")?) }
-            }
-            _ => return None,
-        };
-        let address = hash_of("node")?;
-        let Some(index) = self.failed_dials.iter().position(|failed| *failed == address) else {
-            // The attempt that dkron repeats has reached the node.
-            return (found.kind == LineKind::Redialing).then_some(RunLine { kind: LineKind::Doubtful, ..found });
-        };
+    /// Reads the line with which dkron repeats a dispatch. Unless the connection had failed, the attempt that dkron
+    /// repeats has reached the node, and may have started the job.
+    fn read_retry(&mut self, line: &str) -> Option<RunLine> {
+        let job = job_key(field(line, "job")?);
+        let could_not_connect = self.take_failed_dial(field(line, "node")?);
+        let kind = if could_not_connect { LineKind::Redialing } else { LineKind::Doubtful };
+        Some(RunLine { kind, job })
+    }
+
+    /// Reads the line with which dkron gives up on a dispatch. Returns `None` unless the connection had failed.
+    fn read_final_failure(&mut self, line: &str) -> Option<RunLine> {
+        let job = job_key(field(line, "job_name")?);
+        let could_not_connect = self.take_failed_dial(field(line, "node")?);
+        could_not_connect.then_some(RunLine { kind: LineKind::Unreachable, job })
+    }
+
+    fn remember_failed_dial(&mut self, line: &str) {
+        self.failed_dials.truncate(MAX_FAILED_DIALS - 1);
+        if let Some(address) = field(line, "server_addr") {
+            self.failed_dials.push(fnv1a(address.as_bytes()));
+        }
+    }
+
+    /// Forgets one failed connection to `address`, because each explains only one later line. Returns whether there
+    /// was one.
+    fn take_failed_dial(&mut self, address: &str) -> bool {
+        let hash = fnv1a(address.as_bytes());
+        let Some(index) = self.failed_dials.iter().position(|failed| *failed == hash) else { return false };
         self.failed_dials.swap_remove(index);
-        Some(found)
+        true
     }
 }
 
@@ -131,10 +181,11 @@ pub(super) fn find_run_line(line: &str) -> Option<RunLine> {
         "agent: Starting scheduler" => unnamed(LineKind::SchedulerStarting),
         "job: Error running job" => {
             let error = field(line, "error")?;
-            match error.strip_prefix("no target nodes found to run job ") {
-                Some(job) => about(LineKind::NoNode, job),
-                None => about(LineKind::NotCommitted, error.split_once("error storing job ")?.1.split(' ').next()?),
+            if let Some(job) = error.strip_prefix("no target nodes found to run job ") {
+                return about(LineKind::NoNode, job);
             }
+            let (_, from_job_name) = error.split_once("error storing job ")?;
+            about(LineKind::NotCommitted, from_job_name.split(' ').next()?)
         }
         message if message.starts_with("job: Skipping concurrent") => about(LineKind::Skipped, field(line, "job")?),
         // dkron 3 spells it "quering".

@@ -1,5 +1,8 @@
 //! Tells dkron's own, current log lines from copies. A job's output reaches the same streams, for example through the
 //! `log` processor, and can contain an old log or that of another node. Does no I/O.
+//!
+//! A line counts as dkron's own if its time is current, and if it has the stream and the node name of the line with
+//! which dkron started.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -31,34 +34,36 @@ pub struct Origin<'a> {
     stream: StreamName,
     logger: &'a OnceLock<Logger>,
     /// The time up to which the stream has been read. It falls behind while the reader of the container's log stalls.
-    position: OffsetDateTime,
+    read_until: OffsetDateTime,
 }
 
 impl<'a> Origin<'a> {
     pub fn new(stream: StreamName, logger: &'a OnceLock<Logger>, now: OffsetDateTime) -> Self {
-        Self { stream, logger, position: now }
+        Self { stream, logger, read_until: now }
     }
 
     /// Takes note that the stream has been empty for this long.
     pub fn add_idle_time(&mut self, idle: Duration) {
-        self.position += idle;
+        self.read_until += idle;
     }
 
-    /// Whether dkron has just written this line itself.
+    /// Returns whether dkron has just written this line itself. If so, learns from the line how far the stream has been
+    /// read, and from dkron's first line where dkron logs.
     pub fn accept(&mut self, ParsedLine { text: line, run }: ParsedLine<'_>, now: OffsetDateTime) -> bool {
         let Some(time) = field(line, "time").and_then(|time| OffsetDateTime::parse(time, &Rfc3339).ok()) else {
             return false;
         };
         // The clock may have been set back.
-        self.position = self.position.min(now);
+        self.read_until = self.read_until.min(now);
         let kind = run.map(|found| found.kind);
-        if !(self.position - TOLERANCE..now + TOLERANCE).contains(&time) || !self.matches_logger(line, kind) {
+        let is_current = (self.read_until - TOLERANCE..now + TOLERANCE).contains(&time);
+        if !is_current || !self.matches_logger(line, kind) {
             return false;
         }
         if kind == Some(LineKind::Started) {
             self.logger.get_or_init(|| Logger { stream: self.stream, node: field(line, "node").map(str::to_owned) });
         }
-        self.position = self.position.max(time);
+        self.read_until = self.read_until.max(time);
         true
     }
 
@@ -71,6 +76,7 @@ impl<'a> Origin<'a> {
         may_be_own.then_some(RunLine { kind: LineKind::Doubtful, job })
     }
 
+    /// Whether the line has the stream and the node name with which dkron started. Before that, every line matches.
     fn matches_logger(&self, line: &str, kind: Option<LineKind>) -> bool {
         // In these lines, the field `node` can be about another node.
         let may_name_another = matches!(kind, None | Some(LineKind::Sent | LineKind::Failed | LineKind::Skipped));

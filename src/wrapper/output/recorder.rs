@@ -1,4 +1,10 @@
 //! Keeps the latest of dkron's log lines about job runs, for `/v1/run-log`.
+//!
+//! The leader's sidecar takes a missing line as evidence that a run has not started. So each response names the period
+//! for which it is complete. That period begins after the last line that was dropped for lack of room, and ends where a
+//! [`Backlog`] of unread output begins.
+//!
+//! Times are Unix microseconds. No two lines have the same time, so a reader asks for the next page by time.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -11,6 +17,9 @@ use crate::common::protocol::run_log::{LineKind, LogLine, NO_JOB, PAGE_SIZE, Run
 /// Enough for a server that sends 10,000 runs to itself at once. The lines take 720 KB.
 const MAX_LINES: usize = 30_000;
 
+const MICROS_PER_SECOND: i64 = 1_000_000;
+
+/// The record of lines, which the relay's threads write and the HTTP server reads.
 #[derive(Debug)]
 pub struct RunRecorder(Mutex<Record>);
 
@@ -22,7 +31,9 @@ struct Record {
     /// The last time that was handed out.
     clock: i64,
     scheduler_started_at: Option<i64>,
+    /// Every kind of line that has ever been recorded.
     recognized: Vec<LineKind>,
+    /// See [`RunRecorder::mark_log_as_indirect`].
     is_log_indirect: bool,
     /// The times since which a stream may have output that has not been read.
     backlogs: Vec<i64>,
@@ -55,6 +66,7 @@ impl Default for RunRecorder {
 }
 
 impl RunRecorder {
+    /// Appends a line with the current time. If the record is full, the oldest line is dropped.
     pub fn record(&self, RunLine { kind, job }: RunLine) {
         let mut record = lock(&self.0);
         let at = record.now();
@@ -70,15 +82,18 @@ impl RunRecorder {
         }
     }
 
-    /// Takes note that dkron does not write straight to the wrapper. A filter in between can drop lines or hold them back.
+    /// Takes note that dkron does not write straight to the wrapper. A filter in between can drop lines or hold them
+    /// back.
     pub fn mark_log_as_indirect(&self) {
         lock(&self.0).is_log_indirect = true;
     }
 
+    /// Records that dkron is not running, so that no earlier dispatch can still be in progress.
     pub fn record_exit(&self) {
         self.record(RunLine { kind: LineKind::Exited, job: NO_JOB });
     }
 
+    /// Notes that a stream has output that is not recorded yet. Drop the result once the stream has been read empty.
     pub fn begin_backlog(&self) -> Backlog<'_> {
         let mut record = lock(&self.0);
         let since = record.now();
@@ -96,14 +111,17 @@ impl RunRecorder {
         let now = record.now();
         // A position in the future comes from another container's clock.
         let after = if after < now { after } else { 0 };
-        let since = record.since.max(after).max(now.saturating_sub(max_age.max(0).saturating_mul(1_000_000)));
+        let oldest_wanted = now.saturating_sub(max_age.max(0).saturating_mul(MICROS_PER_SECOND));
+        let since = record.since.max(after).max(oldest_wanted);
         let complete_until = record.backlogs.first().map_or(now, |time| since.max(*time));
         let later = record.lines.range(record.lines.partition_point(|line| line.at <= since)..);
         let lines: Vec<_> = later.take_while(|line| line.at <= complete_until).take(PAGE_SIZE).copied().collect();
+        // A full page may leave lines out, so it is only complete up to its last one.
+        let until = lines.get(PAGE_SIZE - 1).map_or(complete_until, |last| last.at);
         RunLog {
             now,
             since,
-            until: lines.get(PAGE_SIZE - 1).map_or(complete_until, |last| last.at),
+            until,
             scheduler_started_at: record.scheduler_started_at,
             recognized: if record.is_log_indirect { Vec::new() } else { record.recognized.clone() },
             lines,

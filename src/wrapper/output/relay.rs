@@ -1,5 +1,8 @@
 //! Copies dkron's output to the wrapper's, records the lines about job runs, and looks for the reason of its exit.
 //!
+//! dkron's standard output and standard error are pipes. One thread reads each of them, examines every line, and writes
+//! it to the wrapper's own stream, unless its [level is hidden](super::log_line::hidden_levels).
+//!
 //! There is no queue. If the container's log is read slowly, dkron has to wait, even with a line that is hidden.
 
 use std::io::{self, ErrorKind, PipeReader, Read as _, Write};
@@ -29,7 +32,7 @@ const READ_BYTES: usize = 8 << 10;
 /// How long to wait for the end of the output after dkron has exited. Another process may keep the streams open.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The same while output is left that the reader of the container's log has not taken yet.
+/// Replaces [`DRAIN_TIMEOUT`] while output is left that the reader of the container's log has not taken yet.
 const SLOW_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -53,6 +56,7 @@ pub struct Output {
     pub hidden_levels: OnceLock<&'static [&'static str]>,
 }
 
+/// The two threads that relay the output of one start of the container's command.
 #[derive(Debug)]
 pub struct OutputRelay {
     /// Each thread holds a reference until its stream has ended.
@@ -112,6 +116,7 @@ fn file_id(file: &rustix::fs::Stat) -> String {
     format!("{}:{}", file.st_dev, file.st_ino)
 }
 
+/// The state of the thread that relays one stream.
 struct Stream<'a> {
     target: Box<dyn Write + Send>,
     output: &'a Output,
@@ -119,6 +124,7 @@ struct Stream<'a> {
     origin: Origin<'a>,
     reader: RunLineReader,
     finder: StorageErrorFinder,
+    /// What has been read of the current line, or of the current part of a long one.
     line: Vec<u8>,
     /// How much of `line` has been written to `target`.
     written: usize,
@@ -132,6 +138,7 @@ impl<'a> Stream<'a> {
         Self { target, output, errors, origin, reader, finder, line: Vec::new(), written: 0, is_hidden: None }
     }
 
+    /// Relays `source` until all of its writers have closed it.
     fn relay(mut self, mut source: PipeReader) {
         let mut buffer = [0; READ_BYTES];
         let mut backlog = None;
@@ -143,12 +150,21 @@ impl<'a> Stream<'a> {
                 Ok(length) => length,
             };
             self.origin.add_idle_time(idle_since.elapsed());
-            backlog.get_or_insert_with(|| self.output.runs.begin_backlog());
-            buffer[..length].split_inclusive(|byte| *byte == b'\n').for_each(|bytes| self.push(bytes));
-            backlog.take_if(|_| length < READ_BYTES || rustix::io::ioctl_fionread(&source) == Ok(0));
+            // Until the pipe is empty, it may hold lines about runs that the recorder does not have yet.
+            if backlog.is_none() {
+                backlog = Some(self.output.runs.begin_backlog());
+            }
+            for bytes in buffer[..length].split_inclusive(|byte| *byte == b'\n') {
+                self.push(bytes);
+            }
+            let is_pipe_empty = length < READ_BYTES || rustix::io::ioctl_fionread(&source) == Ok(0);
+            if is_pipe_empty {
+                backlog = None;
+            }
         }
     }
 
+    /// Adds `bytes`, which have a newline at most at their end, to the current line.
     fn push(&mut self, bytes: &[u8]) {
         self.line.extend_from_slice(bytes);
         if bytes.ends_with(b"\n") {
@@ -156,7 +172,7 @@ impl<'a> Stream<'a> {
             self.is_hidden = None;
         } else if self.line.len() >= MAX_LINE_BYTES {
             self.end_part();
-        } else if self.is_hidden.is_none() && !self.line.iter().zip(LINE_START.bytes()).all(|(a, b)| *a == b) {
+        } else if self.is_hidden.is_none() && !could_be_log_line(&self.line) {
             // This is no log line, so its end may be far off, as with a script that prints a dot for each attempt.
             self.write();
         }
@@ -173,7 +189,7 @@ impl<'a> Stream<'a> {
         self.written = 0;
     }
 
-    /// Returns whether the line must be hidden.
+    /// Records what the current line says about runs and errors. Returns whether the line must be hidden.
     fn examine(&mut self) -> bool {
         let text = String::from_utf8_lossy(&self.line);
         let parsed = ParsedLine::new(&text);
@@ -206,4 +222,9 @@ impl<'a> Stream<'a> {
         _ = self.target.write_all(&self.line[self.written..]).and_then(|()| self.target.flush());
         self.written = self.line.len();
     }
+}
+
+/// Whether an unfinished line begins like one of dkron's, as far as it has been read.
+fn could_be_log_line(start: &[u8]) -> bool {
+    start.iter().zip(LINE_START.bytes()).all(|(read, expected)| *read == expected)
 }

@@ -1,6 +1,9 @@
 //! One execution of dkron: its arguments, environment and configuration file, and the changes that the wrapper makes.
 //!
 //! The process that is about to execute dkron reads these, so that it sees the same files as dkron will.
+//!
+//! The wrapper changes flags and variables. A setting that has neither goes into a [copy](config_file) of the user's
+//! configuration file, which dkron then reads instead.
 
 use std::ffi::OsString;
 use std::fs;
@@ -35,6 +38,7 @@ pub enum Changes {
     },
 }
 
+/// A command with its environment and its configuration file, before the wrapper's changes.
 #[derive(Debug)]
 pub struct DkronStart {
     argv: Vec<OsString>,
@@ -60,6 +64,7 @@ impl DkronStart {
         DkronCommand::parse(&self.argv, &self.environment)
     }
 
+    /// Returns the settings that dkron would use without the wrapper's changes.
     pub fn effective_config(&self) -> EffectiveConfig {
         let hostname = fs::read_to_string(HOSTNAME_FILE).ok();
         let hostname = hostname.as_deref().map(str::trim).or(self.environment.get("HOSTNAME"));
@@ -102,6 +107,8 @@ impl DkronStart {
         }
     }
 
+    /// Writes the copy of the configuration file to `directory`, and returns its path. The copy gets `setting`, and
+    /// also `tag` if that is meant for the file.
     fn write_copy(
         &self,
         directory: &Path,

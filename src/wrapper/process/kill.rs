@@ -18,7 +18,30 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 pub fn trees(is_root: impl Fn(&ProcessTable, &Process) -> bool, parent: Option<ProcessId>) -> bool {
     let deadline = Instant::now() + TIMEOUT;
     // Stop all of them first. Otherwise one could start a child and die, and nothing would show whose child that is.
-    let mut stopped = Vec::from_iter(parent.filter(|id| kill_process(id.pid, Signal::STOP).is_ok()));
+    let stopped = stop_trees(is_root, parent, deadline);
+    let mut refused = 0;
+    // Jobs come before their dkron, whose end lets the leader start their next run.
+    for id in stopped.iter().rev() {
+        if kill_process(id.pid, Signal::KILL).is_err() {
+            refused += 1;
+        }
+    }
+    wait_for_end(stopped, refused, deadline + TIMEOUT)
+}
+
+/// Sends SIGSTOP to `parent` and to the selected trees, until no new process appears in them. Returns those processes,
+/// each after its parent.
+fn stop_trees(
+    is_root: impl Fn(&ProcessTable, &Process) -> bool,
+    parent: Option<ProcessId>,
+    deadline: Instant,
+) -> Vec<ProcessId> {
+    let mut stopped = Vec::new();
+    if let Some(parent) = parent
+        && kill_process(parent.pid, Signal::STOP).is_ok()
+    {
+        stopped.push(parent);
+    }
     while Instant::now() < deadline {
         let Some(table) = proc_fs::read_table() else { break };
         let found: Vec<_> = table.trees(|it| is_root(&table, it)).filter(|id| !stopped.contains(id)).collect();
@@ -30,12 +53,15 @@ pub fn trees(is_root: impl Fn(&ProcessTable, &Process) -> bool, parent: Option<P
             stopped.push(id);
         }
     }
-    // Jobs come before their dkron, whose end lets the leader start their next run.
-    let refused = stopped.iter().rev().filter(|id| kill_process(id.pid, Signal::KILL).is_err()).count();
+    stopped
+}
+
+/// Waits until no more processes are left than have `refused` SIGKILL. Returns whether none is left.
+fn wait_for_end(mut remaining: Vec<ProcessId>, refused: usize, deadline: Instant) -> bool {
     loop {
-        stopped.retain(|id| proc_fs::is_running(*id));
-        if stopped.len() <= refused || Instant::now() >= deadline + TIMEOUT {
-            return stopped.is_empty();
+        remaining.retain(|id| proc_fs::is_running(*id));
+        if remaining.len() <= refused || Instant::now() >= deadline {
+            return remaining.is_empty();
         }
         sleep(POLL_INTERVAL);
     }

@@ -1,4 +1,8 @@
 //! Reads processes from `/proc`.
+//!
+//! [`read_table`] reads all of the wrapper's descendants for a [`ProcessTable`], which tells them apart. The other
+//! functions read one fact about one process. A process can exit at any moment, and Linux hides most files of another
+//! user's process, so most results are optional.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -34,7 +38,8 @@ pub fn path(pid: Pid, file: &str) -> PathBuf {
     format!("/proc/{}/{file}", pid.as_raw_pid()).into()
 }
 
-/// Leaves out the wrapper's own dkron commands. Returns `None` if `/proc` does not even list the wrapper.
+/// Reads the wrapper's descendants, except for the dkron subcommands that the wrapper itself runs. Returns `None` if
+/// `/proc` does not even list the wrapper.
 pub fn read_table() -> Option<ProcessTable> {
     fs::metadata(path(getpid(), "stat")).ok()?;
     let processes =
@@ -53,12 +58,13 @@ pub fn read_process(pid: Pid) -> Option<Process> {
     let stat = String::from_utf8_lossy(&stat);
     // The format is `PID (NAME) STATE PARENT …`. NAME may contain any character, so split from the right.
     let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
-    let mut fields = fields.split(' ');
-    let is_zombie = fields.next()? == "Z";
-    let parent = Pid::from_raw(fields.next()?.parse().ok()?)?;
-    let threads = fields.nth(15)?.parse().ok()?;
-    let start_ticks: u64 = fields.nth(1)?.parse().ok()?;
-    let caught_signals = fields.nth(11)?.parse().ok()?;
+    // proc_pid_stat(5) numbers the fields from 1, and STATE is the third.
+    let field = |number: usize| fields.split(' ').nth(number - 3);
+    let is_zombie = field(3)? == "Z";
+    let parent = Pid::from_raw(field(4)?.parse().ok()?)?;
+    let threads = field(20)?.parse().ok()?;
+    let start_ticks: u64 = field(22)?.parse().ok()?;
+    let caught_signals = field(34)?.parse().ok()?;
     let id = ProcessId { pid, started_after_boot: Duration::from_millis(start_ticks.saturating_mul(MILLIS_PER_TICK)) };
     // The state is that of the first thread. The process keeps its files and its children until the last has exited.
     (!is_zombie || threads > 1).then(|| Process {
@@ -125,6 +131,7 @@ fn find_variable(environ: &[u8], name: &str) -> Option<String> {
     Some(String::from_utf8_lossy(value).into())
 }
 
+/// Returns the inode that a link in `/proc/PID/fd` names, such as 42 for `pipe:[42]` with the prefix `pipe:[`.
 pub fn inode(descriptor: &Path, prefix: &str) -> Option<u64> {
     fs::read_link(descriptor).ok()?.to_str()?.strip_prefix(prefix)?.strip_suffix(']')?.parse().ok()
 }
@@ -136,6 +143,7 @@ pub fn dkron_variable(name: &str) -> Option<String> {
 
 /// Returns the inodes of the sockets that a process has open, unless Linux hides them.
 pub fn read_sockets(pid: Pid) -> Option<BTreeSet<u64>> {
+    // Linux may list the descriptors and yet hide their targets. It then hides this link too.
     fs::read_link(path(pid, "cwd")).ok()?;
     let descriptors = fs::read_dir(path(pid, "fd")).ok()?.flatten();
     Some(descriptors.filter_map(|descriptor| inode(&descriptor.path(), "socket:[")).collect())

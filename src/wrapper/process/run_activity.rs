@@ -1,5 +1,8 @@
 //! Collects the signs of job runs in this container for `/v1/runs/JOB`. It only observes: the leader's sidecar decides
 //! what they mean.
+//!
+//! There are two signs: a process that may be the job's, and a [socket](super::run_sockets) that dkron keeps open
+//! during a run, even one without a process. [`RunObserver::observe`] lists both.
 
 use std::fs;
 use std::io;
@@ -25,10 +28,33 @@ struct Reading {
     booted_at: SystemTime,
     trees: Vec<JobTree>,
     table: ProcessTable,
-    /// Read when the first answer needs them.
+    /// `None` until the first answer needs the sockets.
     sockets: Option<Vec<PluginSocket>>,
     /// Without processes and sockets. Its `now` is the time of the reading, so it says nothing about later runs.
     activity: RunActivity,
+}
+
+impl Reading {
+    /// Lists the processes whose environment names `job`, or names no job at all.
+    fn processes_of(&self, job: &str) -> Vec<JobProcess> {
+        let candidates = self.trees.iter().filter(|tree| tree.job.as_deref().is_none_or(|name| name == job));
+        let describe = |tree: &JobTree| JobProcess {
+            started_at: unix_millis(self.booted_at + tree.started_after_boot),
+            identified: tree.job.is_some(),
+            orphaned: tree.is_orphaned,
+        };
+        candidates.map(describe).collect()
+    }
+
+    /// Lists the sockets of all runs. Only the first successful call reads them.
+    fn list_sockets(&mut self) -> io::Result<Vec<PluginSocket>> {
+        if let Some(sockets) = &self.sockets {
+            return Ok(sockets.clone());
+        }
+        let sockets = read_sockets(&self.table)?;
+        self.sockets = Some(sockets.clone());
+        Ok(sockets)
+    }
 }
 
 /// Identifies this container, and remembers since when dkron has run in it.
@@ -72,20 +98,17 @@ impl RunObserver {
     pub fn observe(&self, job: &str) -> io::Result<RunActivity> {
         let mut latest = lock(&self.latest);
         let recent = latest.take().filter(|reading| reading.finished.elapsed() < MAX_READING_AGE);
-        let Reading { booted_at, trees, table, sockets, activity, .. } =
-            latest.insert(recent.map_or_else(|| self.read(), Ok)?);
-        let processes = trees.iter().filter(|tree| tree.job.as_deref().is_none_or(|name| name == job)).map(|tree| {
-            let started_at = unix_millis(*booted_at + tree.started_after_boot);
-            JobProcess { started_at, identified: tree.job.is_some(), orphaned: tree.is_orphaned }
-        });
-        let processes: Vec<_> = processes.collect();
-        // There is a socket for each run of any job, so listing them for each job would take quadratic time.
-        let sockets = match sockets {
-            _ if processes.iter().any(|process| process.identified && !process.orphaned) => Vec::new(),
-            Some(sockets) => sockets.clone(),
-            None => sockets.insert(read_sockets(table)?).clone(),
+        let reading = match recent {
+            Some(reading) => reading,
+            None => self.read()?,
         };
-        Ok(RunActivity { processes, sockets, ..activity.clone() })
+        let reading = latest.insert(reading);
+        let processes = reading.processes_of(job);
+        // There is a socket for each run of any job, so listing them for each job would take quadratic time. They are
+        // left out if a process already shows the run.
+        let has_running_process = processes.iter().any(|process| process.identified && !process.orphaned);
+        let sockets = if has_running_process { Vec::new() } else { reading.list_sockets()? };
+        Ok(RunActivity { processes, sockets, ..reading.activity.clone() })
     }
 
     fn read(&self) -> io::Result<Reading> {

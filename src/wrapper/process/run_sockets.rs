@@ -1,4 +1,8 @@
 //! Lists the Unix sockets that dkron opens for its runs.
+//!
+//! During a run, dkron listens on a socket with a name such as `/tmp/plugin123456`. That shows a run that has no
+//! process of its own, such as an HTTP job, but not which job it belongs to. Each plugin has a socket with such a name
+//! too, so the sockets are told apart by the process that has them open.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,6 +16,8 @@ const UNIX_SOCKET_TABLE: &str = "/proc/net/unix";
 /// The value in the flags column of `/proc/net/unix` for a listening socket.
 const LISTENING: &str = "00010000";
 
+/// Returns the paths of the sockets that may belong to a run.
+///
 /// # Errors
 /// Fails if `/proc` cannot be read.
 pub fn list(processes: &ProcessTable) -> io::Result<Vec<PathBuf>> {
@@ -19,17 +25,18 @@ pub fn list(processes: &ProcessTable) -> io::Result<Vec<PathBuf>> {
     let table = String::from_utf8_lossy(&table);
     // Each plugin listens on a socket of its own for as long as it lives. Only dkron's sockets belong to runs.
     let plugins = processes.all().filter(|process| processes.is_plugin(process));
-    let of_plugins: Vec<_> = plugins.map(|plugin| proc_fs::read_sockets(plugin.id.pid)).collect();
-    // Linux hides those of a plugin that has started a job as another user. They are then the ones that dkron lacks.
-    let of_dkrons: Option<Vec<_>> = if of_plugins.contains(&None) && processes.find_dkron().is_some() {
+    let sockets_of_plugins: Vec<_> = plugins.map(|plugin| proc_fs::read_sockets(plugin.id.pid)).collect();
+    // Linux hides the sockets of a plugin that has started a job as another user. In that case, look for the sockets
+    // that a dkron has, instead of those that no plugin has.
+    let sockets_of_dkrons: Option<Vec<_>> = if sockets_of_plugins.contains(&None) && processes.find_dkron().is_some() {
         processes.dkrons().map(|dkron| proc_fs::read_sockets(dkron.id().pid)).collect()
     } else {
         None
     };
     let has = |sockets: &BTreeSet<u64>, inode| sockets.contains(&inode);
-    let may_be_of_a_run = |inode| match &of_dkrons {
+    let may_be_of_a_run = |inode| match &sockets_of_dkrons {
         Some(dkrons) => dkrons.iter().any(|sockets| has(sockets, inode)),
-        None => !of_plugins.iter().flatten().any(|sockets| has(sockets, inode)),
+        None => !sockets_of_plugins.iter().flatten().any(|sockets| has(sockets, inode)),
     };
     Ok(plugin_sockets(&table, may_be_of_a_run).into_iter().map(Path::to_owned).collect())
 }

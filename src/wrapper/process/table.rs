@@ -1,5 +1,16 @@
 //! One reading of the wrapper's descendants, and the queries that tell dkron, its plugins, its jobs and a team's
 //! application apart. Does no I/O.
+//!
+//! ```text
+//! dkron-ha-init              the wrapper, which is not in the table
+//! └─ sh start.sh             the container's command
+//!    ├─ nginx                an application: anything else that the command runs
+//!    └─ dkron agent          dkron, as a server or an agent
+//!       └─ dkron shell       a plugin, which dkron starts once
+//!          └─ sh -c backup   a job
+//! ```
+//!
+//! A process is recognized by its arguments, its parent, and the variables that dkron and the wrapper set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -61,7 +72,8 @@ pub struct Process {
     pub details: Details,
 }
 
-/// Of another user's process, only `argv` is readable. Of a job, only the variables are read, because there may be hundreds.
+/// Of another user's process, only `argv` is readable. Of a job, only the variables are read, because there may be
+/// hundreds.
 #[derive(Clone, Debug, Default)]
 pub struct Details {
     /// Empty while the process is exiting.
@@ -95,13 +107,19 @@ impl Process {
         SUPERVISORS.contains(&self.name.as_str())
     }
 
-    /// Whether this reads dkron's log from a pipe, as `tee` does. It ends by itself, after passing on dkron's last lines.
+    /// Whether this reads dkron's log from a pipe, as `tee` does. It ends by itself, after passing on dkron's last
+    /// lines.
     pub fn is_log_filter(&self) -> bool {
         self.details.input_pipe.is_some() && self.details.has_script_variable && !self.details.has_plugin_variable
     }
 
     fn has_dkrons_name(&self) -> bool {
         self.program().starts_with(DKRON_BINARY)
+    }
+
+    fn catches(&self, signal: Signal) -> bool {
+        let bit = 1 << (signal.as_raw() - 1);
+        self.caught_signals & bit != 0
     }
 
     fn has_agent_argument(&self) -> bool {
@@ -127,12 +145,14 @@ pub struct ProcessTable {
 }
 
 impl ProcessTable {
-    /// Keeps the descendants of `wrapper`, and calls `complete` for each of them. A job's descendants get its details instead.
+    /// Keeps the descendants of `wrapper`, and calls `complete` to read the details of each. The descendants of a job
+    /// get that job's details instead.
     pub fn new(wrapper: Pid, all: impl Iterator<Item = Process>, complete: fn(Process) -> Process) -> Self {
         let mut by_parent = BTreeMap::<i32, Vec<Process>>::new();
         all.for_each(|process| by_parent.entry(process.parent.as_raw_pid()).or_default().push(process));
         let mut children_of = |parent: Pid| by_parent.remove(&parent.as_raw_pid()).unwrap_or_default().into_iter();
         let mut processes: Vec<_> = children_of(wrapper).map(complete).collect();
+        // Walk the tree breadth first, with `processes` as the queue.
         let mut next = 0;
         while let Some(parent) = processes.get(next) {
             let job = parent.details.is_job().then(|| parent.details.clone());
@@ -170,11 +190,15 @@ impl ProcessTable {
 
     /// The processes that `is_root` selects, and their descendants. Each comes after its parent.
     pub fn trees(&self, is_root: impl Fn(&Process) -> bool) -> impl Iterator<Item = ProcessId> {
-        let mut members = BTreeSet::new();
-        let is_member = move |it: &&Process| {
-            (members.contains(&it.parent.as_raw_pid()) || is_root(it)) && members.insert(it.id.pid.as_raw_pid())
-        };
-        self.all().filter(is_member).map(|process| process.id)
+        let mut member_pids = BTreeSet::new();
+        let mut members = Vec::new();
+        for process in self.all() {
+            let is_member = member_pids.contains(&process.parent.as_raw_pid()) || is_root(process);
+            if is_member && member_pids.insert(process.id.pid.as_raw_pid()) {
+                members.push(process.id);
+            }
+        }
+        members.into_iter()
     }
 
     /// The name of the plugin that `process` is, such as `http` or `dkron-executor-kafka`.
@@ -243,7 +267,7 @@ impl ProcessTable {
         self.children(self.wrapper).filter(|process| self.is_plugin(process)).map(|process| process.id)
     }
 
-    /// The process that receives a signal which is sent to `command`.
+    /// The process that receives a signal which is sent to `command`. An init program passes it to its oldest child.
     pub fn signal_receiver(&self, command: Pid) -> Option<&Process> {
         let forwards_to = |process: &&Process| {
             let children = self.children(process.id.pid).filter(|_| INIT_PROGRAMS.contains(&process.program()));
@@ -252,8 +276,9 @@ impl ProcessTable {
         successors(self.get(command), forwards_to).last()
     }
 
+    /// Whether the process that receives the signals of `command` catches `signal`.
     pub fn has_handler(&self, command: Pid, signal: Signal) -> bool {
-        self.signal_receiver(command).is_some_and(|process| process.caught_signals >> (signal.as_raw() - 1) & 1 == 1)
+        self.signal_receiver(command).is_some_and(|process| process.catches(signal))
     }
 
     /// Whether the command would end with dkron, or start it again, without disturbing an application. `setup` is the
@@ -261,16 +286,7 @@ impl ProcessTable {
     pub fn restartable(&self, command: Pid, DkronPid(id): DkronPid, setup: &Range<Duration>) -> Restartable {
         let lineage: Vec<_> = self.lineage(id.pid).collect();
         let Some((_, ancestors)) = lineage.split_first() else { return Restartable::No };
-        // A filter of dkron's log, as in `dkron agent | tee log`, ends when dkron does.
-        let mut own = lineage.clone();
-        let is_in = |own: &[&Process], pid| own.iter().any(|process| process.id.pid == pid);
-        let reads_from = |own: &[&Process], pipe| own.iter().any(|it| it.details.output_pipes.contains(&Some(pipe)));
-        while let Some(filter) = self
-            .all()
-            .find(|it| !is_in(&own, it.id.pid) && it.details.input_pipe.is_some_and(|pipe| reads_from(&own, pipe)))
-        {
-            own.push(filter);
-        }
+        let own = self.with_log_filters(lineage.clone());
         let mut others = self.all().filter(|process| !is_in(&own, process.id.pid) && process.program() != LOG_VIEWER);
         let has_application = others.any(|it| is_in(ancestors, it.parent) || self.is_from_command(it, setup));
         let only_waits = |it: &&Process| {
@@ -282,6 +298,18 @@ impl ProcessTable {
             Restartable::IfKilled
         } else {
             Restartable::No
+        }
+    }
+
+    /// Adds the processes that read the output of `writers` from a pipe, and those that read theirs in turn. Such a
+    /// filter, as in `dkron agent | tee log`, ends when dkron does.
+    fn with_log_filters<'a>(&'a self, mut writers: Vec<&'a Process>) -> Vec<&'a Process> {
+        loop {
+            let is_written = |pipe| writers.iter().any(|writer| writer.details.output_pipes.contains(&Some(pipe)));
+            let is_new_filter =
+                |it: &&Process| !is_in(&writers, it.id.pid) && it.details.input_pipe.is_some_and(is_written);
+            let Some(filter) = self.all().find(is_new_filter) else { return writers };
+            writers.push(filter);
         }
     }
 
@@ -312,13 +340,15 @@ impl ProcessTable {
     pub fn job_trees(&self) -> Vec<JobTree> {
         let agents = self.all().filter(|process| self.is_dkron_agent(process));
         let above_dkron: Vec<_> = agents.flat_map(|agent| self.lineage(agent.id.pid)).map(|it| it.id).collect();
+        // Descend through dkron's own processes. Any other process, and every child of a plugin, begins a tree.
         let (mut trees, mut parents) = (Vec::new(), vec![self.wrapper]);
         while let Some(parent) = parents.pop() {
             let is_orphaned = !self.get(parent).is_some_and(|parent| self.is_plugin(parent));
             for process in self.children(parent) {
                 let job = process.details.job.clone();
-                let is_part = above_dkron.contains(&process.id) || self.is_plugin(process) || process.has_dkrons_name();
-                if job.is_none() && is_orphaned && is_part {
+                let is_part_of_dkron =
+                    above_dkron.contains(&process.id) || self.is_plugin(process) || process.has_dkrons_name();
+                if job.is_none() && is_orphaned && is_part_of_dkron {
                     parents.push(process.id.pid);
                 } else {
                     trees.push(JobTree { job, started_after_boot: process.id.started_after_boot, is_orphaned });
@@ -327,6 +357,10 @@ impl ProcessTable {
         }
         trees
     }
+}
+
+fn is_in(processes: &[&Process], pid: Pid) -> bool {
+    processes.iter().any(|process| process.id.pid == pid)
 }
 
 #[cfg(test)]

@@ -3,7 +3,12 @@
 //! The command may be dkron itself, a script, a supervisor, or an application that has started dkron in the background.
 //! It gets no signal before the container does. Jobs may need the application, so even then dkron is stopped first.
 //!
-//! Only the first dkron and its replacements are followed. Any other counts as an application.
+//! The caller passes a [`Reading`] of the processes to [`Tracker::observe`], and carries out the [`Effect`]s that it
+//! returns. [`Tracker::awaited`] then says when the next reading is needed. dkron normally goes through the
+//! [`DkronState`]s in their order. It skips `Held` if it does not start through the [shim](super::shim).
+//!
+//! Only the first dkron and its replacements are followed. A replacement is a dkron that the command starts after the
+//! previous one has exited. Any other dkron counts as an application.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,8 +19,9 @@ use crate::common::moment::Moment;
 use crate::wrapper::exit::Exit;
 use crate::wrapper::model::{ProcessChange, Restartable};
 
-/// The command gets its signal this long before the grace period ends, even if jobs are running. It is a third of the grace
-/// period if that is less. A server has stopped waiting by then, so a command that forwards the signal hurries nothing.
+/// The command gets its signal this long before the grace period ends, even if jobs are running. It is a third of the
+/// grace period if that is less. A server has stopped waiting by then, so a command that forwards the signal hurries
+/// nothing.
 const COMMAND_RESERVE: Duration = Duration::from_secs(20);
 
 /// The time for a pipeline to end by itself after dkron has exited.
@@ -55,6 +61,7 @@ pub struct Reading<'a> {
     pub connected_runs: Option<usize>,
 }
 
+/// One thing for the caller to do. Effects must be carried out in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     SignalDkron(DkronPid, Signal),
@@ -66,6 +73,7 @@ pub enum Effect {
     KillPlugin(ProcessId),
     /// Kill what the end of plain dkron's container would have killed. If any of it survives, exit the container.
     KillRemains(Exit),
+    /// Tell the server's or the agent's state machine what has become of dkron.
     Report(ProcessChange),
     /// Only a new container can start dkron again, for this reason.
     ExitContainer(Exit, &'static str),
@@ -85,6 +93,7 @@ pub struct Awaited {
     pub new_dkron: bool,
 }
 
+/// The state of the dkron that is followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DkronState {
     /// The command has not executed dkron yet.
@@ -92,14 +101,17 @@ pub enum DkronState {
     /// The command has executed the shim, which waits until dkron may start.
     Held,
     Running(DkronPid),
-    /// `is_awaited` says that the command was doing nothing but wait for dkron when that got its signal.
+    /// The wrapper has sent dkron a signal to exit. `command_only_waits` says that the command was doing nothing but
+    /// wait for dkron at that moment, so that it will end or start dkron again.
     Signalled {
         dkron: DkronPid,
-        is_awaited: bool,
+        command_only_waits: bool,
     },
+    /// dkron has exited, or will not be started because the container is stopping. `command_only_waited` is taken over
+    /// from `Signalled`, and is false if the wrapper has not stopped dkron.
     Gone {
         since: Moment,
-        was_awaited: bool,
+        command_only_waited: bool,
     },
 }
 
@@ -111,12 +123,16 @@ enum CommandState {
     Exited(Exit),
 }
 
+/// The state of one run of the container's command.
 #[derive(Debug)]
 pub struct Tracker {
+    /// The command's own process.
     process: ProcessId,
     command: CommandState,
     dkron: DkronState,
+    /// See [`Self::setup`]. A process that started during this time belongs to the command, and not to a job.
     setup: Range<Duration>,
+    /// Whether the command has ever started dkron again, which shows that it does so after an exit.
     has_replaced_dkron: bool,
     /// Whether the wrapper has asked the current dkron to exit.
     has_signalled_dkron: bool,
@@ -169,7 +185,8 @@ impl Tracker {
     /// Records that the wrapper or the shim executes `dkron agent` as the process `pid`.
     pub fn record_execution(&mut self, pid: Pid, reading: Reading<'_>) -> Vec<Effect> {
         let found = reading.table.find_executed(pid);
-        self.dkron = found.map_or(DkronState::Gone { since: reading.now, was_awaited: false }, DkronState::Running);
+        self.dkron =
+            found.map_or(DkronState::Gone { since: reading.now, command_only_waited: false }, DkronState::Running);
         Vec::from_iter(found.is_none().then_some(Effect::Report(ProcessChange::Gone)))
     }
 
@@ -178,6 +195,7 @@ impl Tracker {
         if self.dkron == DkronState::Expected { table.find_dkron() } else { table.find_again(self.dkron()?) }
     }
 
+    /// Whether the command would end, or start dkron again, if the wrapper stopped dkron now.
     pub fn restartable(&self, table: &ProcessTable) -> Restartable {
         match self.find_dkron(table).map(|dkron| table.restartable(self.process.pid, dkron, &self.setup)) {
             Some(Restartable::No) if self.has_replaced_dkron => Restartable::IfKilled,
@@ -191,14 +209,20 @@ impl Tracker {
         if let Some(dkron) = dkron {
             self.others = reading.table.dkrons().filter(|other| *other != dkron).collect();
             self.has_signalled_dkron = true;
-            self.dkron =
-                DkronState::Signalled { dkron, is_awaited: self.restartable(reading.table) == Restartable::Yes };
+            self.dkron = DkronState::Signalled {
+                dkron,
+                command_only_waits: self.restartable(reading.table) == Restartable::Yes,
+            };
         } else if reading.stop.is_some() && self.dkron().is_none() {
-            self.dkron = DkronState::Gone { since: Moment::default(), was_awaited: false };
+            self.dkron = DkronState::Gone { since: Moment::default(), command_only_waited: false };
         }
         // The command comes first. A script that waits for dkron would otherwise exit with it, before its trap has run.
-        let stop = |it| if signal == Signal::KILL { Effect::KillDkron(it) } else { Effect::SignalDkron(it, signal) };
-        self.pass_on_stop(reading).into_iter().chain(dkron.map(stop)).collect()
+        let mut effects = Vec::from_iter(self.pass_on_stop(reading));
+        if let Some(dkron) = dkron {
+            let is_kill = signal == Signal::KILL;
+            effects.push(if is_kill { Effect::KillDkron(dkron) } else { Effect::SignalDkron(dkron, signal) });
+        }
+        effects
     }
 
     /// Passes a signal to the command if that has a handler for it or has yet to execute dkron, and otherwise to dkron.
@@ -213,24 +237,20 @@ impl Tracker {
         }
     }
 
+    /// Updates the state from a new reading of the processes, and returns what is due.
     pub fn observe(&mut self, reading: Reading<'_>) -> Vec<Effect> {
         if let CommandState::Exited(exit) = self.command {
             return self.after_exit(exit, reading);
         }
         let mut effects = Vec::from_iter(self.follow_dkron(reading));
-        if let DkronState::Gone { since, was_awaited } = self.dkron {
+        if let DkronState::Gone { since, command_only_waited } = self.dkron {
             let Reading { table, has_shim, .. } = reading;
             let replacement = self.find_replacement(table);
             if reading.stop.is_some() {
                 effects.extend(replacement.map(Effect::KillDkron));
             } else if has_shim || replacement.is_some() {
-                self.dkron = replacement.filter(|_| !has_shim).map_or(DkronState::Held, DkronState::Running);
-                (self.has_replaced_dkron, self.has_signalled_dkron) = (true, false);
-                // Without the wrapper, a job would outlive its dkron here, and it needs its plugin to read its output.
-                let idle = table.orphaned_plugins().filter(|plugin| table.children(plugin.pid).next().is_none());
-                effects.extend(idle.map(Effect::KillPlugin));
-                effects.push(Effect::Report(if has_shim { ProcessChange::Held } else { ProcessChange::Replaced }));
-            } else if was_awaited && reading.now.since(since) >= SCRIPT_TIMEOUT {
+                effects.extend(self.follow_replacement(replacement, reading));
+            } else if command_only_waited && reading.now.since(since) >= SCRIPT_TIMEOUT {
                 effects.push(Effect::ExitContainer(Exit::Code(1), "has neither ended nor started dkron again"));
             }
         }
@@ -238,11 +258,24 @@ impl Tracker {
         effects
     }
 
+    /// Follows the dkron that the command has started again: the one that waits in the shim, or else `replacement`.
+    fn follow_replacement(&mut self, replacement: Option<DkronPid>, reading: Reading<'_>) -> Vec<Effect> {
+        let Reading { table, has_shim, .. } = reading;
+        self.dkron = replacement.filter(|_| !has_shim).map_or(DkronState::Held, DkronState::Running);
+        self.has_replaced_dkron = true;
+        self.has_signalled_dkron = false;
+        // Without the wrapper, a job would outlive its dkron here, and it needs its plugin to read its output.
+        let idle_plugins = table.orphaned_plugins().filter(|plugin| table.children(plugin.pid).next().is_none());
+        let change = if has_shim { ProcessChange::Held } else { ProcessChange::Replaced };
+        idle_plugins.map(Effect::KillPlugin).chain([Effect::Report(change)]).collect()
+    }
+
+    /// Finds a new dkron that has bypassed the shim.
     fn find_replacement(&self, table: &ProcessTable) -> Option<DkronPid> {
         table.dkrons().find(|dkron| !self.uses_shim && !self.others.contains(dkron))
     }
 
-    /// Call this after each decision, with the same reading.
+    /// Returns what the caller must watch for. Call this after each decision, with the same reading.
     pub fn awaited(&self, reading: Reading<'_>) -> Awaited {
         let Reading { table, now, .. } = reading;
         let pending_stop = reading.stop.filter(|_| self.command == CommandState::Running);
@@ -268,31 +301,37 @@ impl Tracker {
         Awaited { exits, deadline, last_connection, new_dkron }
     }
 
+    /// Notices that dkron has started for the first time, or has exited. Returns the report of an exit.
     fn follow_dkron(&mut self, reading: Reading<'_>) -> Option<Effect> {
         match (self.find_dkron(reading.table), &mut self.dkron) {
+            // The process changes if the image's `dkron` is a script that has now started the real one.
             (Some(found), DkronState::Running(dkron) | DkronState::Signalled { dkron, .. }) => *dkron = found,
             (None, DkronState::Running(_) | DkronState::Signalled { .. }) => {
-                self.dkron = DkronState::Gone { since: reading.now, was_awaited: self.is_awaited() };
+                self.dkron = DkronState::Gone { since: reading.now, command_only_waited: self.command_only_waits() };
+                // A dkron that ran before this one exited is not its replacement.
                 let is_older = |it: &DkronPid| it.id().started_after_boot + EXIT_NOTICE_TIME < reading.since_boot;
                 self.others.extend(reading.table.dkrons().filter(is_older));
                 return Some(Effect::Report(ProcessChange::Gone));
             }
             (found, DkronState::Expected) if found.is_some() || reading.has_shim => {
                 self.dkron = found.filter(|_| !reading.has_shim).map_or(DkronState::Held, DkronState::Running);
-                (self.setup.end, self.uses_shim) = (reading.since_boot, reading.has_shim);
+                self.setup.end = reading.since_boot;
+                self.uses_shim = reading.has_shim;
             }
             _ => {}
         }
         None
     }
 
-    fn is_awaited(&self) -> bool {
+    fn command_only_waits(&self) -> bool {
         matches!(
             self.dkron,
-            DkronState::Signalled { is_awaited: true, .. } | DkronState::Gone { was_awaited: true, .. }
+            DkronState::Signalled { command_only_waits: true, .. } | DkronState::Gone { command_only_waited: true, .. }
         )
     }
 
+    /// Decides what follows the exit of the command itself: a report to the state machine, which may run the command
+    /// again, or the end of the container.
     fn after_exit(&self, exit: Exit, Reading { table, stop, .. }: Reading<'_>) -> Vec<Effect> {
         if stop.is_some() && self.find_dkron(table).is_some() {
             // dkron may still finish its jobs.
@@ -318,39 +357,47 @@ impl Tracker {
         }
     }
 
-    /// Gives the command the container's stop signal, if that is due.
+    /// Gives the command the container's stop signal, once, if that is due.
     fn pass_on_stop(&mut self, reading: Reading<'_>) -> Option<Effect> {
-        let Reading { table, now, .. } = reading;
+        let table = reading.table;
         let stop = reading.stop.filter(|_| self.command == CommandState::Running)?;
-        if self.dkron().map(DkronPid::id) == Some(table.signal_receiver(self.process.pid)?.id) {
+        let receiver = table.signal_receiver(self.process.pid)?;
+        let is_command_dkron = self.dkron().map(DkronPid::id) == Some(receiver.id);
+        if is_command_dkron {
             self.command = CommandState::Signalled;
             return None;
         }
+        if !self.is_stop_due(stop, reading) {
+            return None;
+        }
+        self.command = CommandState::Signalled;
+        Some(Effect::SignalCommand(self.process.pid, stop.signal))
+    }
+
+    /// Whether the time has come to signal a command that is not dkron itself.
+    fn is_stop_due(&self, stop: StopRequest, reading: Reading<'_>) -> bool {
+        let Reading { table, now, .. } = reading;
         let is_out_of_time = now >= stop.deadline();
         let has_handler = table.has_handler(self.process.pid, stop.signal);
-        let is_due = match self.dkron {
+        match self.dkron {
             // Without a handler, the signal kills the command. A script that only waited for dkron may have more to do.
-            DkronState::Gone { since, was_awaited } => {
+            DkronState::Gone { since, command_only_waited } => {
                 let is_restarting = reading.has_shim || self.find_replacement(table).is_some();
-                let ends_by_itself = was_awaited && !table.has_log_viewer();
+                let ends_by_itself = command_only_waited && !table.has_log_viewer();
                 // Another dkron would have had the whole grace period for its jobs.
                 let is_stuck = !ends_by_itself && table.find_dkron().is_none() && now.since(since) >= PIPELINE_TIMEOUT;
                 has_handler || is_restarting || is_stuck
             }
-            // The run that delays an agent's exit is a connected one, so an idle agent has also left. A server's HTTP jobs
-            // cannot be seen, so an application or a supervisor has to wait for its exit.
-            DkronState::Signalled { dkron, is_awaited } => {
-                let is_script = is_awaited && !table.all().any(Process::is_supervisor);
+            // The run that delays an agent's exit is a connected one, so an idle agent has also left. A server's HTTP
+            // jobs cannot be seen, so an application or a supervisor has to wait for its exit.
+            DkronState::Signalled { dkron, command_only_waits } => {
+                let is_script = command_only_waits && !table.all().any(Process::is_supervisor);
                 let is_idle =
                     table.jobs(dkron).next().is_none() && reading.connected_runs.map_or(is_script, |runs| runs == 0);
                 has_handler && (is_idle || is_out_of_time)
             }
             _ => has_handler && is_out_of_time,
-        };
-        is_due.then(|| {
-            self.command = CommandState::Signalled;
-            Effect::SignalCommand(self.process.pid, stop.signal)
-        })
+        }
     }
 }
 

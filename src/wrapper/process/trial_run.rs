@@ -1,5 +1,8 @@
-//! Finds out whether this container's dkron opens a socket for each run, by sending it a run of the wrapper's own. That
-//! run also shows the recorder of the log whether it recognizes dkron's line about a received run.
+//! Finds out whether this container's dkron opens a [socket](super::run_sockets) for each run. Only then does a missing
+//! socket show that nothing is running.
+//!
+//! The wrapper sends dkron a [run of its own](OwnRun), and looks for a socket that exists only during that run. The run
+//! also shows the recorder of the log whether it recognizes dkron's line about a received run.
 
 use std::io;
 use std::net::SocketAddr;

@@ -21,6 +21,7 @@ use crate::wrapper::polling::PollSchedule;
 use crate::wrapper::polling::membership::MembershipChecker;
 use crate::wrapper::sys::threads;
 
+/// Starts the requests. Their results arrive in the main loop's event queue.
 pub struct AgentRequests {
     clients: Arc<Clients>,
     schedule: PollSchedule,
@@ -28,7 +29,8 @@ pub struct AgentRequests {
 
 /// What the worker threads share.
 struct Clients {
-    /// dkron's node name, if it is the same at every start. With a wrong name, the servers would report the agent as missing.
+    /// dkron's node name, if it is the same at every start. With a wrong name, the servers would report the agent as
+    /// missing.
     node: Option<Name>,
     serf_address: SocketAddr,
     rpc_address: SocketAddr,
@@ -46,8 +48,9 @@ impl Clients {
         drop(self.events.send(Event::AgentInput(input)));
     }
 
-    /// Holds the agent's exit back during its leave, and again whenever it redirects a result. Returns only if an earlier
-    /// stop already does the latter.
+    /// Keeps the agent from exiting during its leave, and again whenever it sends a result to another server because
+    /// the run's dispatcher is gone. It waits for such redirects until the wrapper exits, unless an earlier call
+    /// already does.
     fn hold_until_results_are_delivered(&self, delay: ExitDelay) {
         let (sender, redirects) = mpsc::sync_channel(1);
         drop(self.output.redirects.set(sender));
@@ -61,11 +64,16 @@ impl Clients {
 
     /// dkron's node name. If that can change between starts, it is the name of the only live member at dkron's address.
     fn node_name<'a>(&'a self, list: Option<&'a MemberList>) -> Option<&'a str> {
+        if let Some(node) = self.node.as_deref() {
+            return Some(node);
+        }
         let is_local = |it: &&Member| it.address == self.advertised && it.liveness == MemberLiveness::Alive;
-        let mut local = list.into_iter().flat_map(|list| &list.members).filter(is_local).map(|member| &*member.name);
-        self.node.as_deref().or(local.next().filter(|_| local.next().is_none()))
+        let local: Vec<_> = list?.members.iter().filter(is_local).collect();
+        let [only] = local[..] else { return None };
+        Some(&only.name)
     }
 
+    /// Asks the local dkron whether it knows a server, and the servers whether they see this agent.
     fn check_membership(&self, announced: Option<&Announcement>) -> Membership {
         let has_started = accepts_connections(self.rpc_address);
         let members = self.gossip.read_members(self.serf_address);
@@ -76,7 +84,10 @@ impl Clients {
             Err(error) => (error.kind() == ErrorKind::ConnectionRefused).then_some(self.advertised.ip()),
         };
         let knows_server = members.as_ref().ok().map(|list| list.members.iter().any(Member::is_live_server));
-        let report = node.ok_or("dkron's node name is unknown".into()).and_then(|it| self.checker.check(it, announced));
+        let report = match node {
+            Some(node) => self.checker.check(node, announced),
+            None => Err("dkron's node name is unknown".into()),
+        };
         let has_discovery_failed = self.output.has_discovery_failed.load(Ordering::Relaxed);
         Membership { has_started, has_discovery_failed, knows_server, own_ip, report }
     }
@@ -114,18 +125,21 @@ impl AgentRequests {
         self.schedule.reset();
     }
 
-    /// If no thread can be spawned, the state machine repeats this action after the next poll.
+    /// Introduces the agent to the server whose Serf port is at `server`. If no thread can be spawned, the state
+    /// machine repeats this action after the next poll.
     pub fn introduce(&self, server: SocketAddr) {
         let clients = Arc::clone(&self.clients);
         drop(threads::run_task(Box::new(move || {
             let members =
-                clients.node.is_none().then(|| clients.gossip.read_members(clients.serf_address).ok()).flatten();
+                if clients.node.is_none() { clients.gossip.read_members(clients.serf_address).ok() } else { None };
             let node = clients.node_name(members.as_ref()).unwrap_or_default();
             let outcome = stringify_error(clients.gossip.introduce(node, clients.serf_address, server));
             clients.send(Input::Introduced(server, outcome));
         })));
     }
 
+    /// Starts the run that [delays the agent's exit](ExitDelay). The state machine always gets an answer, because it
+    /// sends dkron SIGTERM only after that.
     pub fn delay_exit(&self) {
         let clients = Arc::clone(&self.clients);
         let spawned = threads::run_task(Box::new(move || match ExitDelay::start(clients.rpc_address) {

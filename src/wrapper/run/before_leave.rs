@@ -1,4 +1,8 @@
 //! Lets the sidecar finish its work before a leader's dkron leaves the cluster, which closes dkron's store.
+//!
+//! The wrapper sends a [`LeaveRequest`] as one line of JSON to the sidecar's Unix socket. The sidecar makes a last
+//! backup of the jobs. It answers with two bytes: the first shows that it is alive, and the second that it has
+//! finished.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
@@ -14,7 +18,10 @@ const LAST_BACKUP_TIMEOUT: Duration = Duration::from_secs(11);
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A sidecar that is dead or frozen may have left changes unsaved. It gets the whole wait if the stop would lose those.
+/// Returns once the sidecar has finished, or cannot be expected to.
+///
+/// A sidecar that is dead or frozen may have left changes unsaved. If the stop would lose those, the request is
+/// repeated for the whole of its `max_wait`.
 pub fn wait_for_sidecar(socket: &Path, request: LeaveRequest) {
     let deadline = Instant::now() + request.max_wait;
     let mut has_warned = false;
@@ -25,7 +32,8 @@ pub fn wait_for_sidecar(socket: &Path, request: LeaveRequest) {
         if !request.loses_jobs || error.kind() == ErrorKind::NotFound || Instant::now() >= deadline {
             return;
         }
-        if !std::mem::replace(&mut has_warned, true) {
+        if !has_warned {
+            has_warned = true;
             warn(format_args!("the sidecar does not answer: {error}; waiting for it to back up the jobs"));
         }
         sleep(RETRY_DELAY);

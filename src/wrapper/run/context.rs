@@ -1,4 +1,8 @@
 //! Derives the configuration of the state machines from the wrapper's settings and those of dkron.
+//!
+//! [`RunContext::server_config`] and [`RunContext::agent_config`] build that configuration. The other methods answer
+//! questions that need both kinds of settings, such as which address dkron will gossip on. Some of them read the disk,
+//! resolve names or ask the other servers, and so can take seconds.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -32,6 +36,7 @@ use crate::wrapper::sys::random;
 /// value.
 const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
+/// Everything that is known about this container once dkron's settings are.
 pub struct RunContext<'a> {
     pub container: &'a Container,
     pub settings: &'a WrapperSettings,
@@ -61,8 +66,8 @@ impl<'a> RunContext<'a> {
             hosts.extend(settings.servers_host.as_deref());
             expected_cluster = Some(ClusterRef { namespace: namespace.into(), cluster: cluster.into() });
             // It is certain that the agent joins this cluster's servers only if it does so by default, or if its join
-            // setting selects them by label. The webhook may have assigned the agent to this cluster only because it knew no other, so an agent with a
-            // different label selector may join another cluster.
+            // setting selects them by label. The webhook may have assigned the agent to this cluster only because it
+            // knew no other, so an agent with a different label selector may join another cluster.
             let mut queries = joins.iter().filter_map(|join| agent::DiscoveryQuery::parse(join));
             joins_these_hosts = (joins.is_empty() && settings.default_join.is_some())
                 || queries.any(|query| query.names_cluster(namespace, cluster));
@@ -93,31 +98,32 @@ impl<'a> RunContext<'a> {
         let (namespace, labels) = settings.namespace.as_deref().zip(settings.server_labels.as_ref())?;
         let address = join_address(settings.cluster.as_deref()?, namespace);
         let mut queries = self.dkron.joins.iter().filter_map(|join| agent::DiscoveryQuery::parse(join));
-        queries.any(|query| query.selects(namespace, labels)).then(|| AgentJoin::Also(resolve(&address)))
+        if !queries.any(|query| query.selects(namespace, labels)) {
+            return None;
+        }
+        Some(AgentJoin::Also(resolve(&address)))
     }
 
     /// Whether the node name is not derived from the pod's name, so that another pod could have it too.
     fn may_share_node_name(&self) -> bool {
-        self.dkron
-            .node_name
-            .as_ref()
-            .zip(self.settings.pod_name.as_ref())
-            .is_some_and(|(node, pod)| !node.contains(pod))
+        let (Some(node), Some(pod)) = (&self.dkron.node_name, &self.settings.pod_name) else { return false };
+        !node.contains(pod)
     }
 
-    /// Returns the address on which an agent gossips. On a dual-stack pod that is IPv4, as without the wrapper, unless the
-    /// servers at `hosts` use IPv6.
+    /// Returns the address on which an agent gossips. On a dual-stack pod that is IPv4, as without the wrapper, unless
+    /// the servers at `hosts` use IPv6.
     pub fn agent_ip(&self, hosts: &[Name]) -> Option<IpAddr> {
         let Some(ipv4) = self.secondary_ipv4_address() else { return self.settings.pod_ip };
         let ask = |host: &Name| {
             let server = PeerName { pod: Name::clone(host), host: Name::clone(host) };
             survey::ask(&server, None, self.ports(), None, |_, _| true)?.gossip_ip
         };
-        if hosts.iter().find_map(ask).is_some_and(|ip| ip.is_ipv6()) { self.settings.pod_ip } else { Some(ipv4) }
+        let servers_use_ipv6 = hosts.iter().find_map(ask).is_some_and(|ip| ip.is_ipv6());
+        if servers_use_ipv6 { self.settings.pod_ip } else { Some(ipv4) }
     }
 
-    /// Returns the address on which a server gossips. That is the pod's primary address, unless it is IPv6 and the cluster
-    /// uses IPv4, as one that was started without the wrapper does. dkron cannot mix the two.
+    /// Returns the address on which a server gossips. That is the pod's primary address, unless it is IPv6 and the
+    /// cluster uses IPv4, as one that was started without the wrapper does. dkron cannot mix the two.
     fn server_ip(&self, marker: Option<&Marker>) -> Option<IpAddr> {
         let Some(ipv4) = self.secondary_ipv4_address() else { return self.settings.pod_ip };
         let stored = marker.and_then(|marker| marker.members.first()?.address.parse::<SocketAddr>().ok());
@@ -148,6 +154,8 @@ impl<'a> RunContext<'a> {
         [pod_ip].into_iter().chain(self.secondary_ipv4_address()).all(|ip| self.dkron.rpc_address(ip) != advertised)
     }
 
+    /// Whether `name` is this pod's DNS name, or a short form of it: `cron-0`, `cron-0.cron`, `cron-0.cron.jobs` and so
+    /// on. The labels after the pod's name are the same for all servers, so they are taken from the first one.
     fn is_own_dns_name(&self, name: &str) -> bool {
         let peers = self.container.peers();
         let domain = peers.iter().take(1).flat_map(|peer| peer.host.split('.').skip(1));
@@ -180,7 +188,11 @@ impl<'a> RunContext<'a> {
     /// Passes dkron's node name and settings on to the HTTP routes, and its log level to the relay of its output.
     pub fn publish_settings(&self) {
         let EffectiveConfig { gossip_key, is_gossip_key_known, region, api_on_loopback, data_dir, .. } = &self.dkron;
-        let key_check = gossip_key.as_deref().map_or(Some(String::new()), |key| Key::from_base64(key)?.check_value());
+        // Empty without a key, and `None` if the key is invalid.
+        let key_check = match gossip_key.as_deref() {
+            Some(key) => Key::from_base64(key).and_then(|key| key.check_value()),
+            None => Some(String::new()),
+        };
         let settings = DkronSettings {
             key_check: key_check.filter(|_| *is_gossip_key_known),
             region: region.clone(),
@@ -188,14 +200,15 @@ impl<'a> RunContext<'a> {
             data_dir: data_dir.as_ref().map(|path| path.canonicalize().unwrap_or_else(|_| path.clone())),
             dispatch_retries: self.dkron.dispatch_retries.clone(),
         };
-        self.container.status.update_diagnosis(|diagnosis| diagnosis.settings = settings);
-        self.container.status.is_api_closed.store(*api_on_loopback || self.api_proxy().is_some(), Ordering::Relaxed);
-        self.container.status.output.hidden_levels.get_or_init(|| hidden_levels(self.dkron.log_level.as_deref()));
+        let status = &self.container.status;
+        status.update_diagnosis(|diagnosis| diagnosis.settings = settings);
+        status.is_api_closed.store(*api_on_loopback || self.api_proxy().is_some(), Ordering::Relaxed);
+        status.output.hidden_levels.get_or_init(|| hidden_levels(self.dkron.log_level.as_deref()));
         if let Some(node) = &self.dkron.node_name {
-            self.container.status.runs.record_node(node.as_str().into());
+            status.runs.record_node(node.as_str().into());
         }
         let ips = self.settings.pod_ip.into_iter().chain(self.secondary_ipv4_address());
-        self.container.status.runs.trial.addresses.get_or_init(|| ips.map(|ip| self.dkron.rpc_address(ip)).collect());
+        status.runs.trial.addresses.get_or_init(|| ips.map(|ip| self.dkron.rpc_address(ip)).collect());
     }
 
     /// Returns an empty list of messages for the sidecar.

@@ -1,4 +1,14 @@
 //! Starts and restarts dkron with the wrapper's changes, in the way that the user's command allows.
+//!
+//! The changes are flags, variables and a copy of the configuration file. How they reach dkron depends on the command,
+//! and is the launcher's [`Route`]:
+//!
+//! | example of a command | route | how the changes are applied |
+//! | --- | --- | --- |
+//! | `dkron agent` | `Direct` | by the wrapper, to dkron's own arguments |
+//! | a script with `dkron agent` | `Shim` | by the [shim](crate::wrapper::process::shim), which `PATH` finds first |
+//! | a script with `/opt/dkron agent` | `Bypass` | to the script's arguments and variables, for it to pass on |
+//! | a script with `exec /opt/dkron agent` | `TakenOver` | by the wrapper, which restarts dkron without the script |
 
 use std::ffi::OsString;
 
@@ -19,6 +29,10 @@ use crate::wrapper::process::{child, find};
 use crate::wrapper::settings::command::{AgentJoin, OverrideMethod, find_uncontrolled_setting};
 use crate::wrapper::unmanaged::UnmanagedServer;
 
+// File descriptors.
+const STDOUT: u8 = 1;
+const STDERR: u8 = 2;
+
 /// What a script needs to reach the shim, and the shim to reach the wrapper.
 pub struct ShimSetup {
     /// The script's `PATH`, if that has the shim.
@@ -32,12 +46,14 @@ enum Route {
     Direct,
     /// The command is a script, or another program, that executes the shim.
     Shim(ShimSetup),
-    /// The script executes dkron itself. The wrapper can only change the script's arguments and environment.
+    /// The script executes dkron itself. The wrapper can only change the script's arguments and environment. `start` is
+    /// how the script executed `first_dkron`, and `takeover` is set if the wrapper could do the same without it.
     Bypass { start: Box<DkronStart>, first_dkron: Pid, runs_as_wrapper_user: bool, takeover: Option<Takeover> },
     /// The script has replaced itself with dkron, which the wrapper now starts as the script did.
     TakenOver { start: Box<DkronStart>, takeover: Takeover },
 }
 
+/// Knows how to start the dkron of this container.
 pub struct Launcher<'a> {
     container: &'a Container,
     /// How dkron is executed.
@@ -55,6 +71,7 @@ impl<'a> Launcher<'a> {
         Self { container, dkron, route: Route::Shim(setup) }
     }
 
+    /// Creates the launcher for a dkron that a script has started without the shim, and that is already `running`.
     /// `pipes` are the IDs of the script's output pipes.
     pub fn without_shim(container: &'a Container, command: &Command, running: RunningDkron, pipes: &[String]) -> Self {
         let RunningDkron { pid, argv, executable, environment, working_dir, runs_as_wrapper_user } = running;
@@ -68,8 +85,10 @@ impl<'a> Launcher<'a> {
         if config.is_server == Some(false) && container.start.command().override_method() != OverrideMethod::Arguments {
             config.node_name = None;
         }
-        let dkron = DkronLaunch { executable, config, unwritable: None, log: output_id(pid, 2) };
-        let is_relayed = [1, 2].into_iter().all(|fd| output_id(pid, fd).is_some_and(|id| pipes.contains(&id)));
+        let dkron = DkronLaunch { executable, config, unwritable: None, log: output_id(pid, STDERR) };
+        // A takeover would lose any redirection of dkron's output that the script has set up.
+        let is_relayed =
+            [STDOUT, STDERR].into_iter().all(|fd| output_id(pid, fd).is_some_and(|id| pipes.contains(&id)));
         let takeover = if is_relayed && command.has_become_dkron() { Takeover::read(pid) } else { None };
         let route = Route::Bypass { start, first_dkron: pid, runs_as_wrapper_user, takeover };
         Self { container, dkron, route }
@@ -87,16 +106,22 @@ impl<'a> Launcher<'a> {
         let given = &self.container.start;
         let setting =
             start.with_sources(|running| find_uncontrolled_setting(running, &given.command(), &given.environment));
-        if setting.is_some() || takeover.is_some() || command.is_only_dkron() {
-            return setting.map(UnmanagedServer::ScriptSets);
+        if let Some(setting) = setting {
+            return Some(UnmanagedServer::ScriptSets(setting));
+        }
+        let can_restart_dkron_alone = takeover.is_some() || command.is_only_dkron();
+        if can_restart_dkron_alone {
+            return None;
         }
         let is_set = |name| start.with_sources(|sources| sources.value(name) != FlagValue::Absent);
         let can_form_cluster = !self.dkron.config.joins.is_empty() || is_set(flag::BOOTSTRAP_EXPECT);
         Some(UnmanagedServer::BesideApplication { can_form_cluster })
     }
 
-    /// Whether a running agent that has bypassed the shim needs `join` at its start. Any other can be introduced to its
-    /// servers, for which the wrapper has to resolve them, and to know a gossip key that may be in dkron's variables.
+    /// Whether a running agent that has bypassed the shim must be restarted, so that it gets `join` at its start.
+    ///
+    /// An agent without a join setting needs no restart if the wrapper can introduce it to its servers. For that, the
+    /// wrapper has to resolve their name, and to read a gossip key that may be in dkron's variables.
     pub fn needs_at_start(&self, join: &AgentJoin, command: &Command) -> bool {
         let Route::Bypass { first_dkron, runs_as_wrapper_user, takeover, .. } = &self.route else { return false };
         let can_be_introduced = *runs_as_wrapper_user && self.container.domain.is_some();
@@ -107,8 +132,8 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Takes over a dkron that has bypassed the shim, if that is possible. One that `needs_changes` has only just started,
-    /// and is killed. Without a takeover, so is its script, in which the caller has found no application.
+    /// Takes over a dkron that has bypassed the shim, if that is possible. One that `needs_changes` has only just
+    /// started, and is killed. Without a takeover, so is its script, in which the caller has found no application.
     pub fn take_over(mut self, command: &mut Command, needs_changes: bool) -> Result<Self, FatalError> {
         self.route = match self.route {
             Route::Bypass { start, takeover: Some(takeover), .. } => {
@@ -145,6 +170,7 @@ impl<'a> Launcher<'a> {
         let (node_name, data_dir) = (self.dkron.config.node_name.clone(), self.dkron.config.data_dir.clone());
         command.allow_start(Instruction { changes: changes.clone(), node_name, data_dir });
         let is_direct = matches!(self.route, Route::Direct | Route::TakenOver { .. });
+        // `given` is the command that the wrapper executes, and `observed` is what reaches dkron.
         let observed = match &self.route {
             _ if command.is_running() => return Ok(()),
             Route::Direct | Route::TakenOver { .. } => given,
@@ -153,15 +179,8 @@ impl<'a> Launcher<'a> {
                 // The copy of the configuration file needs the flag `--config`, and another user could not read it.
                 let can_use_copy =
                     *runs_as_wrapper_user && given.command().override_method() == OverrideMethod::Arguments;
-                if let Changes::Agent { config_dir, .. } = &mut changes {
-                    config_dir.take_if(|_| !can_use_copy);
-                } else if let Changes::Server { config_dir, .. } = &mut changes
-                    && config_dir.take_if(|_| !can_use_copy).is_some()
-                {
-                    info(
-                        "leaving dkron's configuration unchanged: the script bypasses the shim; \
-                         unless it sets reconcileinterval to 1s, a server takes up to a minute to become a voter",
-                    );
+                if !can_use_copy {
+                    leave_config_file_unchanged(&mut changes);
                 }
                 start
             }
@@ -174,6 +193,21 @@ impl<'a> Launcher<'a> {
             given.raise_log_level(&mut child);
         }
         Ok(command.spawn(program, &child, &variables, streams, given.command().is_dkron_agent())?)
+    }
+}
+
+/// Removes the copy of the configuration file from `changes`. For a server, also logs what that costs.
+fn leave_config_file_unchanged(changes: &mut Changes) {
+    match changes {
+        Changes::Agent { config_dir, .. } => *config_dir = None,
+        Changes::Server { config_dir, .. } if config_dir.is_some() => {
+            *config_dir = None;
+            info(
+                "leaving dkron's configuration unchanged: the script bypasses the shim; \
+                 unless it sets reconcileinterval to 1s, a server takes up to a minute to become a voter",
+            );
+        }
+        Changes::Server { .. } | Changes::None => {}
     }
 }
 

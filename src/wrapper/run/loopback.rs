@@ -10,8 +10,10 @@ use std::sync::Arc;
 use crate::wrapper::settings::command::EffectiveConfig;
 use crate::wrapper::sys::threads;
 
-/// Does nothing unless the user has asked for all addresses. Call it once dkron listens, so that it cannot take dkron's port.
-/// An address is skipped if the pod lacks its family, or if an earlier call is serving it.
+/// Starts forwarding dkron's two ports from `127.0.0.1` and `::1` to `pod_ip`, if the user has asked for all addresses.
+///
+/// Call it once dkron listens, so that it cannot take dkron's port. An address is skipped if the pod lacks its family,
+/// or if an earlier call is serving it.
 pub fn forward(dkron: &EffectiveConfig, pod_ip: Option<IpAddr>) {
     let Some(pod_ip) = pod_ip.filter(|_| dkron.binds_all_addresses) else { return };
     for target in [dkron.rpc_address(pod_ip), dkron.serf_address(pod_ip)] {
@@ -23,11 +25,12 @@ pub fn forward(dkron: &EffectiveConfig, pod_ip: Option<IpAddr>) {
     }
 }
 
-/// While dkron is not listening, the client's connection is closed at once.
+/// Copies in both directions, each on a thread. While dkron is not listening, the client's connection is closed at
+/// once.
 fn relay(client: TcpStream, target: SocketAddr) -> io::Result<()> {
-    let streams = [Arc::new(client), Arc::new(TcpStream::connect(target)?)];
-    for (from, to) in [(0, 1), (1, 0)] {
-        let (from, to) = (Arc::clone(&streams[from]), Arc::clone(&streams[to]));
+    let client = Arc::new(client);
+    let dkron = Arc::new(TcpStream::connect(target)?);
+    for (from, to) in [(Arc::clone(&client), Arc::clone(&dkron)), (Arc::clone(&dkron), Arc::clone(&client))] {
         to.set_nodelay(true)?;
         threads::run_task(Box::new(move || {
             drop(io::copy(&mut &*from, &mut &*to));

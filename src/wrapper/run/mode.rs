@@ -22,6 +22,7 @@ pub enum Mode {
     PassThrough,
 }
 
+/// Chooses the mode. A server is managed if the webhook has passed its peers, and no obstacle is found.
 pub fn select(context: &RunContext<'_>, launcher: &Launcher<'_>, command: &Command) -> Mode {
     let role = context.settings.role;
     // The role `server` is trusted, because the image's `dkron` may be a script that adds `--server`.
@@ -52,17 +53,22 @@ fn find_unsupported_setting(context: &RunContext<'_>) -> Option<UnmanagedServer>
     Some(UnmanagedServer::Unsupported(setting))
 }
 
-/// Applies the webhook's rule for join addresses to those that the webhook could not see. Managing a server that joins
-/// other servers would bootstrap a second cluster next to theirs.
+/// Applies the webhook's rule for join addresses to those that the webhook could not see, as in a script or a
+/// configuration file. Managing a server that joins other servers would bootstrap a second cluster next to theirs.
 fn find_other_servers(context: &RunContext<'_>) -> Option<UnmanagedServer> {
     let settings = context.settings;
     let set = settings.cluster.as_deref()?;
+    // A peer's name is `POD.SERVICE.NAMESPACE.svc`.
     let service = settings.peers.first().and_then(|host| host.split('.').nth(1)).unwrap_or(set);
     let own_names = OwnNames { set, service, namespace: settings.namespace.as_deref()?, labels: None };
-    let hosts = parse_join_hosts(&context.dkron.joins);
-    let hosts = hosts.into_iter().map(|host| (!is_own_address(context, host)).then(|| host.to_owned()));
-    let hidden_queries = context.dkron.joins.iter().filter(|_| !settings.is_query_accepted);
-    let addresses: Vec<_> = hosts.chain(hidden_queries.filter_map(|value| summarize_query(value)).map(Some)).collect();
+    // One entry for each join target. An IP address that is known to be this cluster's has `None`.
+    let mut addresses = Vec::new();
+    for host in parse_join_hosts(&context.dkron.joins) {
+        addresses.push(if is_own_address(context, host) { None } else { Some(host.to_owned()) });
+    }
+    if !settings.is_query_accepted {
+        addresses.extend(context.dkron.joins.iter().filter_map(|value| summarize_query(value)).map(Some));
+    }
     let Joins::OtherServers(address) = own_names.judge(&addresses) else { return None };
     // A cluster that dkron-ha has already formed stays managed. The address is then a leftover.
     let has_marker = context.data_dir().is_some_and(|directory| directory.inspect().marker.is_some());

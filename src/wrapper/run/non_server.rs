@@ -80,17 +80,11 @@ pub fn run<'a>(
     supervisor.announce();
     supervisor.step(Input::Tick)?;
     while supervisor.command.final_exit.is_none() {
-        let now = clock::now().at;
-        let agent = &supervisor.state_machine;
-        let until_next_check = match supervisor.mode {
-            Mode::Agent => supervisor.requests.poll_if_due(agent.poll_interval(now), agent.announced_leader().cloned()),
-            Mode::Unmanaged(_) => PORT_CHECK_INTERVAL,
-            Mode::Server | Mode::PassThrough => Duration::MAX,
-        };
-        let timeout = agent.next_tick(now).since(now).min(until_next_check).min(supervisor.command.poll_interval());
+        let timeout = supervisor.poll_if_due();
         supervisor.handle_next_event(events, timeout)?;
     }
-    Ok(supervisor.command.stop_without_dkron(events).or(supervisor.command.final_exit).unwrap_or(Exit::SystemError))
+    let script_exit = supervisor.command.stop_without_dkron(events);
+    Ok(script_exit.or(supervisor.command.final_exit).unwrap_or(Exit::SystemError))
 }
 
 impl NonServerSupervisor<'_> {
@@ -118,6 +112,19 @@ impl NonServerSupervisor<'_> {
         }
     }
 
+    /// Starts an agent's membership check if one is due. Returns how long the main loop may wait for an event.
+    fn poll_if_due(&mut self) -> Duration {
+        let now = clock::now().at;
+        let agent = &self.state_machine;
+        let until_next_check = match self.mode {
+            Mode::Agent => self.requests.poll_if_due(agent.poll_interval(now), agent.announced_leader().cloned()),
+            Mode::Unmanaged(_) => PORT_CHECK_INTERVAL,
+            Mode::Server | Mode::PassThrough => Duration::MAX,
+        };
+        agent.next_tick(now).since(now).min(until_next_check).min(self.command.poll_interval())
+    }
+
+    /// Passes the results of the probes, the counters and the current fault to the HTTP server.
     fn publish_snapshot(&self) {
         let ready = match &self.mode {
             Mode::Agent => self.state_machine.health().ready,
@@ -161,14 +168,16 @@ impl NonServerSupervisor<'_> {
             None => self.step(Input::Tick),
             Some(Event::AgentInput(Input::Polled(membership))) if membership.has_started => {
                 self.step(Input::Polled(membership))?;
-                self.command.list_plugins().map_or(Ok(()), |plugins| self.step(Input::PluginsListed(plugins)))
+                let Some(plugins) = self.command.list_plugins() else { return Ok(()) };
+                self.step(Input::PluginsListed(plugins))
             }
             Some(Event::AgentInput(input)) => self.step(input),
             Some(Event::Signal(CaughtSignal::ForDkron(signal @ (Signal::TERM | Signal::INT)))) => {
                 self.request_stop(signal)
             }
             Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
-                // An agent that has not joined yet still has the copy.
+                // dkron reloads its configuration file on SIGHUP. An agent that has not joined yet still has the
+                // wrapper's copy, which lacks the user's latest changes.
                 if signal == Signal::HUP {
                     config_file::link_to_original(&self.context.settings.run_dir);
                 }
@@ -183,6 +192,8 @@ impl NonServerSupervisor<'_> {
         }
     }
 
+    /// Handles SIGTERM or SIGINT. An agent's state machine decides when dkron is stopped, an unmanaged server is
+    /// stopped at once, and in any other case the signal is only forwarded.
     fn request_stop(&mut self, signal: Signal) -> Result<(), FatalError> {
         match self.mode {
             Mode::Agent => {
@@ -228,7 +239,7 @@ impl NonServerSupervisor<'_> {
     }
 
     /// Whether `join` depends on the variable in which the kubelet has passed the IP of a Service.
-    fn reads_variable(&self, join: Option<&AgentJoin>) -> bool {
+    fn needs_service_variable(&self, join: Option<&AgentJoin>) -> bool {
         let container = self.context.container;
         matches!(join, Some(AgentJoin::ByDefault(_) | AgentJoin::Also(_)))
             && container.domain.is_none()
@@ -239,7 +250,7 @@ impl NonServerSupervisor<'_> {
         let changes = if self.mode == Mode::Agent {
             let join = self.state_machine.server_to_join().map(AgentJoin::Instead);
             let join = join.or_else(|| self.context.service_join());
-            if self.counters.dkron_starts > 0 && self.reads_variable(join.as_ref()) {
+            if self.counters.dkron_starts > 0 && self.needs_service_variable(join.as_ref()) {
                 warn("exiting the container: without the cluster's DNS, only a new one learns the servers' address");
                 self.command.final_exit = Some(Exit::Code(1));
                 return Ok(());

@@ -26,7 +26,7 @@ use crate::wrapper::model::Health;
 use crate::wrapper::process::find;
 use crate::wrapper::process::incoming_signals::{self, CaughtSignal};
 use crate::wrapper::process::proc_fs::RunningDkron;
-use crate::wrapper::process::shim;
+use crate::wrapper::process::shim::{self, DkronLaunch};
 use crate::wrapper::server::StateMachine;
 
 /// How often the wrapper looks for dkron. A dkron that bypasses the shim needs much longer than this to join a cluster.
@@ -56,40 +56,11 @@ pub fn wait_for_dkron<'a>(
     info("starting the command, and waiting for it to execute dkron");
     container.status.runs.record_dkron_start();
     let pipes = spawn_with_shim(container, command, &setup)?;
-    let mut waiting = Waiting { container, state: None };
-    // A request to stop, which the script may survive.
-    let mut stop_signal = None;
-
-    let started = Instant::now();
-    let mut next_poll = started;
-    let launcher = loop {
-        match events.next(next_poll.saturating_duration_since(Instant::now())) {
-            Some(Event::Shim(shim)) => {
-                let report = (*shim.report).clone();
-                command.add_shim(shim);
-                break Some(Launcher::through_shim(container, setup, report));
-            }
-            Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
-                stop_signal = stop_signal.or(matches!(signal, Signal::TERM | Signal::INT).then_some(signal));
-                command.forward(signal);
-            }
-            Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => incoming_signals::suspend_with_group(signal),
-            _ => {}
-        }
-        if Instant::now() >= next_poll {
-            command.observe();
-            waiting.publish(started.elapsed() >= SLOW_SCRIPT_DELAY, command.orphans_reaped);
-            let interval = if started.elapsed() < FAST_POLL_DURATION { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
-            next_poll = Instant::now() + interval;
-        }
-        // Only the command's latest state matters here, and not each change.
-        while command.next_change().is_some() {}
-        if let Some(dkron) = command.dkron().and_then(RunningDkron::read) {
-            break Some(Launcher::without_shim(container, command, dkron, &pipes));
-        }
-        if !command.is_running() {
-            break None;
-        }
+    let (arrival, stop_signal) = watch_command(container, command, events);
+    let launcher = match arrival {
+        Arrival::ThroughShim(report) => Some(Launcher::through_shim(container, setup, *report)),
+        Arrival::WithoutShim(dkron) => Some(Launcher::without_shim(container, command, *dkron, &pipes)),
+        Arrival::Never => None,
     };
     let Some(launcher) = launcher.filter(|_| command.is_running()) else {
         // The command has ended, either without dkron or right after starting it.
@@ -107,6 +78,54 @@ pub fn wait_for_dkron<'a>(
     Ok(Continue(launcher))
 }
 
+/// How the command has executed dkron.
+enum Arrival {
+    ThroughShim(Box<DkronLaunch>),
+    WithoutShim(Box<RunningDkron>),
+    /// The command has exited.
+    Never,
+}
+
+/// Waits until the command executes dkron or exits. Meanwhile, it forwards signals, and keeps the probes up to date.
+/// Also returns the first request to stop, which the script may have survived.
+fn watch_command(container: &Container, command: &mut Command, events: &EventQueue) -> (Arrival, Option<Signal>) {
+    let mut waiting = Waiting { container, state: None };
+    let mut stop_signal = None;
+    let started = Instant::now();
+    let mut next_poll = started;
+    loop {
+        match events.next(next_poll.saturating_duration_since(Instant::now())) {
+            Some(Event::Shim(shim)) => {
+                let report = shim.report.clone();
+                command.add_shim(shim);
+                return (Arrival::ThroughShim(report), stop_signal);
+            }
+            Some(Event::Signal(CaughtSignal::ForDkron(signal))) => {
+                if stop_signal.is_none() && matches!(signal, Signal::TERM | Signal::INT) {
+                    stop_signal = Some(signal);
+                }
+                command.forward(signal);
+            }
+            Some(Event::Signal(CaughtSignal::FromTerminal(signal))) => incoming_signals::suspend_with_group(signal),
+            _ => {}
+        }
+        if Instant::now() >= next_poll {
+            command.observe();
+            waiting.publish(started.elapsed() >= SLOW_SCRIPT_DELAY, command.orphans_reaped);
+            let interval = if started.elapsed() < FAST_POLL_DURATION { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
+            next_poll = Instant::now() + interval;
+        }
+        // Only the command's latest state matters here, and not each change.
+        while command.next_change().is_some() {}
+        if let Some(dkron) = command.dkron().and_then(RunningDkron::read) {
+            return (Arrival::WithoutShim(Box::new(dkron)), stop_signal);
+        }
+        if !command.is_running() {
+            return (Arrival::Never, stop_signal);
+        }
+    }
+}
+
 /// Returns the script's `PATH`, which starts with the shim. Returns `None` if dkron is not on `PATH`, because the shim
 /// would then mislead a script that tests for it.
 fn link_shim(container: &Container) -> Option<OsString> {
@@ -119,6 +138,7 @@ fn warn_no_shim(error: &std::io::Error) {
     warn(format_args!("cannot set up the dkron shim: {error}; the script will start dkron by itself"));
 }
 
+/// What the HTTP server reports until the script has executed dkron.
 struct Waiting<'a> {
     container: &'a Container,
     /// What this server tells its peers while the script is slow.

@@ -1,4 +1,9 @@
 //! The main loop for a dkron server. It feeds events to the state machine, and carries out the resulting actions.
+//!
+//! The state machine in [`server`](crate::wrapper::server) makes the decisions, and does no I/O. Here,
+//! [`Supervisor::run_iteration`] waits for an event, [`Supervisor::step`] passes it on as an input, and
+//! [`Supervisor::execute`] carries out each action. A slow action runs on a worker thread, and its result comes back as
+//! another event.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -86,6 +91,7 @@ impl AsEvent for CrashMessage<'_> {
     }
 }
 
+/// The state machine, and everything that gathers its inputs or carries out its actions.
 struct Supervisor<'a> {
     context: &'a RunContext<'a>,
     launcher: Launcher<'a>,
@@ -107,6 +113,7 @@ struct Supervisor<'a> {
     /// Whether `dkron version` has yet to be run. It is slow, and a server with an empty disk starts dkron in the same
     /// way for every version, so on such a server it runs only after dkron has been started.
     needs_version_check: bool,
+    /// Why dkron last exited. It is kept until the state machine reports that exit as a crash.
     last_exit_details: ExitDetails,
 }
 
@@ -199,6 +206,7 @@ impl<'a> Supervisor<'a> {
         actions.into_iter().try_for_each(|action| self.execute(action))
     }
 
+    /// Passes the state machine's state and health to the HTTP server, together with the result of the proxy check.
     fn publish_snapshot(&mut self) {
         let mut health = self.state_machine.health();
         let mut state = self.state_machine.state(clock::now());
@@ -331,6 +339,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
+    /// Prepares the Raft directory as the state machine has decided, corrects its addresses, and starts dkron.
     fn start_dkron(&mut self, launch: &Launch) -> Result<(), FatalError> {
         let prepared = match (&self.data_dir, &launch.disk) {
             (None, _) | (_, DiskPreparation::Keep) => Ok(()),
@@ -402,6 +411,7 @@ impl<'a> Supervisor<'a> {
         Ok(())
     }
 
+    /// Tells the state machine what has become of dkron. After an exit, first looks for its cause.
     fn handle_change(&mut self, change: ProcessChange) -> Result<(), FatalError> {
         let exit = match change {
             ProcessChange::Exited(_) => self.command.last_exit,
@@ -414,20 +424,24 @@ impl<'a> Supervisor<'a> {
         }
         let ExitDetails { is_fatal_error, storage_error, .. } = self.last_exit_details;
         if is_fatal_error {
-            // A faulty volume explains a storage error too, and an empty Raft directory would not fix it.
-            match (self.data_dir.as_ref().and_then(|data_dir| data_dir.volume()?.fault), storage_error) {
-                (Some(fault), _) => {
-                    // Once the container has exited, only the cause of the crash can still name the volume.
-                    let error =
-                        self.last_exit_details.cause.take().map(|error| format!("; {error}")).unwrap_or_default();
-                    self.last_exit_details.cause =
-                        Some(format!("its data volume is {} ({VOLUME_UNUSABLE}){error}", fault.text()));
-                    self.step(Input::VolumeUnusable(fault))?;
-                }
-                (None, Some(error)) => self.step(Input::StateCorrupt(error.into()))?,
-                (None, None) => {}
-            }
+            self.report_disk_fault(storage_error)?;
         }
         self.step(Input::Dkron(change))
+    }
+
+    /// Tells the state machine if the volume or the Raft state explains dkron's fatal error.
+    fn report_disk_fault(&mut self, storage_error: Option<&'static str>) -> Result<(), FatalError> {
+        // A faulty volume explains a storage error too, and an empty Raft directory would not fix it.
+        if let Some(fault) = self.data_dir.as_ref().and_then(|data_dir| data_dir.volume()?.fault) {
+            // Once the container has exited, only the cause of the crash can still name the volume.
+            let error = self.last_exit_details.cause.take().map(|error| format!("; {error}")).unwrap_or_default();
+            self.last_exit_details.cause =
+                Some(format!("its data volume is {} ({VOLUME_UNUSABLE}){error}", fault.text()));
+            self.step(Input::VolumeUnusable(fault))
+        } else if let Some(error) = storage_error {
+            self.step(Input::StateCorrupt(error.into()))
+        } else {
+            Ok(())
+        }
     }
 }

@@ -1,4 +1,12 @@
 //! The owner of the container's command and its dkron. It starts, reaps and signals them, as its [`Tracker`] decides.
+//!
+//! The *command* is what the pod's container specifies: dkron itself, or a script or another program that starts dkron.
+//! Every decision goes through [`Command::decide`], which reads the process table, asks the tracker, and carries out
+//! the tracker's [`Effect`]s. A main loop calls [`Command::next_change`] after each event, to learn whether dkron has
+//! exited or has been started again.
+//!
+//! A script may execute the [shim](crate::wrapper::process::shim) in place of dkron. [`Command::add_shim`] keeps that
+//! waiting until the state machine has decided to start dkron, and [`Command::allow_start`] releases it.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -30,11 +38,13 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the wrapper otherwise looks for what it cannot wait for.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 
+/// A running plugin of dkron.
 struct Plugin {
     id: ProcessId,
     name: Name,
 }
 
+/// The container's command, across all of its runs.
 pub struct Command {
     events: Sender<Event>,
     /// `None` while the command is not running.
@@ -42,17 +52,22 @@ pub struct Command {
     stop: Option<StopRequest>,
     /// The [setup](Tracker::setup) of the script whose dkron the wrapper has taken over.
     script_setup: Option<Range<Duration>>,
+    /// The shim that waits for the permission to execute dkron.
     shim: Option<WaitingShim>,
     /// The RPC port of the first dkron. No other that runs beside it can have the same.
     pub rpc_port: Option<u16>,
     /// How the current dkron was told to start. `None` while the next one may not start yet.
     instruction: Option<Instruction>,
+    /// The last result of [`Self::list_plugins`].
     plugins: Vec<Plugin>,
+    /// What [`Self::next_change`] has yet to return.
     changes: VecDeque<ProcessChange>,
+    /// What has to happen before the process table is worth reading again.
     awaited: Awaited,
     /// The processes whose exit wakes the main loop.
     watched: Vec<ProcessId>,
-    polled_at: Moment,
+    /// When the wrapper last looked for [what sends no event](Self::search_interval).
+    searched_at: Moment,
     /// The gRPC port of an agent, whose connections show its runs.
     pub agent_port: Option<u16>,
     /// How the command last exited.
@@ -76,7 +91,7 @@ impl Command {
             changes: VecDeque::new(),
             awaited: Awaited::default(),
             watched: Vec::new(),
-            polled_at: Moment::default(),
+            searched_at: Moment::default(),
             agent_port: None,
             last_exit: None,
             final_exit: None,
@@ -121,7 +136,8 @@ impl Command {
         self.shim.take_if(|earlier| proc_fs::read_process(earlier.pid).is_none());
         let port = shim.report.config.rpc_port;
         let is_running = self.dkron().is_some_and(|dkron| proc_fs::is_running(dkron.id()));
-        if is_running || self.shim.is_some() || self.rpc_port.is_some_and(|own| own != port) {
+        let is_additional_dkron = is_running || self.shim.is_some() || self.rpc_port.is_some_and(|own| own != port);
+        if is_additional_dkron {
             return shim.release(&Instruction::UNCHANGED);
         }
         self.shim = Some(shim);
@@ -129,17 +145,19 @@ impl Command {
         self.observe();
     }
 
+    /// Lets a waiting shim execute dkron, if the start has been allowed.
     fn answer_shim(&mut self) {
         let Some(instruction) = self.instruction.clone() else { return };
         let is_held = self.tracker.as_ref().is_some_and(|tracker| tracker.state() == DkronState::Held);
-        // Otherwise the container is stopping, and the shim exits.
+        // If the tracker does not hold this start, the container is stopping. The shim is then dropped, and exits.
         if let Some(shim) = self.shim.take().filter(|_| is_held) {
             self.decide(|tracker, reading| tracker.record_execution(shim.pid, reading));
             shim.release(&instruction);
         }
     }
 
-    /// How often to look for what sends no event.
+    /// How often to look for what sends no event: a dkron that bypasses the shim, the end of an agent's last
+    /// connection, or the exit of a process that could not be watched. Returns `None` if nothing of that is awaited.
     fn search_interval(&self) -> Option<Duration> {
         let Awaited { exits, last_connection, new_dkron, .. } = &self.awaited;
         if *last_connection || (*new_dkron && self.stop.is_some()) {
@@ -150,20 +168,21 @@ impl Command {
 
     /// The longest time until the next call of [`Self::next_change`].
     pub fn poll_interval(&self) -> Duration {
-        let due = [self.search_interval().map(|interval| self.polled_at + interval), self.awaited.deadline];
-        match due.into_iter().flatten().min() {
-            _ if !self.changes.is_empty() => Duration::ZERO,
-            due => due.map_or(Duration::MAX, |due| due.since(clock::now().at)),
+        if !self.changes.is_empty() {
+            return Duration::ZERO;
         }
+        let next_search = self.search_interval().map(|interval| self.searched_at + interval);
+        let due = [next_search, self.awaited.deadline].into_iter().flatten().min();
+        due.map_or(Duration::MAX, |due| due.since(clock::now().at))
     }
 
-    /// Reaps processes, sends the signals that are due, and returns what the state machine has yet to learn. It reads the
-    /// process table only after something that the tracker awaits.
+    /// Reaps processes, sends the signals that are due, and returns what the state machine has yet to learn. It reads
+    /// the process table only after something that the tracker awaits.
     pub fn next_change(&mut self) -> Option<ProcessChange> {
         let now = clock::now().at;
-        let is_search_due = self.search_interval().is_some_and(|interval| now.since(self.polled_at) >= interval);
+        let is_search_due = self.search_interval().is_some_and(|interval| now.since(self.searched_at) >= interval);
         if is_search_due {
-            self.polled_at = now;
+            self.searched_at = now;
         }
         let has_exited = self.reap();
         let Awaited { exits, deadline, last_connection, new_dkron } = &self.awaited;
@@ -187,6 +206,7 @@ impl Command {
         true
     }
 
+    /// Reads the process table now, and does whatever is due.
     pub fn observe(&mut self) {
         self.decide(Tracker::observe);
         self.answer_shim();
@@ -205,7 +225,10 @@ impl Command {
     /// Records the container's first stop signal. Later calls only correct the grace period.
     pub fn request_stop(&mut self, signal: Signal, grace_period: Duration) {
         let stop = self.stop.unwrap_or(StopRequest { signal, at: clock::now().at, grace_period });
-        if self.stop.replace(StopRequest { grace_period, ..stop }).is_none_or(|old| old.grace_period != grace_period) {
+        let previous = self.stop.replace(StopRequest { grace_period, ..stop });
+        let has_changed = previous.is_none_or(|previous| previous.grace_period != grace_period);
+        if has_changed {
+            // This deadline has passed, so `next_change` asks the tracker at once.
             self.awaited.deadline = Some(stop.at);
         }
     }
@@ -217,7 +240,11 @@ impl Command {
     /// Stops a command whose dkron is not running. Returns its exit status, unless it has no use for the stop signal.
     pub fn stop_without_dkron(&mut self, events: &EventQueue) -> Option<Exit> {
         let child = self.child()?;
-        self.stop_signal().filter(|signal| read_table().has_handler(child, *signal))?;
+        let signal = self.stop_signal()?;
+        if !read_table().has_handler(child, signal) {
+            return None;
+        }
+        // Without a dkron, this only passes the stop signal to the command.
         self.stop_dkron(Signal::TERM);
         self.shim = None;
         while !self.reap() {
@@ -236,7 +263,9 @@ impl Command {
     pub fn kill_dkron(&mut self) {
         // An init program would otherwise see dkron exit, and some then signal their whole process group.
         let init = self.child().filter(|child| self.dkron().is_some_and(|dkron| dkron.id().pid != *child));
-        _ = init.map(|init| kill_process(init, Signal::KILL));
+        if let Some(init) = init {
+            _ = kill_process(init, Signal::KILL);
+        }
         self.stop_dkron(Signal::KILL);
         self.forget_run();
     }
@@ -245,12 +274,17 @@ impl Command {
         self.tracker.as_ref()?.child()
     }
 
+    /// Forgets a command that has been killed, so that its exit is not reported as a crash.
     fn forget_run(&mut self) {
         self.reap();
-        (self.tracker, self.last_exit, self.shim, self.awaited) = (None, None, None, Awaited::default());
+        self.tracker = None;
+        self.last_exit = None;
+        self.shim = None;
+        self.awaited = Awaited::default();
     }
 
-    /// Notes that the script will not be run again, so that what it has started stays an application beside every dkron.
+    /// Notes that the script will not be run again, so that what it has started stays an application beside every
+    /// dkron.
     pub fn keep_script(&mut self) {
         self.script_setup = self.tracker.as_ref().map(Tracker::setup);
     }
@@ -266,6 +300,7 @@ impl Command {
         self.tracker.as_ref().is_some_and(|it| it.restartable(&read_table().without_waiting()) == Restartable::Yes)
     }
 
+    /// Whether the wrapper may stop dkron, and something would then start it again.
     pub fn restartable(&self) -> Restartable {
         let may_signal = self.dkron().is_none_or(|dkron| child::may_signal(dkron.id().pid));
         self.tracker.as_ref().filter(|_| may_signal).map_or(Restartable::No, |it| it.restartable(&read_table()))
@@ -289,16 +324,20 @@ impl Command {
         Some(self.plugins.iter().map(|plugin| plugin.name.clone()).collect())
     }
 
+    /// Passes a new reading of the processes to the tracker's method `decide`, and carries out the effects. Does
+    /// nothing while the command is not running.
     fn decide(&mut self, decide: impl FnOnce(&mut Tracker, Reading<'_>) -> Vec<Effect>) {
         let Some(tracker) = &mut self.tracker else { return };
-        let is_beside = tracker.dkron().is_some_and(|dkron| Some(dkron.id().pid) != tracker.child());
+        let runs_beside_command = tracker.dkron().is_some_and(|dkron| Some(dkron.id().pid) != tracker.child());
+        // The connections only matter for the moment at which a stopping agent's command gets its signal.
+        let needs_connections = runs_beside_command && self.stop.is_some();
         let reading = Reading {
             table: &read_table(),
             now: clock::now().at,
             since_boot: clock::since_boot(),
             stop: self.stop,
             has_shim: self.shim.is_some(),
-            connected_runs: self.agent_port.filter(|_| is_beside && self.stop.is_some()).map(jobs::count_connected),
+            connected_runs: self.agent_port.filter(|_| needs_connections).map(jobs::count_connected),
         };
         let effects = decide(tracker, reading);
         self.awaited = tracker.awaited(reading);
@@ -311,6 +350,7 @@ impl Command {
         }
     }
 
+    /// Makes the exit of each awaited process wake the main loop. The wrapper's own child does that with SIGCHLD.
     fn watch_exits(&mut self) {
         let child = self.child();
         self.watched.retain(|id| proc_fs::is_running(*id));
@@ -345,8 +385,13 @@ impl Command {
                 send(command, signal);
             }
             Effect::Report(change) => {
-                self.tracker.take_if(|_| matches!(change, ProcessChange::Exited(_)));
-                self.instruction.take_if(|_| change == ProcessChange::Held);
+                if matches!(change, ProcessChange::Exited(_)) {
+                    self.tracker = None;
+                }
+                // The new dkron has to wait for an instruction of its own.
+                if change == ProcessChange::Held {
+                    self.instruction = None;
+                }
                 self.plugins.clear();
                 self.changes.push_back(change);
             }
@@ -373,12 +418,14 @@ impl Command {
             Some(_) => info(format_args!("dkron exited with code {code}; orphans reaped: {orphans}")),
             None => {}
         }
-        let stopped = || {
-            let signal = self.stop_signal()?;
+        self.final_exit = if exit.is_some() {
+            exit
+        } else if let Some(signal) = self.stop_signal() {
             info(format_args!("exiting on {} while dkron is not running", incoming_signals::name(signal)));
             Some(Exit::Signal(signal.as_raw()))
+        } else {
+            Some(Exit::Code(code))
         };
-        self.final_exit = exit.or_else(stopped).or(Some(Exit::Code(code)));
     }
 }
 

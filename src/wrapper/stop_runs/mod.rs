@@ -1,7 +1,14 @@
-//! `dkron-ha-init stop-runs`, which `dkron-ha jobs stop` executes beside the running wrapper.
+//! `dkron-ha-init stop-runs`, which `dkron-ha jobs stop` executes beside the running wrapper. It ends the processes of
+//! some runs of one job:
 //!
-//! It freezes the runs' processes first. They can then neither end nor start others while it decides what dkron has to be
-//! told. Once it has read its request, it goes on even if the command is interrupted.
+//! 1. It freezes the runs' processes with SIGSTOP. They can then neither end nor start others while it decides what
+//!    dkron has to be told.
+//! 2. It gives the leader a failure for each run that dkron would otherwise retry, or could take for a success.
+//! 3. It sends SIGTERM, lets the processes continue, and waits for the grace period.
+//! 4. It kills those that are left.
+//!
+//! Once it has read its request, it goes on even if the command is interrupted. `select` decides which processes belong
+//! to the runs, `processes` reads and signals them, and `record` calls the leader.
 
 mod processes;
 mod record;
@@ -44,10 +51,12 @@ pub fn run() -> io::Result<String> {
     Ok(serde_json::to_string(&report)? + "\n")
 }
 
+/// One request in progress.
 struct Stop {
     request: StopRequest,
-    /// In Unix nanoseconds.
+    /// When the node booted, in Unix nanoseconds.
     booted_at: i64,
+    /// The processes that have been sent SIGSTOP, and not SIGCONT yet.
     frozen: Vec<Target>,
 }
 
@@ -65,18 +74,24 @@ impl Stop {
         members.retain(|target| selection.members.contains(&target.pid()));
         signal_all(&members, Signal::TERM);
         signal_all(&std::mem::take(&mut self.frozen), Signal::CONT);
-        // A handler of SIGTERM may start processes, and exit before them.
-        while !members.is_empty() && Instant::now() < kill_at {
-            sleep(SETTLE_TIME);
-            let reading = Reading::new(self.booted_at)?;
-            members = reading.targets(&Container::new(&reading.candidates).with_relatives(running_pids(&members)));
-        }
+        let members = self.wait_for_exit(members, kill_at)?;
         Ok(StopReport {
             signalled: selection.runs.iter().map(|run| run.started_at).collect(),
             has_killed: !members.is_empty(),
             survivors: self.kill(&members)?,
             spared: selection.spared,
         })
+    }
+
+    /// Waits until `members` and their relatives have exited, or until `deadline`. Returns those that are left.
+    fn wait_for_exit(&self, mut members: Vec<Target>, deadline: Instant) -> io::Result<Vec<Target>> {
+        // A handler of SIGTERM may start processes, and exit before them.
+        while !members.is_empty() && Instant::now() < deadline {
+            sleep(SETTLE_TIME);
+            let reading = Reading::new(self.booted_at)?;
+            members = reading.targets(&Container::new(&reading.candidates).with_relatives(running_pids(&members)));
+        }
+        Ok(members)
     }
 
     /// Freezes what `select` finds, until it finds nothing new.
@@ -99,27 +114,31 @@ impl Stop {
         Err(io::Error::other("the run keeps starting new processes"))
     }
 
-    /// A run that fails for certain, and for the last time, needs no record. Its own result then has all of its output.
+    /// Gives the leader a failure for each selected run that needs one, all at the same time.
     fn record_failures(&self, selection: &Selection) -> io::Result<()> {
         let ends_at = (unix_time() + END_DELAY).as_nanos().try_into().unwrap_or(i64::MAX);
-        let record = |open: &OpenRun| {
-            let run = self.request.runs.iter().find(|run| run.started_at == open.started_at);
-            let Some(run) = run.filter(|run| run.would_be_retried || open.may_succeed) else { return Ok(()) };
-            let leader = self.request.leader.ok_or_else(|| io::Error::other("this dkron is older than 4.2"));
-            match leader.and_then(|leader| record::fail(leader, &self.request, run, ends_at)) {
-                Err(error) if run.would_be_retried => Err(io::Error::other(format!(
-                    "cannot keep dkron from retrying the run ({error}); pause the job first, or set its retries to 0"
-                ))),
-                _ => Ok(()),
-            }
-        };
+        let record = |open: &OpenRun| self.record_failure(open, ends_at);
         thread::scope(|scope| {
             let calls: Vec<_> = selection.runs.iter().map(|open| scope.spawn(|| record(open))).collect();
             calls.into_iter().try_for_each(|call| call.join().unwrap_or_else(|it| std::panic::resume_unwind(it)))
         })
     }
 
-    /// Returns the PIDs of those that have not ended in time.
+    /// A run that fails for certain, and for the last time, needs no record. Its own result then has all of its output.
+    /// A failure to record is only an error if dkron would retry the run.
+    fn record_failure(&self, open: &OpenRun, ends_at: i64) -> io::Result<()> {
+        let run = self.request.runs.iter().find(|run| run.started_at == open.started_at);
+        let Some(run) = run.filter(|run| run.would_be_retried || open.may_succeed) else { return Ok(()) };
+        let leader = self.request.leader.ok_or_else(|| io::Error::other("this dkron is older than 4.2"));
+        match leader.and_then(|leader| record::fail(leader, &self.request, run, ends_at)) {
+            Err(error) if run.would_be_retried => Err(io::Error::other(format!(
+                "cannot keep dkron from retrying the run ({error}); pause the job first, or set its retries to 0"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Freezes and kills `members` and their relatives. Returns the PIDs of those that have not ended in time.
     fn kill(&mut self, members: &[Target]) -> io::Result<Vec<i32>> {
         let pids = running_pids(members);
         self.freeze(|container| Selection { members: container.with_relatives(pids.clone()), ..Selection::default() })?;

@@ -1,4 +1,7 @@
 //! Reads and signals the processes of this container, including those of other users.
+//!
+//! A [`Reading`] describes each process twice: as a [`Candidate`], with the facts from which `select` decides, and as a
+//! [`Target`], which can be signalled.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,6 +15,9 @@ use rustix::thread::{set_thread_res_gid, set_thread_res_uid};
 use super::select::{Candidate, Origin, Pipes};
 use crate::wrapper::process::proc_fs;
 use crate::wrapper::process::table::ProcessId;
+
+/// The bit that stands for SIGTERM in [`Status::handled_signals`].
+const SIGTERM_BIT: u64 = 1 << (Signal::TERM.as_raw() - 1);
 
 /// A process that can be signalled later, without hitting another one that has got its PID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +36,7 @@ impl Target {
         proc_fs::is_running(self.id)
     }
 
-    /// A process that has ended is no error.
+    /// Sends `signal`, unless the process has ended, which is no error.
     pub fn signal(self, signal: Signal) -> io::Result<()> {
         match self.as_its_user(|| self.is_running().then(|| kill_process(self.id.pid, signal))) {
             Some(Err(error)) if error != rustix::io::Errno::SRCH => Err(error.into()),
@@ -38,6 +44,8 @@ impl Target {
         }
     }
 
+    /// Runs `work` on a thread that has the user and group of this process, if that is needed and allowed.
+    ///
     /// In a container, even root may not read the environment of another user's process. But dkron can only start a job
     /// as another user if it may become that user, and so may one thread of this program.
     fn as_its_user<T: Send>(self, work: impl FnOnce() -> T + Send) -> T {
@@ -60,7 +68,10 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// With `hostPID` or `shareProcessNamespace`, other containers are visible too. Their cgroups differ from this one's.
+    /// Reads every other process of this container. `booted_at` is the time of the node's boot in Unix nanoseconds.
+    ///
+    /// With `hostPID` or `shareProcessNamespace`, other containers are visible too. Their cgroups differ from this
+    /// one's.
     pub fn new(booted_at: i64) -> io::Result<Self> {
         let own_cgroup = fs::read(proc_fs::path(getpid(), "cgroup"))?;
         let mut reading = Self::default();
@@ -87,7 +98,7 @@ impl Reading {
                 started_at: booted_at.saturating_add(since_boot),
                 origin,
                 pipes,
-                handles_sigterm: status.handled_signals >> (Signal::TERM.as_raw() - 1) & 1 == 1,
+                handles_sigterm: status.handled_signals & SIGTERM_BIT != 0,
             });
         }
         Ok(reading)

@@ -1,8 +1,12 @@
 //! Proves which processes belong to the runs that are to be stopped. Does no I/O.
 //!
 //! A run begins with its *root*: a child of dkron's shell plugin, whose environment names the job, and which started
-//! right after the run did. The plugin reads the run's output from pipes, and the run lasts until the root has exited and
-//! the pipes are closed. A detached process is recognized by those pipes, or by the job's name and the time of its start.
+//! right after the run did. The plugin reads the run's output from pipes, and the run lasts until the root has exited
+//! and the pipes are closed. A *detached* process is one of the job's that no longer descends from a root, such as a
+//! daemon. It is recognized by those pipes, or by the job's name and the time of its start.
+//!
+//! [`Container::select`] matches the roots with the runs, and then adds their descendants and their detached processes.
+//! A process that may belong to another run of the job is spared.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +18,7 @@ const CLOCK_TOLERANCE_NANOS: i64 = 50_000_000;
 /// dkron starts a run's root within this time, even in a container that is short of CPU.
 const START_WINDOW_NANOS: i64 = 10_000_000_000;
 
+/// What a process's environment and arguments say about where it comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Origin {
     /// A plugin of dkron, or its fork that is about to become a job.
@@ -52,22 +57,28 @@ pub struct OpenRun {
     pub may_succeed: bool,
 }
 
+/// The runs that were found, and their processes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     pub runs: Vec<OpenRun>,
+    /// The PIDs of the processes to stop.
     pub members: BTreeSet<i32>,
     /// The detached processes of the job that are as young as these runs, but may be from another one.
     pub spared: Vec<i32>,
 }
 
+/// One reading of the container's processes.
 pub struct Container<'a> {
     processes: &'a [Candidate],
+    /// The PIDs of the plugins themselves, without their forks.
     plugins: BTreeSet<i32>,
     /// The pipes that cannot be a run's output.
     other_pipes: BTreeSet<u64>,
 }
 
 impl<'a> Container<'a> {
+    /// Finds the plugins, and the pipes that cannot be a run's output.
+    ///
     /// Once the plugin has started a job as another user, Linux hides its open files. So a run's output is a pipe that
     /// nothing else reads, and that neither dkron nor the wrapper has.
     pub fn new(processes: &'a [Candidate]) -> Self {
@@ -83,6 +94,7 @@ impl<'a> Container<'a> {
         let mut other_pipes = BTreeSet::new();
         for process in processes.iter().filter(|process| process.origin != Origin::Plugin) {
             other_pipes.extend(&process.pipes.read);
+            // A process that is at least as old as the plugins is no job.
             if process.started_at <= plugins_since {
                 other_pipes.extend(&process.pipes.written);
             }
@@ -90,45 +102,53 @@ impl<'a> Container<'a> {
         Self { processes, plugins, other_pipes }
     }
 
+    /// Finds the processes of the runs that `request` names.
     pub fn select(&self, request: &StopRequest) -> Selection {
         let of_job = self.processes.iter().filter(|it| matches!(&it.origin, Origin::Job(name) if *name == request.job));
-        let (mut roots, others): (Vec<_>, Vec<_>) = of_job.partition(|it| self.plugins.contains(&it.parent));
+        let (mut roots, non_roots): (Vec<_>, Vec<_>) = of_job.partition(|it| self.plugins.contains(&it.parent));
         roots.sort_by_key(|root| (root.started_at, root.pid));
-        let mut starts: Vec<_> = request.runs.iter().map(|run| run.started_at).collect();
-        starts.sort_unstable();
+        let mut unmatched_starts: Vec<_> = request.runs.iter().map(|run| run.started_at).collect();
+        unmatched_starts.sort_unstable();
 
+        // Match each root with a requested run. A root without a match shows another run, which must go on.
         let mut selection = Selection::default();
         let (mut other_runs, mut other_roots) = (request.other_runs.clone(), BTreeSet::new());
         for root in roots {
-            if let Some(index) = find_run_of(root, &starts, &request.other_runs) {
-                selection.runs.push(OpenRun { started_at: starts.remove(index), may_succeed: root.handles_sigterm });
+            if let Some(index) = find_run_of(root, &unmatched_starts, &request.other_runs) {
+                let started_at = unmatched_starts.remove(index);
+                selection.runs.push(OpenRun { started_at, may_succeed: root.handles_sigterm });
                 selection.members.insert(root.pid);
             } else {
                 other_runs.push(OtherRun { started_at: root.started_at, ended_at: None });
                 other_roots.insert(root.pid);
             }
         }
-        let with_roots = self.with_relatives(selection.members.clone());
+        // Find the detached processes. One is doubtful if it started while another run was in progress.
+        let of_selected_runs = self.with_relatives(selection.members.clone());
         let of_other_runs = self.with_relatives(other_roots);
         let is_detached = |process: &&Candidate| {
-            let has_parent_in_job = others.iter().any(|other| other.pid == process.parent);
-            !has_parent_in_job && !with_roots.contains(&process.pid) && !of_other_runs.contains(&process.pid)
+            let has_parent_in_job = non_roots.iter().any(|other| other.pid == process.parent);
+            !has_parent_in_job && !of_selected_runs.contains(&process.pid) && !of_other_runs.contains(&process.pid)
         };
         let (doubtful, detached): (Vec<_>, Vec<_>) =
-            others.iter().copied().filter(is_detached).partition(|it| other_runs.iter().any(|run| run.includes(it)));
+            non_roots.iter().copied().filter(is_detached).partition(|it| other_runs.iter().any(|run| run.includes(it)));
 
         // A run whose root has exited goes on for as long as another process has its pipes.
         for holder in detached.iter().filter(|process| self.output_pipes(process).next().is_some()) {
-            let index = starts.iter().rposition(|start| is_after(holder, *start));
-            selection.runs.extend(index.map(|index| OpenRun { started_at: starts.remove(index), may_succeed: true }));
+            if let Some(index) = unmatched_starts.iter().rposition(|start| is_after(holder, *start)) {
+                selection.runs.push(OpenRun { started_at: unmatched_starts.remove(index), may_succeed: true });
+            }
         }
+
+        // A detached process that is older than all of the selected runs is left over from an earlier one.
         let Some(first_start) = selection.runs.iter().map(|run| run.started_at).min() else { return selection };
-        let pids = |processes: Vec<&Candidate>| -> Vec<_> {
+        let pids_since_first_start = |processes: Vec<&Candidate>| -> Vec<_> {
             processes.into_iter().filter(|it| is_after(it, first_start)).map(|it| it.pid).collect()
         };
-        selection.members.extend(pids(detached));
+        selection.members.extend(pids_since_first_start(detached));
         selection.members = self.with_relatives(selection.members);
-        selection.spared = pids(doubtful).into_iter().filter(|pid| !selection.members.contains(pid)).collect();
+        selection.spared =
+            pids_since_first_start(doubtful).into_iter().filter(|pid| !selection.members.contains(pid)).collect();
         selection
     }
 

@@ -2,6 +2,10 @@
 //!
 //! The socket has an abstract address, which works for any user and needs no writable directory. Jobs and other
 //! containers can connect to it too, so the shim must send a token. Only the first report is used for dkron's settings.
+//!
+//! 1. The shim sends its *report*, a [`DkronLaunch`], with [`AcceptedLaunch::send`].
+//! 2. The wrapper's [`listen`] acknowledges it, and passes a [`WaitingShim`] to the main loop.
+//! 3. Once dkron may start, [`WaitingShim::release`] sends the [`Instruction`].
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::linux::net::SocketAddrExt as _;
@@ -27,6 +31,7 @@ const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 /// How long the wrapper waits for the report of a shim that has connected.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How the shim reaches the wrapper. It is passed through the start script in an environment variable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Address {
     socket: String,
@@ -83,16 +88,26 @@ pub fn listen(on_shim: impl Fn(WaitingShim) + Send + 'static) -> io::Result<Addr
     let address = Address { socket: format!("dkron-ha-{}", random::uuid()?), token: random::uuid()? };
     let socket = UnixListener::bind_addr(&SocketAddr::from_abstract_name(&address.socket)?)?;
     let expected = address.token.clone();
-    let accept = move |stream: io::Result<UnixStream>| {
-        // Do not spin while the wrapper is out of file descriptors.
-        let stream = stream.inspect_err(|_| std::thread::sleep(REPORT_TIMEOUT)).ok()?;
-        stream.set_read_timeout(Some(REPORT_TIMEOUT)).ok()?;
-        let Envelope { token, pid, report } = receive(&mut BufReader::new(&stream)).ok()?;
-        let pid = Pid::from_raw(pid.max(0))?;
-        (token == expected && send(&stream, &()).is_ok()).then_some(WaitingShim { stream, pid, report })
-    };
-    threads::spawn_detached("shim", Box::new(move || socket.incoming().filter_map(accept).for_each(on_shim)))?;
+    let serve = move || socket.incoming().filter_map(|stream| accept_report(stream, &expected)).for_each(on_shim);
+    threads::spawn_detached("shim", Box::new(serve))?;
     Ok(address)
+}
+
+/// Reads the report on a new connection, and acknowledges it. Returns `None` if the client is not a shim.
+fn accept_report(stream: io::Result<UnixStream>, expected_token: &str) -> Option<WaitingShim> {
+    let Ok(stream) = stream else {
+        // Do not spin while the wrapper is out of file descriptors.
+        std::thread::sleep(REPORT_TIMEOUT);
+        return None;
+    };
+    stream.set_read_timeout(Some(REPORT_TIMEOUT)).ok()?;
+    let Envelope { token, pid, report } = receive(&mut BufReader::new(&stream)).ok()?;
+    let pid = Pid::from_raw(pid.max(0))?;
+    if token != expected_token {
+        return None;
+    }
+    send(&stream, &()).ok()?;
+    Some(WaitingShim { stream, pid, report })
 }
 
 /// A shim that waits for its instruction. It exits if this is dropped.

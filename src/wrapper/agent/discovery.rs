@@ -1,4 +1,6 @@
 //! Reads dkron's `provider=k8s` discovery queries, to tell whether one of them selects a given server.
+//!
+//! Such a query is a value of `retry-join`, as in `provider=k8s namespace=jobs label_selector="app=cron"`.
 
 use std::collections::BTreeMap;
 
@@ -37,15 +39,23 @@ impl DiscoveryQuery {
 
     /// Whether dkron would find a server with these labels with this query.
     pub fn selects(&self, namespace: &str, labels: &BTreeMap<String, String>) -> bool {
-        let label = |key: &str| labels.get(key).map(String::as_str);
-        let is_met = |requirement: &str| match requirement.split_once('=') {
-            Some((key, value)) => match key.strip_suffix('!') {
-                Some(key) => label(key) != Some(value),
-                None => label(key) == Some(value.trim_start_matches('=')),
-            },
-            None => requirement.strip_prefix('!').map_or(label(requirement).is_some(), |key| label(key).is_none()),
-        };
-        namespace == self.namespace && self.selector.split_terminator(',').all(is_met)
+        namespace == self.namespace
+            && self.selector.split_terminator(',').all(|requirement| is_met(requirement, labels))
+    }
+}
+
+/// Evaluates one requirement of a label selector: `key=value`, `key==value`, `key!=value`, `key` or `!key`.
+fn is_met(requirement: &str, labels: &BTreeMap<String, String>) -> bool {
+    let label = |key: &str| labels.get(key).map(String::as_str);
+    match requirement.split_once('=') {
+        Some((key, value)) => match key.strip_suffix('!') {
+            Some(key) => label(key) != Some(value),
+            None => label(key) == Some(value.trim_start_matches('=')),
+        },
+        None => match requirement.strip_prefix('!') {
+            Some(key) => label(key).is_none(),
+            None => label(requirement).is_some(),
+        },
     }
 }
 

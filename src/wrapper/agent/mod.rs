@@ -1,14 +1,16 @@
 //! The state machine that supervises a dkron agent.
 //!
-//! dkron joins its cluster once. If it reaches only other agents then, or if all servers change their IPs later, it never
-//! finds a server again. The wrapper therefore checks the agent's membership, and introduces the agent to a server if it
-//! is missing. If that does not help and no job is running, it restarts dkron. It does the same if a plugin has exited.
+//! dkron joins its cluster once. If it reaches only other agents then, or if all servers change their IPs later, it
+//! never finds a server again. The wrapper therefore checks the agent's membership. If the agent is missing, the
+//! wrapper *introduces* it to a server, by passing Serf's member lists between the two. If that does not help and no
+//! job is running, it restarts dkron. It does the same if a plugin has exited.
 //!
-//! A dkron that never gets through its first join, as when its query may not list pods, cannot be introduced, because it
-//! accepts no runs. It is restarted with the address of a server that its join setting selects.
+//! A dkron that never gets through its first join, as when its query may not list pods, cannot be introduced, because
+//! it accepts no runs. It is restarted with the address of a server that its join setting selects.
 //!
-//! Like the state machine of a [`server`](super::server), this module does no I/O: [`Input`]s and the current
-//! time go in, and [`Action`]s come out.
+//! Like the state machine of a [`server`](super::server), this module does no I/O: [`Input`]s and the current time go
+//! into [`Agent::step`], and [`Action`]s come out. It keeps two states: the `Stage` of dkron's process, and the agent's
+//! `Standing` in its cluster.
 
 mod discovery;
 mod input;
@@ -103,6 +105,7 @@ pub enum Action {
     Exit(u8),
 }
 
+/// Where dkron's process is in its life.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     #[default]
@@ -154,9 +157,11 @@ pub struct Agent {
     /// Every plugin that dkron has had. The built-in ones outlast a restart, because they can exit again before they are
     /// listed. Any other may have been removed on purpose.
     plugins: Vec<Name>,
-    /// dkron starts each plugin once, so every run that needs one of these fails. An agent has no `/health` to say so.
+    /// The plugins that are no longer running. dkron starts each plugin once, so every run that needs one of these
+    /// fails. An agent has no `/health` to say so.
     exited_plugins: Vec<Name>,
-    /// Checked once for each fault. A script that is busy could look idle in one of many checks.
+    /// Whether something would start dkron again if it were stopped, or `None` if that has not been checked. It is
+    /// checked only once for each fault, because a script that is busy could look idle in one of many checks.
     can_restart: Option<bool>,
     fault: Option<Fault>,
     stage: Stage,
@@ -180,7 +185,8 @@ pub struct Agent {
     needs_address: bool,
     /// Whether the agent has been a member since the wrapper started.
     has_been_member: bool,
-    /// The same for the current dkron. Each start makes a new copy of the configuration file.
+    /// Whether the current dkron has been a member. Each start makes a new copy of the configuration file, which
+    /// `Action::ReportJoined` has to replace.
     has_reported_join: bool,
     /// The messages that have been logged since the agent was last a member. Each is logged only once.
     logged: Vec<AgentMessage>,
@@ -205,14 +211,7 @@ impl Agent {
             }
             // A dkron that is stopping takes no runs, not even for its other plugins. So it is only stopped while it is idle.
             (Input::Tick, Stage::Running) if self.awaits_idle_moment() => self.actions.push(Action::CountJobs),
-            (Input::PluginsListed(running), Stage::Running) => {
-                self.plugins.retain(|plugin| !running.contains(plugin));
-                self.exited_plugins.clone_from(&self.plugins);
-                self.plugins.extend(running);
-                if !self.exited_plugins.is_empty() {
-                    self.try_restart();
-                }
-            }
+            (Input::PluginsListed(running), Stage::Running) => self.on_plugins_listed(running),
             (Input::RestartChecked(restartable), Stage::Running) => {
                 self.can_restart = Some(restartable == Restartable::Yes);
                 self.try_restart();
@@ -266,6 +265,7 @@ impl Agent {
         self.fault.as_ref()
     }
 
+    /// Works out the current fault, and logs it if it is new.
     fn update_fault(&mut self, now: Moment) {
         if self.is_member() && self.exited_plugins.is_empty() {
             self.can_restart = None;
@@ -360,6 +360,7 @@ impl Agent {
     fn record_start(&mut self, now: Moment) {
         self.stage = Stage::Running;
         (self.started_at, self.handles_signals_at) = (now, None);
+        // Forget the external plugins, whose names start with `dkron-`.
         self.plugins.retain(|plugin| !plugin.starts_with("dkron-"));
         self.exited_plugins.clear();
         self.has_reported_join = false;
@@ -367,7 +368,18 @@ impl Agent {
         self.start_attempts += 1;
     }
 
-    /// On SIGTERM, dkron itself stops taking new jobs and waits for the running ones.
+    /// Finds the known plugins that are not `running` any more, and begins a restart if there are any.
+    fn on_plugins_listed(&mut self, running: Vec<Name>) {
+        self.plugins.retain(|plugin| !running.contains(plugin));
+        self.exited_plugins.clone_from(&self.plugins);
+        self.plugins.extend(running);
+        if !self.exited_plugins.is_empty() {
+            self.try_restart();
+        }
+    }
+
+    /// Schedules SIGTERM for the moment from which dkron handles it. dkron itself then stops taking new jobs, and waits
+    /// for the running ones.
     fn on_exit_delayed(&mut self, now: Moment, outcome: RequestResult<()>) {
         self.record_accepting_runs(now, outcome.is_ok());
         let error = outcome.err().filter(|_| self.is_member());
@@ -375,10 +387,13 @@ impl Agent {
         self.stage = Stage::StoppingAt(self.handles_signals_at.unwrap_or(now));
     }
 
+    /// The first time that dkron is seen to accept runs, works out from when it handles SIGTERM.
     fn record_accepting_runs(&mut self, now: Moment, accepts_runs: bool) {
         self.handles_signals_at = self.handles_signals_at.or(accepts_runs.then_some(now + SIGNAL_HANDLER_DELAY));
     }
 
+    /// Updates the agent's standing from a check of its membership. If the agent is missing, introduces it to a server,
+    /// and later restarts dkron.
     fn on_polled(&mut self, now: Moment, membership: Membership) {
         let Membership { has_started, has_discovery_failed, knows_server, own_ip, report } = membership;
         self.record_accepting_runs(now, has_started);
@@ -388,18 +403,12 @@ impl Agent {
             let report = self.servers.record_report(report, knows_no_server).ok_or("another cluster has answered")?;
             if report.has_leader { Ok(report) } else { Err("the servers have none".into()) }
         });
-        let entry = report.as_ref().ok().and_then(|report| report.member.as_ref());
-        let namesake = entry.filter(|entry| {
-            let is_live = matches!(entry.status, MemberStatus::Alive | MemberStatus::Leaving);
-            is_live
-                && own_ip.is_some_and(|ip| ip != entry.ip)
-                && self.local.may_share_name
-                && self.servers.may_be_joined()
-        });
-        if let Some(namesake) = namesake {
+        if let Some(ip) = report.as_ref().ok().and_then(|report| self.find_namesake(report, own_ip)) {
             // A rollout stops the pod that has the name only once this one is ready.
-            self.actions.extend((self.fault.is_none()).then_some(Action::EndJoinWait));
-            return self.set_standing(now, Standing::NameTaken(namesake.ip));
+            if self.fault.is_none() {
+                self.actions.push(Action::EndJoinWait);
+            }
+            return self.set_standing(now, Standing::NameTaken(ip));
         }
         if self.stage == Stage::AwaitingName {
             self.standing = Standing::Unknown;
@@ -414,17 +423,19 @@ impl Agent {
             (_, None) => Standing::Unknown,
         };
         self.set_standing(now, standing);
-        if self.is_member() && has_started && !mem::replace(&mut self.has_reported_join, true) {
+        if self.is_member() && has_started && !self.has_reported_join {
+            self.has_reported_join = true;
             self.has_been_member = true;
             self.actions.push(Action::ReportJoined);
         }
 
-        // A dkron that has not finished starting is still trying to join, and could not execute a run. An agent can be seen
-        // and yet know no server, because it rejects servers with the names of failed ones for half a minute.
-        let is_stranger = has_started && (standing == Standing::Unseen || knows_no_server);
         self.server = report.as_ref().ok().and_then(|report| report.gossip).filter(|_| self.servers.may_be_joined());
+        // A dkron that has not finished starting is still trying to join, and could not execute a run. An agent can be
+        // seen and yet know no server, because it rejects servers with the names of failed ones for half a minute.
+        let is_stranger = has_started && (standing == Standing::Unseen || knows_no_server);
         let server = self.server.filter(|_| is_stranger);
-        if self.needs_introduction.track(server.is_some(), now) >= Some(INTRODUCTION_DELAY) {
+        let stranger_for = self.needs_introduction.track(server.is_some(), now);
+        if stranger_for >= Some(INTRODUCTION_DELAY) {
             self.actions.extend(server.map(Action::Introduce));
         }
 
@@ -433,22 +444,34 @@ impl Agent {
                 report.map_or_else(Obstacle::NoServerAnswers, |_| Obstacle::UnknownToServers),
             ));
         }
-        let is_stuck = !has_started && standing == Standing::Unseen && self.server.is_some();
-        if self.is_restart_due(now, has_started) || (is_stuck && has_discovery_failed && self.start_attempts == 1) {
-            self.needs_address |= is_stuck;
+        let is_stuck_joining = !has_started && standing == Standing::Unseen && self.server.is_some();
+        // A query that has failed will not find the servers, so the first restart does not wait for the timeout.
+        let skips_timeout = is_stuck_joining && has_discovery_failed && self.start_attempts == 1;
+        if self.is_restart_due(now, has_started) || skips_timeout {
+            self.needs_address |= is_stuck_joining;
             self.try_restart();
         }
     }
 
+    /// Returns the address of another live agent that the servers list under this agent's name.
+    fn find_namesake(&self, report: &MemberReport, own_ip: Option<IpAddr>) -> Option<IpAddr> {
+        let entry = report.member.as_ref()?;
+        let is_live = matches!(entry.status, MemberStatus::Alive | MemberStatus::Leaving);
+        let is_elsewhere = own_ip.is_some_and(|ip| ip != entry.ip);
+        (is_live && is_elsewhere && self.local.may_share_name && self.servers.may_be_joined()).then_some(entry.ip)
+    }
+
     fn set_standing(&mut self, now: Moment, standing: Standing) {
         let missing_for = self.missing.elapsed(now).filter(|_| self.has_been_member);
-        if mem::replace(&mut self.standing, standing) != standing {
+        if self.standing != standing {
+            self.standing = standing;
             self.standing_since = now;
             if standing == Standing::Seen {
                 self.actions.push(Action::Log(AgentMessage::SeenByServers(missing_for)));
             }
         }
-        if self.missing.track(!self.is_member(), now).is_none() {
+        let is_missing = self.missing.track(!self.is_member(), now).is_some();
+        if !is_missing {
             self.start_attempts = 1;
             self.logged.clear();
         }
@@ -488,6 +511,7 @@ impl Agent {
     /// if it has already failed to exit after SIGTERM. While a job is running, sends no signal.
     fn on_jobs_counted(&mut self, now: Moment, jobs: usize) {
         match self.stage {
+            // dkron does not handle SIGTERM yet.
             Stage::Running if self.handles_signals_at.is_some_and(|at| now < at) => {}
             Stage::Running if jobs == 0 => {
                 self.stage = Stage::Restarting { since: now };

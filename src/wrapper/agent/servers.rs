@@ -1,12 +1,18 @@
 //! Decides which servers an agent belongs to.
 //!
-//! The webhook may have assigned the agent to a cluster only because it knew no other, and the leader of every cluster in
-//! the namespace announces itself. Neither may redirect the agent: only dkron's own join settings decide.
+//! The webhook may have assigned the agent to a cluster only because it knew no other, and the leader of every cluster
+//! in the namespace announces itself to the agent's wrapper. Neither may redirect the agent: only dkron's own join
+//! settings decide.
+//!
+//! Two facts are therefore kept apart. Servers are *selected* if dkron's join settings lead to them. They are *ours* if
+//! that was certain from the start, if they have heard of the agent, or if they are selected and the agent knows no
+//! other server. The agent is only introduced to servers that are both.
 
 use super::discovery::DiscoveryQuery;
 use super::{LocalAgent, MemberReport};
 use crate::common::protocol::announcement::{Announcement, ClusterRef};
 
+/// What is known about the servers that the wrapper asks about this agent.
 #[derive(Debug, Default)]
 pub struct Servers {
     queries: Vec<DiscoveryQuery>,
@@ -42,13 +48,18 @@ impl Servers {
     /// Records an announcement if it comes from this agent's servers. Returns whether it names a new leader.
     pub fn record_announcement(&mut self, announcement: Announcement) -> bool {
         let cluster = Some(&announcement.cluster);
+        let is_known_cluster = self.cluster.as_ref() == cluster;
         let is_selected =
             self.queries.iter().any(|query| query.selects(&announcement.cluster.namespace, &announcement.labels))
-                || (self.are_selected && self.cluster.as_ref() == cluster);
-        if is_selected && self.cluster.as_ref() == cluster {
+                || (self.are_selected && is_known_cluster);
+        let has_settled_cluster = self.cluster.is_some() && self.may_be_joined();
+        if is_selected && is_known_cluster {
             self.are_selected = true;
-        } else if is_selected && !(self.cluster.is_some() && self.may_be_joined()) {
-            (self.cluster, self.are_selected, self.are_ours) = (cluster.cloned(), true, false);
+        } else if is_selected && !has_settled_cluster {
+            // Turn to the announced cluster. Only its reports can show whether the agent belongs there.
+            self.cluster = cluster.cloned();
+            self.are_selected = true;
+            self.are_ours = false;
         } else if self.member_of.as_ref() != cluster {
             return false;
         }

@@ -1,8 +1,20 @@
-//! Reads a bucket of a Bolt database, the B+ tree in which dkron keeps its Raft log. It checks every
-//! offset, so that a damaged file cannot crash PID 1.
+//! Reads a bucket of a Bolt database, the B+ tree in which dkron keeps its Raft log. It checks every offset, so that a
+//! damaged file cannot crash PID 1.
+//!
+//! The file consists of pages. The first two name the root page of a tree whose keys are the names of the buckets. Each
+//! bucket is a tree of its own. A branch page points to other pages, and a leaf page holds keys and values.
+//! [`Database::visit_backwards`] finds a bucket, and walks through its values.
 //!
 //! A page has a header of 16 bytes, followed by elements of 16 bytes that point to its keys and values. Numbers are
-//! little-endian on both supported architectures.
+//! little-endian on both supported architectures. These are the fields that are read, with their offsets in bytes:
+//!
+//! | structure | fields |
+//! | --- | --- |
+//! | page header | 8: kind, 10: number of elements, 12: number of further pages that this one extends over |
+//! | meta page, after its header | 0: magic, 8: page size, 16: root page, 48: transaction, 56: checksum |
+//! | branch element | 0: distance to the key, 4: size of the key, 8: child page |
+//! | leaf element | 4: distance to the key, 8: size of the key, 12: size of the value, which follows the key |
+//! | bucket header | 0: root page, or 0 if the bucket's only page follows the header |
 
 use std::fs::File;
 use std::io;
@@ -58,6 +70,7 @@ impl Meta {
 }
 
 impl Database {
+    /// Opens the database as of its latest transaction that has a valid meta page.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let first = Meta::read(&file, 0);
@@ -67,33 +80,40 @@ impl Database {
         Ok(Self { page_count: file.metadata()?.len() / page_size, file, page_size, root })
     }
 
-    /// Calls `visit` with the values of a bucket in descending order of their keys, from `last_key` on, until it breaks.
+    /// Calls `visit` with the values of a bucket in descending order of their keys, from `last_key` on, until it
+    /// breaks.
     pub fn visit_backwards(
         &self,
         bucket: &str,
         last_key: &[u8],
         mut visit: impl FnMut(Located<&[u8]>) -> io::Result<ControlFlow<()>>,
     ) -> io::Result<()> {
+        self.walk(self.read_bucket_root(bucket)?, last_key, |_, value| visit(value))
+    }
+
+    fn read_bucket_root(&self, bucket: &str) -> io::Result<Located<Vec<u8>>> {
         let mut header = None;
+        // If the bucket exists, its name is the first key that the walk visits.
         self.walk(self.read_page(self.root)?, bucket.as_bytes(), |key, Located { offset, bytes }| {
             header = (key == bucket.as_bytes()).then(|| Located { offset, bytes: bytes.to_vec() });
             Ok(ControlFlow::Break(()))
         })?;
         let Located { offset, bytes } = header.ok_or_else(|| io::Error::other(format!("it has no bucket {bucket}")))?;
         // A small bucket has no page of its own, and follows its header.
-        let root = match u64_at(&bytes, 0).zip(bytes.get(UNIT..)).ok_or_else(|| damaged(offset))? {
-            (0, page) => Located { offset: offset + UNIT as u64, bytes: page.to_vec() },
-            (id, _) => self.read_page(id)?,
-        };
-        self.walk(root, last_key, |_, value| visit(value))
+        match u64_at(&bytes, 0).zip(bytes.get(UNIT..)).ok_or_else(|| damaged(offset))? {
+            (0, page) => Ok(Located { offset: offset + UNIT as u64, bytes: page.to_vec() }),
+            (id, _) => self.read_page(id),
+        }
     }
 
+    /// Visits the keys up to `last_key` in the tree below `page`, the highest first.
     fn walk(
         &self,
         mut page: Located<Vec<u8>>,
         last_key: &[u8],
         mut visit: impl FnMut(&[u8], Located<&[u8]>) -> io::Result<ControlFlow<()>>,
     ) -> io::Result<()> {
+        // A stack of page IDs, with the page that has the highest keys on top.
         let mut unvisited = Vec::new();
         for _ in 0..self.page_count {
             let elements = parse_page(&page).filter(|_| (unvisited.len() as u64) < self.page_count);
@@ -141,20 +161,33 @@ enum Target<'a> {
     Value(Located<&'a [u8]>),
 }
 
-fn parse_page(Located { offset, bytes: page }: &Located<Vec<u8>>) -> Option<Vec<Element<'_>>> {
-    let (kind, count) = (u16::from_le_bytes(bytes_at(page, 8)?), u16::from_le_bytes(bytes_at(page, 10)?));
-    let parse = |number| {
-        let element = page.get(number * UNIT..)?;
-        let size_at = |offset| usize::try_from(u32_at(element, offset)?).ok();
-        if kind == BRANCH_PAGE {
-            let key = element.get(size_at(0)?..)?.get(..size_at(4)?)?;
-            return Some(Element { key, target: Target::Child(u64_at(element, 8)?) });
-        }
-        let (key, rest) = element.get(size_at(4)?..)?.split_at_checked(size_at(8)?)?;
-        let value = Located { offset: offset + (page.len() - rest.len()) as u64, bytes: rest.get(..size_at(12)?)? };
-        Some(Element { key, target: Target::Value(value) })
-    };
-    matches!(kind, BRANCH_PAGE | LEAF_PAGE).then(|| (1..=usize::from(count)).map(parse).collect())?
+/// Returns the elements of a page in ascending order of their keys, or `None` if the page is damaged.
+fn parse_page(page: &Located<Vec<u8>>) -> Option<Vec<Element<'_>>> {
+    let kind = u16::from_le_bytes(bytes_at(&page.bytes, 8)?);
+    let count = u16::from_le_bytes(bytes_at(&page.bytes, 10)?);
+    // The first unit is the page's header.
+    let starts = (1..=usize::from(count)).map(|number| number * UNIT);
+    match kind {
+        BRANCH_PAGE => starts.map(|start| parse_branch_element(page, start)).collect(),
+        LEAF_PAGE => starts.map(|start| parse_leaf_element(page, start)).collect(),
+        _ => None,
+    }
+}
+
+fn parse_branch_element(page: &Located<Vec<u8>>, start: usize) -> Option<Element<'_>> {
+    let element = page.bytes.get(start..)?;
+    let (key_distance, key_size) = (size_at(element, 0)?, size_at(element, 4)?);
+    let key = element.get(key_distance..)?.get(..key_size)?;
+    Some(Element { key, target: Target::Child(u64_at(element, 8)?) })
+}
+
+fn parse_leaf_element(page: &Located<Vec<u8>>, start: usize) -> Option<Element<'_>> {
+    let element = page.bytes.get(start..)?;
+    let (key_distance, key_size, value_size) = (size_at(element, 4)?, size_at(element, 8)?, size_at(element, 12)?);
+    let (key, rest) = element.get(key_distance..)?.split_at_checked(key_size)?;
+    let value_start = start + key_distance + key_size;
+    let value = Located { offset: page.offset + value_start as u64, bytes: rest.get(..value_size)? };
+    Some(Element { key, target: Target::Value(value) })
 }
 
 fn damaged(offset: u64) -> io::Error {
@@ -167,6 +200,10 @@ fn bytes_at<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
 
 fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
     bytes_at(bytes, offset).map(u32::from_le_bytes)
+}
+
+fn size_at(bytes: &[u8], offset: usize) -> Option<usize> {
+    usize::try_from(u32_at(bytes, offset)?).ok()
 }
 
 fn u64_at(bytes: &[u8], offset: usize) -> Option<u64> {

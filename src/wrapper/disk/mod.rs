@@ -6,6 +6,7 @@
 //! | `marker` | reads and writes the marker file |
 //! | `permissions` | finds Raft files that dkron may not write |
 //! | `raft_configuration`, `bolt` | read and edit the Raft configuration in dkron's own files |
+//! | `search` | looks for Raft state on every volume, while the data directory is unknown |
 //! | `watch` | notices new snapshots, and a full or read-only volume |
 
 mod bolt;

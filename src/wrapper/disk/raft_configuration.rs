@@ -1,12 +1,15 @@
 //! Reads and edits the Raft configuration in dkron's log and snapshots, while dkron is not running.
 //!
+//! The configuration is the list of the servers with their addresses. Raft stores it as an entry of its log, `raft.db`,
+//! and in the `meta.json` of each snapshot. [`Stored::read`] reads both, and [`edit`] changes both.
+//!
 //! Raft's own way to replace a configuration, `peers.json`, turns the whole log into a snapshot. The server then takes
 //! its uncommitted entries as applied, and never applies those that a later leader has put at the same indexes. An edit
 //! changes only the servers' addresses, so Raft still decides which entries are committed.
 //!
 //! An entry is overwritten in place, which leaves Bolt's structure as it is. Longer addresses fit because the new entry
-//! omits the optional fields and, if necessary, the names of the others. The structs here therefore have their fields in
-//! Raft's order. Raft ignores the bytes that follow an entry.
+//! omits the optional fields and, if necessary, the names of the others. The structs here therefore have their fields
+//! in Raft's order. Raft ignores the bytes that follow an entry.
 
 use std::cmp::Reverse;
 use std::fmt::Display;
@@ -35,6 +38,7 @@ const NON_VOTER: u8 = 1;
 /// Raft uses the latest configuration. If a leader discards it as uncommitted, Raft returns to the one before it.
 const CONFIGURATIONS_IN_USE: usize = 2;
 
+/// An entry of the Raft log, without its optional fields.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Entry {
@@ -99,6 +103,7 @@ impl Configuration {
 /// Turns the members of a stored configuration into its new members.
 pub type Edit<'a> = dyn Fn(&[RaftServer]) -> Vec<RaftServer> + 'a;
 
+/// A configuration in the log, and the bytes that its entry takes in the file.
 struct LoggedConfiguration {
     entry: Entry,
     configuration: Configuration,
@@ -173,6 +178,7 @@ pub fn edit(log: &Path, snapshot_dirs: impl Iterator<Item = PathBuf>, edit: &Edi
             logged.extend(read_configurations(&database, index..=index)?);
         }
     }
+    // Encode every entry before anything is written, so that nothing changes if one does not fit.
     let writes = logged.iter().rev().filter_map(|old| Some(EntryWrite::new(old, old.configuration.edited(edit)?)));
     let writes = writes.collect::<io::Result<Vec<_>>>()?;
     let mut has_changed = !writes.is_empty();
@@ -194,6 +200,7 @@ struct EntryWrite<'a> {
 }
 
 impl<'a> EntryWrite<'a> {
+    /// Encodes the entry with its field names if that fits into the old entry's bytes, and otherwise without them.
     fn new(old: &'a LoggedConfiguration, configuration: Configuration) -> io::Result<Self> {
         let encode_entry = |with_names| {
             encode(&Entry { data: Some(encode(&configuration, with_names)?.into()), ..old.entry }, with_names)

@@ -47,7 +47,9 @@ pub fn fetch_view(
     let mut servers = Vec::new();
     let (mut live_nodes, mut failed_agents) = (Vec::new(), Vec::new());
     for_each_member(endpoint, deadline, &mut |SerfNode { member, is_server, live }| {
-        live_nodes.extend(live.filter(|_| is_server || live_nodes.len() < MAX_LIVE_NODES));
+        if is_server || live_nodes.len() < MAX_LIVE_NODES {
+            live_nodes.extend(live);
+        }
         if !is_server && member.status == MemberStatus::Failed && failed_agents.len() < MAX_LIVE_NODES {
             failed_agents.push(member.name.clone());
         }

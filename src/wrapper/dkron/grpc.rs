@@ -2,6 +2,10 @@
 //!
 //! This is just enough HTTP/2, without TLS, for one call on a connection. A full client would need an async runtime.
 //! Dkron Pro requires TLS, so every caller has a way to do without the call.
+//!
+//! [`Call::start`] writes the whole request at once, on two streams: one for each name that dkron's service has had.
+//! The client then only reads frames, and ignores all but the data and the end of each stream. [`fetch`] does both for
+//! a method without arguments.
 
 use std::io::{self, ErrorKind, Read};
 use std::net::{SocketAddr, TcpStream};
@@ -128,7 +132,10 @@ impl Call {
         }
         let mut payload = vec![0; length];
         fill(&mut self.connection, &mut payload)?;
-        self.open_streams -= usize::from(kind == HEADERS && flags & END_STREAM != 0);
+        // gRPC ends a stream with a frame of headers, which carries the status.
+        if kind == HEADERS && flags & END_STREAM != 0 {
+            self.open_streams -= 1;
+        }
         Ok(Frame { kind, stream: u32::from_be_bytes(stream), payload })
     }
 }
@@ -164,7 +171,9 @@ fn append_header(block: &mut Vec<u8>, name: &str, value: &str) {
 }
 
 fn append_frame(bytes: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
-    bytes.extend(&(payload.len() as u64).to_be_bytes()[5..]);
+    // A frame's length has three bytes.
+    let [.., high, middle, low] = payload.len().to_be_bytes();
+    bytes.extend([high, middle, low]);
     bytes.extend([kind, flags]);
     bytes.extend(stream.to_be_bytes());
     bytes.extend(payload);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::api::{self, Leadership};
 use super::http::{self, ApiProxy, Endpoint, Method};
 use crate::common::mutex::lock;
-use crate::common::protocol::state::{Leader, Name, SerfMember};
+use crate::common::protocol::state::{Name, SerfMember};
 use crate::wrapper::model::RequestResult;
 use crate::wrapper::server::DkronView;
 
@@ -61,15 +61,18 @@ impl LocalDkron {
             let known = lock(&self.leadership).take();
             if let Ok(view) = api::fetch_view(&endpoint, known, deadline, on_member) {
                 self.preferred.store(index, Ordering::Relaxed);
-                let is_leader = view.is_leader;
-                let agrees =
-                    |leader: &Leader| self.node.as_ref().is_some_and(|node| (leader.name == *node) == is_leader);
-                *lock(&self.leadership) =
-                    view.leader.clone().filter(agrees).map(|leader| Leadership { leader, is_leader });
+                *lock(&self.leadership) = self.consistent_leadership(&view);
                 return Some(DkronView { unhealthy: api::is_unhealthy(&endpoint, deadline), ..view });
             }
         }
         None
+    }
+
+    /// Returns what `view` says about the leader, if that agrees with what it says about this node's role.
+    fn consistent_leadership(&self, view: &DkronView) -> Option<Leadership> {
+        let leader = view.leader.as_ref()?;
+        let names_this_node = leader.name == *self.node.as_ref()?;
+        (names_this_node == view.is_leader).then(|| Leadership { leader: leader.clone(), is_leader: view.is_leader })
     }
 
     pub fn api_proxy(&self) -> Option<&ApiProxy> {

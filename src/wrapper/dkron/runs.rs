@@ -1,4 +1,8 @@
 //! Lists the job runs that a server has dispatched, and works out what follows each of them.
+//!
+//! A server that stops uses the list to decide what it has to wait for. Two things can follow a run, apart from the
+//! job's own children: a retry, and the job's *later siblings*. Those are the jobs that come after it in its parent's
+//! list of dependent jobs.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -136,8 +140,8 @@ fn fetch_job(api: &Endpoint, name: &str, deadline: Instant) -> io::Result<Job> {
     }
 }
 
-/// dkron lists a run until the leader has done everything that follows from its result, so the list includes runs that
-/// have ended.
+/// Works out the state of each execution. dkron lists a run until the leader has done everything that follows from its
+/// result, so the list includes runs that have ended.
 fn describe(
     executions: &[Execution],
     follow_ups: &BTreeMap<String, FollowUps>,
@@ -146,19 +150,7 @@ fn describe(
 ) -> Vec<DispatchedRun> {
     let describe = |execution: &Execution| {
         let FollowUps { retries, later_siblings } = follow_ups.get(&execution.job_name).cloned().unwrap_or_default();
-        let is_next_attempt = |other: &Execution| {
-            other.group == execution.group
-                && other.node_name == execution.node_name
-                && other.attempt > execution.attempt
-        };
-        // A retry that is running still has the end time of the attempt before it.
-        let state = if execution.finished_at < execution.started_at {
-            RunState::Running
-        } else if !execution.success && execution.attempt <= retries && !executions.iter().any(is_next_attempt) {
-            RunState::AwaitingRetry
-        } else {
-            RunState::Ended
-        };
+        let state = run_state(execution, retries, executions);
         let seconds = execution.started_at.max(execution.finished_at).map_or(0, |time| time.seconds);
         let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
         DispatchedRun {
@@ -172,6 +164,21 @@ fn describe(
         }
     };
     executions.iter().map(describe).collect()
+}
+
+/// `retries` is the job's setting, and `all` are the executions that dkron lists.
+fn run_state(execution: &Execution, retries: u32, all: &[Execution]) -> RunState {
+    let is_next_attempt = |other: &Execution| {
+        other.group == execution.group && other.node_name == execution.node_name && other.attempt > execution.attempt
+    };
+    // A retry that is running still has the end time of the attempt before it.
+    if execution.finished_at < execution.started_at {
+        RunState::Running
+    } else if !execution.success && execution.attempt <= retries && !all.iter().any(is_next_attempt) {
+        RunState::AwaitingRetry
+    } else {
+        RunState::Ended
+    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,8 @@
 //! Routes an HTTP request and builds its response.
+//!
+//! [`handle`] is the entry point. Every route answers `GET`, apart from the leader's announcement to an agent, and from
+//! the path to which the webhook redirects a hook that would make dkron leave. Most responses come straight from the
+//! [`SharedStatus`]. The routes that are [slow](is_slow) read files or call dkron.
 
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
@@ -98,7 +102,8 @@ pub fn find_head_end(bytes: &[u8]) -> Option<usize> {
     bytes.windows(4).position(|window| window == b"\r\n\r\n").map(|start| start + 4)
 }
 
-/// Whether `request` is complete, and its route reads files or calls dkron. With many processes or a slow disk, that takes a while.
+/// Whether `request` is complete, and its route reads files or calls dkron. With many processes or a slow disk, that
+/// takes a while.
 pub fn is_slow(request: &[u8]) -> bool {
     let slow_paths = [path::RUNS, path::ZONES, path::TRIAL_RUN];
     RequestLine::parse(request).is_some_and(|line| slow_paths.iter().any(|path| line.path.starts_with(path)))
@@ -127,16 +132,10 @@ pub fn handle(request: &[u8], status: &SharedStatus) -> RouteResponse {
         return get_member(name, snapshot.state.as_ref(), status);
     }
     if let Some(job) = request.path.strip_prefix(path::RUNS) {
-        return match status.runs.observe(&percent_decode_str(job).decode_utf8_lossy()) {
-            Ok(activity) => RouteResponse::json(&activity),
-            Err(error) => RouteResponse::text(SERVICE_UNAVAILABLE, &format!("cannot read /proc: {error}")),
-        };
+        return get_runs(job, status);
     }
     if let Some(zone) = request.path.strip_prefix(path::ZONES) {
-        return match time_zones::read(&percent_decode_str(zone).decode_utf8_lossy()) {
-            Ok(contents) => RouteResponse::json(&ZoneFile::new(contents)),
-            Err(error) => RouteResponse::text(SERVICE_UNAVAILABLE, &format!("cannot read the time zone file: {error}")),
-        };
+        return get_zone(zone);
     }
     match request.path {
         path::STATE => get_state(request.query, snapshot.state.as_ref(), status),
@@ -173,6 +172,22 @@ fn get_state(query: &str, state: Option<&WrapperState>, status: &SharedStatus) -
         status.record_caller(pod);
     }
     RouteResponse::json(state)
+}
+
+/// Handles `/v1/runs/JOB`, which lists what could be a run of the job in this container.
+fn get_runs(encoded_job: &str, status: &SharedStatus) -> RouteResponse {
+    match status.runs.observe(&percent_decode_str(encoded_job).decode_utf8_lossy()) {
+        Ok(activity) => RouteResponse::json(&activity),
+        Err(error) => RouteResponse::text(SERVICE_UNAVAILABLE, &format!("cannot read /proc: {error}")),
+    }
+}
+
+/// Returns the file that dkron uses for a time zone.
+fn get_zone(encoded_name: &str) -> RouteResponse {
+    match time_zones::read(&percent_decode_str(encoded_name).decode_utf8_lossy()) {
+        Ok(contents) => RouteResponse::json(&ZoneFile::new(contents)),
+        Err(error) => RouteResponse::text(SERVICE_UNAVAILABLE, &format!("cannot read the time zone file: {error}")),
+    }
 }
 
 /// Handles `/v1/trial-run`. Only the first request makes a run.

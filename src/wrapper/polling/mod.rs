@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 
 use super::dkron::local::LocalDkron;
 use super::http_server::shared_status::SharedStatus;
-use super::server::{AddressPoll, Input, PeerName, PollIntervals};
+use super::server::{AddressPoll, DkronView, Input, PeerName, PollIntervals};
 use super::sys::threads;
 use crate::common::names::path;
-use crate::common::protocol::state::Name;
+use crate::common::protocol::state::{Name, SerfMember};
 
 /// The timeout for polling the local dkron. A busy node responds late, and a false timeout makes the pod unready.
 const LOCAL_POLL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,8 +32,8 @@ const LOCAL_POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// agents then ask this server's dkron directly whether it sees them.
 const MAX_CACHED_MEMBERS: usize = 10_000;
 
-/// If servers advertise other addresses, Raft's heartbeats can name the leader by its pod's address, which no member has.
-/// A follower then finds no leader until the next append, which comes within 100 ms. So it is asked again.
+/// If servers advertise other addresses, Raft's heartbeats can name the leader by its pod's address, which no member
+/// has. A follower then finds no leader until the next append, which comes within 100 ms. So it is asked again.
 const LEADER_RETRIES: usize = 6;
 const LEADER_RETRY_DELAY: Duration = Duration::from_millis(30);
 
@@ -178,27 +178,19 @@ impl Poller {
         let dkron = Arc::clone(&self.dkron);
         let status = Arc::clone(&self.status);
         move || {
-            let mut members = Vec::new();
-            let mut count = 0;
-            let mut fetch = || {
-                (count, members) = (0, Vec::new());
-                dkron.fetch_view(LOCAL_POLL_TIMEOUT, &mut |member| {
-                    count += 1;
-                    if count <= MAX_CACHED_MEMBERS {
-                        members.push(member);
-                    }
-                })
-            };
-            let mut view = fetch();
+            let (mut view, mut members) = fetch_local_view(&dkron);
             let advertises = status.snapshot().state.as_ref().is_some_and(|state| state.advertised.is_some());
-            for _ in (0..LEADER_RETRIES).filter(|_| advertises) {
-                if view.as_ref().is_some_and(|view| view.leader.is_none() && !view.is_leader) {
-                    std::thread::sleep(LEADER_RETRY_DELAY);
-                    view = fetch();
+            let retries = if advertises { LEADER_RETRIES } else { 0 };
+            for _ in 0..retries {
+                let lacks_leader = view.as_ref().is_some_and(|view| view.leader.is_none() && !view.is_leader);
+                if !lacks_leader {
+                    break;
                 }
+                std::thread::sleep(LEADER_RETRY_DELAY);
+                (view, members) = fetch_local_view(&dkron);
             }
             if view.is_some() {
-                status.set_members((count <= MAX_CACHED_MEMBERS).then_some(members));
+                status.set_members(members);
             }
             Input::LocalPolled(view)
         }
@@ -208,6 +200,19 @@ impl Poller {
         let send_input = Arc::clone(&self.send_input);
         move |input| send_input(input)
     }
+}
+
+/// Returns the local dkron's view of the cluster, and all of its Serf members unless there are too many to cache.
+fn fetch_local_view(dkron: &LocalDkron) -> (Option<DkronView>, Option<Vec<SerfMember>>) {
+    let mut members = Vec::new();
+    let mut count = 0;
+    let view = dkron.fetch_view(LOCAL_POLL_TIMEOUT, &mut |member| {
+        count += 1;
+        if count <= MAX_CACHED_MEMBERS {
+            members.push(member);
+        }
+    });
+    (view, (count <= MAX_CACHED_MEMBERS).then_some(members))
 }
 
 #[cfg(test)]

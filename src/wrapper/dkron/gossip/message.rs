@@ -123,8 +123,10 @@ struct GossipTags {
 
 /// Encodes a list with one member or none. Sending an empty list changes nothing on the receiver.
 pub fn encode(member: Option<&Member>) -> Vec<u8> {
-    [&encode_header(member.is_some().into(), 0), member.map(|member| member.encoded.as_slice()).unwrap_or_default()]
-        .concat()
+    match member {
+        Some(member) => [encode_header(1, 0).as_slice(), &member.encoded].concat(),
+        None => encode_header(0, 0),
+    }
 }
 
 /// Encodes a list that says that `member` has left. memberlist ignores that about a dead member, so the same list first
@@ -191,6 +193,7 @@ fn decompress(mut compressed: &[u8]) -> io::Result<Vec<u8>> {
     Err(invalid())
 }
 
+/// Reads one member, and advances `rest` past it.
 fn read_member(rest: &mut &[u8]) -> io::Result<Member> {
     let start = *rest;
     let raw: GossipMember = read_value(rest)?;
@@ -242,6 +245,9 @@ impl Key {
         STANDARD.decode(text.replace(['\r', '\n'], "")).ok().map(Self)
     }
 
+    /// Wraps `message` in an encrypted one: its type, four bytes of length, the format's version, a nonce, and the
+    /// AES-GCM ciphertext with its tag. The type and the length are authenticated too.
+    ///
     /// # Errors
     /// The kernel has no random numbers, or the key has an invalid length.
     pub fn encrypt(&self, message: &[u8]) -> io::Result<Vec<u8>> {

@@ -91,9 +91,8 @@ impl Gossip {
         let deadline = Instant::now() + EXCHANGE_TIMEOUT;
         let request = self.key.as_ref().map_or_else(|| Ok(list.to_vec()), |key| key.encrypt(list))?;
         let mut response = Vec::new();
-        if send(node, &request, deadline)?.take(MAX_MESSAGE_SIZE as u64 + 1).read_to_end(&mut response)?
-            > MAX_MESSAGE_SIZE
-        {
+        let length = send(node, &request, deadline)?.take(MAX_MESSAGE_SIZE as u64 + 1).read_to_end(&mut response)?;
+        if length > MAX_MESSAGE_SIZE {
             return Err(message::invalid());
         }
         message::decode(match &self.key {

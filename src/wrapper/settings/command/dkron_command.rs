@@ -151,9 +151,11 @@ impl<'a> DkronCommand<'a> {
         let is_launcher =
             Path::new(&argv[0]).file_name().is_some_and(|name| LAUNCHERS.iter().any(|known| name == *known));
         let is_path = |arg: &OsStr| arg.as_encoded_bytes().contains(&b'/') && !arg.as_encoded_bytes().contains(&b'=');
-        let first_path = (1..self.agent_index?).find(|index| is_path(&argv[*index]));
-        let index =
-            first_path.filter(|index| is_launcher && is_dkron(&argv[*index]) && argv[index - 1] != "--config")?;
+        let index = (1..self.agent_index?).find(|index| is_path(&argv[*index]))?;
+        // The first path must be dkron's executable, and not a configuration file with a similar name.
+        if !is_launcher || !is_dkron(&argv[index]) || argv[index - 1] == "--config" {
+            return None;
+        }
         argv.splice(index..index, [wrapper_path.into(), "dkron".into()]);
         Some(argv)
     }

@@ -1,5 +1,8 @@
 //! Inserts a setting into the text of dkron's configuration file, and preserves every byte of the original.
 //! Does no I/O.
+//!
+//! The file is not written anew from its parsed form, which could change how dkron reads a value. Instead, a few
+//! insertions are tried, and the first after which the file parses to the expected settings is used.
 
 use serde_json::{Map, Value};
 
@@ -67,10 +70,13 @@ pub fn add_setting(format: Format, text: &str, setting: Setting<'_>) -> MergeOut
     )
 }
 
-/// Adds a tag of the form `name=value` to the map or the list of tags that the file has under `key`.
+/// Adds a tag of the form `name=value` to the map or the list of tags that the file has under `key`. Returns `None` if
+/// the map has that name already, or if the tag cannot be added.
 pub fn add_tag(format: Format, text: &str, Setting { key, value: tag }: Setting<'_>) -> Option<String> {
     let mut settings = format.parse(text).ok()?;
     let (name, value) = tag.split_once('=')?;
+    // Add the tag to the expected settings, and choose its syntax: the bracket that opens the collection if that is
+    // written inline, and what starts a line of it otherwise.
     let (bracket, line_prefix, entry) = match settings.iter_mut().find(|(found, _)| found.to_lowercase() == key)?.1 {
         Value::Object(tags) if !tags.contains_key(name) => {
             tags.insert(name.into(), value.into());
@@ -86,9 +92,11 @@ pub fn add_tag(format: Format, text: &str, Setting { key, value: tag }: Setting<
     let mut insertions = Vec::new();
     for (start, _) in text.to_ascii_lowercase().match_indices(key).take(MAX_KEY_CANDIDATES) {
         let after = |character| text[start..].find(character).map(|index| start + index + 1);
+        // Try the start of an inline collection, which needs no comma if it is empty.
         if let Some(offset) = after(bracket) {
             insertions.extend([",", ""].map(|comma| Insertion { offset, text: format!("{entry}{comma}") }));
         }
+        // Try a new line below the key, indented like the entry that follows.
         if let Some(offset) = after('\n') {
             let next = text[offset..].lines().find(|line| !is_blank_or_comment(line)).unwrap_or_default();
             insertions.push(Insertion { offset, text: format!("{}{line_prefix}{entry}\n", indent(next)) });

@@ -1,4 +1,10 @@
-//! `dkron-ha jobs apply` and `dkron-ha jobs diff`: check the jobs of some files against a cluster, and plan the changes.
+//! `dkron-ha jobs apply` and `dkron-ha jobs diff`: check the jobs of some files against a cluster, and plan changes.
+//!
+//! Every applied job has an owner, such as a team, and a [`Record`](super::record::Record) says which. `--prune`
+//! deletes only those jobs of the owner that are in none of the files.
+//!
+//! Both commands plan with [`JobFiles::check`]. `diff` and `apply --dry-run` only print the plan. `apply` holds the
+//! cluster's lock, and has [`apply_steps`](super::apply_steps) carry the plan out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
@@ -64,12 +70,19 @@ pub struct Apply {
     timeout: SignedDuration,
 }
 
+/// How one try to apply the files has ended.
 enum Attempt {
     Applied,
-    Unconfirmed { question: String, pruned: Vec<String> },
+    /// Nothing was changed, because the user has yet to agree that the `pruned` jobs are deleted.
+    Unconfirmed {
+        question: String,
+        pruned: Vec<String>,
+    },
 }
 
 impl Apply {
+    /// Runs `jobs apply`. Asks first if the prune is large, which means that it deletes most of the owner's jobs, or
+    /// may delete those of another team.
     pub async fn run(&self, client: &Client) -> anyhow::Result<()> {
         let (set, jobs) = (self.files.set.as_deref(), self.files.read()?);
         if self.dry_run {
@@ -129,6 +142,7 @@ impl Apply {
 }
 
 impl JobFiles {
+    /// Runs `jobs diff`.
     pub async fn diff(&self, client: &Client, shows_secrets: bool) -> anyhow::Result<Exit> {
         let jobs = self.read()?;
         let show = async |session: Session<'_>| {
@@ -164,6 +178,7 @@ impl JobFiles {
         }
         let plan = input.plan(&wanted);
 
+        // Check the plan against the time zones and the nodes that the cluster has.
         let zones = input.changed_files(&wanted).flat_map(check::zones_of).collect();
         let dkron = Dkron(writer.dkron);
         let (has_zone, nodes) = tokio::join!(zones::ask(writer.dkron, zones), dkron.nodes());
@@ -173,18 +188,23 @@ impl JobFiles {
         let finished = wanted.finished.iter().map(String::as_str).chain(plan.finished.iter().copied());
         note(finished, "not created, because this ephemeral job has probably run; to run it, give it a new schedule")?;
         note(plan.not_children.iter().copied(), "listed as a dependent, but only parent_job makes a job a child")?;
+
         let checked = Checked { owner: &self.owner, owners: &owners, input, wanted: &wanted, plan: &plan };
         act(&checked, Transaction { writer, record }).await
     }
 
+    /// Returns a mistake for each job of the files that belongs to another owner, unless `--take-over` allows that.
     fn find_foreign_jobs(&self, files: &[FileJob], existing: &JobSource, owners: &Owners) -> Vec<Mistake> {
+        if self.take_over {
+            return Vec::new();
+        }
         let existing: BTreeSet<_> = existing.jobs.iter().map(|job| &*job.name).collect();
         let describe = |job: &FileJob| {
             let other = owners.find_other(&self.owner, job.text("name"), existing.contains(job.text("name")))?;
             let fix = format!("give it another name, or pass --take-over to move it to {}", self.owner);
             Some(Mistake::new(job, format!("it belongs to the owner {}; {fix}", list_names([other]))))
         };
-        files.iter().filter(|_| !self.take_over).filter_map(describe).collect()
+        files.iter().filter_map(describe).collect()
     }
 }
 
@@ -199,34 +219,44 @@ fn describe_large_prune(checked: &Checked<'_>, jobs: &BTreeSet<&str>) -> String 
     )
 }
 
+/// Prints a line such as `billing updated` for each changed job, the totals, and how a pause affects the saved jobs.
 fn print_plan(checked: &Checked<'_>, suffix: &str) -> io::Result<()> {
-    let Checked { input, wanted, plan, .. } = checked;
-    // A mark keeps a job disabled, so removing it enables the job, unless something else does so too.
-    let mut verbs: BTreeMap<_, _> = checked.unmarked().map(|name| (name, "enabled".to_owned())).collect();
-    for job in &input.existing.jobs {
-        if let Some(verb) = verbs.get_mut(&*job.name).filter(|_| job.disabled) {
-            *verb = "released, but still paused or disabled".into();
-        }
-    }
-    for Step { job, action, .. } in plan.steps() {
-        let verb = match (action, wanted.retired.get(&*job.name)) {
-            (_, Some(other)) => {
-                format!("disabled, because deleting it would make dkron erase the executions of {other}")
-            }
-            (Action::Create, _) => "created".into(),
-            (Action::Delete, _) => "deleted".into(),
-            _ => "updated".into(),
-        };
-        verbs.insert(&job.name, verb);
-    }
+    let Checked { input, plan, .. } = checked;
+    let verbs = verbs_by_job(checked);
     for (name, verb) in &verbs {
         writeln!(io::stdout(), "{}{suffix}", printable(&format!("{name} {verb}")))?;
     }
     let unchanged = input.files.iter().filter(|job| !verbs.contains_key(job.text("name"))).count();
     writeln!(io::stdout(), "{} changed, {unchanged} unchanged{suffix}", verbs.len())?;
+
     let joined = plan.saves.iter().flatten().filter(|step| step.job.has_pause).map(|step| &*step.job.name);
     note(joined, "paused like the jobs around it, until `dkron-ha jobs resume`")?;
     let has_pause = input.existing.jobs.iter().any(|job| job.has_pause);
     let new = plan.steps().filter(|step| has_pause && step.action == Action::Create && !step.job.disabled);
     note(new.map(|step| &*step.job.name), "not part of the current pause; `dkron-ha jobs pause` adds a job to it")
+}
+
+/// Says what happens to each job that the apply changes, such as `created`.
+fn verbs_by_job<'a>(checked: &'a Checked<'_>) -> BTreeMap<&'a str, String> {
+    let Checked { input, wanted, plan, .. } = checked;
+    // A mark keeps a job disabled, so removing it enables the job, unless something else does so too.
+    let mut verbs: BTreeMap<_, _> = checked.unmarked().map(|name| (name, "enabled".to_owned())).collect();
+    for job in input.existing.jobs.iter().filter(|job| job.disabled) {
+        if let Some(verb) = verbs.get_mut(&*job.name) {
+            *verb = "released, but still paused or disabled".into();
+        }
+    }
+    for Step { job, action, .. } in plan.steps() {
+        let verb = if let Some(other) = wanted.retired.get(&*job.name) {
+            format!("disabled, because deleting it would make dkron erase the executions of {other}")
+        } else {
+            match action {
+                Action::Create => "created".into(),
+                Action::Delete => "deleted".into(),
+                _ => "updated".into(),
+            }
+        };
+        verbs.insert(&job.name, verb);
+    }
+    verbs
 }

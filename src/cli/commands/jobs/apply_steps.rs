@@ -6,6 +6,10 @@
 //! 4. [Commit](crate::job_definitions::files::owners). A failure before this step is undone.
 //! 5. Delete the pruned jobs.
 //! 6. Enable the new jobs. This comes last, so a renamed job never runs under both names.
+//!
+//! The record is the ConfigMap that says which owner has which job. The pruned jobs are those that the apply removes. A
+//! pruned job is retired, which means disabled but kept, if deleting it would make dkron erase another job's
+//! executions.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -31,19 +35,26 @@ use crate::job_definitions::source::JobSource;
 
 const UNFINISHED: &str = "the apply is unfinished, and may have left jobs disabled; repeat it";
 
+/// One apply, which changes the jobs through `writer`, and notes in `record` how far it has come.
 pub struct Transaction<'a> {
     pub writer: &'a Writer<'a, Leader<'a>>,
     pub record: Record,
 }
 
 impl Transaction<'_> {
-    /// `timeout` limits the wait for the runs of the pruned jobs.
+    /// Takes the six steps. `timeout` limits the wait for the runs of the pruned jobs.
     pub async fn carry_out(mut self, checked: &Checked<'_>, timeout: SignedDuration) -> anyhow::Result<()> {
         let Checked { owner, owners, input, wanted, plan } = *checked;
-        let (before, begun) = (self.record.owners.clone(), input.owned.clone().begin(plan.jobs_to(Action::Create)));
-        if plan.steps().next().is_some() {
+
+        // Step 1: record the new jobs, so that the next apply can undo them if this one dies.
+        let owners_before = self.record.owners.clone();
+        let begun = input.owned.clone().begin(plan.jobs_to(Action::Create));
+        let has_steps = plan.steps().next().is_some();
+        if has_steps {
             self.record.write(owners.clone().with(owner, begun.clone())).await.context("nothing was changed")?;
         }
+
+        // Steps 2 and 3: make the changes that can still be undone.
         let mut stopped = Stopped::new();
         let prepare = async {
             pruned_runs::stop(self.writer, checked, timeout.unsigned_abs(), &mut stopped).await?;
@@ -53,7 +64,7 @@ impl Transaction<'_> {
             Ok(settled) => settled,
             Err(error) => {
                 let cause = describe_error(&error);
-                if let Err(failure) = Box::pin(self.undo(checked, begun, before)).await {
+                if let Err(failure) = Box::pin(self.undo(checked, begun, owners_before)).await {
                     event::publish_failure(self.writer.dkron, checked).await;
                     bail!("{cause}; undoing the changes has failed too: {}; {UNFINISHED}", describe_error(&failure));
                 }
@@ -61,20 +72,24 @@ impl Transaction<'_> {
                 bail!("{cause}; the changes were undone, so the cluster runs its old jobs");
             }
         };
+
+        // Step 4: commit. Meanwhile, list the jobs again if the last list is from before the saves.
         let committed = input.commit(wanted, plan);
         let relist = async {
-            let is_current = settled.is_some() || plan.steps().next().is_none();
+            let is_current = settled.is_some() || !has_steps;
             if is_current { Ok(settled) } else { restore::list(self.writer.dkron).await.map(Some) }
         };
         let (written, listed) = tokio::join!(self.record.write(owners.clone().with(owner, committed.clone())), relist);
         written.context(UNFINISHED)?;
+
+        // Steps 5 and 6: delete and enable. If this fails, the next apply finishes the work.
         let complete = async {
             let listed = listed?;
             let listed = listed.as_ref().unwrap_or(input.existing);
             let relisted = self.delete(wanted, listed).await?;
-            report_waiting(
-                &restore::enable(self.writer, relisted.as_ref().unwrap_or(listed), input.enables(wanted)).await?,
-            )
+            let listed = relisted.as_ref().unwrap_or(listed);
+            let enabled = restore::enable(self.writer, listed, input.enables(wanted)).await?;
+            report_waiting(&enabled)
         };
         let (completed, ()) = tokio::join!(complete, event::publish_changes(self.writer.dkron, checked));
         completed.context(UNFINISHED)?;
@@ -121,6 +136,7 @@ impl Transaction<'_> {
         let listed = list_settled(self.writer.dkron).await?;
         let owned = find_owned(begun, &listed.jobs);
         self.revert_updates(checked, &owned, &listed).await?;
+
         // Without files, the plan deletes the new jobs and enables the pruned ones.
         let listed = restore::list(self.writer.dkron).await?;
         let input = Input { files: &[], existing: &listed, owned: &owned, prunes: false, now: checked.input.now };
@@ -133,6 +149,7 @@ impl Transaction<'_> {
         let applied = self.writer.apply_all(&plan::change_marks(&listed.jobs, &marked, |_| None), listed).await?;
         ensure!(applied.count == applied.planned, "some jobs could not be enabled");
 
+        // A new job stays in the record while the cluster or its backup has it, so that a later apply removes it.
         let existing = plan::by_name(&listed.jobs);
         let created = checked.plan.jobs_to(Action::Create);
         let (mut kept, deleted): (BTreeSet<_>, BTreeSet<_>) = created.partition(|name| existing.contains_key(name));
@@ -145,21 +162,19 @@ impl Transaction<'_> {
         self.record.write(before.with(checked.owner, owned)).await
     }
 
+    /// Saves the old definition of each job that the apply has updated.
     async fn revert_updates(&self, checked: &Checked<'_>, owned: &Owned, listed: &JobSource) -> anyhow::Result<()> {
         let (current, now) = (plan::by_name(&listed.jobs), Timestamp::now());
         let updated: BTreeSet<_> = checked.plan.jobs_to(Action::Update).filter(|it| !owned.is_unsettled(it)).collect();
         let is_changed = |old: &&JobSummary| {
             updated.contains(&*old.name) && current.get(&*old.name).is_some_and(|job| job.digest != old.digest)
         };
-        let (repeating, reverted): (Vec<_>, Vec<_>) = checked
-            .input
-            .existing
-            .jobs
-            .iter()
-            .filter(is_changed)
-            .partition(|old| old.repeats_from.is_some_and(|due| due <= now));
+        let would_repeat_run = |old: &&JobSummary| old.repeats_from.is_some_and(|due| due <= now);
+        let changed = checked.input.existing.jobs.iter().filter(is_changed);
+        let (repeating, reverted): (Vec<_>, Vec<_>) = changed.partition(would_repeat_run);
         let repeating = repeating.into_iter().map(|job| &*job.name);
         note(repeating, "keeps its new definition, because saving the old @after job could repeat its run")?;
+        // Apply the old definitions as if they came from a file.
         let old = checked.input.existing.fields(reverted.into_iter())?;
         let files: Vec<_> = old.into_values().map(|fields| FileJob { file: String::new(), line: 0, fields }).collect();
         let input = Input { files: &files, existing: listed, owned, prunes: false, now };
@@ -167,6 +182,8 @@ impl Transaction<'_> {
         self.save(&input, &wanted, &input.plan(&wanted)).await.map(drop)
     }
 
+    /// Waits until the backup lacks the deleted jobs, and then removes them from the record. It also removes them if
+    /// that wait fails.
     async fn forget_deleted(&mut self, checked: &Checked<'_>, committed: Owned) -> anyhow::Result<()> {
         let existing = plan::by_name(&checked.input.existing.jobs);
         let is_left = |name: &&str| existing.contains_key(name) && !checked.wanted.pruned.contains(*name);
@@ -179,7 +196,8 @@ impl Transaction<'_> {
             .map_err(|error| anyhow!("all jobs are applied, but {}", describe_error(&error)))
     }
 
-    /// Servers without volumes may yet restore the `deleted` jobs, so those stay in the record until the backup lacks them.
+    /// Waits until the backup lacks the `deleted` jobs, because servers without volumes could restore them from it.
+    /// Prints a warning and returns false if the wait fails.
     async fn has_left_backup(&self, deleted: &BTreeSet<&str>) -> io::Result<bool> {
         let lacks_them = |backup: &JobSource| Ok(backup.jobs.iter().all(|job| !deleted.contains(&*job.name)));
         if !deleted.is_empty()

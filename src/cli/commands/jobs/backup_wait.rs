@@ -28,15 +28,20 @@ pub async fn wait_for_backup(
     loop {
         let (backup, status) =
             tokio::join!(read_latest(leader.client, &leader.cluster), fetch_jobs_status(leader.client, &leader.pod));
-        let is_working = match backup {
-            Ok(backup) if has_change(&backup)? => return Ok(()),
-            Ok(_) => match status.map(|status| status.backup) {
-                Ok(BackupStatus::Disabled) => return Ok(()),
-                status => !matches!(status, Ok(BackupStatus::Failed { .. })),
-            },
+        let backup = match backup {
+            Ok(backup) => backup,
             Err(error) => {
                 return Ok(writeln!(io::stderr(), "Warning: the change may not be in the backup yet: {error}")?);
             }
+        };
+        if has_change(&backup)? {
+            return Ok(());
+        }
+        let is_working = match status.map(|status| status.backup) {
+            Ok(BackupStatus::Disabled) => return Ok(()),
+            Ok(BackupStatus::Failed { .. }) => false,
+            // A sidecar that does not answer may still be saving.
+            _ => true,
         };
         ensure!(is_working && started.elapsed() < BACKUP_TIMEOUT, "the backup lacks the change; see `dkron-ha status`");
         sleep(POLL_INTERVAL).await;

@@ -96,6 +96,8 @@ struct Observed {
     now: Timestamp,
 }
 
+/// Reads the job `name` and its executions from the leader. Its misses, its owner and what blocks it are left out with
+/// a warning if they cannot be read.
 pub async fn read(client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<Description> {
     ensure_valid_name(client, name)?;
     let pod = find_leader_pod(client, set).await?;
@@ -182,21 +184,30 @@ impl Description {
         if self.timeline.is_empty() {
             return Ok(text + "\nNo run and no miss is recorded.\n");
         }
-        let is_shown = |index: usize, entry: &Entry| {
-            index < SHOWN_ENTRIES || matches!(entry, Entry::Run(run) if run.result == RunResult::Running)
-        };
+        self.format_timeline(&mut text)?;
+        Ok(text)
+    }
+
+    fn format_timeline(&self, text: &mut String) -> fmt::Result {
         let mut rows = vec![["TIME", "RESULT", "DURATION", "NODE", "RUN"].map(String::from).to_vec()];
-        rows.extend(
-            self.timeline.iter().enumerate().filter(|(index, it)| is_shown(*index, it)).map(|(_, it)| it.cells()),
-        );
+        let mut hidden = 0;
+        for (index, entry) in self.timeline.iter().enumerate() {
+            let is_running = matches!(entry, Entry::Run(run) if run.result == RunResult::Running);
+            if index < SHOWN_ENTRIES || is_running {
+                rows.push(entry.cells());
+            } else {
+                hidden += 1;
+            }
+        }
         write!(text, "\n{}", format_table(&rows))?;
-        if let hidden @ 1.. = self.timeline.len() + 1 - rows.len() {
+        if hidden > 0 {
             writeln!(text, "-o json has {}.", count_of(hidden, "older row"))?;
         }
-        Ok(text)
+        Ok(())
     }
 }
 
+/// Says what keeps the job from running, apart from a pause.
 fn find_blocks(job: &Job, status: &JobsStatus) -> Vec<String> {
     let mark = match Mark::of(job) {
         Some(Mark::Held | Mark::HeldDisabled) => Some("held by a restore; see `dkron-ha jobs restore --help`"),

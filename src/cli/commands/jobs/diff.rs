@@ -26,6 +26,7 @@ const SCHEDULE_FIELDS: [&str; 4] = ["schedule", "timezone", "starts_at", "expire
 /// A job's values by their path, such as `tags.pool`.
 pub type Values = BTreeMap<String, Value>;
 
+/// Prints the changes of a plan in the style of `diff -u`. Returns [`Exit::Failure`] if there are any.
 pub fn print(checked: &Checked<'_>, shows_secrets: bool) -> anyhow::Result<Exit> {
     let Checked { input, wanted, plan, .. } = checked;
     let unmarked: BTreeSet<_> = checked.unmarked().collect();
@@ -34,21 +35,17 @@ pub fn print(checked: &Checked<'_>, shows_secrets: bool) -> anyhow::Result<Exit>
     let mut new = wanted.source.fields(wanted.source.jobs.iter().filter(|job| saved.contains(&*job.name)))?;
     let mut stdout = io::BufWriter::new(io::stdout());
     for &name in saved.union(&unmarked) {
-        let job = new.get(name).and_then(|job| Job::from_definition(&serde_json::to_string(job).ok()?).ok());
-        let [before, after] = [live.remove(name), new.remove(name)].map(|job| job.map(flatten).unwrap_or_default());
+        let new_job = new.get(name).and_then(|job| Job::from_definition(&serde_json::to_string(job).ok()?).ok());
+        let before = live.remove(name).map(flatten).unwrap_or_default();
+        let after = new.remove(name).map(flatten).unwrap_or_default();
+
         let mut lines = vec![format!("--- live/{name}"), format!("+++ files/{name}")];
-        lines.extend(unmarked.contains(name).then(|| "-# disabled by a restore or an unfinished command".into()));
-        for path in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-            let is_hidden = !shows_secrets && may_be_secret(path);
-            let sides = [('-', before.get(path)), ('+', after.get(path))];
-            for (sign, value) in sides.into_iter().filter(|_| before.get(path) != after.get(path)) {
-                lines.extend(
-                    value.map(|it| format!("{sign}{path}: {}", if is_hidden { HIDDEN.into() } else { show(it) })),
-                );
-            }
+        if unmarked.contains(name) {
+            lines.push("-# disabled by a restore or an unfinished command".into());
         }
+        lines.extend(changed_lines(&before, &after, shows_secrets));
         let is_rescheduled = SCHEDULE_FIELDS.iter().any(|field| before.get(*field) != after.get(*field));
-        if let Some(job) = job.filter(|_| is_rescheduled) {
+        if is_rescheduled && let Some(job) = new_job {
             lines.push(format!(" # runs: {}", Upcoming::of(&job, &Zones::UTC, input.now, SHOWN_RUNS)));
         }
         lines.iter().try_for_each(|line| writeln!(stdout, "{}", printable(line)))?;
@@ -57,6 +54,26 @@ pub fn print(checked: &Checked<'_>, shows_secrets: bool) -> anyhow::Result<Exit>
     Ok(if saved.is_empty() && unmarked.is_empty() { Exit::Success } else { Exit::Failure })
 }
 
+/// Returns lines such as `-retries: 1` and `+retries: 2` for the values that differ.
+fn changed_lines(before: &Values, after: &Values, shows_secrets: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    for path in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+        let (old, new) = (before.get(path), after.get(path));
+        if old == new {
+            continue;
+        }
+        let is_hidden = !shows_secrets && may_be_secret(path);
+        for (sign, value) in [('-', old), ('+', new)] {
+            let Some(value) = value else { continue };
+            let text = if is_hidden { HIDDEN.into() } else { show(value) };
+            lines.push(format!("{sign}{path}: {text}"));
+        }
+    }
+    lines
+}
+
+/// Turns nested fields into paths, so `{"tags": {"pool": "a"}}` gives `tags.pool`. Leaves out the fields that have
+/// their default, dkron-ha's marks, and the list of children.
 pub fn flatten(job: Fields) -> Values {
     let mut left: Vec<_> = file::readable(file::without_marks(job)).into_iter().collect();
     left.retain(|(key, _)| key != DEPENDENTS_FIELD && key != BACKUP_DEPENDENTS_FIELD);
@@ -72,6 +89,7 @@ pub fn flatten(job: Fields) -> Values {
     values
 }
 
+/// Whether the value at `path` may hold a password. That of an unknown field may.
 pub fn may_be_secret(path: &str) -> bool {
     match path.split_once('.') {
         Some(("executor_config", key)) => !HARMLESS_SETTINGS.contains(&key),

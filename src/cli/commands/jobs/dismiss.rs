@@ -1,4 +1,7 @@
 //! `dkron-ha jobs dismiss`: has the leader's sidecar close misses without starting their jobs.
+//!
+//! A miss is an entry of `jobs missed`. Once it is closed, neither catch-up nor `jobs run --missed` starts its job for
+//! it.
 
 use std::io::{self, Write as _};
 

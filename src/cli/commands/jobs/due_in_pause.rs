@@ -1,4 +1,6 @@
 //! Counts the runs that were due while some jobs were paused, from their schedules. Does no I/O.
+//!
+//! `jobs resume` prints the count, together with the command that starts those jobs once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -24,7 +26,7 @@ pub struct DueInPause<'a> {
 }
 
 impl<'a> DueInPause<'a> {
-    /// The `jobs` are as they were in the pause, which has ended `now`.
+    /// Finds the due times of the resumed `jobs`. They are as they were in the pause, which has ended `now`.
     pub fn count(jobs: &[&'a Job], zones: &Zones, now: Timestamp) -> Self {
         let names: BTreeSet<_> = jobs.iter().map(|job| &job.name).collect();
         let mut due = Self { times: BTreeMap::new(), children: BTreeMap::new() };
@@ -36,20 +38,27 @@ impl<'a> DueInPause<'a> {
             let times = successors(Some(job.active_after(pauses.since())), |time| schedule.next_after(*time)).skip(1);
             let times: Vec<_> =
                 times.take_while(|time| *time < now && job.is_active_at(*time)).take(MAX_RUNS).collect();
-            due.times.extend((!times.is_empty()).then_some((&*job.name, times)));
+            if !times.is_empty() {
+                due.times.insert(&job.name, times);
+            }
         }
         due
     }
 
-    /// `place` selects the cluster in the command that starts the jobs.
+    /// Returns the count, and the command that starts the jobs. That command lists them by name if `names_jobs` is set,
+    /// and selects the cluster with `place`, such as `cron -n billing`.
     pub fn describe(&self, names_jobs: bool, place: &str, now: Timestamp) -> String {
         let is_cut = |times: &Vec<_>| times.len() == MAX_RUNS;
+        // `--since` must reach back to the last due time of every job.
         let last_times = self.times.values().filter_map(|times| times.last().copied());
         let Some(oldest) = last_times.chain(self.children.values().copied()).min() else {
             return "No run is left from the pause.".into();
         };
-        let names = self.times.keys().chain(self.children.keys()).filter(|_| names_jobs);
-        let names: String = names.map(|job| as_argument(job) + " ").collect();
+        let names: String = if names_jobs {
+            self.times.keys().chain(self.children.keys()).map(|job| as_argument(job) + " ").collect()
+        } else {
+            String::new()
+        };
         let command =
             format!("dkron-ha jobs run --missed {names}{}{}", flag_place(place), since_flag(Some(oldest), now));
         if self.times.is_empty() {

@@ -43,7 +43,8 @@ fn describe_changes(checked: &Checked<'_>) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
-/// The role `edit` may create Events only in the core API group. A failure does not fail the command.
+/// Creates an Event about the leader's StatefulSet, or about its pod if that is a bare one. It uses the core API group,
+/// because the role `edit` may create Events only there. A failure does not fail the command.
 async fn publish(leader: &Leader<'_>, kind: &str, reason: &str, message: &str) {
     let pod = leader.pod.object_ref(&());
     let involved_object = leader.pod.metadata.controller().map_or(pod.clone(), |set| ObjectReference {

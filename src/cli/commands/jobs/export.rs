@@ -22,6 +22,7 @@ pub enum ExportFormat {
     Yaml,
 }
 
+/// Prints the jobs of the backup if there is a `backup_version`, and otherwise those of the leader.
 pub fn export(
     cluster: &ClusterFlags,
     set: Option<&str>,
@@ -44,6 +45,7 @@ pub fn export(
     io::stdout().write_all(&output).context("standard output")
 }
 
+/// Returns the leader's jobs, or only those of `owner`, compressed as in a backup.
 async fn read_live(client: &Client, set: Option<&str>, owner: Option<&str>) -> anyhow::Result<Vec<u8>> {
     let LeaderJobs { pod, jobs } = read_from_leader(client, find_leader_pod(client, set).await?).await?;
     let Some(owner) = owner else { return Ok(jobs.compressed) };

@@ -18,6 +18,7 @@ use crate::job_definitions::list::RUNTIME_FIELDS;
 
 const MAX_SHOWN_MISTAKES: usize = 30;
 
+/// Reads the jobs as they are written, for `jobs restore`.
 pub fn read(paths: &[PathBuf]) -> anyhow::Result<Vec<FileJob>> {
     let mut jobs = Vec::new();
     for input in read_inputs(paths)? {
@@ -53,17 +54,25 @@ fn parse(input: &InputFile) -> anyhow::Result<Vec<FileJob>> {
     Ok(file::parse(&input.name, &text).map_err(invalid)?)
 }
 
+/// Fails if a directory among `paths` has no file of jobs, or has one that is not read, as in a subdirectory.
 fn ensure_nothing_is_skipped(paths: &[PathBuf]) -> anyhow::Result<()> {
-    let (mut left, mut read) = (Vec::new(), BTreeSet::new());
+    let (mut directories, mut read) = (Vec::new(), BTreeSet::new());
     for path in paths.iter().filter(|path| path.exists()) {
         let files = if path.is_dir() { list_manifests(path)? } else { vec![path.clone()] };
         ensure!(!files.is_empty(), "{}: the input has no file of jobs", printable(&input_name(path)));
         // A pipe has no path of its own.
         read.extend(files.iter().filter_map(|file| file.canonicalize().ok()));
-        left.extend(path.is_dir().then(|| path.clone()));
+        directories.extend(path.is_dir().then(|| path.clone()));
     }
+    ensure_no_unread_file(directories, &read)
+}
+
+/// Searches the `directories` at every depth, except for hidden entries. Fails at a YAML or JSON file that is not among
+/// the canonical paths in `read`.
+fn ensure_no_unread_file(mut directories: Vec<PathBuf>, read: &BTreeSet<PathBuf>) -> anyhow::Result<()> {
+    // Symbolic links can form a cycle.
     let mut visited = BTreeSet::new();
-    while let Some(directory) = left.pop() {
+    while let Some(directory) = directories.pop() {
         if !visited.insert(directory.canonicalize()?) {
             continue;
         }
@@ -75,13 +84,13 @@ fn ensure_nothing_is_skipped(paths: &[PathBuf]) -> anyhow::Result<()> {
             let (name, parent) = (printable(&input_name(&path)), printable(&input_name(&directory)));
             let target = path.canonicalize().with_context(|| format!("--prune cannot follow the link {name}"))?;
             if target.is_dir() {
-                left.push(path);
+                directories.push(path);
             } else if !read.contains(&target) {
                 let extension = path.extension().unwrap_or_default();
                 ensure!(
                     !MANIFEST_EXTENSIONS.iter().any(|it| extension == *it),
-                    "--prune would delete the jobs of {parent}, because subdirectories are not read; add `-f {parent}`, or \
-                     name the files"
+                    "--prune would delete the jobs of {parent}, because subdirectories are not read; add `-f \
+                     {parent}`, or name the files"
                 );
                 ensure!(
                     !MANIFEST_EXTENSIONS.iter().any(|it| extension.eq_ignore_ascii_case(it)),
@@ -100,6 +109,7 @@ pub fn ensure_no_mistakes(mistakes: &[Mistake]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Prints the warnings. With `is_strict`, fails if there are any.
 pub fn report_warnings(warnings: &[Mistake], is_strict: bool) -> anyhow::Result<()> {
     for warning in warnings.iter().take(MAX_SHOWN_MISTAKES) {
         writeln!(io::stderr(), "Warning: {}", printable(&warning.to_string()))?;

@@ -6,14 +6,16 @@ use std::sync::LazyLock;
 use anyhow::bail;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Only Linux shows that. It must be read before a handler replaces the setting. SIGHUP is the lowest bit of the mask.
+/// Whether the process was started with SIGHUP ignored, as by `nohup`. Only Linux shows that, in a mask whose lowest
+/// bit is SIGHUP. It must be read before a handler replaces the setting.
 static IS_UNDER_NOHUP: LazyLock<bool> = LazyLock::new(|| {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     mask.is_some_and(|mask| mask & 1 == 1)
 });
 
-/// Once one of these has existed, the signals no longer end the process. So every later wait needs one too.
+/// Catches SIGINT, SIGTERM and SIGHUP. Once a value of this type has existed, those signals no longer end the process,
+/// even after it is dropped. So every later wait must go through [`Self::watch`] too.
 pub struct Interrupts {
     interrupt: Signal,
     terminate: Signal,

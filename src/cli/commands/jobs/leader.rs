@@ -1,4 +1,11 @@
 //! Changes the jobs of a cluster through its leader, and reports the result.
+//!
+//! A command calls [`change_jobs`], or [`read_jobs`] if it changes nothing. Both find the leader, list its jobs, and
+//! pass them to the command in a [`Session`]. [`Leader`] is the connection to the leader's dkron, and can also ask the
+//! wrappers whether a job is running.
+//!
+//! dkron can undo a save that coincides with the start of a run. A list of jobs is settled if it was read after the
+//! time in which that can happen.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -48,8 +55,8 @@ pub async fn list_settled(leader: &Leader<'_>) -> Result<JobSource, JobError> {
     restore::list(leader).await
 }
 
-/// After a save, calls `save_again` with a settled list, until that returns false because dkron has changed no job back.
-/// Returns the last list.
+/// After a save, calls `save_again` with a settled list, until that returns false because dkron has changed no job
+/// back. Returns the last list.
 pub async fn save_until_settled(
     leader: &Leader<'_>,
     save_again: impl AsyncFn(&JobSource) -> anyhow::Result<bool>,
@@ -67,7 +74,7 @@ pub async fn save_until_settled(
 pub struct Session<'a> {
     pub writer: &'a Writer<'a, Leader<'a>>,
     pub listed: JobSource,
-    /// Only some commands need it, and the right to read it.
+    /// Which owner has which job. It is a `Result` because only some commands need it, and the right to read it.
     pub record: anyhow::Result<Record>,
 }
 
@@ -115,6 +122,7 @@ async fn open_session<T>(
     with_progress(Count(progress), work(Session { writer, listed: JobSource::from_listing(jobs)?, record })).await
 }
 
+/// The progress line of a session.
 struct Count<'a>(&'a Progress);
 
 impl fmt::Display for Count<'_> {
@@ -123,16 +131,19 @@ impl fmt::Display for Count<'_> {
     }
 }
 
+/// Prints `JOBS: text` on stderr, unless there are no `jobs`.
 pub fn note<'a>(jobs: impl Iterator<Item = &'a str>, text: &str) -> io::Result<()> {
     let names = list_names(jobs);
     if names.is_empty() { Ok(()) } else { writeln!(io::stderr(), "{names}: {text}") }
 }
 
+/// Names the jobs that stay disabled because an earlier run may be alive.
 pub fn report_waiting(enabled: &Enabled) -> anyhow::Result<()> {
     let Some(waiting) = earlier_runs::describe(&enabled.waiting) else { return Ok(()) };
     Ok(writeln!(io::stderr(), "{waiting}; the leader's sidecar enables such a job once no node is running it")?)
 }
 
+/// Prints why each rejected job was rejected, and fails if there is one.
 pub fn report_rejected(applied: &Applied) -> anyhow::Result<()> {
     for rejected in &applied.rejected {
         let answer = rejected.answer.as_ref().map(|answer| format!(" ({answer})")).unwrap_or_default();
@@ -183,7 +194,8 @@ impl<'a> Leader<'a> {
         };
         let sent: BTreeSet<_> = dispatched.iter().map(|run| &*run.job_name).collect();
         let sent = jobs.iter().filter(|job| sent.contains(job.name)).map(|job| job.name.to_owned());
-        Ok(Some(Running { jobs: found.into_keys().chain(sent).collect(), doubt }).filter(|it| !it.jobs.is_empty()))
+        let running = Running { jobs: found.into_keys().chain(sent).collect(), doubt };
+        Ok(if running.jobs.is_empty() { None } else { Some(running) })
     }
 
     async fn list_injected_pods(&self) -> ApiResult<Vec<PodSummary>> {
@@ -197,6 +209,7 @@ impl<'a> Leader<'a> {
     }
 }
 
+/// The jobs that may have a run in progress.
 pub struct Running {
     pub jobs: BTreeSet<String>,
     /// Why a run cannot be ruled out, if none was seen.
@@ -228,7 +241,8 @@ impl Target for Leader<'_> {
             Ok(pods) => pods,
             Err(error) => return earlier_runs::all_unknown(jobs, &error.message),
         };
-        // Only the sidecar can reach the agents outside of this namespace, and the lost cluster may have left them a run.
+        // Only the sidecar can reach the agents outside of this namespace, and the lost cluster may have left them a
+        // run.
         if self.defers_to_sidecar {
             let is_outside =
                 |member: &Member| !pods.iter().any(|pod| member.addr.is_some_and(|ip| pod.ips.contains(&ip)));

@@ -1,4 +1,7 @@
 //! `dkron-ha jobs list`: prints each job with its state, those that need attention first.
+//!
+//! [`read`] gets the jobs from the leader's dkron, and what else is known about them from the leader's sidecar and the
+//! stored list of missed runs. [`Conditions::state_of`] turns that into one state for each job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -18,7 +21,7 @@ use crate::clusters::cluster_name;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::annotation;
 use crate::common::text::excerpt;
-use crate::dkron::types::{Execution, Nodes};
+use crate::dkron::types::{Execution, Job, Nodes};
 use crate::dkron::{Dkron, DkronError, parse_listed_job};
 use crate::job_definitions::restore_mark::Mark;
 use crate::job_runs::activity::Activity;
@@ -79,12 +82,14 @@ struct Observed<'a> {
     zones: Zones,
 }
 
+/// Reads the jobs of the cluster `set`, or only those of `owner`.
 pub async fn read(client: &Client, set: Option<&str>, owner: Option<&str>) -> anyhow::Result<List> {
     let pod = find_leader_pod(client, set).await?;
     let leader = PodProxy::to_dkron(client, &pod);
     let dkron = Dkron(&leader);
     let mut jobs = Vec::new();
     match dkron.for_each_job(|json| parse_listed_job(json).map(|job| jobs.push(job))).await {
+        // The jobs that could be read are still listed.
         Err(error @ DkronError::JobTooLarge) => _ = io::stderr().write_all(format!("{error}\n").as_bytes()),
         result => result?,
     }
@@ -131,40 +136,74 @@ fn find_losses(report: &Report, now: Timestamp) -> BTreeMap<&str, JobState> {
     losses
 }
 
+/// The names of the jobs that are in each condition which a job's own fields do not show.
+struct Conditions<'a> {
+    too_long: BTreeSet<&'a str>,
+    never_run: BTreeSet<&'a str>,
+    undelivered: BTreeSet<&'a str>,
+    /// The jobs whose current run has lasted for [`RETRY_AGE`].
+    lasting: BTreeSet<&'a str>,
+    losses: BTreeMap<&'a str, JobState>,
+}
+
+impl<'a> Conditions<'a> {
+    fn new(observed: &Observed<'a>, now: Timestamp) -> Self {
+        let status = observed.status;
+        let never_run = status.audit.iter().flat_map(|audit| audit.never_run.values().flatten());
+        let has_lasted = |run: &&Execution| run.ended_at().is_none() && run.dispatched_at() + RETRY_AGE <= now;
+        Self {
+            too_long: status.long_runs.iter().map(|run| &*run.job).collect(),
+            never_run: never_run.map(String::as_str).collect(),
+            undelivered: status.audit.iter().flat_map(|audit| &audit.undelivered).map(String::as_str).collect(),
+            lasting: observed.dispatched.iter().filter(has_lasted).map(|run| &*run.job_name).collect(),
+            losses: find_losses(observed.report, now),
+        }
+    }
+
+    /// Returns the state to show for `job`, whose own fields and nodes give it `own_state`. [`JobState`] is ordered
+    /// with the most urgent state first, so `min` chooses the more urgent of two.
+    fn state_of(&self, job: &Job, own_state: JobState, activity: &Activity<'_>, status: &JobsStatus) -> JobState {
+        let (name, mark) = (&*job.name, Mark::of(job));
+        let own_state = match own_state {
+            JobState::Failing if self.lasting.contains(name) => JobState::RunningAfterFailure,
+            // A one-off job that has lost its run is never due again.
+            state @ (JobState::Ok | JobState::NoNextRun) => self.losses.get(name).copied().unwrap_or(state),
+            state => state,
+        };
+        let awaits_earlier_run = mark == Some(Mark::AwaitingResult) || status.awaits_run_of(name);
+        if mark.is_some_and(Mark::is_held) {
+            JobState::Held
+        } else if matches!(mark, Some(Mark::AwaitingRun | Mark::Applying)) {
+            JobState::Waiting
+        } else if activity.unfinished.blocked.contains(name) {
+            JobState::Blocked
+        } else if self.too_long.contains(name) {
+            JobState::TooLong
+        } else if awaits_earlier_run && !job.is_paused() {
+            JobState::Waiting
+        } else if activity.is_running(name) {
+            own_state.min(JobState::Running)
+        } else if self.undelivered.contains(name) {
+            own_state.min(JobState::Undelivered)
+        } else if self.never_run.contains(name) {
+            own_state.min(JobState::NeverRuns)
+        } else {
+            own_state
+        }
+    }
+}
+
 impl List {
     fn new(jobs: &Jobs, observed: &Observed<'_>) -> Self {
         let unfinished = &observed.status.unfinished();
         let activity = Activity { dispatched: Some(observed.dispatched), unfinished };
-        let too_long: BTreeSet<_> = observed.status.long_runs.iter().map(|run| &*run.job).collect();
-        let never_run = observed.status.audit.iter().flat_map(|audit| audit.never_run.values().flatten());
-        let never_run: BTreeSet<_> = never_run.map(String::as_str).collect();
-        let undelivered: BTreeSet<_> =
-            observed.status.audit.iter().flat_map(|audit| &audit.undelivered).map(String::as_str).collect();
-        let losses = find_losses(observed.report, jobs.read_at);
-        let has_lasted = |run: &&Execution| run.ended_at().is_none() && run.dispatched_at() + RETRY_AGE <= jobs.read_at;
-        let lasting: BTreeSet<_> = observed.dispatched.iter().filter(has_lasted).map(|run| &*run.job_name).collect();
+        let conditions = Conditions::new(observed, jobs.read_at);
         let mut counter = NodeCounter::new(observed.nodes);
         let mut entries = Vec::new();
         for job in jobs.all() {
             let nodes = counter.count(job);
-            let own_state = match JobState::of(job, jobs, nodes > 0, jobs.read_at) {
-                JobState::Failing if lasting.contains(&*job.name) => JobState::RunningAfterFailure,
-                // A one-off job that has lost its run is never due again.
-                state @ (JobState::Ok | JobState::NoNextRun) => losses.get(&*job.name).copied().unwrap_or(state),
-                state => state,
-            };
-            let is_waiting = Mark::of(job) == Some(Mark::AwaitingResult) || observed.status.awaits_run_of(&job.name);
-            let state = match (unfinished.blocked.contains(&*job.name), activity.is_running(&job.name)) {
-                _ if Mark::of(job).is_some_and(Mark::is_held) => JobState::Held,
-                _ if matches!(Mark::of(job), Some(Mark::AwaitingRun | Mark::Applying)) => JobState::Waiting,
-                (true, _) => JobState::Blocked,
-                _ if too_long.contains(&*job.name) => JobState::TooLong,
-                _ if is_waiting && !job.is_paused() => JobState::Waiting,
-                (false, true) => own_state.min(JobState::Running),
-                (false, false) if undelivered.contains(&*job.name) => own_state.min(JobState::Undelivered),
-                (false, false) if never_run.contains(&*job.name) => own_state.min(JobState::NeverRuns),
-                (false, false) => own_state,
-            };
+            let own_state = JobState::of(job, jobs, nodes > 0, jobs.read_at);
+            let state = conditions.state_of(job, own_state, &activity, observed.status);
             let starts = if job.parent_job.is_empty() { 1 } else { jobs.starts_after_parent(job) };
             let window = job.catch_up().or(observed.default_catch_up);
             entries.push(ListedJob {

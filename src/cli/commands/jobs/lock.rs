@@ -1,7 +1,10 @@
 //! The Lease that lets one command at a time change a cluster's jobs.
 //!
-//! The Lease exists only while it is held, and each holder creates its own, so the UID identifies the holder. Expiry uses
-//! no timestamps: a Lease has expired once a waiting command has seen no renewal for [`DURATION`].
+//! The Lease exists only while it is held, and each holder creates its own, so the UID identifies the holder. Expiry
+//! uses no timestamps: a Lease has expired once a waiting command has seen no renewal for [`DURATION`].
+//!
+//! [`Lock::acquire`] creates the Lease, or waits until the holder's is gone. [`Lock::hold`] renews it while the command
+//! works, and then deletes it.
 
 use std::env;
 use std::io::{self, Write as _};
@@ -39,7 +42,7 @@ pub struct Lock {
     pub has_waited: bool,
 }
 
-/// A version of another command's Lease.
+/// A version of another command's Lease, and when this command first saw that version.
 struct Sighting {
     lease: Lease,
     since: Instant,
@@ -105,6 +108,7 @@ impl Lock {
             let sent_at = Instant::now();
             match self.leases.patch_metadata(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await {
                 Ok(_) => return Some(sent_at),
+                // The Lease is gone, or has another UID.
                 Err(kube::Error::Api(status)) if [404, 409, 422].contains(&status.code) => return None,
                 Err(_) => {}
             }
@@ -122,16 +126,20 @@ async fn wait_until_free(leases: &Api<Lease>, name: &str, deadline: Instant) -> 
         if last.as_ref().is_none_or(|last| last.lease.metadata.uid != lease.metadata.uid) {
             writeln!(io::stderr(), "Waiting for {holder}")?;
         }
-        let unchanged = last.take().filter(|last| last.lease == lease);
-        let Sighting { lease, since } = last.insert(unchanged.unwrap_or(Sighting { lease, since: Instant::now() }));
+        let since = match &last {
+            Some(last) if last.lease == lease => last.since,
+            _ => Instant::now(),
+        };
         if since.elapsed() >= DURATION {
             let ObjectMeta { uid, resource_version, .. } = lease.metadata.clone();
             let params = DeleteParams::default().preconditions(Preconditions { uid, resource_version });
             match leases.delete(lease.metadata.name(), &params).await {
+                // Another command has deleted it first, or its holder has just renewed it.
                 Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => {}
                 result => return Ok(result.map(drop)?),
             }
         }
+        last = Some(Sighting { lease, since });
         sleep(POLL_INTERVAL).await;
     }
     Ok(())

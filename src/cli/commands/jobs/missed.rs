@@ -1,4 +1,8 @@
 //! `dkron-ha jobs missed`: prints the runs that a cluster has missed, and what became of them.
+//!
+//! The leader's sidecar finds such runs, and stores them as a [`Report`] in a ConfigMap. Each entry is a [`Miss`]. It
+//! also writes a [`Heartbeat`] to a Lease while the scheduler is running. The command reads both from Kubernetes, and
+//! asks no pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -148,22 +152,39 @@ impl Missed {
         if self.omitted > 0 {
             writeln!(text, "{} did not fit into the stored list.", count_of(self.omitted, "more job"))?;
         }
+        let coverage = self.describe_coverage(text.is_empty());
+        text.extend(coverage.lines().map(|line| wrap(line, "")));
+        self.format_hints(&mut text)?;
+        Ok(text)
+    }
+
+    /// Says up to when the runs have been checked, and why later misses may not be listed.
+    fn describe_coverage(&self, is_list_empty: bool) -> String {
         let status = format!("`dkron-ha status {}`", self.place);
-        let checked = self
-            .checked_until
-            .map_or("No runs have been checked yet.".into(), |time| format!("Runs have been checked up to {time:.0}."));
-        let state = match (&self.scheduler_error, self.no_scheduler_since) {
-            (Some(error), _) => format!(
-                "It is unknown whether runs are being missed now: {error}. {checked} Later ones may have been checked too; see {status}."
-            ),
-            // A scheduler may be running all the same, as in a restored copy whose audit waits for the job backup.
-            (None, Some(since)) => format!(
-                "No leader has reported since {since:.0}. Runs that were due after that are not listed yet; see {status}. {checked}"
-            ),
-            (None, None) if text.is_empty() => format!("No missed runs have been recorded.\n{checked}"),
-            (None, None) => checked,
+        let checked = match self.checked_until {
+            Some(time) => format!("Runs have been checked up to {time:.0}."),
+            None => "No runs have been checked yet.".into(),
         };
-        text.extend(state.lines().map(|line| wrap(line, "")));
+        if let Some(error) = &self.scheduler_error {
+            format!(
+                "It is unknown whether runs are being missed now: {error}. {checked} Later ones may have been checked \
+                 too; see {status}."
+            )
+        } else if let Some(since) = self.no_scheduler_since {
+            // A scheduler may be running all the same, as in a restored copy whose audit waits for the job backup.
+            format!(
+                "No leader has reported since {since:.0}. Runs that were due after that are not listed yet; see \
+                 {status}. {checked}"
+            )
+        } else if is_list_empty {
+            format!("No missed runs have been recorded.\n{checked}")
+        } else {
+            checked
+        }
+    }
+
+    /// Appends the commands that deal with the runs that are lost or in doubt.
+    fn format_hints(&self, text: &mut String) -> fmt::Result {
         if self.misses.iter().any(|miss| miss.state() == MissState::Lost) {
             let (place, since_flag) = (super::flag_place(&self.place), &self.since_flag);
             writeln!(text, "To start the jobs that have lost a run: dkron-ha jobs run --missed {place}{since_flag}")?;
@@ -179,7 +200,7 @@ impl Missed {
             )?;
             writeln!(text, "If it has run: {}", super::dismiss_command(&printable(&miss.job), &self.place))?;
         }
-        Ok(text)
+        Ok(())
     }
 
     fn format_table(&self, text: &mut String) -> fmt::Result {

@@ -1,4 +1,4 @@
-//! What the commands about one job share.
+//! What the commands that name one job share, such as `jobs run` and `jobs stop`: reading the job, and common messages.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
@@ -12,6 +12,7 @@ use crate::dkron::types::{Execution, Job};
 use crate::dkron::{Dkron, if_found};
 use crate::job_runs::overview::response::JobsStatus;
 
+/// Asks the sidecar in the leader's `pod` about the jobs. The error suggests `--force`.
 pub async fn require_status(client: &Client, pod: &Pod) -> Result<JobsStatus, JobError> {
     let advice = "only it can tell whether the job is running; pass --force if you know that it is not";
     fetch_jobs_status(client, pod).await.map_err(|error| JobError::new(RUNS_NOT_CHECKED, format!("{error}; {advice}")))

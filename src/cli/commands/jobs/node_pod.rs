@@ -10,7 +10,8 @@ use crate::common::protocol::runs::RunActivity;
 use crate::dkron::types::Member;
 use crate::health::PodSummary;
 
-/// Looks in the cluster's namespace first, and then in all others if the user may list their pods.
+/// Returns the pod of `member`. Looks in the cluster's namespace first, and then in all others if the user may list
+/// their pods.
 pub async fn find(client: &Client, member: &Member) -> ApiResult<Option<Pod>> {
     let local = list_in(client, client.default_namespace(), label::INJECTED).await?;
     if let Some(pod) = find_among(client, member, local, true).await {
@@ -20,7 +21,9 @@ pub async fn find(client: &Client, member: &Member) -> ApiResult<Option<Pod>> {
     Ok(find_among(client, member, all, false).await)
 }
 
-/// An address alone proves nothing, because pods share that of their host, and a node can advertise that of a Service.
+/// Returns the pod that has both the member's address and its name, or whose wrapper confirms the node's name. An
+/// address alone proves nothing, because pods share that of their host, and a node can advertise that of a Service.
+/// `is_local` says that the `pods` are from the cluster's namespace.
 async fn find_among(client: &Client, member: &Member, pods: Vec<Pod>, is_local: bool) -> Option<Pod> {
     for pod in pods {
         let Some(summary) = PodSummary::new(&pod) else { continue };
@@ -30,6 +33,7 @@ async fn find_among(client: &Client, member: &Member, pods: Vec<Pod>, is_local: 
             _ if has_address && has_name => true,
             Some(port) if has_address || (has_name && is_local) => {
                 let wrapper = PodProxy::to_port(client, pod.metadata.namespace(), &summary.name, port);
+                // The answer names the node whichever job is asked about.
                 let activity = wrapper.get::<RunActivity>(&format!("{}any.job", path::RUNS)).await;
                 activity.is_ok_and(|activity| activity.node.as_deref() == Some(&member.name))
             }

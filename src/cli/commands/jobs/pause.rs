@@ -1,4 +1,10 @@
 //! `dkron-ha jobs pause` and `dkron-ha jobs resume`: begin and end a [maintenance window](crate::job_runs::pause).
+//!
+//! A paused job is disabled, and has its pauses in its metadata. It can have several, which differ in their reason or
+//! in their scope, which is how the command has selected its jobs: by name, with `--owner` or with `--all`.
+//!
+//! Both commands take the cluster's lock, read the pauses of the selected jobs, add or remove one, and [`save`] the
+//! jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
@@ -54,45 +60,10 @@ pub struct PauseTarget {
 }
 
 impl PauseTarget {
+    /// Runs `jobs pause`. With `waits`, it also waits for the runs in progress, after it has released the lock.
     pub async fn pause(&self, client: &Client, period: SignedDuration, waits: bool) -> anyhow::Result<()> {
-        let pause = async |Session { writer, listed, record }: Session<'_>| {
-            ensure!(writer.dkron.is_injected, "nothing would alert for a forgotten pause; run `dkron-ha opt-in` first");
-            let (since, reason) = (Timestamp::now(), self.reason().unwrap_or_default());
-            let pause =
-                Pause { until: since.checked_add(period)?, reason, since, scope: self.scope(), ..Pause::default() };
-            let selected = self.select(&listed, record)?;
-            // Enabling an `@after` job again would repeat its run.
-            let is_due =
-                |job: &&JobSummary| job.has_pause || (!job.disabled && job.repeats_from.is_none_or(|it| it > since));
-            let (pausable, waiting): (Vec<_>, Vec<_>) =
-                selected.iter().copied().filter(is_due).partition(|job| allows_pause(job));
-            let jobs = read_definitions(&listed, &pausable)?;
-            let mut pauses = pauses_of(&jobs);
-            pause::begin(&mut pauses, &pause);
-            let saved = save(writer, &listed, &pauses).await?;
-            report_changed_jobs(client, &writer.dkron.pod).await;
-            let count = count_of(saved.len(), "job");
-            writeln!(io::stdout(), "paused {count}; an alert fires unless you resume by {:.0}", pause.until)?;
-            let reasons =
-                saved.values().flat_map(Pauses::iter).filter(|it| it.until == pause.until && it.reason != pause.reason);
-            if let Some(Pause { reason, .. }) = reasons.min() {
-                writeln!(
-                    io::stdout(),
-                    "these jobs were already paused; this pause has the reason \"{}\"",
-                    excerpt(reason, MAX_REASON_BYTES)
-                )?;
-            }
-            let waiting = waiting.into_iter().map(|job| &*job.name);
-            note(waiting, "not paused, because it has just been enabled through dkron; repeat this in a minute")?;
-            let has_pauses = |backup: &JobSource| Ok(find_pauses(backup, &pauses)? == saved);
-            // A restore holds the jobs of a backup that has fallen behind, so they would not run.
-            if let Err(error) = wait_for_backup(writer.dkron, has_pauses).await {
-                writeln!(io::stderr(), "Warning: a restore could lose the pause: {}", describe_error(&error))?;
-            }
-            let awaited: Vec<_> = plan::with_descendants(&listed.jobs, &selected).into_iter().cloned().collect();
-            Ok((awaited, pause.until))
-        };
-        let (awaited, deadline) = change_jobs(client, self.set.as_deref(), "pause", pause).await?;
+        let begin = async |session: Session<'_>| self.begin_pause(client, session, period).await;
+        let (awaited, deadline) = change_jobs(client, self.set.as_deref(), "pause", begin).await?;
         if waits {
             let wait = self.wait_for_runs(client, awaited.iter().collect(), deadline);
             with_progress("Waiting for the runs in progress", wait).await?;
@@ -101,10 +72,48 @@ impl PauseTarget {
         Ok(())
     }
 
+    /// Runs `jobs resume`.
     pub async fn resume(&self, client: &Client) -> anyhow::Result<()> {
         change_jobs(client, self.set.as_deref(), "resume", async |session| self.end_pauses(session).await).await
     }
 
+    /// Pauses the selected jobs. Returns them together with their descendants, and the planned end of the pause.
+    async fn begin_pause(
+        &self,
+        client: &Client,
+        Session { writer, listed, record }: Session<'_>,
+        period: SignedDuration,
+    ) -> anyhow::Result<(Vec<JobSummary>, Timestamp)> {
+        ensure!(writer.dkron.is_injected, "nothing would alert for a forgotten pause; run `dkron-ha opt-in` first");
+        let (since, reason) = (Timestamp::now(), self.reason().unwrap_or_default());
+        let pause = Pause { until: since.checked_add(period)?, reason, since, scope: self.scope(), ..Pause::default() };
+        let selected = self.select(&listed, record)?;
+        // An `@after` job whose time has passed is left alone, because enabling it again would repeat its run.
+        let needs_pause =
+            |job: &&JobSummary| job.has_pause || (!job.disabled && job.repeats_from.is_none_or(|it| it > since));
+        let (pausable, unpausable): (Vec<_>, Vec<_>) =
+            selected.iter().copied().filter(needs_pause).partition(|job| allows_pause(job));
+
+        let jobs = read_definitions(&listed, &pausable)?;
+        let mut pauses = pauses_of(&jobs);
+        pause::begin(&mut pauses, &pause);
+        let saved = save(writer, &listed, &pauses).await?;
+        report_changed_jobs(client, &writer.dkron.pod).await;
+
+        print_paused(&saved, &pause)?;
+        let unpausable = unpausable.into_iter().map(|job| &*job.name);
+        note(unpausable, "not paused, because it has just been enabled through dkron; repeat this in a minute")?;
+
+        let has_pauses = |backup: &JobSource| Ok(find_pauses(backup, &pauses)? == saved);
+        // This is only a warning. A restore holds the jobs of a backup that has fallen behind, so they would not run.
+        if let Err(error) = wait_for_backup(writer.dkron, has_pauses).await {
+            writeln!(io::stderr(), "Warning: a restore could lose the pause: {}", describe_error(&error))?;
+        }
+        let awaited: Vec<_> = plan::with_descendants(&listed.jobs, &selected).into_iter().cloned().collect();
+        Ok((awaited, pause.until))
+    }
+
+    /// Ends the pause that the arguments name, and prints what is resumed, what stays paused, and what was due.
     async fn end_pauses(&self, Session { writer, listed, record }: Session<'_>) -> anyhow::Result<()> {
         let (leader, scope) = (writer.dkron, self.scope());
         let selected: BTreeSet<_> = self.select(&listed, record)?.into_iter().map(|job| &job.name).collect();
@@ -113,61 +122,75 @@ impl PauseTarget {
         // An owner's pause can also be on a job that another owner has taken over since.
         let has_own_pause = |job: &Job| Pauses::of(job).is_some_and(|all| all.iter().any(|it| it.scope == scope));
         jobs.retain(|job| selected.contains(&job.name) || (self.owner.is_some() && has_own_pause(job)));
+
         let before = pauses_of(&jobs);
         let mut after = before.clone();
         pause::end(&mut after, &scope, self.reason().as_deref());
         let is_changed = |(name, pauses): &(&str, Option<Pauses>)| pauses.is_none() || before[name] != *pauses;
         let changed: Selection<'_> = after.clone().into_iter().filter(is_changed).collect();
-        let (saved, local) =
+        let (saved, local_zone) =
             tokio::join!(save(writer, &listed, &changed), zones::read_local(leader.client, &leader.pod));
         saved?;
 
-        let (resumed, now) = (jobs.iter().filter(|job| after[&*job.name].is_none()), Timestamp::now());
-        writeln!(io::stdout(), "resumed {}", count_of(resumed.clone().count(), "job"))?;
-        let is_marked = |job: &&Job| Mark::of(job).is_some_and(Mark::is_backed_up);
-        note(
-            resumed.clone().filter(is_marked).map(|job| &*job.name),
-            "still disabled by a restore or an unfinished apply",
-        )?;
-        let remaining = after.iter().filter_map(|(name, pauses)| Some((*name, pauses.clone()?)));
-        for group in PausedGroup::gather(remaining.clone()) {
-            writeln!(io::stdout(), "Still paused: {group}")?;
-        }
-        // A repeated command finds only the pauses that it has left alone before.
-        let is_known = |pauses: Pauses| match self.reason() {
-            Some(reason) => pauses.ended_reason == Some(reason),
-            None => pauses.iter().all(|pause| pause.outlasted.contains(&scope)),
-        };
-        let advice = "to end one of these pauses, select its jobs as `pause` did, and pass its --reason, or --reason '' if it has none";
-        ensure!(
-            !changed.is_empty() || remaining.clone().all(|(_, pauses)| is_known(pauses)),
-            "no pause was begun with these arguments; {advice}"
-        );
-        remaining.take(1).try_for_each(|_| writeln!(io::stderr(), "Note: {advice}"))?;
+        let now = Timestamp::now();
+        let resumed: Vec<_> = jobs.iter().filter(|job| after[&*job.name].is_none()).collect();
+        writeln!(io::stdout(), "resumed {}", count_of(resumed.len(), "job"))?;
+        let marked = resumed.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_backed_up));
+        note(marked.map(|job| &*job.name), "still disabled by a restore or an unfinished apply")?;
+        self.report_remaining(&after, !changed.is_empty())?;
+
         if leader.is_injected {
             // Without the annotation, a `jobs run` that follows at once may find the job still paused.
             let name = leader.pod.metadata.name();
             let annotated = annotate(leader.client, name, annotation::RESUMED_AT, Some(now.to_string()));
             _ = tokio::join!(annotated, report_changed_jobs(leader.client, &leader.pod));
-            let zones = Zones::BuiltIn { local: local.or(Zones::UTC.get("UTC")) };
-            let due = DueInPause::count(&resumed.collect::<Vec<_>>(), &zones, now);
-            writeln!(
-                io::stdout(),
-                "{}",
-                due.describe(scope != Scope::All, &place(leader.client, self.set.as_deref()), now)
-            )?;
+
+            let zones = Zones::BuiltIn { local: local_zone.or(Zones::UTC.get("UTC")) };
+            let due = DueInPause::count(&resumed, &zones, now);
+            let place = place(leader.client, self.set.as_deref());
+            writeln!(io::stdout(), "{}", due.describe(scope != Scope::All, &place, now))?;
+        }
+        Ok(())
+    }
+
+    /// Prints the pauses that the jobs still have `after` a resume. Fails if some remain and no job has changed, unless
+    /// the same command has been run before.
+    fn report_remaining(&self, after: &Selection<'_>, has_changed_jobs: bool) -> anyhow::Result<()> {
+        let mut remaining = after.iter().filter_map(|(name, pauses)| Some((*name, pauses.clone()?)));
+        for group in PausedGroup::gather(remaining.clone()) {
+            writeln!(io::stdout(), "Still paused: {group}")?;
+        }
+        // A repeated command finds only the pauses that it has left alone before.
+        let scope = self.scope();
+        let was_left_before = |pauses: Pauses| match self.reason() {
+            Some(reason) => pauses.ended_reason == Some(reason),
+            None => pauses.iter().all(|pause| pause.outlasted.contains(&scope)),
+        };
+        let advice = "to end one of these pauses, select its jobs as `pause` did, and pass its --reason, or \
+                      --reason '' if it has none";
+        ensure!(
+            has_changed_jobs || remaining.clone().all(|(_, pauses)| was_left_before(pauses)),
+            "no pause was begun with these arguments; {advice}"
+        );
+        if remaining.next().is_some() {
+            writeln!(io::stderr(), "Note: {advice}")?;
         }
         Ok(())
     }
 
     fn scope(&self) -> Scope {
-        self.owner.clone().map_or(if self.all { Scope::All } else { Scope::Named }, Scope::Owner)
+        match &self.owner {
+            Some(owner) => Scope::Owner(owner.clone()),
+            None if self.all => Scope::All,
+            None => Scope::Named,
+        }
     }
 
     fn reason(&self) -> Option<String> {
         self.reason.as_ref().map(|reason| excerpt(reason, MAX_REASON_BYTES))
     }
 
+    /// Returns the jobs that the arguments select. Fails for the name of a job or an owner that does not exist.
     fn select<'a>(&self, listed: &'a JobSource, record: anyhow::Result<Record>) -> anyhow::Result<Vec<&'a JobSummary>> {
         if let Some(owner) = &self.owner {
             let record = record?;
@@ -181,10 +204,15 @@ impl PauseTarget {
         Ok(selected)
     }
 
+    /// Waits until none of the `jobs` runs. A run that dkron has just sent does not show yet, so they must be idle
+    /// twice in a row.
     async fn wait_for_runs(&self, client: &Client, jobs: Vec<&JobSummary>, deadline: Timestamp) -> anyhow::Result<()> {
         let ensure_idle = async || {
             let leader = Leader::new(client, &find_leader_pod(client, self.set.as_deref()).await?);
-            leader.find_running(&jobs).await?.map_or(Ok(()), |running| Err(anyhow::Error::msg(running.to_string())))
+            match leader.find_running(&jobs).await? {
+                Some(running) => Err(anyhow::Error::msg(running.to_string())),
+                None => Ok(()),
+            }
         };
         let mut was_idle = false;
         loop {
@@ -201,6 +229,18 @@ impl PauseTarget {
             sleep(RUN_DELAY).await;
         }
     }
+}
+
+/// Prints how many jobs are paused, and the reason of the `saved` pause if that is not the `requested` one.
+fn print_paused(saved: &BTreeMap<Box<str>, Pauses>, requested: &Pause) -> io::Result<()> {
+    let count = count_of(saved.len(), "job");
+    writeln!(io::stdout(), "paused {count}; an alert fires unless you resume by {:.0}", requested.until)?;
+    let has_other_reason = |pause: &&Pause| pause.until == requested.until && pause.reason != requested.reason;
+    if let Some(pause) = saved.values().flat_map(Pauses::iter).filter(has_other_reason).min() {
+        let reason = excerpt(&pause.reason, MAX_REASON_BYTES);
+        writeln!(io::stdout(), "these jobs were already paused; this pause has the reason \"{reason}\"")?;
+    }
+    Ok(())
 }
 
 fn allows_pause(job: &JobSummary) -> bool {

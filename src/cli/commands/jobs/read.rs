@@ -1,4 +1,7 @@
 //! Reads all jobs of a cluster, from its leader or from its backup.
+//!
+//! A new leader answers with an incomplete list for a while. [`read_from_leader`] waits that out, so that no command
+//! takes a job for missing that is about to come back.
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +29,8 @@ use crate::job_definitions::restore_mark::Mark;
 use crate::job_definitions::source::JobSource;
 use crate::job_runs::overview::response::BackupStatus;
 
-/// How long to wait for a new leader to start its scheduler and restore the backup. With 10,000 jobs that can take over a minute.
+/// How long to wait for a new leader to start its scheduler and restore the backup. With 10,000 jobs that can take over
+/// a minute.
 const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A network policy can make a request to the sidecar hang, and the jobs can be read without it.
@@ -63,33 +67,44 @@ async fn try_read(client: &Client, pod: &Pod) -> anyhow::Result<Result<JobList, 
     let leader = PodProxy::to_dkron(client, pod);
     let is_ready =
         async || Dkron(&leader).is_scheduler_running().await.map(|it| it != Some(false)).map_err(JobError::from);
-    let read_backup_status = async {
-        let status = pod.metadata.is_injected().then(|| timeout(SIDECAR_TIMEOUT, fetch_jobs_status(client, pod)));
-        let Some(status) = status else { return Some(BackupStatus::Disabled) };
-        Some(status.await.ok()?.ok()?.backup)
-    };
+
     // The status comes before the list, so that a restore which it reports as over is all in the list.
-    let (was_ready, backup) = tokio::join!(is_ready(), read_backup_status);
+    let (was_ready, backup) = tokio::join!(is_ready(), read_backup_status(client, pod));
     if !was_ready? {
         return Ok(Err(NO_SCHEDULER));
     }
     let jobs = restore::read_jobs(&leader, usize::MAX).await?;
-    let may_restore = match backup {
+    if may_restore(client, pod, &jobs, backup).await {
+        return Ok(Err("the sidecar has not finished restoring the backup"));
+    }
+    // Check again, in case dkron was restarted while the list was being read.
+    Ok(if is_ready().await? { Ok(jobs) } else { Err(NO_SCHEDULER) })
+}
+
+/// Asks the leader's sidecar about the backup. Returns `None` if it does not answer.
+async fn read_backup_status(client: &Client, pod: &Pod) -> Option<BackupStatus> {
+    if !pod.metadata.is_injected() {
+        return Some(BackupStatus::Disabled);
+    }
+    let status = timeout(SIDECAR_TIMEOUT, fetch_jobs_status(client, pod)).await.ok()?.ok()?;
+    Some(status.backup)
+}
+
+/// Whether the sidecar is restoring the backup, or may be about to.
+async fn may_restore(client: &Client, pod: &Pod, jobs: &JobList, backup: Option<BackupStatus>) -> bool {
+    match backup {
+        // The jobs of the sidecar's restore have this mark until it enables them.
         _ if jobs.has_mark(Mark::Automatic) => true,
         Some(BackupStatus::Saved { .. } | BackupStatus::Empty | BackupStatus::Disabled) => false,
         Some(BackupStatus::Failed { restoring: true, .. }) => true,
         Some(BackupStatus::Failed { error, synced, .. }) if synced || error.code != JOBS_INACCESSIBLE => false,
         // The sidecar cannot say, or has yet to decide. It only ever restores jobs that the cluster lacks.
         Some(BackupStatus::Pending | BackupStatus::Failed { recent: true, .. }) => {
-            lacks_backed_up_job(client, pod, &jobs).await.unwrap_or(true)
+            lacks_backed_up_job(client, pod, jobs).await.unwrap_or(true)
         }
-        _ => jobs.names.is_empty() && lacks_backed_up_job(client, pod, &jobs).await.unwrap_or(false),
-    };
-    if may_restore {
-        return Ok(Err("the sidecar has not finished restoring the backup"));
+        // The sidecar does not answer, or keeps failing. Only an empty list is in doubt then.
+        _ => jobs.names.is_empty() && lacks_backed_up_job(client, pod, jobs).await.unwrap_or(false),
     }
-    // Check again, in case dkron was restarted while the list was being read.
-    Ok(if is_ready().await? { Ok(jobs) } else { Err(NO_SCHEDULER) })
 }
 
 async fn lacks_backed_up_job(client: &Client, pod: &Pod, jobs: &JobList) -> anyhow::Result<bool> {
@@ -97,7 +112,7 @@ async fn lacks_backed_up_job(client: &Client, pod: &Pod, jobs: &JobList) -> anyh
     Ok(backup.jobs.iter().any(|job| !jobs.names.contains(&*job.name)))
 }
 
-/// The jobs of the latest backup, if there is one.
+/// The jobs of the latest backup. The list is empty if there is no backup.
 pub async fn read_latest(client: &Client, cluster: &str) -> anyhow::Result<JobSource> {
     match read_backup(client, Some(cluster), Version::Latest).await {
         Ok(backup) => Ok(JobSource::from_gzip(backup, usize::MAX)?),

@@ -1,4 +1,7 @@
 //! Reads and writes the [record of the owners](crate::job_definitions::files::owners) in its ConfigMap.
+//!
+//! The record says which `--owner` has applied which job, and what an unfinished `jobs apply` has begun. The clusters
+//! of a namespace share one ConfigMap, in which each has two [`keys`].
 
 use anyhow::{Context as _, bail, ensure};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -14,10 +17,11 @@ const MAX_ATTEMPTS: usize = 10;
 
 const MAX_OWNER_BYTES: usize = 63;
 
+/// The record of one cluster, as it was last read or written.
 pub struct Record {
     client: Client,
     cluster: String,
-    /// That of the ConfigMap, if it exists.
+    /// The version of the ConfigMap, or `None` if that does not exist.
     resource_version: Option<String>,
     pub owners: Owners,
 }
@@ -27,10 +31,12 @@ impl Record {
         let context = || format!("cannot read the ConfigMap {APPLIED_JOBS_CONFIG_MAP}");
         let stored = config_maps(client).get_opt(APPLIED_JOBS_CONFIG_MAP).await.with_context(context)?;
         let ConfigMap { metadata, data, .. } = stored.unwrap_or_default();
-        let (data, [default, named]) = (data.unwrap_or_default(), keys(cluster));
+        let data = data.unwrap_or_default();
+        let [default_key, named_key] = keys(cluster);
         let json = |key| data.get(key).map_or("{}", String::as_str);
-        let default = serde_json::from_str(json(&default)).with_context(context)?;
-        let owners = Owners::new(default, serde_json::from_str(json(&named)).with_context(context)?);
+        let default = serde_json::from_str(json(&default_key)).with_context(context)?;
+        let named = serde_json::from_str(json(&named_key)).with_context(context)?;
+        let owners = Owners::new(default, named);
         Ok(Self {
             client: client.clone(),
             cluster: cluster.into(),
@@ -48,7 +54,7 @@ impl Record {
             .with_context(|| format!("no job was applied with --owner {owner}; the owners are: {known}"))
     }
 
-    /// Fails if the cluster's record has changed since it was read.
+    /// Replaces the record with `owners`. Fails if the cluster's record has changed since it was read.
     pub async fn write(&mut self, owners: Owners) -> anyhow::Result<()> {
         self.try_write(owners).await.with_context(|| format!("cannot write the ConfigMap {APPLIED_JOBS_CONFIG_MAP}"))
     }
@@ -57,10 +63,8 @@ impl Record {
         if owners == self.owners {
             return Ok(());
         }
-        let (api, values) = (
-            config_maps(&self.client),
-            [serde_json::to_string(&owners.default)?, serde_json::to_string(&owners.named)?],
-        );
+        let api = config_maps(&self.client);
+        let values = [serde_json::to_string(&owners.default)?, serde_json::to_string(&owners.named)?];
         let mut object =
             ConfigMap { data: Some(keys(&self.cluster).into_iter().zip(values).collect()), ..ConfigMap::default() };
         object.metadata.name = Some(APPLIED_JOBS_CONFIG_MAP.into());
@@ -72,10 +76,13 @@ impl Record {
             } else {
                 api.create(&PostParams::default(), &object).await.map(|stored| stored.metadata)
             };
-            if !matches!(&written, Err(kube::Error::Api(status)) if status.code == 409) {
-                (self.resource_version, self.owners) = (written?.resource_version, owners);
+            let is_conflict = matches!(&written, Err(kube::Error::Api(status)) if status.code == 409);
+            if !is_conflict {
+                self.resource_version = written?.resource_version;
+                self.owners = owners;
                 return Ok(());
             }
+            // Try again only if the other write has left this cluster's record alone.
             let current = Self::read(&self.client, &self.cluster).await?;
             ensure!(current.owners == self.owners, "another client has changed it");
             self.resource_version = current.resource_version;

@@ -1,4 +1,8 @@
 //! Puts a [request](crate::job_runs::requests) on the leader's pod, and follows the sidecar's reply.
+//!
+//! `jobs run --missed` and `jobs dismiss` leave their work to the sidecar. The request is an annotation on the leader's
+//! pod, and the reply is part of the status that the sidecar serves. It has one answer for each job, such as `Started`.
+//! If the leader changes, [`Posted`] puts the request on the new one.
 
 use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
@@ -33,24 +37,26 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a new leader's first check of the runs.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long the command waits without any progress. That covers an election, and a claim that stays unconfirmed.
+/// How long the command waits without any progress. That covers an election, and a start that dkron does not confirm.
 const STALL_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The command ends before its request [expires](crate::job_runs::requests::LIFETIME).
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started, and in a pause that
-/// has just ended.
+/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started, and in a pause
+/// that has just ended.
 pub async fn wait_until_checked(client: &Client, set: Option<&str>) -> anyhow::Result<AuditStatus> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     loop {
         let pod = find_leader_pod(client, set).await?;
         ensure!(pod.metadata.is_injected(), JobError::new(RUNS_NOT_CHECKED, "the leader is not injected"));
         let status = fetch_jobs_status(client, &pod).await?;
-        // That time is from another machine, whose clock may be far ahead.
+        // The time of the last resume is from another machine, whose clock may be far ahead. So it only counts in the
+        // first half of the wait.
         let resumed_at = pod.metadata.annotation(annotation::RESUMED_AT).and_then(|time| time.parse().ok());
-        let time = resumed_at.filter(|_| Instant::now() + CHECK_TIMEOUT / 2 < deadline);
-        if let Some(audit) = status.audit.filter(|audit| Some(audit.checked_until) >= status.running_since.max(time)) {
+        let resumed_at = resumed_at.filter(|_| Instant::now() + CHECK_TIMEOUT / 2 < deadline);
+        let needed_until = status.running_since.max(resumed_at);
+        if let Some(audit) = status.audit.filter(|audit| Some(audit.checked_until) >= needed_until) {
             return Ok(audit);
         }
         let (name, namespace) = (pod.metadata.name(), client.default_namespace());
@@ -106,17 +112,17 @@ impl<'a> Posted<'a> {
 /// Keeps `answers` up to date until all are final. Prints a count on stderr.
 async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -> anyhow::Result<()> {
     let began = Instant::now();
-    let (mut progressed, mut counted) = (began, began);
+    let (mut progressed_at, mut counted_at) = (began, began);
     // A failure of the first poll is not due to a change of leader, but usually to a missing permission.
     let mut result = Ok(posted.poll().await?);
     loop {
         match result {
             Ok(Some(reply)) if answers.as_ref() != Some(&reply.jobs) => {
-                progressed = Instant::now();
+                progressed_at = Instant::now();
                 *answers = Some(reply.jobs);
             }
-            Err(error) if progressed.elapsed() > STALL_TIMEOUT => return Err(error),
-            _ if progressed.elapsed() > STALL_TIMEOUT => {
+            Err(error) if progressed_at.elapsed() > STALL_TIMEOUT => return Err(error),
+            _ if progressed_at.elapsed() > STALL_TIMEOUT => {
                 bail!("the leader's sidecar makes no progress, or is older than this program")
             }
             _ => {}
@@ -127,8 +133,8 @@ async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -
             if open == 0 {
                 return Ok(());
             }
-            if counted.elapsed() >= COUNT_INTERVAL {
-                counted = Instant::now();
+            if counted_at.elapsed() >= COUNT_INTERVAL {
+                counted_at = Instant::now();
                 let (done, verb) = if started > 0 { (started, "started") } else { (jobs.len() - open, "checked") };
                 _ = writeln!(io::stderr(), "{done} {verb}, {open} to go");
             }

@@ -1,4 +1,7 @@
 //! `dkron-ha jobs restore`: creates the jobs of a file, or enables or discards those that a restore has held back.
+//!
+//! The sidecar holds the jobs of a backup that it cannot prove to be current: it creates them as disabled, and marks
+//! them, until a person decides with `--enable` or `--discard`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -19,7 +22,9 @@ use crate::job_definitions::files::file::{self, FileJob};
 use crate::job_definitions::files::wanted::{RETIRED_NOTE, find_retired};
 use crate::job_definitions::plan::{self, Origin, Rejected};
 use crate::job_definitions::restore_mark::Mark;
+use crate::job_definitions::source::JobSource;
 
+/// Creates the jobs of the `files`. Without `allow_existing`, which is `--missing`, the cluster must have no job.
 pub async fn from_files(
     client: &Client,
     set: Option<&str>,
@@ -30,24 +35,15 @@ pub async fn from_files(
     let wanted = file::to_source(files.iter().map(|job| &job.fields))?;
     let mut held = Vec::new();
     let applying = wanted.jobs.iter().filter(|job| job.mark == Some(Mark::Applying)).map(|job| &*job.name);
-    let ManualRestore { created, enabled } =
-        change_jobs(client, set, "restore", async |Session { writer, listed: existing, .. }| {
-            let marks: BTreeMap<_, _> = existing.jobs.iter().map(|job| (&job.name, job.mark)).collect();
-            let is_held = |job: &&JobSummary| marks.get(&job.name).unwrap_or(&job.mark).is_some_and(Mark::is_held);
-            held.extend(wanted.jobs.iter().filter(is_held).map(|job| &*job.name));
-            let advice = if marks.values().flatten().any(|mark| mark.is_held()) {
-                "to replace those that a restore has held, run `dkron-ha jobs restore --discard` first"
-            } else {
-                "use --missing to create only the missing ones"
-            };
-            let detail = format!("found {} jobs; {advice}", existing.jobs.len());
-            ensure!(allow_existing || existing.jobs.is_empty(), JobError::new(diagnostics::CLUSTER_HAS_JOBS, detail));
-            let result =
-                Box::pin(restore::restore_manually(writer, &wanted, existing, Origin::File { now: Timestamp::now() }))
-                    .await;
-            result.context("the restore was interrupted")
-        })
-        .await?;
+    let create = async |Session { writer, listed: existing, .. }: Session<'_>| {
+        held = find_held(&wanted, &existing);
+        ensure!(allow_existing || existing.jobs.is_empty(), explain_existing_jobs(&existing));
+        let origin = Origin::File { now: Timestamp::now() };
+        let result = Box::pin(restore::restore_manually(writer, &wanted, existing, origin)).await;
+        result.context("the restore was interrupted")
+    };
+    let ManualRestore { created, enabled } = change_jobs(client, set, "restore", create).await?;
+
     report_waiting(&enabled)?;
     let Some(Created { applied, finished, not_children }) = created else {
         let count = enabled.count;
@@ -69,6 +65,23 @@ pub async fn from_files(
     report_rejected(&applied)
 }
 
+/// Returns the `wanted` jobs that are held. For a job that exists, its mark in the cluster counts, and not the file's.
+fn find_held<'a>(wanted: &'a JobSource, existing: &JobSource) -> Vec<&'a str> {
+    let marks: BTreeMap<_, _> = existing.jobs.iter().map(|job| (&job.name, job.mark)).collect();
+    let is_held = |job: &&JobSummary| marks.get(&job.name).unwrap_or(&job.mark).is_some_and(Mark::is_held);
+    wanted.jobs.iter().filter(is_held).map(|job| &*job.name).collect()
+}
+
+fn explain_existing_jobs(existing: &JobSource) -> JobError {
+    let advice = if existing.jobs.iter().any(|job| job.mark.is_some_and(Mark::is_held)) {
+        "to replace those that a restore has held, run `dkron-ha jobs restore --discard` first"
+    } else {
+        "use --missing to create only the missing ones"
+    };
+    JobError::new(diagnostics::CLUSTER_HAS_JOBS, format!("found {} jobs; {advice}", existing.jobs.len()))
+}
+
+/// Runs `jobs restore --enable`.
 pub async fn enable_held(client: &Client, set: Option<&str>) -> anyhow::Result<()> {
     let enabled = change_jobs(client, set, "restore", async |Session { writer, listed, .. }| {
         let result = restore::enable(writer, &listed, |mark, _| mark.is_held() || mark == Mark::AwaitingRun).await;
@@ -83,13 +96,15 @@ pub async fn enable_held(client: &Client, set: Option<&str>) -> anyhow::Result<(
     report_waiting(&enabled)
 }
 
+/// Runs `jobs restore --discard`. A held job is retired instead, which means disabled but kept, if deleting it would
+/// make dkron erase another job's executions.
 pub async fn discard_held(client: &Client, set: Option<&str>) -> anyhow::Result<()> {
     let applied = change_jobs(client, set, "restore", async |Session { writer, listed, .. }| {
         let (held, others): (Vec<_>, Vec<_>) = listed.jobs.iter().partition(|job| job.mark.is_some_and(Mark::is_held));
         let retired = find_retired(&held, &others);
         let is_deleted = |job: &JobSummary| job.mark.is_some_and(Mark::is_held) && !retired.contains_key(&*job.name);
         let advice = "not all jobs were discarded; run the command again";
-        // These come first, because a deletion changes the children that its parent lists.
+        // The retired jobs lose their mark first, because a deletion changes the children that its parent lists.
         let staying = held.into_iter().filter(|job| !is_deleted(job));
         let staying: Vec<_> = staying.map(|job| JobSummary { disabled: true, ..job.clone() }).collect();
         let unmarked = plan::change_marks(&listed.jobs, &staying.iter().collect::<Vec<_>>(), |_| None);

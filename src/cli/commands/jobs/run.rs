@@ -1,4 +1,4 @@
-//! The arguments of `dkron-ha jobs run`.
+//! The arguments of `dkron-ha jobs run`. [`start`] starts a single job, and [`RunMissed`] does the work of `--missed`.
 
 use std::io::{self, Write as _};
 

@@ -1,4 +1,7 @@
 //! `dkron-ha jobs run --missed --wait`: starts the jobs of a plan one after the other.
+//!
+//! The plan is the sidecar's list of the jobs that it would start. For each of them, the command sends the sidecar a
+//! request for that job alone, and waits until the run and its children have ended.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -19,6 +22,7 @@ use crate::cli::terminal::text_wrap::printable;
 use crate::dkron::Dkron;
 use crate::job_runs::requests::{Action, Answer, JobAnswer};
 
+/// Starts the jobs that have lost a run which was due between `since` and `until`.
 pub struct InTurn<'a> {
     pub client: &'a Client,
     pub set: Option<&'a str>,
@@ -45,6 +49,7 @@ impl InTurn<'_> {
         Ok(())
     }
 
+    /// Has the sidecar start one job, stores its answer in `entry`, and waits for the run. Fails if the run does.
     async fn start(&self, entry: &mut JobAnswer, interrupts: &mut Interrupts) -> anyhow::Result<()> {
         let leader = PodProxy::to_dkron(self.client, &find_leader_pod(self.client, self.set).await?);
         let (dkron, name) = (Dkron(&leader), printable(&entry.job));
@@ -62,6 +67,8 @@ impl InTurn<'_> {
             return Ok(());
         }
         writeln!(io::stderr(), "started {name}")?;
+
+        // The new run is the earliest one that did not exist before the request.
         let mut new = dkron.executions_or_empty(&entry.job).await?;
         new.retain(|run| !before.iter().any(|old| old.is_same(run)));
         // dkron deletes an ephemeral job when it succeeds.
@@ -72,7 +79,8 @@ impl InTurn<'_> {
         Ok(())
     }
 
-    /// dkron lists a run until its children have ended. Runs that begin later do not count.
+    /// Waits until dkron no longer lists the job's current runs, which is when their children have ended too. Runs that
+    /// begin later do not count.
     async fn wait_for_dispatches(&self, job: &str) -> anyhow::Result<()> {
         let list_groups = async || -> anyhow::Result<BTreeSet<i64>> {
             let leader = PodProxy::to_dkron(self.client, &find_leader_pod(self.client, self.set).await?);
@@ -82,7 +90,8 @@ impl InTurn<'_> {
         let mut groups = list_groups().await?;
         while !groups.is_empty() {
             sleep(POLL_INTERVAL).await;
-            groups = &groups & &list_groups().await?;
+            let still_listed = list_groups().await?;
+            groups = &groups & &still_listed;
         }
         Ok(())
     }

@@ -1,4 +1,7 @@
 //! `dkron-ha jobs run --missed`: has the leader's sidecar start the jobs that have lost a run, and says what it did.
+//!
+//! The command sends a [request](super::request), and the sidecar gives one [`Answer`] for each job. With `--dry-run`
+//! it asks only for a plan. With `--wait` it asks for a plan too, and then starts those jobs [in turn](InTurn).
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -35,7 +38,8 @@ impl RunMissed<'_> {
             .await?
             .checked_until;
         let since = until.checked_sub(self.since).unwrap_or(Timestamp::UNIX_EPOCH);
-        let action = match (self.jobs, self.is_dry_run || self.waits) {
+        let wants_plan = self.is_dry_run || self.waits;
+        let action = match (self.jobs, wants_plan) {
             ([], true) => Action::Plan { since },
             ([], false) => Action::RunMissed { since },
             (jobs, is_plan) => Action::Named { since, jobs: jobs.iter().cloned().collect(), is_plan },
@@ -46,6 +50,7 @@ impl RunMissed<'_> {
             result = Box::pin(InTurn { client, set: self.set, since, until }.start_all(plan)).await;
         }
 
+        // The answers are printed even after a failure, because some jobs may have been started.
         let place = super::place(client, self.set);
         if let Some(answers) = &answers {
             write!(io::stdout(), "{}", Summary { answers, since, now: Timestamp::now(), place: &place }.format()?)?;
@@ -76,6 +81,7 @@ pub fn ensure_answered(
     Ok(())
 }
 
+/// The command's output: the answers, and the commands that deal with what is left.
 struct Summary<'a> {
     answers: &'a [JobAnswer],
     since: Timestamp,

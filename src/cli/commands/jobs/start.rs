@@ -1,4 +1,7 @@
 //! `dkron-ha jobs run JOB`: starts one run of a job.
+//!
+//! The command makes sure that the job may start, asks the leader's dkron to run it, and waits until a new execution
+//! appears. If the job has lost a run, it then tells the sidecar, which notes the start in the list of missed runs.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -68,6 +71,7 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
     result?
 }
 
+/// Starts a run, unless the job is disabled, no scheduler is running, or a `forbid` job may still have a run.
 async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<Start> {
     let pod = find_leader_pod(client, set).await?;
     announce_cluster(client, &pod)?;
@@ -83,13 +87,14 @@ async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> a
     ensure!(!job.disabled, JobError::new(JOB_NOT_AVAILABLE, format!("{name} is {state} it first")));
     let is_stopped = dkron.is_scheduler_running().await? == Some(false);
     ensure!(!is_stopped, JobError::new(JOB_NOT_AVAILABLE, format!("the scheduler is not running; see {status}")));
+
     let before = dkron.executions(name).await?;
     if job.forbids_overlap() {
-        // dkron's own records miss a retry whose dispatching server has restarted.
-        let unfinished = &require_status(client, &pod)
-            .await
-            .or_else(|error| force.then(JobsStatus::default).ok_or(error))?
-            .unfinished();
+        // dkron's own records miss a retry whose dispatching server has restarted, so the sidecar is asked too. With
+        // `force`, a source that does not answer counts as knowing no run.
+        let from_sidecar = require_status(client, &pod).await;
+        let from_sidecar = from_sidecar.or_else(|error| force.then(JobsStatus::default).ok_or(error))?;
+        let unfinished = &from_sidecar.unfinished();
         let dispatched = dkron.dispatched_executions().await.ok().or(force.then(Vec::new));
         let activity = Activity { dispatched: dispatched.as_deref(), unfinished };
         if let Some(overlap) = activity.prevents_start(name, &before, &dkron.own_tags().await?) {
@@ -104,6 +109,17 @@ async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> a
         }
     }
 
+    request_run(&dkron, name, job, &before).await
+}
+
+/// Asks dkron to run the job, and waits for an execution that is not among those from `before`. dkron answers the
+/// request only when the run has ended, so the executions are polled while the request is open.
+async fn request_run(
+    dkron: &Dkron<'_, PodProxy<'_>>,
+    name: &str,
+    job: Job,
+    before: &[Execution],
+) -> anyhow::Result<Start> {
     let mut request = pin!(dkron.run_job(name));
     let deadline = Instant::now() + START_TIMEOUT;
     loop {

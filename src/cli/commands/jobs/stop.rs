@@ -1,4 +1,8 @@
 //! `dkron-ha jobs stop`: ends the runs of a shell job, by executing the wrapper's program in their containers.
+//!
+//! dkron cannot stop a run. So the command finds the pod of each node that has one, asks the user, and runs the
+//! wrapper's program there as `kubectl exec` would. That program sends the signals, and prints a [`StopReport`]. The
+//! command then waits for the result that dkron records.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -57,6 +61,7 @@ struct Node {
 }
 
 impl Stop {
+    /// Shows which runs are going to be stopped, asks the user, and stops them.
     pub async fn run(&self, client: &Client) -> anyhow::Result<Exit> {
         let leader_pod = find_leader_pod(client, self.set.as_deref()).await?;
         announce_cluster(client, &leader_pod)?;
@@ -79,6 +84,11 @@ impl Stop {
             return Ok(Exit::Failure);
         }
 
+        Box::pin(self.stop_runs(client, &nodes, &planned)).await
+    }
+
+    /// Stops the `planned` runs on all `nodes` at once. A failure on one node does not hide the results of the others.
+    async fn stop_runs(&self, client: &Client, nodes: &[Node], planned: &[Execution]) -> anyhow::Result<Exit> {
         // The leader and the runs may have changed while the user was thinking.
         let leader_pod = find_leader_pod(client, self.set.as_deref()).await?;
         let leader = PodProxy::to_dkron(client, &leader_pod);
@@ -86,7 +96,7 @@ impl Stop {
         let (current, leader_tags) = tokio::join!(read_runs(client, &dkron, &self.job), dkron.own_tags());
         let (current, leader_tags) = (current?, leader_tags?);
         let stop_on = async |node: &Node| {
-            let report = send(client, node, &current.request(&node.name, &planned, &leader_tags)).await?;
+            let report = send(client, node, &current.request(&node.name, planned, &leader_tags)).await?;
             let on_node = planned.iter().filter(|run| run.node_name == node.name);
             let lines = try_join_all(on_node.map(|run| conclude(&dkron, node, run, &report))).await?;
             anyhow::Ok(lines.into_iter().chain(describe_spared(node, &report)).collect::<Vec<_>>())
@@ -135,18 +145,20 @@ async fn find_node(client: &Client, members: &[Member], name: &str) -> anyhow::R
     let shown = printable(name);
     let Some(member) = members.iter().find(|member| member.name == name && !member.has_failed()) else {
         bail!(
-            "the node {shown} is gone, so its run cannot be reached; if that blocks the job, see `dkron-ha jobs unblock`"
+            "the node {shown} is gone, so its run cannot be reached; if that blocks the job, see `dkron-ha jobs \
+             unblock`"
         );
     };
     let pod = node_pod::find(client, member).await?.with_context(|| {
         format!(
-            "the node {shown} is not in an injected pod that you may list, so nothing was stopped; pause the job so that \
-             no retry follows, and {BY_HAND}"
+            "the node {shown} is not in an injected pod that you may list, so nothing was stopped; pause the job so \
+             that no retry follows, and {BY_HAND}"
         )
     })?;
     Ok(Node { name: name.into(), pod })
 }
 
+/// Runs the wrapper's program in the node's dkron container, with `request` as its input. Fails if a process survives.
 async fn send(client: &Client, node: &Node, request: &StopRequest) -> anyhow::Result<StopReport> {
     if request.runs.is_empty() {
         return Ok(StopReport::default());
@@ -172,7 +184,7 @@ async fn send(client: &Client, node: &Node, request: &StopRequest) -> anyhow::Re
     Ok(report)
 }
 
-/// Says what dkron has recorded for the run.
+/// Says what dkron has recorded for the run. Fails if the run has no result, or has succeeded despite the signal.
 async fn conclude(
     dkron: &Dkron<'_, PodProxy<'_>>,
     node: &Node,
@@ -180,10 +192,12 @@ async fn conclude(
     report: &StopReport,
 ) -> anyhow::Result<String> {
     let result = wait_for_result(dkron, run).await?;
-    let (has_succeeded, was_stopped) =
-        (result.as_ref().map(|it| it.success), result.is_some_and(|it| it.was_stopped()));
+    // This is `None` if dkron has no result.
+    let has_succeeded = result.as_ref().map(|it| it.success);
+    let was_stopped = result.is_some_and(|it| it.was_stopped());
     let (text, signal) = (describe(run), if report.has_killed { "SIGKILL" } else { "SIGTERM" });
-    match (report.signalled.contains(&start_nanos(run)), has_succeeded) {
+    let got_signal = report.signalled.contains(&start_nanos(run));
+    match (got_signal, has_succeeded) {
         (true, Some(false)) => Ok(format!("stopped {text} with {signal}; it is recorded as failed")),
         (true, Some(true)) => bail!("{text} exited with 0 on SIGTERM, and dkron has recorded a success"),
         (true, None) => bail!("sent {signal} to {text}, but dkron has no result for it yet"),

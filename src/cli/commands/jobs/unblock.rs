@@ -1,4 +1,8 @@
 //! `dkron-ha jobs unblock`: lets a `forbid` job run again, although dkron has no result for an earlier run.
+//!
+//! A job with `concurrency: forbid` can be stuck in two ways. dkron may have an execution that never got its result,
+//! and then [`ask_sidecar`] has it closed, which records it as failed. Or dkron-ha has disabled the job with a [`Mark`]
+//! until an earlier run has ended. The sidecar ends that wait too, and [`remove_mark`] does where the sidecar cannot.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -46,6 +50,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
     let job = read_job(client, &dkron, name).await?;
     let stored = dkron.executions_with_causes(name).await?;
     let status = fetch_jobs_status(client, &pod).await.unwrap_or_default();
+
     if let Some(execution) = dkron.dispatched_executions().await?.iter().find(|execution| execution.job_name == name) {
         let cause = status.blocked.iter().find(|blocked| blocked.job == name).map_or_else(
             || format!("wait for it, or see `dkron-ha status -n {}` in two minutes", client.default_namespace()),
@@ -57,6 +62,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
         );
         bail!(JobError::new(RUN_IN_PROGRESS, detail));
     }
+
     match Mark::of(&job) {
         Some(Mark::AwaitingRun) => return remove_mark(client, &pod, &job, Mark::AwaitingRun, force).await,
         Some(Mark::AwaitingResult) if !pod.metadata.is_injected() => {
@@ -68,6 +74,7 @@ pub async fn unblock(client: &Client, set: Option<&str>, name: &str, force: bool
         }
         _ => {}
     }
+
     let unfinished = stored.iter().filter(|execution| execution.ended_at().is_none()).count();
     if unfinished == 0 && !job.awaits_result() && !status.awaits_run_of(name) {
         return Ok(format!("{name} has no unfinished execution"));
@@ -139,7 +146,8 @@ fn select_executions(job: &Job, stored: &[Execution], status: &JobsStatus) -> Ve
     ids.into_iter().collect()
 }
 
-/// Ends a wait without the sidecar. A run of a lost cluster has no execution to close, and a plain leader has no sidecar.
+/// Ends a wait without the sidecar. A run of a lost cluster has no execution to close, and a leader that is not
+/// injected has no sidecar.
 async fn remove_mark(client: &Client, pod: &Pod, job: &Job, mark: Mark, force: bool) -> anyhow::Result<String> {
     let (leader, name) = (Leader::new(client, pod), &*job.name);
     let forbid_job = ForbidJob { name, is_shell: job.work() == Work::Shell };

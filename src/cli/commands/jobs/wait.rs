@@ -1,4 +1,7 @@
 //! `dkron-ha jobs run --wait`: follows a run to its end, and prints its output.
+//!
+//! A run consists of the executions that share dkron's `group`: one for each node and attempt. [`for_end`] polls the
+//! leader until all have ended, and [`print()`] prints them. `jobs logs` uses both too.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
@@ -50,6 +53,7 @@ pub async fn for_end(
     }
 }
 
+/// Asks the current leader about the run that includes the execution `first`.
 async fn observe(client: &Client, set: Option<&str>, job: &Job, first: &Execution) -> anyhow::Result<RunState> {
     let pod = find_leader_pod(client, set).await?;
     let leader = PodProxy::to_dkron(client, &pod);
@@ -62,7 +66,7 @@ async fn observe(client: &Client, set: Option<&str>, job: &Job, first: &Executio
     dispatched.retain(is_own);
     let may_be_dispatched = is_unanswered || !dispatched.is_empty();
     let Some(mut stored) = if_found(dkron.executions(&job.name).await)? else {
-        // The pod proxy gives the same answer for a pod that is gone.
+        // The pod proxy also answers 404 for a pod that is gone, so make sure that dkron is still there.
         dkron.own_tags().await?;
         return if job.ephemeral { Ok(RunState::Ended(Vec::new())) } else { bail!("the job was deleted") };
     };

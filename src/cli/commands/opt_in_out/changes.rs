@@ -1,4 +1,8 @@
-//! The changes to labels and StatefulSets after which new pods are of the wanted kind.
+//! The changes that `opt-in` and `opt-out` make before they replace any pod, so that new pods are injected, or plain.
+//!
+//! An opt-in labels the namespace, and removes `dkron-ha.io/inject=false` from the cluster's StatefulSets. An opt-out
+//! removes the namespace's label, and undoes what the webhook has put into the spec of a StatefulSet. [`Changes::plan`]
+//! only reads, and [`Changes::apply`] writes.
 
 use std::fmt;
 
@@ -26,7 +30,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// The namespace keeps its label as long as another cluster in it is injected. The StatefulSet then gets one of its own.
+    /// Plans the changes. In an opt-out, the namespace keeps its label as long as another cluster in it is injected.
+    /// The servers' StatefulSet then gets the label `dkron-ha.io/inject=false` instead.
     pub async fn plan(client: &Client, observed: &Observed) -> anyhow::Result<Self> {
         let is_in = observed.direction() == Direction::In;
         let mut changes = Self::of_sets(client, observed.direction(), Vec::new());
@@ -57,13 +62,14 @@ impl Changes {
         Ok(changes)
     }
 
-    /// Leaves the namespace as it is.
+    /// Changes only these `sets`, and leaves the namespace as it is.
     pub fn of_sets(client: &Client, direction: Direction, sets: Vec<SetChange>) -> Self {
         let namespace = client.default_namespace().to_owned();
         Self { namespace, direction, sets, relabels_namespace: false, warnings: Vec::new() }
     }
 
-    /// Returns the generation of the StatefulSet `servers`, if that was changed.
+    /// Changes the StatefulSets, and then the namespace. Returns the generation of the StatefulSet `servers`, if that
+    /// was changed.
     pub async fn apply(&self, client: &Client, servers: &str, dry_run: bool) -> anyhow::Result<Option<i64>> {
         let mut generation = None;
         for change in &self.sets {

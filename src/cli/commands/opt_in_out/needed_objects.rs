@@ -1,4 +1,7 @@
-//! Proves that the objects can be created that the command, the controller and the sidecar are going to need.
+//! Checks, before `opt-in` or `opt-out` changes anything, that the objects which will be needed can be created.
+//!
+//! Those are the Secret for the saved jobs and, in an opt-in, what the controller and the sidecar create, such as the
+//! Services. Each is created as a dry run, and the missing ones are counted against the namespace's quotas.
 
 use std::collections::BTreeMap;
 
@@ -19,20 +22,25 @@ use crate::common::names::object;
 use crate::common::text::list_names;
 use crate::install;
 
+/// Returns a message for each missing object that would be refused, and for each quota limit that has no room.
 pub async fn find_objections(client: &Client, observed: &Observed) -> Vec<String> {
     let namespace = client.default_namespace();
-    let needed = list(namespace, observed);
+    let needed = list_needed(namespace, observed);
     let is_missing = async |object: &Value| {
         let path = format!("{}/{}", collection_path(object, namespace), name(object));
         api_client::get::<IgnoredAny>(client, &path).await.is_err_and(|error| error.status == 404)
     };
-    let (missing, dry_runs, quotas) = tokio::join!(
+    let (are_missing, dry_runs, quotas) = tokio::join!(
         join_all(needed.iter().map(is_missing)),
         join_all(needed.iter().map(|object| dry_run_create::<IgnoredAny>(client, namespace, object))),
         list_in::<ResourceQuota>(client, namespace, ""),
     );
-    let missing: Vec<_> =
-        needed.iter().zip(dry_runs).zip(missing).filter_map(|(it, is_missing)| is_missing.then_some(it)).collect();
+    let missing: Vec<_> = needed
+        .iter()
+        .zip(dry_runs)
+        .zip(are_missing)
+        .filter_map(|(object_and_dry_run, is_missing)| is_missing.then_some(object_and_dry_run))
+        .collect();
     let objects: Vec<_> = missing.iter().map(|(object, _)| *object).collect();
     let mut objections: Vec<_> = quotas.iter().flatten().flat_map(|quota| find_lack_of_room(quota, &objects)).collect();
     for (object, dry_run) in missing {
@@ -40,9 +48,9 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> Vec<String
         // The user need not have the rights of the controller.
         let is_about_rights =
             error.message.contains("cannot create resource") || error.message.contains("RBAC permissions");
-        let is_reported = error.message.contains("exceeded quota") && quotas.is_ok();
-        let is_own = name(object) == records::secret_name(observed.name());
-        if error.status != 409 && !is_reported && (is_own || !is_about_rights) {
+        let is_reported_as_quota = error.message.contains("exceeded quota") && quotas.is_ok();
+        let is_created_by_user = name(object) == records::secret_name(observed.name());
+        if error.status != 409 && !is_reported_as_quota && (is_created_by_user || !is_about_rights) {
             objections.push(format!("the {} {} would be refused: {error}", api_resource(object).kind, name(object)));
         }
     }
@@ -53,7 +61,7 @@ fn name(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
-fn list(namespace: &str, observed: &Observed) -> Vec<Value> {
+fn list_needed(namespace: &str, observed: &Observed) -> Vec<Value> {
     let empty =
         |api_version, kind, name: &str| json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}});
     let mut objects = Vec::new();
@@ -69,7 +77,8 @@ fn list(namespace: &str, observed: &Observed) -> Vec<Value> {
     objects
 }
 
-/// A dry run counts only its own object against a quota, so it cannot show whether there is room for all.
+/// Returns a message for each limit of `quota` that the `objects` would exceed together. A dry run counts only its own
+/// object against a quota, so it cannot show that.
 fn find_lack_of_room(quota: &ResourceQuota, objects: &[&Value]) -> Vec<String> {
     let mut by_limit = BTreeMap::<String, Vec<&str>>::new();
     for object in objects {

@@ -1,7 +1,8 @@
-//! Creates the next pod of every affected workload as a dry run, as it would be after the command.
+//! Checks, before `opt-in` or `opt-out` changes anything, that the API server would admit the new pods. It creates the
+//! next pod of every affected workload as a dry run, as that would be after the command.
 //!
-//! The namespace's label is not changed for that. An object with the label `dkron-ha.io/injected` reaches the webhook from any
-//! namespace, and one with `dkron-ha.io/inject=false` never does.
+//! The namespace's label is not changed for that. An object with the label `dkron-ha.io/injected` reaches the webhook
+//! from any namespace, and one with `dkron-ha.io/inject=false` never does.
 
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt as _, stream};
@@ -29,12 +30,14 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// No pod has this ordinal, so the API server does not stop at a name that is taken.
 const FREE_ORDINAL: u32 = 9999;
 
+/// What the dry runs have shown. An objection stops the command unless it has `--force`, and a warning does not.
 #[derive(Debug, Default)]
 pub struct Report {
     pub objections: Vec<String>,
     pub warnings: Vec<String>,
 }
 
+/// Makes the dry runs for all affected workloads of the namespace.
 pub async fn prove(client: &Client, observed: &Observed) -> anyhow::Result<Report> {
     let namespace = client.default_namespace();
     let collections = Collections::default();
@@ -54,7 +57,8 @@ pub async fn prove(client: &Client, observed: &Observed) -> anyhow::Result<Repor
     Ok(all)
 }
 
-/// The namespace's label affects every workload. Without a change to that, only those whose pods the command replaces count.
+/// A change to the namespace's label affects every workload. Without one, only the workloads whose pods the command
+/// replaces count.
 fn is_affected(observed: &Observed, workload: &Value) -> bool {
     let (kind, name) = (&workload["kind"], &workload["metadata"]["name"]);
     let is_owner = |owner| match owner {
@@ -84,7 +88,8 @@ impl Trial {
     /// Returns `None` if the command makes no difference to the workload.
     fn plan(engine: &Engine, observed: &Observed, workload: &Value) -> Option<Self> {
         let (kind, name) = (workload["kind"].as_str()?, workload["metadata"]["name"].as_str()?);
-        let (title, is_set) = (format!("{}/{}", kind.to_lowercase(), list_names([name])), kind == "StatefulSet");
+        let title = format!("{}/{}", kind.to_lowercase(), list_names([name]));
+        let is_set = kind == "StatefulSet";
         let is_servers = is_set && name == observed.name();
         let surges = observed.nodes.iter().any(|node| match &node.manner {
             Manner::Restart(rollout) => {
@@ -92,6 +97,8 @@ impl Trial {
             }
             _ => false,
         });
+
+        // Build the workload's next pod.
         let mut workload = workload.clone();
         if observed.direction() == Direction::Out {
             uninject(&mut workload);
@@ -102,6 +109,7 @@ impl Trial {
         let mut pod = next_pod(workload.clone())?;
         // The API server needs a UID, and the webhook would wait for a StatefulSet with a made-up one.
         pod["metadata"]["ownerReferences"][0]["uid"] = workload["metadata"]["uid"].clone();
+
         let verdict = engine.decide_creation(Kind::Pod, "default", &pod.to_string())?;
         let is_dkron = Profile::of(&pod).is_some() || matches!(verdict.decision, Decision::Reject(_));
         let has_opted_out = pod["metadata"]["labels"][label::INJECT] == "false"
@@ -109,6 +117,8 @@ impl Trial {
         if !is_dkron || has_opted_out {
             return None;
         }
+
+        // Label the pod so that it bypasses the webhook, or reaches it.
         if observed.direction() == Direction::Out {
             pod["metadata"]["labels"][label::INJECT] = "false".into();
             return Some(Self { title, pod, set: None, must_be_injected: false, surges });
@@ -121,6 +131,7 @@ impl Trial {
         Some(Self { title, pod, set: is_set.then(|| as_new_set(workload)), must_be_injected: is_servers, surges })
     }
 
+    /// Sends the dry runs, and sorts the refusals and the webhook's warnings into a report.
     async fn run(self, client: &Client) -> Report {
         let namespace = client.default_namespace();
         let objects = self.set.iter().chain([&self.pod]);
@@ -147,12 +158,14 @@ impl Trial {
         report
     }
 
-    /// The API server looks at the name last. A quota also counts the pod that this one would replace.
+    /// Whether the real pod would be admitted despite this error. The API server finds a taken name only after
+    /// admission has passed. A quota also counts the old pod, which is gone by then unless the rollout surges.
     fn is_harmless(&self, error: &ApiError) -> bool {
         error.status == 409 || (!self.surges && error.message.contains("exceeded quota"))
     }
 }
 
+/// Returns the StatefulSet as a manifest to create, with labels that make it reach the webhook.
 fn as_new_set(mut set: Value) -> Value {
     let mut labels = set["metadata"]["labels"].take();
     json_patch::merge(&mut labels, &json!({label::INJECTED: "true"}));

@@ -1,4 +1,8 @@
-//! Reads the pods of a cluster, and asks dkron which of them are its members.
+//! Takes the snapshot from which `opt-in`, `opt-out` and `uninject` decide: reads the pods of a cluster, and asks dkron
+//! which of them are its members.
+//!
+//! [`Observed::read`] describes each of the cluster's servers and agents as a [`Node`]. Any other dkron pod of the
+//! namespace is a bystander, which the command leaves running. The command takes a new snapshot before every step.
 
 use std::collections::BTreeSet;
 
@@ -31,13 +35,17 @@ use crate::injection::Profile;
 /// The Serf tag that tells the members apart, whichever names and addresses they have.
 const RPC_ADDRESS: &str = "rpc_addr";
 
+/// One cluster and its namespace, at one moment.
 #[expect(clippy::struct_excessive_bools, reason = "these are independent observations")]
 pub struct Observed {
     pub goal: Goal,
+    /// The StatefulSet of the servers.
     pub set: StatefulSet,
     /// The StatefulSets of those agents that the command replaces.
     agent_sets: Vec<StatefulSet>,
+    /// The dkron settings in that StatefulSet's pod template.
     pub profile: Profile,
+    /// Whether the namespace has the label that turns injection on.
     pub is_opted_in: bool,
     pub are_next_pods_injected: bool,
     /// Whether an opt-out has to leave the namespace opted in.
@@ -56,10 +64,12 @@ pub struct Observed {
     /// The Services and the budget that the cluster needs while it is injected.
     pub cluster_objects: Vec<Value>,
     cluster_names: Vec<String>,
+    /// The jobs that were saved for a replacement which has not finished.
     pub saved: Option<Saved>,
 }
 
 impl Observed {
+    /// Observes the cluster `set`, or the only one in the namespace.
     pub async fn read(client: &Client, set: Option<&str>, goal: Goal) -> anyhow::Result<Self> {
         let namespace = client.default_namespace();
         let path = format!("/api/v1/namespaces/{namespace}");
@@ -78,11 +88,12 @@ impl Observed {
         let name = cluster.name;
         let Some(set) = cluster.set() else {
             bail!(
-                "the cluster {name} has no StatefulSet that would create its pods again; replace them yourself, and give \
-                 them the label {}=false to opt out",
+                "the cluster {name} has no StatefulSet that would create its pods again; replace them yourself, and \
+                 give them the label {}=false to opt out",
                 label::INJECT
             );
         };
+
         let has_other_injected_cluster = clusters.iter().any(|other| other.name != name && other.is_injected());
         let mut observed = Self {
             goal,
@@ -102,6 +113,7 @@ impl Observed {
             cluster_names: clusters.iter().map(|cluster| cluster.name.to_owned()).collect(),
             saved: None,
         };
+
         observed.add_changed_agent_sets(&find_dkron_sets(namespace_objects));
         let (members, saved) = tokio::try_join!(observed.ask_servers(client), records::read(client, name))?;
         observed.saved = saved;
@@ -112,7 +124,8 @@ impl Observed {
         Ok(observed)
     }
 
-    /// The spec of these has to be changed back, even if they have no pod just now.
+    /// Adds the StatefulSets of agents whose spec the webhook or an interrupted command has changed. It has to be
+    /// changed back, even if they have no pod just now.
     fn add_changed_agent_sets(&mut self, sets: &[DkronSet<'_>]) {
         let removes_label = self.goal == Goal::OptOut && !self.keeps_namespace_label;
         for set in sets.iter().filter(|set| set.role == Role::Agent) {
@@ -140,6 +153,7 @@ impl Observed {
                 answer.address.is_some() && member.tags.get(RPC_ADDRESS) == answer.address.as_deref()
             };
             let node = describe(pod, Some(&self.set), members.iter().filter(|it| it.is_alive()).find(is_member));
+            // A server that has been replaced must have caught up, so it needs as many jobs as the leader.
             let is_new = node.is_injected == (self.direction() == Direction::In);
             let follows = answer.jobs.is_some() && (!is_new || answer.jobs == leaders_jobs);
             Node { is_server: true, is_leader: answer.leads, is_healthy: node.is_healthy && follows, ..node }
@@ -148,41 +162,20 @@ impl Observed {
         Ok(members)
     }
 
+    /// Adds a pod that is not from the servers' StatefulSet, either as an agent to replace or as a bystander.
     fn add_other_pod(&mut self, pod: &Pod, owners: Owners<'_>, members: &[Member]) {
         let Some(profile) = Profile::of(pod) else { return };
         let owner = pod.metadata.owning_set().and_then(|name| find_by_name(owners.sets, name));
-        // A member whose pod was replaced stays alive for some seconds, and a StatefulSet gives the new pod the same name.
-        let is_named =
-            |member: &Member| member.name == pod.metadata.name() && (owner.is_none() || pod.metadata.is_injected());
-        let member = members.iter().find(|member| member.is_alive() && (member.addr == pod.ip() || is_named(member)));
-        let is_settled = |since| Timestamp::now().duration_since(since) >= owners.min_ready(pod);
-        let is_available = pod.is_ready() && pod.readiness_changed_at().is_none_or(is_settled);
-        let node = describe(pod, owner, member);
-        let node = Node {
-            manner: owners.manner(pod),
-            min_ready: owners.min_ready(pod),
-            start_time: pod
-                .readiness_changed_at()
-                .map_or(SignedDuration::ZERO, |time| time.duration_since(node.created_at)),
-            is_owner_rolling: owners.is_rolling(pod),
-            is_healthy: node.is_healthy && is_available,
-            ..node
-        };
-        let (is_in, is_only_cluster) = (self.direction() == Direction::In, self.cluster_names.len() == 1);
+        let node = describe_agent(pod, owner, owners, members);
+        let is_in = self.direction() == Direction::In;
         let is_recreated = pod.metadata.controller().is_some_and(|owner| owner.kind != "Job");
         let is_agent = profile.role == Some(Role::Agent) || (profile.role.is_none() && owner.is_none());
-        // A plain agent that is no member before the opt-in belongs elsewhere, or cannot join.
-        let may_be_joining = is_only_cluster && !self.set.ordinals().is_empty() && (node.is_injected || !is_in);
-        // A pod that only has dkron's image, such as a toolbox, never joins.
-        let is_expected = self.saved.as_ref().map(|saved| &saved.replacement).is_some_and(|replacement| {
-            replacement.since <= node.created_at
-                || replacement.awaits_agent(&node.pod, self.set.ordinals().len(), Timestamp::now())
-        });
-        let may_be_joining = may_be_joining && (is_expected || starts_dkron(pod));
+        let may_be_joining = self.may_be_joining(pod, &node);
         // An agent leaves the cluster before its runs have ended.
         let is_leaving =
             node.is_terminating && self.saved.as_ref().is_some_and(|it| it.replacement.agents.contains(&node.pod));
         let is_own_agent = is_agent && is_recreated && (node.member.is_some() || may_be_joining || is_leaving);
+
         // An interrupted opt-out has only labelled the StatefulSet that it still holds, so the opt-in undoes that.
         if is_in && owner.is_some_and(|set| set.metadata.has_opted_out() && !set.metadata.is_rollout_held()) {
             return;
@@ -201,6 +194,19 @@ impl Observed {
             self.has_remaining_agents |= is_own_agent && node.is_injected;
             self.bystanders.push(pod.clone());
         }
+    }
+
+    /// Whether a pod that is no member may be an agent on its way into this cluster.
+    fn may_be_joining(&self, pod: &Pod, node: &Node) -> bool {
+        let (is_in, is_only_cluster) = (self.direction() == Direction::In, self.cluster_names.len() == 1);
+        // A plain agent that is no member before the opt-in belongs elsewhere, or cannot join.
+        let could_join = is_only_cluster && !self.set.ordinals().is_empty() && (node.is_injected || !is_in);
+        let is_expected = self.saved.as_ref().map(|saved| &saved.replacement).is_some_and(|replacement| {
+            replacement.since <= node.created_at
+                || replacement.awaits_agent(&node.pod, self.set.ordinals().len(), Timestamp::now())
+        });
+        // A pod that only has dkron's image, such as a toolbox, never joins.
+        could_join && (is_expected || starts_dkron(pod))
     }
 
     pub fn name(&self) -> &str {
@@ -271,7 +277,7 @@ impl Observed {
     }
 
     pub fn next_step(&self) -> Step {
-        // Until then, a deleted pod could come back from the previous template.
+        // Until Kubernetes has seen a change, a deleted pod could come back from the previous template.
         let is_unseen =
             |set: &&StatefulSet| set.status.as_ref().and_then(|it| it.observed_generation) < set.metadata.generation;
         match self.sets().find(is_unseen) {
@@ -290,6 +296,28 @@ pub fn starts_agent(container: &Container) -> bool {
     container.command.iter().chain(&container.args).flatten().any(|word| word.contains(AGENT_SUBCOMMAND))
 }
 
+/// Describes a pod that is no server of this cluster. `owner` is its StatefulSet, if it has one.
+fn describe_agent(pod: &Pod, owner: Option<&StatefulSet>, owners: Owners<'_>, members: &[Member]) -> Node {
+    // A member whose pod was replaced stays alive for some seconds, and a StatefulSet gives the new pod the same name.
+    let is_named =
+        |member: &Member| member.name == pod.metadata.name() && (owner.is_none() || pod.metadata.is_injected());
+    let member = members.iter().find(|member| member.is_alive() && (member.addr == pod.ip() || is_named(member)));
+    let is_settled = |since| Timestamp::now().duration_since(since) >= owners.min_ready(pod);
+    let is_available = pod.is_ready() && pod.readiness_changed_at().is_none_or(is_settled);
+    let node = describe(pod, owner, member);
+    Node {
+        manner: owners.manner(pod),
+        min_ready: owners.min_ready(pod),
+        start_time: pod
+            .readiness_changed_at()
+            .map_or(SignedDuration::ZERO, |time| time.duration_since(node.created_at)),
+        is_owner_rolling: owners.is_rolling(pod),
+        is_healthy: node.is_healthy && is_available,
+        ..node
+    }
+}
+
+/// Fills in the fields that servers and agents share.
 fn describe(pod: &Pod, owner: Option<&StatefulSet>, member: Option<&Member>) -> Node {
     let is_ready = !pod.metadata.is_injected() || pod.is_ready() || pod.is_ready_only_as_leader();
     Node {
@@ -321,8 +349,8 @@ impl Answer {
     async fn read(client: &Client, pod: &Pod) -> Self {
         let proxy = PodProxy::to_dkron(client, pod);
         let read = async {
-            let (dkron, (has_leader, is_leader)) =
-                (Dkron(&proxy), tokio::join!(proxy.get::<IgnoredAny>("/v1/leader"), proxy.is_leader()));
+            let dkron = Dkron(&proxy);
+            let (has_leader, is_leader) = tokio::join!(proxy.get::<IgnoredAny>("/v1/leader"), proxy.is_leader());
             has_leader.ok()?;
             let leads = is_leader.unwrap_or(false) && dkron.is_scheduler_running().await.ok()? != Some(false);
             let (jobs, tags) = tokio::join!(dkron.count_jobs(), dkron.own_tags());

@@ -1,4 +1,8 @@
 //! Decides how an agent is replaced, so that it happens as its owner would have it done. Does no I/O.
+//!
+//! The owner is the pod's Deployment, DaemonSet or StatefulSet, and its update strategy decides. For example, the pods
+//! of a Deployment with `maxUnavailable: 1` are evicted one by one, but with `maxUnavailable: 0` the Deployment is
+//! restarted.
 
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
@@ -17,6 +21,7 @@ pub struct Owners<'a> {
     pub daemon_sets: &'a [DaemonSet],
 }
 
+/// How a pod is replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Manner {
     /// The owner can do without one pod, so the command chooses the moment for each.
@@ -28,6 +33,7 @@ pub enum Manner {
     Leave(String),
 }
 
+/// The workload that has to be restarted, and the state of its rollout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rollout {
     /// `deployments` or `daemonsets`.
@@ -47,6 +53,7 @@ impl Manner {
 }
 
 impl Owners<'_> {
+    /// Returns how `pod` is to be replaced. It is evicted unless its owner says otherwise.
     pub fn manner(self, pod: &Pod) -> Manner {
         let manner = match Owner::of(pod) {
             Some(Owner::Deployment(name)) => find_by_name(self.deployments, name).and_then(for_deployment),
@@ -107,7 +114,7 @@ fn for_deployment(deployment: &Deployment) -> Option<Manner> {
         || status.updated_replicas.unwrap_or(0) < replicas.max(status.replicas.unwrap_or(0));
     let failure =
         status.conditions.into_iter().flatten().find(|it| it.type_ == "ReplicaFailure").and_then(|it| it.message);
-    // A percentage is rounded up.
+    // A percentage of `maxSurge` is rounded up, so any but 0% counts.
     let surges = rolling_update.is_some_and(|update| is_at_least_one(update.max_surge.as_ref(), 100));
     Some(Manner::Restart(Rollout { resource: "deployments", name: name.into(), is_in_progress, surges, failure }))
 }
@@ -133,7 +140,7 @@ fn for_daemon_set(set: &DaemonSet) -> Option<Manner> {
     }))
 }
 
-/// A percentage of `total` is rounded down.
+/// Whether `amount`, which is a count or a percentage of `total`, is at least one pod. A percentage is rounded down.
 fn is_at_least_one(amount: Option<&IntOrString>, total: i32) -> bool {
     match amount {
         Some(IntOrString::Int(count)) => *count > 0,

@@ -1,4 +1,8 @@
-//! Describes what the command is going to do, and finds what speaks against it.
+//! What `opt-in` and `opt-out` do before their first change. [`describe`] writes the plan for the user, and
+//! [`find_objections`] finds the reasons not to begin, such as an unfinished rollout. An objection stops the command
+//! unless it has `--force`.
+//!
+//! [`wait_for_admission`] comes later, before each pod is removed. Nothing here changes the cluster.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -15,7 +19,7 @@ use tokio::time::sleep;
 
 use super::observe::{Observed, starts_agent};
 use super::owners::Manner;
-use super::steps::Direction;
+use super::steps::{Direction, Node};
 use super::{POLL_INTERVAL, quiet_moment, removal};
 use crate::cli::cluster::api_client::{PodProxy, dry_run_create};
 use crate::cli::commands::check::admission::{check_pod_dry_run, sample_pod};
@@ -42,17 +46,11 @@ const SOON: SignedDuration = SignedDuration::from_mins(10);
 /// The API server and the webhook see a new label within this time.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Returns the lines of the plan that are about the pods and the jobs.
 pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<String> {
-    let (name, direction, mut plan) = (observed.name(), observed.direction(), String::new());
-    let queue: Vec<_> = observed
-        .progress()
-        .queue()
-        .into_iter()
-        .map(|node| match &node.manner {
-            Manner::Restart(rollout) => format!("{} (in a rollout of {})", node.pod, rollout.name),
-            _ => node.pod.clone() + if node.is_leader { " (the leader)" } else { "" },
-        })
-        .collect();
+    let (name, direction) = (observed.name(), observed.direction());
+    let mut plan = String::new();
+    let queue: Vec<_> = observed.progress().queue().into_iter().map(describe_queued_pod).collect();
     if !queue.is_empty() {
         writeln!(plan, "Replace these pods, one at a time and each at a quiet moment: {}.", queue.join(", "))?;
     }
@@ -79,18 +77,34 @@ pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<St
         writeln!(plan, "Replace the other agents yourself: {reason}.")?;
     }
     if let Some(leader) = observed.leader() {
-        let (proxy, now) = (PodProxy::to_dkron(client, leader), Timestamp::now());
-        let (jobs, running) = (Dkron(&proxy).jobs().await?, Dkron(&proxy).dispatched_executions().await);
-        let running = running.map_or("unknown".into(), |runs| list_names(runs.iter().map(|run| &*run.job_name)));
-        let due = list_names(
-            jobs.iter().filter(|job| !quiet_moment::due_times(job, now..now + SOON).is_empty()).map(|job| &*job.name),
-        );
-        let [running, due] = [running, due].map(|names| if names.is_empty() { "none".into() } else { names });
-        writeln!(plan, "Jobs: {}. Running: {running}. Due within {SOON:#}: {due}.", jobs.len())?;
+        writeln!(plan, "{}", describe_jobs(client, leader).await?)?;
     }
     Ok(plan)
 }
 
+fn describe_queued_pod(node: &Node) -> String {
+    match &node.manner {
+        Manner::Restart(rollout) => format!("{} (in a rollout of {})", node.pod, rollout.name),
+        _ if node.is_leader => format!("{} (the leader)", node.pod),
+        _ => node.pod.clone(),
+    }
+}
+
+/// Counts the jobs, and names those that are running or due soon.
+async fn describe_jobs(client: &Client, leader: &Pod) -> anyhow::Result<String> {
+    let (proxy, now) = (PodProxy::to_dkron(client, leader), Timestamp::now());
+    let jobs = Dkron(&proxy).jobs().await?;
+    let running = match Dkron(&proxy).dispatched_executions().await {
+        Ok(runs) => list_names(runs.iter().map(|run| &*run.job_name)),
+        Err(_) => "unknown".into(),
+    };
+    let due_soon = jobs.iter().filter(|job| !quiet_moment::due_times(job, now..now + SOON).is_empty());
+    let due = list_names(due_soon.map(|job| &*job.name));
+    let [running, due] = [running, due].map(|names| if names.is_empty() { "none".into() } else { names });
+    Ok(format!("Jobs: {}. Running: {running}. Due within {SOON:#}: {due}.", jobs.len()))
+}
+
+/// Returns the objections. It fails instead if not even `--force` could help.
 pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Result<Vec<String>> {
     let (set, direction) = (&observed.set, observed.direction());
     let namespace = client.default_namespace();
@@ -99,10 +113,12 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
     if direction == Direction::In && template.is_some_and(MetadataExt::has_opted_out) {
         ensure!(!set.metadata.is_rollout_held(), "`dkron-ha uninject` was interrupted; repeat that command first");
         bail!(
-            "the pod template has the label {}=false; opt the namespace in and remove it, which starts an ordinary rollout",
+            "the pod template has the label {}=false; opt the namespace in and remove it, which starts an ordinary \
+             rollout",
             label::INJECT
         );
     }
+
     let mut objections = Vec::new();
     if observed.saved.is_none() && observed.leader().is_none() {
         objections.push("the cluster has no leader that answers, so its jobs cannot be saved".into());
@@ -110,7 +126,11 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
     let (only_in_backup, protections) =
         tokio::join!(find_jobs_only_in_backup(client, observed), find_protections(client, observed));
     objections.extend(only_in_backup?.into_iter().chain(protections));
-    objections.extend(observed.has_unfinished_rollout().then(|| UNFINISHED_ROLLOUT.into()));
+    if observed.has_unfinished_rollout() {
+        objections.push(UNFINISHED_ROLLOUT.into());
+    }
+
+    // After an opt-out, the cluster must work without dkron-ha.
     if direction == Direction::Out {
         if let Some(leader) = observed.leader() {
             objections.extend(find_disabled_jobs(client, leader).await?);
@@ -120,6 +140,8 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
         objections.extend(check_live_agents(client, &json!(set), Some(KnownCluster::of(set)), INJECTED_LABELS).await);
         return Ok(objections);
     }
+
+    // In an opt-in, the injected pods must be able to start and to join.
     let members = observed.progress().queue().into_iter().filter(|node| node.member.is_some());
     objections.extend(members.filter_map(|node| describe_broken_container(find_by_name(&observed.pods, &node.pod)?)));
     if observed.progress().replicas == 1 && !observed.has_injected_server() {
@@ -131,7 +153,8 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
     Ok(objections)
 }
 
-/// dkron's own container is left out, because its probe may only pass on the leader.
+/// Names a container of the pod that is not ready. dkron's own is left out, because its probe may only pass on the
+/// leader.
 fn describe_broken_container(pod: &Pod) -> Option<String> {
     let dkron = pod.spec.as_ref()?.containers.iter().find(|container| starts_agent(container))?;
     let broken =
@@ -198,7 +221,7 @@ async fn find_jobs_only_in_backup(client: &Client, observed: &Observed) -> anyho
     Ok((!missing.is_empty()).then(|| format!("the backup would be deleted, but only it has the jobs {missing}; {fix}")))
 }
 
-/// What plain servers need in order to form a cluster, now and after their next restart.
+/// Finds what the plain servers would lack in order to form a cluster, now and after their next restart.
 async fn find_missing_settings(client: &Client, observed: &Observed) -> anyhow::Result<Vec<String>> {
     let (profile, replicas, service) =
         (&observed.profile, observed.progress().replicas, observed.set.headless_service());
@@ -216,7 +239,8 @@ async fn find_missing_settings(client: &Client, observed: &Observed) -> anyhow::
         (
             replicas > 1 && profile.join_targets.iter().flatten().any(needs_injection),
             format!(
-                "the servers join through labels or a Service of dkron-ha's; apply a headless Service {service} that selects your own labels"
+                "the servers join through labels or a Service of dkron-ha's; apply a headless Service {service} that \
+                 selects your own labels"
             ),
         ),
         (

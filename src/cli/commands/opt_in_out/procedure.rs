@@ -1,4 +1,7 @@
-//! Makes the changes, and replaces one pod after the other.
+//! Carries out `opt-in`, `opt-out` or `uninject`: makes the [`Changes`], and replaces one pod after the other.
+//!
+//! It is a loop that observes the cluster, asks [`steps`](super::steps) what to do, and does that. It fails if a new
+//! pod does not join, if someone else changes the label or the StatefulSet, or if nothing progresses for too long.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -14,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::changes::Changes;
 use super::observe::Observed;
 use super::set_change::SetChange;
-use super::steps::{Goal, Step};
+use super::steps::{Goal, Progress, Step};
 use super::{POLL_INTERVAL, records, replace, replaced};
 use crate::cli::commands::jobs::parse_period;
 use crate::cli::exit::describe_error;
@@ -23,7 +26,8 @@ use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::{Obstacle, PodExt as _};
 use crate::common::text::count_of;
 
-/// How long one pod may take to be replaced. That covers a grace period of five minutes, and Serf's minute for a name.
+/// How long one pod may take to be replaced. That covers a grace period of five minutes, and the minute for which Serf
+/// keeps a name under its old address.
 const STEP_TIMEOUT: Duration = Duration::from_secs(600);
 
 const CHANGED_BY_OTHERS: &str = "the label or the StatefulSet has been changed; if a GitOps tool manages this \
@@ -37,6 +41,7 @@ pub struct Procedure {
 }
 
 impl Procedure {
+    /// Applies the `changes`, and replaces the pods. `first` is the observation from which they were planned.
     pub async fn carry_out(&self, client: &Client, first: &Observed, changes: &Changes) -> anyhow::Result<()> {
         let run = async {
             if first.goal == Goal::OptIn && first.has_only_plain_servers() {
@@ -51,14 +56,18 @@ impl Procedure {
     async fn replace_pods(&self, client: &Client, first: &Observed, generation: Option<i64>) -> anyhow::Result<()> {
         let limit = STEP_TIMEOUT.saturating_add(self.quiet_timeout.unsigned_abs());
         let mut run = Run { client, generation, quiet_timeout: self.quiet_timeout, replaced: BTreeSet::new(), lost: 0 };
-        let (mut progressed, mut remaining, mut shown) = (Instant::now(), usize::MAX, String::new());
+        let mut progressed_at = Instant::now();
+        let mut fewest_queued = usize::MAX;
+        let mut shown_reason = String::new();
         loop {
             let step = async {
                 match Box::pin(Observed::read(client, Some(first.name()), first.goal)).await {
                     Ok(observed) => {
                         let count = observed.progress().queue().len();
-                        if count < remaining {
-                            (progressed, remaining) = (Instant::now(), count);
+                        // A shorter queue is progress too, as when a rollout replaces the agents.
+                        if count < fewest_queued {
+                            progressed_at = Instant::now();
+                            fewest_queued = count;
                         }
                         Box::pin(run.take_step(&observed)).await
                     }
@@ -69,15 +78,15 @@ impl Procedure {
             let reason = match outcome {
                 Outcome::Finished => return Ok(()),
                 Outcome::Progressed => {
-                    progressed = Instant::now();
+                    progressed_at = Instant::now();
                     continue;
                 }
                 Outcome::Wait(reason) => reason,
             };
-            ensure!(progressed.elapsed() < limit, "gave up after {} minutes: {reason}", limit.as_secs() / 60);
-            if reason != shown {
+            ensure!(progressed_at.elapsed() < limit, "gave up after {} minutes: {reason}", limit.as_secs() / 60);
+            if reason != shown_reason {
                 write!(io::stderr(), "{}", wrap(&format!("waiting: {reason}"), "  "))?;
-                shown = reason;
+                shown_reason = reason;
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -93,30 +102,22 @@ enum Outcome {
 /// What one command has done so far.
 struct Run<'a> {
     client: &'a Client,
-    /// That of the servers' StatefulSet, after the command's own changes.
+    /// The generation of the servers' StatefulSet, after the command's own changes.
     generation: Option<i64>,
     quiet_timeout: SignedDuration,
-    /// The names of the pods. None is replaced twice.
+    /// The names of the pods that it has replaced. None is replaced twice.
     replaced: BTreeSet<String>,
+    /// The number of runs that the replacements have cost.
     lost: usize,
 }
 
 impl Run<'_> {
     async fn take_step(&mut self, observed: &Observed) -> anyhow::Result<Outcome> {
         ensure!(observed.has_labels() && observed.set.metadata.generation == self.generation, CHANGED_BY_OTHERS);
-        let (progress, has_replaced) = (observed.progress(), !self.replaced.is_empty());
+        let progress = observed.progress();
         match observed.next_step() {
             Step::Done => finish(self.client, observed, self.lost).await.map(|()| Outcome::Finished),
-            Step::Wait(reason) => match (
-                progress.find_failed_rollout(),
-                progress.find_straggler().or_else(|| progress.find_late_server(&self.replaced)),
-            ) {
-                (Some(failure), _) => bail!(printable(&failure)),
-                (None, Some(node)) if has_replaced => bail!(explain_straggler(observed, &node.pod)),
-                // An earlier command has stopped for this agent, and the user has decided to go on.
-                (None, Some(node)) if !node.is_server && observed.leader().is_some() => self.compare(observed).await,
-                _ => Ok(Outcome::Wait(reason)),
-            },
+            Step::Wait(reason) => self.wait_or_give_up(observed, &progress, reason).await,
             Step::Replace(pod) => {
                 ensure!(!self.replaced.contains(&pod), explain_straggler(observed, &pod));
                 if let Some(obstacle) =
@@ -131,6 +132,28 @@ impl Run<'_> {
         }
     }
 
+    /// Waits for `reason`, unless a rollout has failed or a new pod has had its time to join.
+    async fn wait_or_give_up(
+        &mut self,
+        observed: &Observed,
+        progress: &Progress<'_>,
+        reason: String,
+    ) -> anyhow::Result<Outcome> {
+        if let Some(failure) = progress.find_failed_rollout() {
+            bail!(printable(&failure));
+        }
+        let has_replaced = !self.replaced.is_empty();
+        let late_pod = progress.find_straggler().or_else(|| progress.find_late_server(&self.replaced));
+        match late_pod {
+            Some(node) if has_replaced => bail!(explain_straggler(observed, &node.pod)),
+            // An earlier command has stopped for this agent, and the user has decided to go on.
+            Some(node) if !node.is_server && observed.leader().is_some() => self.compare(observed).await,
+            _ => Ok(Outcome::Wait(reason)),
+        }
+    }
+
+    /// Finishes the pending replacement. Fails if this command has replaced a pod, and the result shows that the next
+    /// replacement would not work.
     async fn compare(&mut self, observed: &Observed) -> anyhow::Result<Outcome> {
         self.lost += Box::pin(replaced::finish(self.client, observed)).await?;
         match observed.progress().find_setback().filter(|_| !self.replaced.is_empty()) {
@@ -150,6 +173,8 @@ fn explain_straggler(observed: &Observed, name: &str) -> String {
     format!("the new pod {name} has not become a member, so no further pod was replaced: {}", printable(&cause))
 }
 
+/// Ends the command: deletes the sidecar's records after an opt-out, gives each StatefulSet its update strategy back,
+/// and prints the result.
 async fn finish(client: &Client, observed: &Observed, lost: usize) -> anyhow::Result<()> {
     if observed.goal == Goal::OptOut && observed.has_only_plain_servers() {
         records::forget(client, observed.name()).await?;

@@ -1,4 +1,8 @@
 //! Finds a moment at which replacing a pod costs no run, and the runs that it has cost after all. Does no I/O.
+//!
+//! A moment is quiet if no job has just been due, and none is due until the replacement is over. With a job that is due
+//! every minute, that is about two seconds after the full minute. [`Timetable`] finds such a moment from the schedules,
+//! and [`lost_runs`] compares the schedules with the executions afterwards.
 
 use std::iter::successors;
 use std::ops::Range;
@@ -26,8 +30,8 @@ pub fn due_times(job: &Job, during: Range<Timestamp>) -> Vec<Timestamp> {
     times.take_while(|time| *time < during.end).filter(|time| job.is_active_at(*time)).collect()
 }
 
-/// Whether the scheduler has started the run, itself or through a parent. A leader that leaves waits for no other run. A
-/// short `@every` period counts, although its times are unknown.
+/// Whether the scheduler has started the run, itself or through a parent. A leader that leaves waits for no other run.
+/// A short `@every` period counts, although its times are unknown.
 pub fn is_scheduled(job: &Job, run: &Execution) -> bool {
     if !job.parent_job.is_empty() {
         return true;
@@ -49,6 +53,7 @@ pub struct Timetable {
 }
 
 impl Timetable {
+    /// `wait` is the time in which the command may wait, and `needed` is how long the replacement disturbs the cluster.
     pub fn new(jobs: &[Job], wait: Range<Timestamp>, needed: SignedDuration) -> Self {
         let end = wait.end + needed;
         let mut times: Vec<_> =
@@ -62,11 +67,12 @@ impl Timetable {
     /// Whether no run has just been due, and none is about to be. In the second half of the wait, a shorter and shorter
     /// gap will do, because the runs in progress may fill the long ones.
     pub fn is_quiet(&self, now: Timestamp) -> bool {
-        let share =
-            2.0 * self.wait.end.duration_since(now).div_duration_f64(self.wait.end.duration_since(self.wait.start));
+        let time_left = self.wait.end.duration_since(now);
+        let whole_wait = self.wait.end.duration_since(self.wait.start);
+        // This is 1 in the first half of the wait, and then falls to 0.
+        let share_of_gap = (2.0 * time_left.div_duration_f64(whole_wait)).clamp(0.0, 1.0);
         let next = self.times.iter().find(|time| **time > now - DISPATCH_TIME);
-        self.gap < USEFUL_GAP
-            || next.is_none_or(|next| next.duration_since(now) >= self.gap.mul_f64(share.clamp(0.0, 1.0)))
+        self.gap < USEFUL_GAP || next.is_none_or(|next| next.duration_since(now) >= self.gap.mul_f64(share_of_gap))
     }
 }
 

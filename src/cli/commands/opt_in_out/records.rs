@@ -1,4 +1,8 @@
 //! The Secret that holds the jobs while a pod is replaced, and the records that an earlier opt-in has left.
+//!
+//! That Secret exists from just before a pod is removed until its successor has been checked. So it also is a lock
+//! against a second command, and shows a repeated command which replacement to finish. The records are those of the
+//! sidecar: the job backup, the list of missed runs and the scheduler's heartbeat.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -26,6 +30,7 @@ const AGENTS_KEY: &str = "agents";
 
 pub const OTHER_COMMAND: &str = "another command is replacing a pod of this cluster";
 
+/// The contents of the Secret.
 pub struct Saved {
     pub replacement: Replacement,
     /// In the format of the backup.
@@ -40,6 +45,7 @@ fn secrets(client: &Client) -> Api<Secret> {
     Api::default_namespaced(client.clone())
 }
 
+/// Returns `None` if no pod of the StatefulSet `set` is being replaced.
 pub async fn read(client: &Client, set: &str) -> anyhow::Result<Option<Saved>> {
     let Some(secret) = secrets(client).get_opt(&secret_name(set)).await? else { return Ok(None) };
     let since = secret.creation_timestamp().context("the Secret has no time")?.0;
@@ -50,8 +56,8 @@ pub async fn read(client: &Client, set: &str) -> anyhow::Result<Option<Saved>> {
     Ok(Some(Saved { replacement, jobs: take(JOBS_KEY)?.0 }))
 }
 
-/// Fails if the Secret exists, so two commands never replace pods at once. It is deleted with the StatefulSet, so that
-/// the jobs never reach a later installation.
+/// Creates the Secret. Fails if it exists, so two commands never replace pods at once. It is deleted with the
+/// StatefulSet, so that the jobs never reach a later installation.
 pub async fn save(
     client: &Client,
     set: &StatefulSet,
@@ -81,8 +87,10 @@ pub async fn delete(client: &Client, set: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Without a sidecar, the backup no longer follows the jobs, and the time since the last heartbeat is no outage. After a
-/// later opt-in, the sidecar would restore old jobs, and catch up runs that have taken place.
+/// Deletes the sidecar's records of the cluster `name`.
+///
+/// Without a sidecar, the backup no longer follows the jobs, and the time since the last heartbeat is no outage. After
+/// a later opt-in, the sidecar would restore old jobs, and catch up runs that have taken place.
 pub async fn forget(client: &Client, name: &str) -> anyhow::Result<()> {
     let is_backup = |key: &str| store::is_key_of(key, name);
     let is_report = |key: &str| Stored::cluster_of(key) == Some(name);
@@ -96,16 +104,18 @@ pub async fn forget(client: &Client, name: &str) -> anyhow::Result<()> {
     .map(drop)
 }
 
+/// Removes the cluster's own keys from the map at `path` in the object `name`, which other clusters share.
 async fn remove_keys<K>(client: &Client, name: &str, path: &[&str], is_own: impl Fn(&str) -> bool) -> kube::Result<()>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned + Serialize,
 {
     let api = Api::<K>::default_namespaced(client.clone());
     let object = json!(api.get_opt(name).await?);
-    let keys =
-        path.iter().fold(&object, |parent, field| &parent[field]).as_object().into_iter().flat_map(|map| map.keys());
+    let map = path.iter().fold(&object, |parent, field| &parent[field]);
+    let keys = map.as_object().into_iter().flat_map(|map| map.keys());
     let removals: BTreeMap<_, _> = keys.filter(|key| is_own(key)).map(|key| (key, Value::Null)).collect();
     if !removals.is_empty() {
+        // Nest the removals in the path, as in `{"metadata": {"annotations": {KEY: null}}}`.
         let patch = path.iter().rfold(json!(removals), |child, field| json!({*field: child}));
         api.patch_metadata(name, &PatchParams::default(), &Patch::Merge(patch)).await?;
     }

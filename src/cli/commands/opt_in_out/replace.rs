@@ -1,9 +1,10 @@
-//! Begins the replacement of one pod: waits for a quiet moment, saves the jobs, and removes the pod or restarts its
-//! owner. [`replaced`](super::replaced) finishes it once the successor has joined.
+//! Begins the replacement of one pod: waits for a [quiet moment](quiet_moment), saves the jobs, and removes the pod or
+//! restarts its owner. [`replaced`](super::replaced) finishes it once the successor has joined.
 
 use std::io::{self, Write as _};
 
 use anyhow::{Context as _, bail, ensure};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use tokio::time::sleep;
@@ -35,7 +36,7 @@ const LONG_RUN: SignedDuration = SignedDuration::from_secs(20);
 /// The grace period of a pod that has a run in progress. dkron exits as soon as its runs have ended.
 const GRACE_SECONDS: u32 = 300;
 
-/// Removes the pod, or starts the rollout of its owner. Returns the reason if that has to wait.
+/// Begins to replace the pod `name`. Returns the reason if that has to be tried again later.
 pub async fn begin(
     client: &Client,
     observed: &Observed,
@@ -59,11 +60,12 @@ pub async fn begin(
                 Waited::StillRunning => has_runs = true,
                 Waited::LeaderIsGone => return Ok(Some(CHANGED.into())),
             }
-            let (now, refusal) = tokio::join!(
+            // The wait can take minutes, so make sure that this pod is still next, and that its budgets let it go.
+            let (current, refusal) = tokio::join!(
                 Box::pin(Observed::read(client, Some(observed.name()), observed.goal)),
                 removal::find_refusal(client, node)
             );
-            if now?.next_step() != Step::Replace(name.into()) {
+            if current?.next_step() != Step::Replace(name.into()) {
                 return Ok(Some(CHANGED.into()));
             } else if refusal.is_some() {
                 return Ok(refusal);
@@ -72,11 +74,22 @@ pub async fn begin(
         let jobs = restore::read_jobs(&leader, usize::MAX).await?;
         records::save(client, &observed.set, &node.uid, &observed.nodes, jobs.compressed).await?;
     }
+    remove(client, observed, pod, node, has_runs).await
+}
+
+/// Restarts the pod's owner, evicts an agent, or deletes a server. Returns the reason if a budget refuses the eviction.
+async fn remove(
+    client: &Client,
+    observed: &Observed,
+    pod: &Pod,
+    node: &Node,
+    has_runs: bool,
+) -> anyhow::Result<Option<String>> {
     if let Manner::Restart(rollout) = &node.manner {
         writeln!(io::stdout(), "restarting {}/{}", rollout.resource.trim_end_matches('s'), rollout.name)?;
         return removal::restart(client, rollout).await.map(|()| None);
     }
-    writeln!(io::stdout(), "replacing {name}{}", if node.is_leader { ", the leader" } else { "" })?;
+    writeln!(io::stdout(), "replacing {}{}", node.pod, if node.is_leader { ", the leader" } else { "" })?;
     let own_grace = pod.spec.as_ref().and_then(|spec| u32::try_from(spec.termination_grace_period_seconds?).ok());
     let grace_seconds = own_grace.max(has_runs.then_some(GRACE_SECONDS));
     if !node.is_server {
@@ -104,8 +117,18 @@ enum Waited {
     LeaderIsGone,
 }
 
-/// Waits until the [`Timetable`] is quiet and the node has no run, or else for `quiet_timeout` and an acceptable moment.
-/// The leader's stop concerns every run, because it waits for them without a scheduler.
+/// How long runs can be lost when `node` is replaced. The `leaving` nodes are all those that go with it.
+fn disruption_time(observed: &Observed, node: &Node, leaving: &[&Node]) -> SignedDuration {
+    let mut time = if observed.progress().replicas == 1 { DISRUPTION_OF_ONLY_SERVER } else { DISRUPTION };
+    if node.manner != Manner::Evict {
+        // In a rollout, each old pod stops only once its successor is available.
+        time += leaving.iter().map(|it| it.start_time.clamp(SignedDuration::ZERO, MAX_START_TIME) + it.min_ready).sum();
+    }
+    time
+}
+
+/// Waits until the [`Timetable`] is quiet and the node has no run, or else for `quiet_timeout` and an acceptable
+/// moment. The leader's stop concerns every run, because it waits for them without a scheduler.
 async fn wait_until_quiet(
     dkron: &Dkron<'_, PodProxy<'_>>,
     observed: &Observed,
@@ -117,12 +140,7 @@ async fn wait_until_quiet(
         |other: &&Node| other.pod == node.pod || (node.manner != Manner::Evict && other.manner == node.manner);
     let leaving: Vec<_> = observed.nodes.iter().filter(goes_too).collect();
     let members: Vec<_> = leaving.iter().filter_map(|it| it.member.as_ref()).collect();
-    let mut needed = if observed.progress().replicas == 1 { DISRUPTION_OF_ONLY_SERVER } else { DISRUPTION };
-    if node.manner != Manner::Evict {
-        // In a rollout, each old pod stops only once its successor is available.
-        needed +=
-            leaving.iter().map(|it| it.start_time.clamp(SignedDuration::ZERO, MAX_START_TIME) + it.min_ready).sum();
-    }
+    let needed = disruption_time(observed, node, &leaving);
     let began = Timestamp::now();
     let deadline = began.checked_add(quiet_timeout)?;
     let jobs = dkron.jobs().await?;

@@ -1,4 +1,5 @@
-//! Finishes the replacement of a pod: compares the cluster's jobs with the saved ones, and names the runs that were lost.
+//! Finishes the replacement of a pod: compares the cluster's jobs with the saved ones, and names the runs that were
+//! lost. A run is lost if it was due and did not start, or if a rollout has stopped its pod.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -27,7 +28,8 @@ use crate::job_runs::schedule::every_period;
 /// A run that was due has an execution after this time.
 const START_DELAY: Duration = Duration::from_secs(2);
 
-/// Restores the jobs of an only server, or else makes sure that none is missing. Names the lost runs, and returns their number.
+/// Restores the jobs of an only server without a volume, or else makes sure that none is missing. Names the lost runs,
+/// deletes the saved jobs, and returns the number of those runs.
 pub async fn finish(client: &Client, observed: &Observed) -> anyhow::Result<usize> {
     let (Some(saved), Some(pod)) = (&observed.saved, observed.leader()) else { return Ok(0) };
     let leader = Leader::new(client, pod);
@@ -82,7 +84,8 @@ fn ensure_none_is_gone(before: &JobSource, after: &JobSource, secret: &str) -> a
     let missing = list_names(gone.map(|job| &*job.name));
     ensure!(
         missing.is_empty(),
-        "these jobs are gone: {missing}; if a client has deleted them, delete the Secret {secret}, and otherwise see `dkron-ha explain DKHA-519`"
+        "these jobs are gone: {missing}; if a client has deleted them, delete the Secret {secret}, and otherwise see \
+         `dkron-ha explain DKHA-519`"
     );
     Ok(())
 }

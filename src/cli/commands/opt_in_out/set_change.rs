@@ -1,7 +1,8 @@
 //! Changes the spec of a StatefulSet without letting Kubernetes replace its pods.
 //!
 //! A rollout of plain dkron can stall, so the update strategy is `OnDelete` while the command replaces the pods. An
-//! annotation keeps the real strategy, and lets a later command finish the work.
+//! annotation keeps the real strategy, and lets a later command finish the work. While it is there, the rollout is
+//! called held.
 
 use anyhow::Context as _;
 use hyper::Method;
@@ -11,7 +12,8 @@ use serde_json::{Value, json};
 use crate::cli::cluster::api_client::{self, ApiResult};
 use crate::common::names::annotation::HELD_STRATEGY;
 
-/// Works on untyped JSON, so that the fields of a newer Kubernetes are preserved.
+/// A StatefulSet as it was read, and as it should be. It is untyped JSON, so that the fields of a newer Kubernetes are
+/// preserved.
 #[derive(Clone)]
 pub struct SetChange {
     path: String,
@@ -43,7 +45,7 @@ impl SetChange {
         self.changed["spec"]["updateStrategy"] = json!({"type": "OnDelete"});
     }
 
-    /// A strategy that the user has set in the meantime stays.
+    /// Puts the real strategy back. One that the user has set in the meantime stays.
     pub fn release_rollout(&mut self) -> anyhow::Result<()> {
         let annotations = self.changed["metadata"].get_mut("annotations").and_then(Value::as_object_mut);
         let Some(Value::String(held)) = annotations.and_then(|all| all.shift_remove(HELD_STRATEGY)) else {

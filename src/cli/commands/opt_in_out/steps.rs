@@ -1,4 +1,11 @@
-//! Decides what to do next, from the pods alone. Does no I/O.
+//! Decides the next step of `opt-in` or `opt-out`, from the pods and the saved jobs alone. Does no I/O.
+//!
+//! The command replaces one pod at a time. It saves the jobs in a Secret and removes the pod, waits until the pod's
+//! successor has joined, and then compares the jobs with the saved ones. While that Secret exists, the replacement is
+//! pending. [`Progress::next_step`] remembers nothing between calls, so a repeated command goes on where an interrupted
+//! one has stopped.
+//!
+//! A plain pod runs dkron without injection. A member is a node in dkron's own list of members.
 
 use std::collections::BTreeSet;
 
@@ -36,6 +43,7 @@ impl Goal {
     }
 }
 
+/// Whether the pods are to become injected (`In`) or plain (`Out`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     In,
@@ -77,14 +85,17 @@ pub struct Node {
 /// The replacement of a pod, from the save of the jobs to their comparison.
 #[derive(Clone, Debug, Default)]
 pub struct Replacement {
+    /// The UID of the pod that is being replaced.
     pub uid: String,
+    /// When the jobs were saved.
     pub since: Timestamp,
     /// The pods of the agents that were members then.
     pub agents: BTreeSet<String>,
 }
 
 impl Replacement {
-    /// Whether an agent may still be on its way back. The successor of an only server knows none until it has joined again.
+    /// Whether an agent may still be on its way back. The successor of an only server knows no agent until that has
+    /// joined again.
     pub fn awaits_agent(&self, pod: &str, replicas: usize, now: Timestamp) -> bool {
         replicas == 1 && self.agents.contains(pod) && now.duration_since(self.since) < NAME_TIMEOUT
     }
@@ -92,12 +103,16 @@ impl Replacement {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
+    /// Do nothing yet, for this reason.
     Wait(String),
+    /// Save the jobs, and remove the pod with this name.
     Replace(String),
+    /// Finish the pending replacement, by comparing the jobs with the saved ones.
     Compare,
     Done,
 }
 
+/// How far the command has come.
 pub struct Progress<'a> {
     pub direction: Direction,
     pub nodes: &'a [Node],
@@ -107,15 +122,18 @@ pub struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
+    /// Whether the pod still has to be replaced.
     pub fn is_due(&self, node: &Node) -> bool {
         node.is_outdated || node.is_injected != (self.direction == Direction::In)
     }
 
-    /// The pods that are still to be replaced: the followers, the leader, and then the agents. A plain agent never finds
-    /// the successor of an only server, so there the agents are injected first.
+    /// The pods that are still to be replaced: the followers, the leader, and then the agents. A plain agent never
+    /// finds the successor of an only server, so there the agents are injected first.
     pub fn queue(&self) -> Vec<&'a Node> {
         let agents_come_first = self.replicas == 1 && self.direction == Direction::In;
         let mut queue: Vec<_> = self.nodes.iter().rev().filter(|node| self.is_due(node)).collect();
+        // `false` sorts first. So among the servers, and among the agents, an unhealthy pod goes before the healthy
+        // ones.
         queue.sort_by_key(|node| (node.is_server == agents_come_first, node.is_healthy, node.is_leader));
         queue
     }
@@ -140,7 +158,8 @@ impl<'a> Progress<'a> {
         self.new_nodes().find(|node| !node.is_healthy && is_late(node))
     }
 
-    /// The agents, unless a server is being replaced. Nothing about them may keep its jobs from being restored.
+    /// The agents that a step may wait for: all while an agent is being replaced, and otherwise none. No agent may keep
+    /// the jobs of a replaced server from being restored.
     fn awaited_agents(&self) -> impl Iterator<Item = &'a Node> {
         let is_replaced = |node: &Node| self.pending.is_none_or(|it| it.uid == node.uid || it.since <= node.created_at);
         let is_for_agent = self.pending.is_some() && !self.nodes.iter().any(|node| node.is_server && is_replaced(node));
@@ -165,33 +184,21 @@ impl<'a> Progress<'a> {
         })
     }
 
+    /// Whether the pending replacement is that of `node`, whose old pod therefore still exists.
+    fn is_pending(&self, node: &Node) -> bool {
+        self.pending.is_some_and(|pending| pending.uid == node.uid)
+    }
+
+    /// Attends to the servers first, then to a rollout of agents, and then to the pending replacement. Only if none of
+    /// them needs anything does it take the next pod of the queue.
     pub fn next_step(&self) -> Step {
-        let servers = || self.nodes.iter().filter(|node| node.is_server);
-        let is_pending = |node: &Node| self.pending.is_some_and(|pending| pending.uid == node.uid);
         if let Some(node) =
             self.nodes.iter().find(|node| node.is_terminating && (node.is_server || self.pending.is_some()))
         {
             return Step::Wait(format!("{} is stopping", node.pod));
         }
-        if servers().count() < self.replicas {
-            return Step::Wait(
-                "Kubernetes is creating a server's pod; if this lasts, see the StatefulSet's Events".into(),
-            );
-        }
-        let has_leader = servers().any(|node| node.is_leader);
-        let age = |node: &Node| self.now.duration_since(node.created_at);
-        // Only a new pod of the wanted kind is worth waiting for, unless it is plain dkron that has given up.
-        let is_stuck = |node: &Node| (self.is_due(node) || !node.is_injected) && has_leader && age(node) > NAME_TIMEOUT;
-        match servers().filter(|node| !node.is_healthy).collect::<Vec<_>>()[..] {
-            [] => {}
-            // An interrupted command may have made this server leave.
-            [node] if is_pending(node) || is_stuck(node) => return Step::Replace(node.pod.clone()),
-            // The jobs of an only server must come back, even if another container keeps its pod from being ready.
-            [node] if self.replicas == 1 && node.is_leader && self.pending.is_some() && age(node) > READY_TIME => {
-                return Step::Compare;
-            }
-            _ if !has_leader => return Step::Wait("the cluster has no leader with a scheduler".into()),
-            [node, ..] => return Step::Wait(format!("{} has not joined, or has not caught up", node.pod)),
+        if let Some(step) = self.step_for_servers() {
+            return step;
         }
         for node in self.awaited_agents() {
             if let Manner::Restart(rollout) = &node.manner
@@ -204,7 +211,39 @@ impl<'a> Progress<'a> {
             let next = self.queue().into_iter().find(|node| !node.is_terminating);
             return next.map_or(Step::Done, |node| Step::Replace(node.pod.clone()));
         };
-        if self.nodes.iter().any(is_pending) && self.now.duration_since(pending.since) < REMOVAL_TIME {
+        self.step_for_pending(pending)
+    }
+
+    /// Returns `None` if all servers exist and are healthy.
+    fn step_for_servers(&self) -> Option<Step> {
+        let servers = || self.nodes.iter().filter(|node| node.is_server);
+        if servers().count() < self.replicas {
+            return Some(Step::Wait(
+                "Kubernetes is creating a server's pod; if this lasts, see the StatefulSet's Events".into(),
+            ));
+        }
+        let has_leader = servers().any(|node| node.is_leader);
+        let age = |node: &Node| self.now.duration_since(node.created_at);
+        // Only a new pod of the wanted kind is worth waiting for, unless it is plain dkron that has given up.
+        let is_stuck = |node: &Node| (self.is_due(node) || !node.is_injected) && has_leader && age(node) > NAME_TIMEOUT;
+        let unhealthy: Vec<_> = servers().filter(|node| !node.is_healthy).collect();
+        match unhealthy[..] {
+            [] => None,
+            // An interrupted command may have made this server leave.
+            [node] if self.is_pending(node) || is_stuck(node) => Some(Step::Replace(node.pod.clone())),
+            // The jobs of an only server must come back, even if another container keeps its pod from being ready.
+            [node] if self.replicas == 1 && node.is_leader && self.pending.is_some() && age(node) > READY_TIME => {
+                Some(Step::Compare)
+            }
+            _ if !has_leader => Some(Step::Wait("the cluster has no leader with a scheduler".into())),
+            [node, ..] => Some(Step::Wait(format!("{} has not joined, or has not caught up", node.pod))),
+        }
+    }
+
+    /// Waits until the replaced pod's successor has joined, and then compares the jobs.
+    fn step_for_pending(&self, pending: &Replacement) -> Step {
+        let has_old_pod = self.nodes.iter().any(|node| self.is_pending(node));
+        if has_old_pod && self.now.duration_since(pending.since) < REMOVAL_TIME {
             return Step::Wait("another command may be about to replace a pod".into());
         }
         let is_away = |node: &&Node| {
@@ -213,8 +252,7 @@ impl<'a> Progress<'a> {
         if let Some(agent) = self.nodes.iter().find(is_away) {
             return Step::Wait(format!("{} has not joined", agent.pod));
         }
-        let expects_pod =
-            !self.nodes.iter().any(is_pending) && self.now.duration_since(pending.since) < CREATION_TIMEOUT;
+        let expects_pod = !has_old_pod && self.now.duration_since(pending.since) < CREATION_TIMEOUT;
         match self.new_nodes().min_by_key(|node| node.is_healthy) {
             Some(node) if !node.is_healthy => Step::Wait(format!("{} has not joined", node.pod)),
             None if expects_pod => Step::Wait("the new agent has not been created".into()),

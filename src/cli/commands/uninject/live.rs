@@ -1,5 +1,8 @@
 //! `dkron-ha uninject SET`: an [opt-out](super::super::opt_in_out) of one StatefulSet, which puts the label on its pod
 //! template. The namespace, the agents and the job backup stay as they are.
+//!
+//! If the cluster works, the command replaces the pods itself, as `opt-out` does. If it cannot, for example because no
+//! leader answers, it only changes the StatefulSet, and leaves the pods to Kubernetes.
 
 use std::io::{self, Write as _};
 use std::time::Duration;
@@ -35,8 +38,9 @@ const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(30);
 const UNCHECKED_WAITS: &str = "no leader has listed the jobs; after the rollout, run `dkron-ha jobs list`, and \
     `dkron-ha jobs unblock` for each job that is waiting, because plain dkron leaves those disabled";
 
-const ORDINARY_ROLLOUT: &str = "no leader answers, or the pods may not be evicted, so replacing them is left to their StatefulSet; \
-    see `dkron-ha uninject --help`";
+/// The warning if the command does not replace the servers itself.
+const ORDINARY_ROLLOUT: &str = "no leader answers, or the pods may not be evicted, so replacing them is left to their \
+    StatefulSet; see `dkron-ha uninject --help`";
 
 /// How much of the opt-in there is to undo.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,6 +53,7 @@ enum Extent {
 }
 
 impl Uninject {
+    /// Checks the StatefulSet `name`, works out its plain spec, prints the warnings, and makes the change.
     pub(super) async fn uninject_stateful_set(&self, client: &Client, name: &str) -> anyhow::Result<()> {
         let namespace = client.default_namespace();
         let (change, pods, is_opted_in, observed) = tokio::join!(
@@ -60,7 +65,9 @@ impl Uninject {
         let (mut change, pods) = (change?, pods.ok());
         // A user who may not list the pods can still opt out. The template then decides whether it is injected.
         let mut sets = [StatefulSet::deserialize(&change.original)?];
-        sets[0].status.take_if(|_| pods.is_none());
+        if pods.is_none() {
+            sets[0].status = None;
+        }
         let objects = NamespaceObjects { is_opted_in, sets: &sets, pods: pods.as_deref().unwrap_or_default() };
         // After an opt-out by label, a leader-last StatefulSet still has the update strategy `OnDelete`.
         let has_remains = change.is_held() || sets[0].metadata.is_injected() || was_rolled(&sets[0]);
@@ -80,12 +87,10 @@ impl Uninject {
         warnings.extend(check_dependents(client, &change.original, set, extent).await);
         if observed.is_none() {
             change.release_rollout()?;
-            warnings.extend((set.role == Role::Server).then(|| ORDINARY_ROLLOUT.into()));
-            warnings.extend(rollback::restart_warning(&change.original, extent != Extent::Everything));
-            let advice = "delete its injected pods, one at a time, to replace them with plain ones";
-            warnings.extend((extent == Extent::Label).then(|| advice.into()));
+            warnings.extend(ordinary_rollout_warnings(&change.original, set, extent));
         }
         print_warnings(&warnings)?;
+
         if self.dry_run {
             let mut stored = change.apply(client, true).await?;
             json_patch::merge(&mut stored, &json!({"metadata": {"managedFields": null}, "status": null}));
@@ -100,7 +105,7 @@ impl Uninject {
         Ok(writeln!(io::stdout(), "statefulset.apps/{name} uninjected")?)
     }
 
-    /// Fails at an objection, unless `--force` or `--dry-run` turns it into a warning.
+    /// Returns warnings, and fails at an objection, unless `--force` or `--dry-run` turns that into a warning.
     async fn check(
         &self,
         client: &Client,
@@ -115,9 +120,12 @@ impl Uninject {
              add one, or use --force"
         );
         let (mut objections, mut warnings) = (Vec::new(), Vec::new());
-        objections.extend(observed.is_some_and(Observed::has_canary).then(|| UNFINISHED_ROLLOUT.to_owned()));
-        let finish_opt_out = "an interrupted `dkron-ha opt-out` has changed the agents too; repeat that command";
-        objections.extend(observed.is_some_and(|it| it.has_held_agents).then(|| finish_opt_out.to_owned()));
+        if observed.is_some_and(Observed::has_canary) {
+            objections.push(UNFINISHED_ROLLOUT.to_owned());
+        }
+        if observed.is_some_and(|it| it.has_held_agents) {
+            objections.push("an interrupted `dkron-ha opt-out` has changed the agents too; repeat that command".into());
+        }
         // Without a leader, a follower's copy of the jobs has to do. A cluster that does not answer can still opt out.
         let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name));
         let leader = observed.and_then(Observed::leader);
@@ -142,10 +150,26 @@ async fn observe_if_replaceable(client: &Client, name: &str) -> Option<Observed>
     find_protections(client, &observed).await.is_empty().then_some(observed)
 }
 
+/// What the user needs to know if the command does not replace the pods itself.
+fn ordinary_rollout_warnings(original: &Value, set: DkronSet<'_>, extent: Extent) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if set.role == Role::Server {
+        warnings.push(ORDINARY_ROLLOUT.into());
+    }
+    warnings.extend(rollback::restart_warning(original, extent != Extent::Everything));
+    if extent == Extent::Label {
+        warnings.push("delete its injected pods, one at a time, to replace them with plain ones".into());
+    }
+    warnings
+}
+
+/// Whether dkron-ha's controller has reported a rollout of the StatefulSet.
 fn was_rolled(set: &StatefulSet) -> bool {
     set.metadata.annotation(annotation::ROLLOUT_STATUS).is_some()
 }
 
+/// Makes `change` remove the injection. After an unfinished opt-in, it keeps the template of the plain pods, so that
+/// those do not restart.
 async fn undo_injection(
     client: &Client,
     change: &mut SetChange,
@@ -180,18 +204,24 @@ async fn check_dependents(client: &Client, original: &Value, set: DkronSet<'_>, 
     [check_live_policies(client, lost).await, check_live_agents(client, original, cluster, lost).await].concat()
 }
 
-/// The template of the pods that an opt-in has not replaced yet, if the uninjected StatefulSet can return to it. A user who
-/// may not read `ControllerRevisions` can still opt out.
+/// The template of the pods that an opt-in has not replaced yet, if the uninjected StatefulSet can return to it. A user
+/// who may not read `ControllerRevisions` can still opt out.
 async fn read_template_before_opt_in(
     client: &Client,
     change: &SetChange,
     injected_pods: Option<&[Pod]>,
 ) -> Option<Value> {
     let status = &change.original["status"];
-    let name = status["currentRevision"].as_str().filter(|name| status["updateRevision"] != *name);
+    let name = status["currentRevision"].as_str()?;
     // With `OnDelete`, the old revision stays the current one even after its last pod is gone.
-    let name = name.filter(|_| rollback::count_outdated_pods(&change.original) > 0)?;
-    injected_pods?.iter().all(|pod| pod.metadata.revision() != Some(name)).then_some(())?;
+    let has_old_pods = status["updateRevision"] != *name && rollback::count_outdated_pods(&change.original) > 0;
+    if !has_old_pods {
+        return None;
+    }
+    let is_revision_injected = injected_pods?.iter().any(|pod| pod.metadata.revision() == Some(name));
+    if is_revision_injected {
+        return None;
+    }
     let revision_path = format!("/apis/apps/v1/namespaces/{}/controllerrevisions/{name}", client.default_namespace());
     let revision = api_client::get(client, &revision_path).await.ok()?;
     // A dry run fills in the defaults that the revision has.

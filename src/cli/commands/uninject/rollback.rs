@@ -1,13 +1,16 @@
 //! Undoes an opt-in that has not finished, without restarting the pods that it never reached.
+//!
+//! Those pods still have the StatefulSet's previous template. If `uninject` puts back exactly that template, Kubernetes
+//! sees them as up to date.
 
 use serde_json::{Value, json};
 
 use crate::common::names::label;
 
-/// Returns the pod template of `revision`, a `ControllerRevision`, if it differs from that of the uninjected `set` only in
-/// what `uninject` and `kubectl rollout restart` add. Kubernetes replaces no pod of a revision that a set returns to.
+/// Returns the pod template of `revision`, a `ControllerRevision`, if it differs from that of the uninjected `set` only
+/// in what `uninject` and `kubectl rollout restart` add.
 pub fn equivalent_template(set: &Value, revision: &Value) -> Option<Value> {
-    let essence = |template: &Value| {
+    let without_additions = |template: &Value| {
         let metadata = json!({
             "creationTimestamp": null,
             "labels": {label::INJECT: null, label::SERVER_OF: null},
@@ -20,7 +23,8 @@ pub fn equivalent_template(set: &Value, revision: &Value) -> Option<Value> {
     let mut earlier = revision["data"]["spec"]["template"].clone();
     earlier.as_object_mut()?.remove("$patch");
     let asks_for_injection = earlier["metadata"]["labels"][label::INJECT] == "true";
-    (!asks_for_injection && essence(&earlier) == essence(&set["spec"]["template"])).then_some(earlier)
+    (!asks_for_injection && without_additions(&earlier) == without_additions(&set["spec"]["template"]))
+        .then_some(earlier)
 }
 
 /// The number of pods that do not have the current template.
@@ -29,15 +33,16 @@ pub fn count_outdated_pods(set: &Value) -> u64 {
     count("replicas").saturating_sub(count("updatedReplicas"))
 }
 
-/// Warns if ready pods of `set` would restart while others are missing or not ready. A rollback spares the outdated pods.
+/// Warns if ready pods of `set` would restart while others are missing or not ready. A rollback spares the outdated
+/// pods.
 pub fn restart_warning(set: &Value, is_rollback: bool) -> Option<String> {
     let spared = if is_rollback { count_outdated_pods(set) } else { 0 };
     let (ready, replicas) = (set["status"]["readyReplicas"].as_u64()?, set["spec"]["replicas"].as_u64()?);
     (spared < ready && ready < replicas).then(|| {
         format!(
-            "only {ready} of {replicas} pods are ready, and Kubernetes restarts ready ones too, which can cost the quorum; to \
-             choose the order, set updateStrategy to OnDelete, replace the broken pods first, and delete each healthy one \
-             only when `dkron raft list-peers` shows all servers"
+            "only {ready} of {replicas} pods are ready, and Kubernetes restarts ready ones too, which can cost the \
+             quorum; to choose the order, set updateStrategy to OnDelete, replace the broken pods first, and delete \
+             each healthy one only when `dkron raft list-peers` shows all servers"
         )
     })
 }

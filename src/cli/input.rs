@@ -65,7 +65,9 @@ pub fn read_input(file: &Path) -> anyhow::Result<InputFile> {
     } else {
         Box::new(File::open(file).with_context(|| name.clone())?)
     };
-    let (mut bytes, mut limited) = (Vec::new(), source.take((MAX_INPUT_MIB << 20) + 1));
+    // Read one byte more than is allowed. If that uses up the limit, the input is too large.
+    let mut limited = source.take(MAX_INPUT_MIB * 1024 * 1024 + 1);
+    let mut bytes = Vec::new();
     limited.read_to_end(&mut bytes).with_context(|| name.clone())?;
     ensure!(limited.limit() > 0, "{name}: the input is over the limit of {MAX_INPUT_MIB} MiB");
     Ok(InputFile { name, bytes })

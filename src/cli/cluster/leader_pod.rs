@@ -1,4 +1,8 @@
 //! Finds the leader of the cluster that a `jobs` command means.
+//!
+//! It first asks the server that has the label `dkron-ha.io/leader`, which is usually enough. If that one does not
+//! confirm that it leads, it asks all servers at once, including those that are not injected, and takes the first that
+//! does.
 
 use std::io::{self, Write as _};
 
@@ -30,6 +34,7 @@ pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::
     };
     // The label is only a hint, because a sidecar without access to the API server neither sets nor removes it.
     let labelled = pods.iter().find(|pod| cluster_name(pod) == Some(&name) && pod.metadata.is_leader()).cloned();
+    // The labelled server is the last resort if it cannot be asked.
     let mut unconfirmed = None;
     if let Some(pod) = labelled {
         match ask(client, &pod).await {
@@ -38,6 +43,8 @@ pub async fn find_leader_pod(client: &Client, cluster: Option<&str>) -> anyhow::
             None => unconfirmed = Some(pod),
         }
     }
+
+    // Servers that are not injected lack the label by which the others were listed.
     pods.extend(list_in(client, namespace, &format!("!{}", label::SERVER_OF)).await?);
     let clusters = find_clusters(NamespaceObjects { is_opted_in: true, sets: &sets, pods: &pods });
     let servers = select(Some(&name), clusters, &format!("running dkron cluster in namespace {namespace}"))?.servers;

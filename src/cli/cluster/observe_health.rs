@@ -1,4 +1,7 @@
 //! Observes a dkron cluster through the API server, for the [findings](crate::health) that `status` and `check` show.
+//!
+//! [`observe`] asks each server's wrapper, then the leader's sidecar, and then the agents' wrappers. The `jobs`
+//! commands also use the two requests to the sidecar, [`fetch_jobs_status`] and [`report_changed_jobs`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +37,7 @@ pub const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// How much of a failing job's output is shown.
 const LAST_ERROR_BYTES: usize = 200;
 
-/// For a user who may not read the namespace, it counts as opted in.
+/// Whether the namespace is opted in. It counts as opted in if it cannot be read.
 pub async fn may_be_opted_in(client: &Client, namespace: &str) -> bool {
     get::<Namespace>(client, &format!("/api/v1/namespaces/{namespace}"))
         .await
@@ -42,7 +45,8 @@ pub async fn may_be_opted_in(client: &Client, namespace: &str) -> bool {
         .is_none_or(|it| it.metadata.is_opted_in())
 }
 
-/// A user who may not list the budgets gets no finding about them.
+/// Lists the disruption budgets, if any pod is running. A user who may not list them gets none, and so no finding about
+/// them.
 pub async fn read_budgets(client: &Client, namespace: &str, pods: &[Pod]) -> Vec<PodDisruptionBudget> {
     if !pods.iter().any(Pod::is_running) {
         return Vec::new();
@@ -78,11 +82,14 @@ pub async fn observe(
         overlapping_budgets: find_overlapping_budgets(budgets, name, pods).unwrap_or_default(),
         ..Cluster::default()
     };
+
+    // If no wrapper knows a leader, it may be a server that is not injected.
     let knows_leader =
         cluster.servers.iter().flat_map(|server| &server.state).any(|it| it.leads || it.leader.is_some());
-    if let Some(set) = set.filter(|_| !knows_leader) {
+    if !knows_leader && let Some(set) = set {
         cluster.plain_servers = observe_plain_servers(client, set, &cluster).await;
     }
+
     let leaders: Vec<_> = cluster.leaders().map(|server| server.pod.name.clone()).collect();
     if let [leader] = &leaders[..]
         && let Some(leader) = find_by_name(pods, leader)
@@ -95,6 +102,7 @@ pub async fn observe(
             Err(error) => JobsReport::Failed(error.message),
         };
     }
+
     let survey = cluster.jobs_status().and_then(|status| status.survey.as_ref());
     cluster.agents = health::observe_agents(&wrappers, name, &summaries, survey).await;
     Cluster { now: Timestamp::now(), ..cluster }
@@ -110,8 +118,8 @@ async fn observe_plain_servers(client: &Client, set: &StatefulSet, cluster: &Clu
         let leads = match PodProxy::to_port(client, &cluster.namespace, &name, port).get::<Value>("/v1/isleader").await
         {
             Ok(_) => Ok(true),
-            // A follower answers 404, and 500 until Raft has started. The API server answers 404 for a missing pod, and 400
-            // for one that has no address yet.
+            // A follower answers 404, and 500 until Raft has started. The API server answers 404 for a missing pod, and
+            // 400 for one that has no address yet.
             Err(ApiError { status: 400 | 404 | 500, .. }) => Ok(false),
             Err(error) => Err(error.message),
         };
@@ -121,6 +129,7 @@ async fn observe_plain_servers(client: &Client, set: &StatefulSet, cluster: &Clu
     join_all(names.filter(|name| cluster.servers.iter().all(|server| server.pod.name != *name)).map(ask)).await
 }
 
+/// Returns the names of the budgets that select a server, if there are several. Kubernetes cannot evict such a pod.
 fn find_overlapping_budgets(budgets: &[PodDisruptionBudget], name: &str, pods: &[Pod]) -> Option<Vec<String>> {
     // Kubernetes evicts a pod that is not running without asking any budget.
     let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name) && pod.is_running());
@@ -130,6 +139,7 @@ fn find_overlapping_budgets(budgets: &[PodDisruptionBudget], name: &str, pods: &
     servers.map(selecting).find(|names| names.len() > 1)
 }
 
+/// Returns the cluster's headless Service, if another cluster uses the same one and owns it.
 async fn find_shared_service(
     client: &Client,
     namespace: &str,
@@ -137,8 +147,14 @@ async fn find_shared_service(
     clusters: &[clusters::Cluster<'_>],
 ) -> Option<SharedService> {
     let clusters: Vec<_> = clusters.iter().filter(|other| other.is_managed()).cloned().collect();
-    let name = cluster.is_managed().then(|| cluster.service_name().to_owned())?;
-    clusters.iter().find(|other| other.service_name() == name && other.name != cluster.name)?;
+    if !cluster.is_managed() {
+        return None;
+    }
+    let name = cluster.service_name().to_owned();
+    let is_shared = clusters.iter().any(|other| other.service_name() == name && other.name != cluster.name);
+    if !is_shared {
+        return None;
+    }
     // If the Service cannot be read, the clusters' ages decide.
     let service = if_answered(Api::namespaced(client.clone(), namespace).get(&name)).await;
     let owner = find_other_owner(&name, cluster, &clusters, service.as_slice())?;
@@ -169,7 +185,7 @@ fn with_pod_uid(path: &str, pod: &Pod) -> String {
     format!("{path}?{}={}", path::POD_UID_PARAMETER, pod.uid().unwrap_or_default())
 }
 
-/// Leaves out the jobs whose executions cannot be read.
+/// Returns the last error of each failing job, by the job's name. Leaves out those whose executions cannot be read.
 async fn fetch_last_errors(client: &Client, leader: &Pod, status: &JobsStatus) -> BTreeMap<String, String> {
     let dkron = PodProxy::to_dkron(client, leader);
     let fetch =
@@ -178,6 +194,7 @@ async fn fetch_last_errors(client: &Client, leader: &Pod, status: &JobsStatus) -
     join_all(failing.map(|failing| fetch(&failing.job))).await.into_iter().flatten().collect()
 }
 
+/// Reaches the wrappers of one namespace through the API server's pod proxy.
 pub struct ProxiedWrappers<'a> {
     pub client: &'a Client,
     pub namespace: &'a str,

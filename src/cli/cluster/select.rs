@@ -7,7 +7,8 @@ use anyhow::{Context as _, bail};
 use crate::clusters::{self, Cluster, DkronSet, NamespaceObjects};
 use crate::common::config::options::Options;
 
-/// A command does not know the installation's options, which matter only for a StatefulSet without an injected pod.
+/// Finds the dkron clusters of a namespace. It uses the built-in options, because a command does not know those of the
+/// installation. They matter only for a StatefulSet without an injected pod.
 pub fn find_clusters(objects: NamespaceObjects<'_>) -> Vec<Cluster<'_>> {
     clusters::find(objects, &Options::builtin())
 }
@@ -18,8 +19,8 @@ pub fn find_dkron_sets(objects: NamespaceObjects<'_>) -> Vec<DkronSet<'_>> {
     objects.sets.iter().filter_map(|set| DkronSet::of(set, objects, &defaults)).collect()
 }
 
-/// The clusters that a `jobs` command can mean if it names none: the injected ones, or else the plain ones. Which of them are
-/// running does not count, or a command would write to another cluster while its usual one is scaled to zero.
+/// The clusters that a `jobs` command can mean if it names none: the injected ones, or else the plain ones. Which of
+/// them are running does not count, or a command would write to another cluster while its usual one is scaled to zero.
 pub fn default_candidates(mut clusters: Vec<Cluster<'_>>) -> Vec<Cluster<'_>> {
     if clusters.iter().any(Cluster::is_injected) {
         clusters.retain(Cluster::is_injected);

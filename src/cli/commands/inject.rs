@@ -53,15 +53,12 @@ impl Inject {
         let applied = apply_documents(&documents, &cluster, &mut call_webhook)?;
         let records = applied.iter().flat_map(|document| &document.admissions);
         let exit = print_diagnostics(records, self.explain.then_some(&engine))?;
-        let mut results = documents.iter().zip(&applied);
+        // `applied` has one entry for each document, so each input takes as many entries as it has documents.
+        let mut results = applied.iter();
         for (path, input) in self.filename.iter().zip(&inputs) {
-            let with_dkron = results.by_ref().take(input.len()).filter(|(document, applied)| {
-                let has_message = |record: &AdmissionRecord| {
-                    record.outcome.rejection.is_some() || !record.outcome.warnings.is_empty()
-                };
-                applied.admissions.iter().any(has_message) || runs_dkron(&engine, document)
-            });
-            if with_dkron.count() == 0 {
+            let own_results: Vec<_> = results.by_ref().take(input.len()).collect();
+            let has_dkron = own_results.into_iter().any(has_message) || input.iter().any(|it| runs_dkron(&engine, it));
+            if !has_dkron {
                 writeln!(io::stderr(), "Warning: {} contains no workload that runs dkron", input_name(path))?;
             }
         }
@@ -69,6 +66,11 @@ impl Inject {
         io::stdout().write_all(manifest::write(&output)?.as_bytes()).context("standard output")?;
         Ok(exit)
     }
+}
+
+/// Whether admission has rejected an object of the document, or has warned about one.
+fn has_message(applied: &AppliedDocument) -> bool {
+    applied.admissions.iter().any(|record| record.outcome.rejection.is_some() || !record.outcome.warnings.is_empty())
 }
 
 /// Whether the document, or an item of a list, is a dkron pod or has one in its template.

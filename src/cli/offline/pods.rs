@@ -28,7 +28,8 @@ pub fn pods_for_workload(workload: &Value) -> Vec<Value> {
     }
 }
 
-/// Returns one pod of a workload, or a bare pod itself. A workload that is scaled to 0 counts too, because an autoscaler may start it at any time.
+/// Returns one pod of a workload, or a bare pod itself. A workload that is scaled to 0 counts too, because an
+/// autoscaler may start it at any time.
 pub fn next_pod(mut object: Value) -> Option<Value> {
     if let Some(replicas) = object.pointer_mut("/spec/replicas") {
         *replicas = 1.into();

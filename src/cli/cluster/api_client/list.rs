@@ -17,7 +17,8 @@ const PAGE_SIZE: u32 = 500;
 
 pub type ByNamespace<T> = BTreeMap<String, Vec<T>>;
 
-/// Lists the objects at `path` that match a label selector, except any that cannot be parsed. The empty one matches all.
+/// Lists the objects at `path` that match a label selector, except any that cannot be parsed. An empty selector matches
+/// all.
 ///
 /// # Errors
 /// Fails if any page cannot be read.

@@ -11,7 +11,7 @@ mod response;
 use std::time::Duration;
 
 use hyper::header::{CONTENT_TYPE, WARNING};
-use hyper::{Method, Request};
+use hyper::{HeaderMap, Method, Request};
 use kube::api::DynamicObject;
 use kube::{Client, Resource as _};
 use serde::de::DeserializeOwned;
@@ -48,16 +48,16 @@ pub struct DryRun<T> {
     pub warnings: Vec<String>,
 }
 
-/// Like [`dry_run_create`].
+/// Like [`dry_run_create`], but also returns the warnings, which kube's client would drop.
 pub async fn dry_run_with_warnings<T: DeserializeOwned>(client: &Client, namespace: &str, object: &Value) -> DryRun<T> {
-    let (path, mut warnings) = (format!("{}?dryRun=All", collection_path(object, namespace)), Vec::new());
+    let path = format!("{}?dryRun=All", collection_path(object, namespace));
+    let mut warnings = Vec::new();
     let send = async {
         let request = build_request(Method::POST, &path, object.to_string().into()).map_err(kube::Error::HttpError)?;
         let response = client.send(request.map(Into::into)).await?;
-        // The API server writes each as `299 - "TEXT"`, and escapes only quotes and backslashes.
-        let quoted = response.headers().get_all(WARNING).iter().filter_map(|it| it.as_bytes().strip_prefix(b"299 - "));
-        warnings.extend(quoted.filter_map(|text| serde_json::from_slice::<String>(text).ok()));
-        let (is_success, body) = (response.status().is_success(), response.into_body().collect_bytes().await?);
+        warnings = parse_warnings(response.headers());
+        let is_success = response.status().is_success();
+        let body = response.into_body().collect_bytes().await?;
         if is_success {
             return serde_json::from_slice(&body).map_err(kube::Error::SerdeError);
         }
@@ -65,6 +65,13 @@ pub async fn dry_run_with_warnings<T: DeserializeOwned>(client: &Client, namespa
     };
     let result = within(REQUEST_TIMEOUT, send).await.map_err(Into::into);
     DryRun { result, warnings }
+}
+
+/// The API server writes each warning as `299 - "TEXT"`. It escapes only quotes and backslashes, so the text can be
+/// read as a JSON string.
+fn parse_warnings(headers: &HeaderMap) -> Vec<String> {
+    let quoted = headers.get_all(WARNING).iter().filter_map(|it| it.as_bytes().strip_prefix(b"299 - "));
+    quoted.filter_map(|text| serde_json::from_slice(text).ok()).collect()
 }
 
 /// Returns the API path for objects of the same kind as `object`. An empty `namespace` means cluster scope.

@@ -15,6 +15,7 @@ use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::names::{annotation, label};
 use crate::injection::{Engine, NoClusters};
 
+/// A pod to create as a dry run.
 pub struct TestPod {
     /// What the output calls the pod.
     pub title: String,
@@ -26,10 +27,7 @@ pub struct TestPod {
 /// Returns the next pod of each injected StatefulSet, or else a sample pod, and one of each other workload of agents.
 pub fn test_pods(snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<TestPod> {
     let existing_pods = snapshot.injected_pods.as_deref().unwrap_or_default();
-    let next_pod = |workload: &Value| {
-        let pods = pods_for_workload(workload).into_iter().map(|pod| TestPod::new(pod, workload, existing_pods));
-        pods.min_by_key(|pod| pod.exists).filter(|pod| pod.manifest["metadata"]["labels"][label::INJECT] != "false")
-    };
+    let next_pod = |workload: &Value| TestPod::next_of(workload, existing_pods);
     let dkron_sets = snapshot.dkron_sets();
     let gets_injected_pods = |set: &&Value| {
         let found = dkron_sets.iter().find(|it| set["metadata"]["name"] == it.object.metadata.name());
@@ -39,6 +37,7 @@ pub fn test_pods(snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<TestPo
     if pods.is_empty() && snapshot.may_run_dkron() {
         pods.push(TestPod { title: "a sample pod".into(), manifest: sample_pod(), exists: false });
     }
+
     if snapshot.may_be_opted_in() {
         let engine = Engine::new(Settings::default(), Box::new(NoClusters));
         let is_dormant = |workload: &Value| workload["spec"]["replicas"] == 0 || workload["spec"]["suspend"] == true;
@@ -50,6 +49,12 @@ pub fn test_pods(snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<TestPo
 }
 
 impl TestPod {
+    /// Returns a pod that the workload lacks, or else its first one. Returns `None` if that pod opts out of injection.
+    fn next_of(workload: &Value, existing_pods: &[Pod]) -> Option<Self> {
+        let pods = pods_for_workload(workload).into_iter().map(|pod| Self::new(pod, workload, existing_pods));
+        pods.min_by_key(|pod| pod.exists).filter(|pod| pod.manifest["metadata"]["labels"][label::INJECT] != "false")
+    }
+
     fn new(mut manifest: Value, workload: &Value, existing_pods: &[Pod]) -> Self {
         manifest["metadata"]["ownerReferences"][0]["uid"] = workload["metadata"]["uid"].clone();
         if let Some(name) = manifest["metadata"]["name"].as_str() {
@@ -127,7 +132,8 @@ pub fn check_pod_dry_run(response: ApiResult<Pod>, pod_exists: bool) -> Findings
     }
 }
 
-/// The webhook knows the installation's mirrors, so its warning decides. Such a workload runs, but cannot be changed.
+/// Returns a fault if the webhook has warned that the pod skips its image's own entry point. Only the webhook can tell,
+/// because it knows which images are mirrors of dkron's. Such a workload runs, but cannot be changed.
 pub fn find_skipped_entry_point(title: &str, warnings: &[String]) -> Vec<Fault> {
     let code = diagnostics::ENTRY_POINT_SKIPPED;
     let problem = format!("{title} runs without its image's own entry point, and a change to its workload is refused");

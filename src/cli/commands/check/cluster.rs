@@ -6,12 +6,14 @@ use crate::health::{Finding, Severity};
 
 pub const TOPIC: Topic = Topic { unit: "cluster", statement: "the servers, agents and jobs are healthy" };
 
+/// An error fails the check. Without one, a finding that is unknown makes the outcome unknown. Warnings do neither.
 pub fn check_cluster(namespace: &str, cluster: &str, findings: &[Finding]) -> CheckResult {
     let of = |severity| findings.iter().filter(move |finding| finding.severity == severity);
     let faults = |severity| of(severity).map(|it| Fault::new(it.code, &it.problem, &it.fix)).collect::<Vec<_>>();
-    let result = match (faults(Severity::Error), of(Severity::Unknown).next()) {
-        (errors, Some(unknown)) if errors.is_empty() => Err(ApiError { status: 0, message: unknown.problem.clone() }),
-        (errors, _) => Ok(errors),
+    let errors = faults(Severity::Error);
+    let result = match of(Severity::Unknown).next() {
+        Some(unknown) if errors.is_empty() => Err(ApiError { status: 0, message: unknown.problem.clone() }),
+        _ => Ok(errors),
     };
     let state = if of(Severity::Warning).next().is_some() { "need attention" } else { "are healthy" };
     let description = format!("{namespace}: the servers, agents and jobs of {cluster} {state}");

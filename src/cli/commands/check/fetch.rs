@@ -1,6 +1,9 @@
 //! Sends the API requests of `dkron-ha check`, and passes the responses to the checks.
 //!
 //! Nothing is changed in the cluster. Every POST is a dry run or an access review, and neither is stored.
+//!
+//! [`run_checks`] checks the installation, its monitoring and the namespaces at the same time. For each namespace,
+//! [`check_namespace`] reads the objects, evaluates them, and then observes the dkron clusters and creates test pods.
 
 use std::future::ready;
 
@@ -48,6 +51,7 @@ const MAX_CONCURRENT_PODS: usize = 64;
 
 const ADMISSION_TOPIC: Topic = Topic { unit: "test pod", statement: "admitted by the webhook, quotas and policies" };
 
+/// What applies to all checks of one command.
 #[derive(Clone, Copy)]
 struct Scope<'a> {
     install_namespace: &'a str,
@@ -106,6 +110,7 @@ async fn check_monitoring(client: &Client, namespace: &str) -> Option<CheckResul
     monitoring::check_selected(&kinds, &namespace.metadata, &prometheuses)
 }
 
+/// Runs the checks of `--pre`: whether the user may create dkron-ha's objects, and whether policies would admit them.
 async fn check_before_install(client: &Client, install_namespace: &str) -> Vec<CheckResult> {
     let objects = required_objects(install_namespace, None);
     let review_create = |object| {
@@ -184,9 +189,11 @@ async fn look_up<'a>(client: &Client, manifest: &Value, expected: &'a InstalledO
     Lookup { expected, stored: get(client, &path).await }
 }
 
+/// Asks each pod of the webhook whether it is ready, and when its certificate expires.
 async fn check_webhook_pods(client: &Client, namespace: &str, deployment: &Deployment, now: i64) -> Vec<CheckResult> {
     let mut pods = api_client::installation::list_pods(client, namespace).await;
     pods.retain(|pod| !pod.metadata.is_terminating());
+    // The admin port is the second port of the webhook's container.
     let admin_port = |pod: &Pod| {
         let port = pod.all_containers().next().and_then(|container| container.ports.as_ref()?.get(1));
         PodProxy::new(client, pod, port.and_then(|port| port.container_port.try_into().ok()).unwrap_or_default())
@@ -231,6 +238,7 @@ async fn check_opted_in_namespaces(client: &Client, scope: Scope<'_>) -> Vec<Che
     results
 }
 
+/// Runs all checks of one namespace.
 async fn check_namespace(
     client: &Client,
     collections: &Collections,
@@ -281,6 +289,7 @@ async fn check_namespace(
         network_policies,
         namespace_object,
     };
+
     let mut results = snapshot.run_checks();
     let sets = untyped_sets.unwrap_or_default();
     let (clusters, pods, secret) = join!(
@@ -293,6 +302,7 @@ async fn check_namespace(
     results
 }
 
+/// Checks the health of each injected cluster. If one seems to be changing, all are observed again after a moment.
 async fn check_clusters(
     client: &Client,
     snapshot: &NamespaceSnapshot<'_>,
@@ -314,6 +324,7 @@ async fn check_clusters(
     clusters.iter().map(|observed| cluster::check_cluster(name, &observed.name, &health::findings(observed))).collect()
 }
 
+/// Creates the namespace's test pods as dry runs.
 async fn check_admission(client: &Client, snapshot: &NamespaceSnapshot<'_>, sets: &[Value]) -> Vec<CheckResult> {
     let name = snapshot.name;
     let check = async |admission::TestPod { title, manifest, exists }| {
@@ -334,7 +345,10 @@ async fn explain_missing_secret(client: &Client, namespace: &str) -> Option<Chec
     let fault = admission::secret_fault(dry_run_create::<IgnoredAny>(client, namespace, &secret).await)?;
     // A full quota also refuses the dry run of a Secret that exists.
     let path = format!("{}/{JOB_BACKUP_SECRET}", collection_path(&secret, namespace));
-    get::<IgnoredAny>(client, &path).await.err().filter(|error| error.status == 404)?;
+    let is_missing = get::<IgnoredAny>(client, &path).await.is_err_and(|error| error.status == 404);
+    if !is_missing {
+        return None;
+    }
     let failure = "the job backup's Secret would be rejected";
     Some(CheckResult::of_namespace(namespace, "the job backup's Secret can be created", failure, Ok(vec![fault])))
 }

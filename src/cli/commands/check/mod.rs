@@ -1,8 +1,8 @@
 //! `dkron-ha check`: finds problems in an installation and in the namespaces that run dkron.
 //!
 //! `fetch` sends the API requests. [`installation`], [`namespace`], `admission`, `wrapper_port`, `monitoring`,
-//! `production` and `cluster` evaluate the responses, and `summary` formats the results; they do no I/O. This file has the result types,
-//! whose serialized form is the stable output of `check -o json`.
+//! `production` and `cluster` evaluate the responses, and `summary` formats the results; they do no I/O. This file has
+//! the result types, whose serialized form is the stable output of `check -o json`.
 
 pub(super) mod admission;
 mod cluster;

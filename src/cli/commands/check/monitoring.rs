@@ -28,39 +28,48 @@ pub struct Monitors<'a> {
     pub objects: &'a [CustomObject],
 }
 
-/// Returns `None` if there is nothing to load. `namespace` is dkron-ha's own.
+/// Warns about each object that no Prometheus selects. `namespace` is dkron-ha's own. Returns `None` if there is
+/// nothing to load.
 pub fn check_selected(
     kinds: &[Monitors<'_>],
     namespace: &ObjectMeta,
     prometheuses: &[CustomObject],
 ) -> Option<CheckResult> {
-    let mut warnings = Vec::new();
-    for Monitors { kind, field, objects } in kinds {
-        let selector = |prometheus: &CustomObject, suffix| {
-            LabelSelector::deserialize(&prometheus.spec[format!("{field}{suffix}")]).ok()
-        };
-        let watches_namespace = |prometheus: &&CustomObject| match selector(prometheus, "NamespaceSelector") {
-            Some(selector) => matches(&selector, namespace),
-            None => prometheus.metadata.namespace() == namespace.name(),
-        };
-        let selectors: Vec<_> =
-            prometheuses.iter().filter(watches_namespace).filter_map(|it| selector(it, "Selector")).collect();
-        let is_ignored = |object: &&CustomObject| !selectors.iter().any(|selector| matches(selector, &object.metadata));
-        let wanted =
-            selectors.iter().filter_map(|selector| selector.match_labels.as_ref()).find(|labels| !labels.is_empty());
-        for name in objects.iter().filter(is_ignored).map(|object| object.metadata.name()) {
-            let fix = match wanted {
-                Some(labels) => {
-                    let labels: Vec<_> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-                    format!("kubectl -n {} label {} {name} {}", namespace.name(), kind.to_lowercase(), labels.join(" "))
-                }
-                None => format!("let {field}Selector and {field}NamespaceSelector of your Prometheus match it"),
-            };
-            warnings.push(Fault::new(MONITORING_NOT_SELECTED, format!("no Prometheus loads the {kind} {name}"), fix));
-        }
+    if kinds.iter().all(|kind| kind.objects.is_empty()) {
+        return None;
     }
-    let result = CheckResult::passed("Prometheus loads dkron-ha's monitors and alerts".into()).with_warnings(warnings);
-    kinds.iter().any(|kind| !kind.objects.is_empty()).then_some(result)
+    let warnings = kinds.iter().flat_map(|kind| find_ignored(kind, namespace, prometheuses)).collect();
+    Some(CheckResult::passed("Prometheus loads dkron-ha's monitors and alerts".into()).with_warnings(warnings))
+}
+
+fn find_ignored(monitors: &Monitors<'_>, namespace: &ObjectMeta, prometheuses: &[CustomObject]) -> Vec<Fault> {
+    let Monitors { kind, field, objects } = monitors;
+    let selector = |prometheus: &CustomObject, suffix| {
+        LabelSelector::deserialize(&prometheus.spec[format!("{field}{suffix}")]).ok()
+    };
+    // Without a namespace selector, a Prometheus watches only its own namespace.
+    let watches_namespace = |prometheus: &&CustomObject| match selector(prometheus, "NamespaceSelector") {
+        Some(selector) => matches(&selector, namespace),
+        None => prometheus.metadata.namespace() == namespace.name(),
+    };
+    let selectors: Vec<_> =
+        prometheuses.iter().filter(watches_namespace).filter_map(|it| selector(it, "Selector")).collect();
+    let is_ignored = |object: &&CustomObject| !selectors.iter().any(|selector| matches(selector, &object.metadata));
+    let wanted_labels =
+        selectors.iter().filter_map(|selector| selector.match_labels.as_ref()).find(|labels| !labels.is_empty());
+
+    let mut warnings = Vec::new();
+    for name in objects.iter().filter(is_ignored).map(|object| object.metadata.name()) {
+        let fix = match wanted_labels {
+            Some(labels) => {
+                let labels: Vec<_> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+                format!("kubectl -n {} label {} {name} {}", namespace.name(), kind.to_lowercase(), labels.join(" "))
+            }
+            None => format!("let {field}Selector and {field}NamespaceSelector of your Prometheus match it"),
+        };
+        warnings.push(Fault::new(MONITORING_NOT_SELECTED, format!("no Prometheus loads the {kind} {name}"), fix));
+    }
+    warnings
 }
 
 fn matches(selector: &LabelSelector, object: &ObjectMeta) -> bool {

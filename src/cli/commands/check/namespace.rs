@@ -1,4 +1,5 @@
-//! Checks of a namespace that runs dkron: whether the objects that dkron pods need exist. Does no I/O.
+//! Checks of a namespace that runs dkron: whether it is opted in, whether the objects that dkron pods need exist, and
+//! whether its dkron workloads are injected. Does no I/O.
 #![allow(clippy::missing_errors_doc, reason = "every error is the failed API request that prevented the check")]
 
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -53,43 +54,41 @@ impl NamespaceSnapshot<'_> {
         let result = |statement, failure, findings| CheckResult::of_namespace(self.name, statement, failure, findings);
         let mut results =
             vec![result("namespace is opted in to injection", "namespace is not opted in", self.check_opt_in())];
-        if self.may_run_dkron() {
-            let clusters = self.objects().map(find_clusters);
-            let with_clusters = |check: fn(&Self, &[Cluster<'_>]) -> Findings| check(self, clusters.as_ref()?);
-            let opted_out = self.opted_out();
-            results.extend([
-                result(
-                    "ServiceAccounts and RoleBindings exist",
-                    "a ServiceAccount or RoleBinding is missing",
-                    with_clusters(|it, _| it.check_service_accounts()),
-                ),
-                result(
-                    "Services exist and give the servers DNS names",
-                    "a Service is missing or misconfigured",
-                    with_clusters(Self::check_services),
-                ),
-                result(
-                    "NetworkPolicies and meshes allow the wrapper's port",
-                    "the wrapper's port is blocked between the servers",
-                    with_clusters(|it, clusters| it.check_network(clusters, Network::faults)),
-                )
-                .with_warnings(
-                    with_clusters(|it, clusters| it.check_network(clusters, Network::agent_faults)).unwrap_or_default(),
-                ),
-                result(
-                    if opted_out.is_empty() {
-                        "all dkron StatefulSets and servers are injected"
-                    } else {
-                        "the dkron StatefulSets that have not opted out are injected"
-                    },
-                    "a dkron StatefulSet or server is not injected",
-                    self.check_sets_are_injected(),
-                )
-                .with_warnings(
-                    opted_out.into_iter().chain(describe_unlisted(self.name, &self.unlisted_kinds)).collect(),
-                ),
-            ]);
+        if !self.may_run_dkron() {
+            return results;
         }
+        // If the StatefulSets or the pods could not be listed, that error makes the next three outcomes unknown.
+        let clusters = self.objects().map(find_clusters);
+        let with_clusters = |check: fn(&Self, &[Cluster<'_>]) -> Findings| check(self, clusters.as_ref()?);
+        results.push(result(
+            "ServiceAccounts and RoleBindings exist",
+            "a ServiceAccount or RoleBinding is missing",
+            with_clusters(|it, _| it.check_service_accounts()),
+        ));
+        results.push(result(
+            "Services exist and give the servers DNS names",
+            "a Service is missing or misconfigured",
+            with_clusters(Self::check_services),
+        ));
+
+        let network = result(
+            "NetworkPolicies and meshes allow the wrapper's port",
+            "the wrapper's port is blocked between the servers",
+            with_clusters(|it, clusters| it.check_network(clusters, Network::faults)),
+        );
+        let blocked_agents = with_clusters(|it, clusters| it.check_network(clusters, Network::agent_faults));
+        results.push(network.with_warnings(blocked_agents.unwrap_or_default()));
+
+        let mut warnings = self.opt_out_warnings();
+        let statement = if warnings.is_empty() {
+            "all dkron StatefulSets and servers are injected"
+        } else {
+            "the dkron StatefulSets that have not opted out are injected"
+        };
+        warnings.extend(describe_unlisted(self.name, &self.unlisted_kinds));
+        let injection =
+            result(statement, "a dkron StatefulSet or server is not injected", self.check_sets_are_injected());
+        results.push(injection.with_warnings(warnings));
         results
     }
 
@@ -180,7 +179,7 @@ impl NamespaceSnapshot<'_> {
             for name in &cluster.service_names() {
                 let existing = self.services.as_ref()?;
                 match find_by_name(existing, name) {
-                    // The cluster's own findings say so.
+                    // The Service belongs to another cluster, which the check of this cluster's health reports.
                     Some(_) if services::find_other_owner(name, cluster, &clusters, existing).is_some() => {}
                     None => {
                         let fix = "make sure that the dkron-ha controller is running, or create the Service yourself";
@@ -190,21 +189,25 @@ impl NamespaceSnapshot<'_> {
                             fix,
                         ));
                     }
-                    Some(service) => {
-                        let fix = format!("kubectl -n {} edit service {name}", self.name);
-                        let fault = |problem| {
-                            Fault::new(diagnostics::SERVICE_MISCONFIGURED, format!("Service {name}: {problem}"), &fix)
-                        };
-                        if *name == cluster.service_name() {
-                            faults.extend(services::find_problems(service, cluster).into_iter().map(fault));
-                        } else if *name == join_service(cluster.name) {
-                            faults.extend(services::find_join_problem(service, cluster).map(fault));
-                        }
-                    }
+                    Some(service) => faults.extend(self.service_faults(name, service, cluster)),
                 }
             }
         }
         Ok(faults)
+    }
+
+    /// Finds what keeps the cluster's headless Service, or its Service for joining, from doing its work.
+    fn service_faults(&self, name: &str, service: &Service, cluster: &Cluster<'_>) -> Vec<Fault> {
+        let fix = format!("kubectl -n {} edit service {name}", self.name);
+        let fault =
+            |problem| Fault::new(diagnostics::SERVICE_MISCONFIGURED, format!("Service {name}: {problem}"), &fix);
+        if name == cluster.service_name() {
+            services::find_problems(service, cluster).into_iter().map(fault).collect()
+        } else if name == join_service(cluster.name) {
+            services::find_join_problem(service, cluster).map(fault).into_iter().collect()
+        } else {
+            Vec::new()
+        }
     }
 
     fn check_network<'a>(
@@ -227,7 +230,7 @@ impl NamespaceSnapshot<'_> {
             .collect())
     }
 
-    fn opted_out(&self) -> Vec<Fault> {
+    fn opt_out_warnings(&self) -> Vec<Fault> {
         let (mut faults, namespace) = (Vec::new(), self.name);
         for set in self.dkron_sets() {
             let name = set.object.metadata.name();
@@ -243,6 +246,8 @@ impl NamespaceSnapshot<'_> {
         faults
     }
 
+    /// Finds the dkron StatefulSets that are not injected, and the other long-running workloads that the webhook warns
+    /// about, such as a Deployment of servers.
     fn check_sets_are_injected(&self) -> Findings {
         let engine = Engine::new(Settings::default(), Box::new(NoClusters));
         let (objects, dkron_sets) = (self.objects()?, self.dkron_sets());

@@ -19,6 +19,7 @@ use crate::common::k8s::selector::{budget_selects, selects};
 use crate::common::text::list_names;
 use crate::injection::Profile;
 
+/// Checks that the webhook has three replicas and a priority class.
 pub fn check_webhook(deployment: &Deployment) -> CheckResult {
     let is_fit = deployment.spec.as_ref().is_some_and(|spec| {
         spec.replicas >= Some(3) && spec.template.spec.as_ref().is_some_and(|pod| pod.priority_class_name.is_some())
@@ -28,10 +29,12 @@ pub fn check_webhook(deployment: &Deployment) -> CheckResult {
     CheckResult::new(
         "the webhook is fit for production",
         "the webhook is not fit for production",
-        Ok(Vec::from_iter((!is_fit).then_some(fault))),
+        Ok(if is_fit { Vec::new() } else { vec![fault] }),
     )
 }
 
+/// Checks every injected pod of the namespace against a list of rules. Each broken rule is one fault, which names its
+/// pods.
 pub fn check_namespace(snapshot: &NamespaceSnapshot<'_>, budgets: &ApiResult<Vec<PodDisruptionBudget>>) -> CheckResult {
     let statement = "the servers and agents are fit for production";
     let failure = "a server or an agent is not fit for production";
@@ -57,11 +60,13 @@ fn find_faults(snapshot: &NamespaceSnapshot<'_>, budgets: &ApiResult<Vec<PodDisr
     }
     let mut broken = BTreeMap::<_, Vec<_>>::new();
     for member in &members {
+        // An agent is a server of no cluster, so `size(None)` is the number of agents.
         let size = |cluster| members.iter().filter(|other| other.pod.metadata.server_of() == cluster).count();
         let is_guarded = policies.iter().any(|policy| member.is_guarded_by(policy));
         let has_budget = budgets.iter().any(|it| budget_selects(it, member.pod.labels()));
         let (cluster, profile) = (member.pod.metadata.server_of(), &member.profile);
         let is_agent = cluster.is_none();
+        // Each rule is the condition that must hold, the problem if it does not, and the fix.
         let rules = [
             (is_agent || size(cluster) >= 3, "there are fewer than three servers", "scale the StatefulSet to 3"),
             (
@@ -120,14 +125,14 @@ impl Member<'_> {
     }
 
     fn runs_as_non_root(&self) -> bool {
-        let (own, pod) = (
-            self.container.security_context.as_ref(),
-            self.pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref()),
-        );
+        // The container's settings override those of the pod.
+        let own = self.container.security_context.as_ref();
+        let pod = self.pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
         let user = own.and_then(|it| it.run_as_user).or(pod.and_then(|it| it.run_as_user));
-        user.map_or(
-            own.and_then(|it| it.run_as_non_root).or(pod.and_then(|it| it.run_as_non_root)) == Some(true),
-            |user| user != 0,
-        )
+        let non_root = own.and_then(|it| it.run_as_non_root).or(pod.and_then(|it| it.run_as_non_root));
+        match user {
+            Some(user) => user != 0,
+            None => non_root == Some(true),
+        }
     }
 }

@@ -1,4 +1,8 @@
 //! Formats the results of `dkron-ha check` as text, and condenses them if there are many namespaces. Does no I/O.
+//!
+//! In the condensed form, the passed results of each check become one line, such as
+//! `40 namespaces: namespace is opted in to injection`. A problem that many namespaces share is printed once, followed
+//! by their names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,12 +32,14 @@ struct Group<'a> {
     is_uniform: bool,
 }
 
+/// Returns the text output, in full or condensed.
 pub fn format_results(results: &[CheckResult]) -> String {
     let entries: Vec<_> = results.iter().filter_map(SummaryEntry::new).collect();
     let namespace_count = namespaces(&entries).len();
     if namespace_count <= MAX_NAMESPACES_IN_FULL {
         return results.iter().map(ToString::to_string).chain(format_verdict(results, &entries)).collect();
     }
+
     let mut text: String = results.iter().filter(|result| result.scope.is_none()).map(ToString::to_string).collect();
     text.extend(group_by(&entries, |entry| entry.topic).iter().filter_map(|entries| format_passes(entries)));
 

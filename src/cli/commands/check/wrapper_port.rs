@@ -54,6 +54,7 @@ impl Target<'_> {
 }
 
 impl Network<'_> {
+    /// Finds the policies, and the setting of an Istio mesh, that block the port between the servers.
     pub fn faults(&self, cluster: &Cluster<'_>) -> Vec<Fault> {
         let target = Target {
             labels: &cluster.pod_labels(),
@@ -63,7 +64,8 @@ impl Network<'_> {
         self.policy_faults(cluster, &target).chain(self.mesh_fault(cluster)).collect()
     }
 
-    /// The leader's sidecar asks the agents' wrappers which runs have started. One blocked agent stands for all.
+    /// Finds the policies that block the port from the servers to an agent. The leader's sidecar asks the agents'
+    /// wrappers which runs have started. Only the first blocked agent is reported.
     pub fn agent_faults(&self, cluster: &Cluster<'_>) -> Vec<Fault> {
         let is_agent = |pod: &&Pod| {
             pod.metadata.server_of().is_none()
@@ -130,16 +132,21 @@ impl Network<'_> {
 
     /// Istio only uses mutual TLS between pods on the ports that their headless Service lists.
     fn mesh_fault(&self, cluster: &Cluster<'_>) -> Option<Fault> {
-        cluster.injected_servers().flat_map(Pod::all_containers).find(|container| container.name == ISTIO_PROXY)?;
+        let is_meshed =
+            cluster.injected_servers().flat_map(Pod::all_containers).any(|container| container.name == ISTIO_PROXY);
+        if !is_meshed {
+            return None;
+        }
         let name = cluster.service_name();
         let service = find_by_name(self.services, name)?;
         let port = cluster.ports().wrapper;
         let mut listed = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
-        listed.all(|listed| listed.port != i32::from(port)).then(|| {
-            let problem = format!("the servers run in an Istio mesh, but Service {name} does not list port {port}");
-            let fix = format!("kubectl -n {} edit service {name}  # add port {port} as tcp-wrapper", self.namespace);
-            Fault::new(WRAPPER_PORT_BLOCKED, problem, fix)
-        })
+        if listed.any(|listed| listed.port == i32::from(port)) {
+            return None;
+        }
+        let problem = format!("the servers run in an Istio mesh, but Service {name} does not list port {port}");
+        let fix = format!("kubectl -n {} edit service {name}  # add port {port} as tcp-wrapper", self.namespace);
+        Some(Fault::new(WRAPPER_PORT_BLOCKED, problem, fix))
     }
 }
 

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use clap::Args;
+use kube::Client;
 
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::observe_health::SETTLE_TIME;
@@ -42,32 +43,7 @@ pub struct Status {
 impl Status {
     pub fn run(self) -> anyhow::Result<Exit> {
         self.cluster.with_client(async |client| {
-            let fetch = async || {
-                if self.all_namespaces {
-                    fetch_all_clusters(&client).await
-                } else {
-                    fetch_clusters(&client, self.set.as_deref()).await
-                }
-            };
-            let poll = async || {
-                let mut report = with_progress("Querying servers", fetch()).await?;
-                if !self.watch && report.clusters.iter().any(|cluster| cluster.observed.may_be_changing()) {
-                    tokio::time::sleep(SETTLE_TIME).await;
-                    report = with_progress("Querying servers", fetch()).await?;
-                }
-                for restarts in &mut report.restarts {
-                    restarts.add_kubectl_flags(&self.cluster.for_kubectl());
-                }
-                let all_have_leader = report.clusters.iter().all(|cluster| cluster.leader().is_some());
-                let exit = if all_have_leader { Exit::Success } else { Exit::Failure };
-                let output = match self.output {
-                    OutputFormat::Text if self.all_namespaces => overview::format(&report),
-                    OutputFormat::Text => report.to_string(),
-                    OutputFormat::Json => serde_json::to_string_pretty(&json::Output::new(&report))? + "\n",
-                };
-                anyhow::Ok((output, exit))
-            };
-            let (mut output, exit) = poll().await?;
+            let (mut output, exit) = self.poll(&client).await?;
             if !self.watch {
                 write!(io::stdout(), "{output}")?;
                 return Ok(exit);
@@ -78,12 +54,43 @@ impl Status {
                 writeln!(io::stdout(), "{clear}{output}")?;
                 tokio::time::sleep(WATCH_INTERVAL).await;
                 // Show errors and keep polling, because an outage is exactly when users watch.
-                output = match poll().await {
+                output = match self.poll(&client).await {
                     Ok((output, _)) => output,
                     Err(error) if is_text => describe_error(&error) + "\n",
-                    Err(error) => writeln!(io::stderr(), "{}", describe_error(&error)).map(|()| String::new())?,
+                    Err(error) => {
+                        writeln!(io::stderr(), "{}", describe_error(&error))?;
+                        String::new()
+                    }
                 };
             }
         })
+    }
+
+    /// Queries the clusters, and returns the output and the exit code.
+    async fn poll(&self, client: &Client) -> anyhow::Result<(String, Exit)> {
+        let fetch = async || {
+            if self.all_namespaces {
+                fetch_all_clusters(client).await
+            } else {
+                fetch_clusters(client, self.set.as_deref()).await
+            }
+        };
+        let mut report = with_progress("Querying servers", fetch()).await?;
+        // `--watch` needs no second look, because it refreshes anyway.
+        if !self.watch && report.clusters.iter().any(|cluster| cluster.observed.may_be_changing()) {
+            tokio::time::sleep(SETTLE_TIME).await;
+            report = with_progress("Querying servers", fetch()).await?;
+        }
+        for restarts in &mut report.restarts {
+            restarts.add_kubectl_flags(&self.cluster.for_kubectl());
+        }
+        let all_have_leader = report.clusters.iter().all(|cluster| cluster.leader().is_some());
+        let exit = if all_have_leader { Exit::Success } else { Exit::Failure };
+        let output = match self.output {
+            OutputFormat::Text if self.all_namespaces => overview::format(&report),
+            OutputFormat::Text => report.to_string(),
+            OutputFormat::Json => serde_json::to_string_pretty(&json::Output::new(&report))? + "\n",
+        };
+        Ok((output, exit))
     }
 }

@@ -84,6 +84,7 @@ pub async fn fetch_clusters(client: &Client, requested: Option<&str>) -> anyhow:
     Ok(fetch_report(client, &[shown]).await)
 }
 
+/// Queries the clusters, and meanwhile finds the pods that need a restart.
 async fn fetch_report(client: &Client, namespaces: &[Shown<'_>]) -> StatusReport {
     let clusters = async {
         let budgets =
@@ -111,21 +112,15 @@ async fn fetch_cluster(
 ) -> ClusterStatus {
     let Workloads { namespace, pods, .. } = shown.workloads;
     let observed = observe_health::observe(client, namespace, cluster, &shown.all_clusters, pods, budgets).await;
-    let (name, set) = (cluster.name, cluster.set().map(|set| set.object));
-    let ordinals = set.map(StatefulSet::ordinals).unwrap_or_default();
-    let desired = ordinals.take(MAX_PODS.into()).map(|ordinal| format!("{name}-{ordinal}"));
-    let mut names: Vec<_> =
-        cluster.injected_servers().map(|pod| pod.metadata.name().to_owned()).chain(desired).collect();
-    // Sort by length first, so that `dkron-10` comes after `dkron-9`.
-    names.sort_by_cached_key(|name| (name.len(), name.clone()));
-    names.dedup();
+    let set = cluster.set().map(|set| set.object);
     let to_server = |name: String| {
         let server = observed.servers.iter().find(|server| server.pod.name == name);
         let state =
             server.map_or_else(|| Err("the pod is not a running, injected server".into()), |it| it.state.clone());
         ServerStatus { pod: find_by_name(pods, &name).cloned(), name, state }
     };
-    let servers: Vec<_> = names.into_iter().map(to_server).collect();
+    let servers: Vec<_> = server_names(cluster, set).into_iter().map(to_server).collect();
+
     let running = servers
         .iter()
         .filter_map(|server| Some((server.pod.as_ref()?, server.state.as_ref().ok().filter(|state| state.up)?)));
@@ -139,4 +134,16 @@ async fn fetch_cluster(
         None => (None, None),
     };
     ClusterStatus { set: set.cloned(), servers, members, dispatched, findings: health::findings(&observed), observed }
+}
+
+/// The names of the injected server pods, and of those that the StatefulSet should have.
+fn server_names(cluster: &Cluster<'_>, set: Option<&StatefulSet>) -> Vec<String> {
+    let ordinals = set.map(StatefulSet::ordinals).unwrap_or_default();
+    let desired = ordinals.take(MAX_PODS.into()).map(|ordinal| format!("{}-{ordinal}", cluster.name));
+    let mut names: Vec<_> =
+        cluster.injected_servers().map(|pod| pod.metadata.name().to_owned()).chain(desired).collect();
+    // Sort by length first, so that `dkron-10` comes after `dkron-9`.
+    names.sort_by_cached_key(|name| (name.len(), name.clone()));
+    names.dedup();
+    names
 }

@@ -1,4 +1,7 @@
 //! The part of `dkron-ha status` that says whether jobs are running. Does no I/O.
+//!
+//! It formats what the leader's sidecar reports, as lines such as `Scheduler:`, `Missed:` and `Backup:`. The audit is
+//! the sidecar's search for missed runs, and a gap is a time in which the cluster had no scheduler.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -37,12 +40,9 @@ pub fn format_jobs(
         let pauses = status.survey.iter().flat_map(|survey| &survey.pauses);
         text.extend(pauses.map(|paused| wrap(&format!("Paused: {paused}"), "")));
         text += &format_inactive(status, arguments);
-        text.extend(
-            status
-                .audit
-                .as_ref()
-                .map(|audit| wrap(&format!("Missed: {}", describe_audit(audit, status, arguments, now)), "")),
-        );
+        if let Some(audit) = &status.audit {
+            text += &wrap(&format!("Missed: {}", describe_audit(audit, status, arguments, now)), "");
+        }
         text += &format_gaps(status, arguments, now);
     }
     text + &wrap(&format!("Backup: {}", describe_backup(&status.backup, now)), "")

@@ -123,18 +123,15 @@ impl ClusterStatus {
         (server.state.is_ok() || !voters.is_empty()).then(|| voters.contains(&server.node()) && !is_displaced)
     }
 
-    fn headline(&self) -> String {
-        let claimed_leaders = self.claimed_leaders();
+    /// Returns a text such as `2 of 3 voters are up (quorum is 2)`.
+    fn describe_quorum(&self) -> String {
+        let has_no_leader = self.claimed_leaders().is_empty();
         let voters = self.voters();
         // While there is a leader, a server that does not follow it adds nothing to the quorum.
-        let is_up =
-            |state: &&WrapperState| state.up && (state.leads || state.leader.is_some() || claimed_leaders.is_empty());
+        let is_up = |state: &&WrapperState| state.up && (state.leads || state.leader.is_some() || has_no_leader);
         let can_write = |state: &&WrapperState| {
-            !self
-                .observed
-                .servers
-                .iter()
-                .any(|server| *server.pod.name == *state.pod && server.volume_fault().is_some())
+            let mut servers = self.observed.servers.iter();
+            !servers.any(|server| *server.pod.name == *state.pod && server.volume_fault().is_some())
         };
         let voters_up =
             self.states().filter(is_up).filter(can_write).filter(|state| voters.contains(&&*state.node)).count();
@@ -144,7 +141,13 @@ impl ClusterStatus {
         } else {
             format!("{} voters are up", voters.len())
         };
-        let quorum = format!("{voters_up} of {total} (quorum is {})", voters.len() / 2 + 1);
+        format!("{voters_up} of {total} (quorum is {})", voters.len() / 2 + 1)
+    }
+
+    /// The first line about the cluster, which says who leads it.
+    fn headline(&self) -> String {
+        let claimed_leaders = self.claimed_leaders();
+        let quorum = self.describe_quorum();
         match self.leader() {
             Some(leader) if self.observed.plain_leaders().count() == 1 => {
                 format!("{leader} is the leader, and is not injected")
@@ -162,11 +165,12 @@ impl ClusterStatus {
             None if self.states().next().is_none() => {
                 "the leader is unknown because no wrapper could be queried".into()
             }
-            None if voters.is_empty() => "NO LEADER, so no jobs are scheduled; not bootstrapped yet".into(),
+            None if self.voters().is_empty() => "NO LEADER, so no jobs are scheduled; not bootstrapped yet".into(),
             None => format!("NO LEADER, so no jobs are scheduled; {quorum}"),
         }
     }
 
+    /// What the leader's sidecar says about the jobs, or why that is unknown.
     fn jobs(&self) -> Result<&JobsStatus, &str> {
         match &self.observed.jobs {
             JobsReport::Received(status) => Ok(status),
@@ -190,6 +194,8 @@ impl ClusterStatus {
         self.members.as_ref().map(|members| members.iter().filter(is_live_agent).count()).or_else(surveyed)
     }
 
+    /// Returns a note if a member runs a dkron release that this dkron-ha has not been tested with. The note names the
+    /// nodes on which a [`TrialRun`] has not shown the signs by which dkron-ha recognises a run.
     fn version_note(&self) -> Option<String> {
         let live = self.members.iter().flatten().filter(|member| member.is_alive());
         let newest = live.map(|member| member.tags.release()).max().filter(|release| !release.is_tested())?;

@@ -56,7 +56,8 @@ fn stop_trees(
     stopped
 }
 
-/// Waits until no more processes are left than have `refused` SIGKILL. Returns whether none is left.
+/// Waits until no more processes are left than have `refused` SIGKILL, or until `deadline`. Returns whether none is
+/// left.
 fn wait_for_end(mut remaining: Vec<ProcessId>, refused: usize, deadline: Instant) -> bool {
     loop {
         remaining.retain(|id| proc_fs::is_running(*id));

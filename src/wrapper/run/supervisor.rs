@@ -1,7 +1,7 @@
 //! The owner of the container's command and its dkron. It starts, reaps and signals them, as its [`Tracker`] decides.
 //!
 //! The *command* is what the pod's container specifies: dkron itself, or a script or another program that starts dkron.
-//! Every decision goes through [`Command::decide`], which reads the process table, asks the tracker, and carries out
+//! Most decisions go through [`Command::decide`], which reads the process table, asks the tracker, and carries out
 //! the tracker's [`Effect`]s. A main loop calls [`Command::next_change`] after each event, to learn whether dkron has
 //! exited or has been started again.
 //!

@@ -2,7 +2,8 @@
 //! which of them are its members.
 //!
 //! [`Observed::read`] describes each of the cluster's servers and agents as a [`Node`]. Any other dkron pod of the
-//! namespace is a bystander, which the command leaves running. The command takes a new snapshot before every step.
+//! namespace is left running, and counts as a bystander unless it has opted out. The command takes a new snapshot
+//! before every step.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +44,7 @@ pub struct Observed {
     pub set: StatefulSet,
     /// The StatefulSets of those agents that the command replaces.
     agent_sets: Vec<StatefulSet>,
-    /// The dkron settings in that StatefulSet's pod template.
+    /// The dkron settings in the servers' pod template.
     pub profile: Profile,
     /// Whether the namespace has the label that turns injection on.
     pub is_opted_in: bool,

@@ -1,6 +1,6 @@
 //! Compares the wanted jobs with one listing of a cluster's jobs, and returns the steps between them. Does no I/O.
 //!
-//! [`changes`] plans which jobs to create, update and delete. It creates a job disabled, with a
+//! [`changes`] plans which jobs to create, update and delete. It usually creates a job disabled, with a
 //! [mark](super::restore_mark) that says why, and [`change_marks`] plans the later steps that enable it.
 //! [`change_pauses`] plans the steps of a maintenance pause. A plan depends on nothing else, so an interrupted one is
 //! resumed by listing the jobs and planning again.
@@ -172,7 +172,7 @@ impl<'a> Planner<'a> {
         }
         let step = match self.existing.get(&*job.name) {
             Some(old) => {
-                // The job keeps its mark, unless a user has overridden that by enabling the job.
+                // The job keeps its mark, as far as `mark_for` allows, unless a user has enabled the job by hand.
                 let mark = old.mark.filter(|mark| *mark != Mark::Overridden).and_then(|mark| mark_for(job, mark));
                 Step { job, action: Action::Update, mark, dependents: self.remaining_dependents(old) }
             }

@@ -205,8 +205,9 @@ pub enum Confirmation {
 }
 
 impl Claim<'_> {
-    /// Any sign of a start confirms the claim. It is withdrawn only if dkron has answered, and the run has provably not
-    /// arrived. With neither, it ends as unconfirmed after a timeout, and the job is not started again.
+    /// An execution or a result confirms the claim, and so does a logged arrival once dkron has answered `Dispatched`.
+    /// It is withdrawn only if dkron has answered, and the run has provably not arrived. With neither, it ends as
+    /// unconfirmed after a timeout, and the job is not started again.
     pub fn confirm(&self) -> Confirmation {
         let Self { at, answer, history, logs, dispatch_limit, now, .. } = *self;
         let logged = Tracer { logs, dispatch_limit, scheduler_start: None, now }.since(self.name, at, history);

@@ -31,7 +31,7 @@ pub(super) enum Reach {
 
 impl JobAudit<'_> {
     /// Examines a run that has started. `lines` are those about the job that belong to no execution. The leader logs
-    /// one `Sent` for each node, so one that is left in `lines` stands for a node that has not started the run.
+    /// one `Sent` for each node, so one that is left in `lines` stands for a node that may not have started the run.
     pub(super) fn find_reach(
         &self,
         due: &Due<'_>,

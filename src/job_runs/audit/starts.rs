@@ -4,8 +4,8 @@
 //!
 //! 1. [`JobAudit::unmatched_lines`] removes the log lines that an execution accounts for. A run usually has a line
 //!    `Sent` on the leader, and a line `Received` on its node.
-//! 2. [`JobAudit::match_starts`] credits each execution, and each remaining `Received`, to the latest due time before
-//!    it.
+//! 2. [`JobAudit::match_starts`] credits each run with an execution to the latest due time before it that has no start
+//!    yet, and each remaining `Received` to the latest due time before it.
 //!
 //! For example, if a job was due at 12:00 and 12:01, and has one execution from 12:01, then 12:00 has no start.
 

@@ -1,8 +1,8 @@
 //! The state of a miss, and the transitions between the states.
 //!
-//! A miss of a job that asks for catch-up begins as `Waiting`. A sidecar then *claims* it, which means that it stores
-//! its intent to start the job before it does so. Any other miss begins as `Lost`, or as `InDoubt` if the run may have
-//! started. A *command* is a person's `dkron-ha jobs run` or `jobs dismiss`, and `request` is its ID.
+//! A proven miss that qualifies for catch-up begins as `Waiting`. A sidecar then *claims* it, which means that it
+//! stores its intent to start the job before it does so. Any other miss begins as `Lost`, or as `InDoubt` if the run
+//! may have started. A *command* is a person's `dkron-ha jobs run` or `jobs dismiss`, and `request` is its ID.
 //!
 //! The stored form spreads the state over several fields. [`Miss::state`] decodes them, and [`Miss::apply`]
 //! changes them.

@@ -259,7 +259,8 @@ impl Report {
     }
 
     /// Drops old gaps and misses. A gap is kept if it is recent, or among the latest notable ones. A miss is kept if it
-    /// is recent, open, waiting for catch-up, or caused by a gap that is kept.
+    /// is recent, open, waiting for catch-up, or caused by a gap that is kept. But a gap that is not notable takes its
+    /// misses with it.
     fn prune(&mut self, now: Timestamp) {
         let mut notable = 0;
         let mut kept = Vec::new();

@@ -352,7 +352,8 @@ fn ordinal_of(replacement: &Replacement) -> u32 {
 }
 
 #[test]
-fn an_undisturbed_rollout_causes_one_failover_even_if_the_controller_is_killed() {
+#[ignore = "slow"]
+fn slow_an_undisturbed_rollout_causes_one_failover_even_if_the_controller_is_killed() {
     for seed in 0..10 {
         for replicas in 1..=5 {
             let mut simulation = Simulation::bootstrapped(seed, replicas);

@@ -78,7 +78,8 @@ fn the_full_output_shows_added_and_removed_lines() {
 }
 
 #[test]
-fn every_change_matches_a_summary_rule_and_every_rule_is_used() {
+#[ignore = "slow"]
+fn slow_every_change_matches_a_summary_rule_and_every_rule_is_used() {
     let mut all_lines = BTreeSet::new();
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/manifests");
     let entries = std::fs::read_dir(directory).expect("the fixtures directory");

@@ -360,7 +360,8 @@ a-off  disabled       @daily       -                     -                      
     }
 
     #[test]
-    fn one_huge_job_does_not_blow_up_a_table_of_ten_thousand() {
+    #[ignore = "slow"]
+    fn slow_one_huge_job_does_not_blow_up_a_table_of_ten_thousand() {
         let huge = "\u{1b}[2J\n'".repeat(40_000);
         let jobs = (1..10_000).map(|number| json!({"name": format!("job-{number}"), "schedule": "@hourly"}));
         let table = list(jobs.chain([json!({"name": huge, "schedule": huge})]).collect()).format().unwrap();

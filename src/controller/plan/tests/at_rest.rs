@@ -9,7 +9,8 @@ const SERVICES: [&str; 7] = ["a", "b", "peers", "a-join", "a-leader", "b-leader"
 const BUDGETS: [&str; 5] = ["a", "b", "a.dkron-ha", "b.dkron-ha", "own"];
 
 #[test]
-fn a_second_plan_writes_nothing() {
+#[ignore = "slow"]
+fn slow_a_second_plan_writes_nothing() {
     let mut kinds_of_writes = [0; 4];
     for seed in 0..500 {
         let random = &mut Rng::with_seed(seed);

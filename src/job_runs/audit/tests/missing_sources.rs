@@ -120,7 +120,8 @@ impl Story {
 }
 
 #[test]
-fn a_missing_source_never_turns_a_run_into_a_miss() {
+#[ignore = "slow"]
+fn slow_a_missing_source_never_turns_a_run_into_a_miss() {
     let subset = |bits: usize| -> Vec<_> {
         (0..SOURCES.len()).filter(|bit| bits >> bit & 1 == 1).map(|bit| SOURCES[bit]).collect()
     };

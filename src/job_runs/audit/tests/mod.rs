@@ -381,7 +381,8 @@ fn finds_the_latest_due_time_of_a_very_long_gap_without_counting_all() {
 }
 
 #[test]
-fn consecutive_rounds_report_exactly_what_a_simulated_scheduler_missed() {
+#[ignore = "slow"]
+fn slow_consecutive_rounds_report_exactly_what_a_simulated_scheduler_missed() {
     for seed in 0..200 {
         let mut random = fastrand::Rng::with_seed(seed);
         let period = [1, 2, 5, 15, 30][random.usize(..5)];

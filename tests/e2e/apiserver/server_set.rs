@@ -161,7 +161,7 @@ fn pod_name(ordinal: usize) -> String {
 
 /// Starts the mock dkron and the mock wrapper of one pod, but not its sidecar.
 fn start_mocks(namespace: &str, ordinal: usize, leader: &Arc<Mutex<Option<usize>>>) -> Result<Server> {
-    let leader = Arc::clone(leader);
+    let (leader, known_leader) = (Arc::clone(leader), Arc::clone(leader));
     let dkron = MockServer::start((Ipv4Addr::LOCALHOST, 0), move |request: &Request| {
         let is_leader = *leader.lock().unwrap_or_else(PoisonError::into_inner) == Some(ordinal);
         match request.path() {
@@ -172,11 +172,16 @@ fn start_mocks(namespace: &str, ordinal: usize, leader: &Arc<Mutex<Option<usize>
         }
     })?;
     let notices = Arc::new(Mutex::new(Notices::new(namespace.into(), pod_name(ordinal).into(), clock::now().at)));
-    let state =
-        json!({"namespace": namespace, "cluster": "dkron", "pod": pod_name(ordinal), "formed": true}).to_string();
+    let namespace = namespace.to_owned();
+    // A sidecar whose wrapper knows no leader makes further requests, to renew the backup's heartbeat.
+    let state = move || {
+        let leader = *known_leader.lock().unwrap_or_else(PoisonError::into_inner);
+        let leader = leader.map(|ordinal| json!({"name": pod_name(ordinal), "rpcAddr": "127.0.0.1:6868"}));
+        json!({"namespace": namespace, "cluster": "dkron", "pod": pod_name(ordinal), "formed": true, "leader": leader})
+    };
     let served_notices = Arc::clone(&notices);
     let wrapper = MockServer::start((Ipv4Addr::LOCALHOST, 0), move |request: &Request| match request.path() {
-        STATE => respond(200, &state),
+        STATE => respond(200, state().to_string()),
         NOTICES => match serde_json::to_string(&*served_notices.lock().unwrap_or_else(PoisonError::into_inner)) {
             Ok(text) => respond(200, text),
             Err(error) => respond(500, error.to_string()),

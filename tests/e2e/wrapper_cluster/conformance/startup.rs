@@ -156,6 +156,8 @@ fn leaves_plugins_behind_when_killed(subject: &Subject) -> Result<(), Failed> {
     assert_eq!(plugins_of(group.as_raw()).len(), 2, "the plugins died with dkron");
     let mut restarted = env.start_server(1, 1, &[1], &["--bootstrap-expect=1"]);
     assert!(restarted.wait_for_http(seconds(6)), "{}", restarted.log());
+    // dkron serves HTTP a moment before it handles SIGTERM.
+    poll(seconds(30), || restarted.is_leader().then_some(())).ok_or("the server did not become the leader")?;
     let group = restarted.pid().as_raw();
     restarted.signal(Signal::SIGTERM);
     assert_eq!(restarted.wait_for_exit(seconds(4)), Some(0));

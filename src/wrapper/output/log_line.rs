@@ -124,6 +124,10 @@ impl RunLineReader {
     /// Returns what `line` says about a run: nothing, one fact, or two. The line with which dkron gives up on a node
     /// that it could not connect to yields `Unreachable` and then `Failed`.
     pub fn read(&mut self, line: ParsedLine<'_>) -> impl Iterator<Item = RunLine> + use<> {
+        // A dkron that has died after a failed connection never logs the line that this would have explained.
+        if line.run.is_some_and(|run| run.kind == LineKind::Started) {
+            self.failed_dials.clear();
+        }
         let about_connection = match field(line.text, "msg") {
             Some("grpc: error dialing.") if field(line.text, "method") == Some("AgentRun") => {
                 self.remember_failed_dial(line.text);
@@ -222,6 +226,18 @@ mod tests {
         assert_eq!(kinds_after("AgentRun", "a:1"), [LineKind::Unreachable, LineKind::Failed, LineKind::Failed]);
         assert_eq!(kinds_after("AgentRun", "b:1"), [LineKind::Failed; 2]);
         assert_eq!(kinds_after("SetExecution", "a:1"), [LineKind::Failed; 2]);
+    }
+
+    #[test]
+    fn a_failed_connection_explains_nothing_after_a_restart() {
+        let lines = [
+            r#"time="noon" msg="grpc: error dialing." method=AgentRun server_addr="a:1""#,
+            r#"time="noon" msg="agent: Dkron agent starting""#,
+            r#"time="noon" msg="agent: Error calling AgentRun" job_name=bill node="a:1""#,
+        ];
+        let mut reader = RunLineReader::default();
+        let read = lines.into_iter().flat_map(|line| reader.read(ParsedLine::new(line)));
+        assert_eq!(read.map(|line| line.kind).collect::<Vec<_>>(), [LineKind::Started, LineKind::Failed]);
     }
 
     #[test]

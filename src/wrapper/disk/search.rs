@@ -25,9 +25,12 @@ pub fn any_volume_has_raft_state() -> bool {
 fn lists_volume_with_raft_state(mount_table: &Path) -> bool {
     let Ok(table) = fs::read(mount_table) else { return true };
     let table = String::from_utf8_lossy(&table);
-    let mount_points = table.lines().filter_map(|line| line.split(' ').nth(1)).map(Path::new);
-    let is_volume = |path: &&Path| *path != "/" && !SYSTEM_DIRECTORIES.iter().any(|system| path.starts_with(system));
-    mount_points.filter(is_volume).any(|path| has_raft_state(path, MAX_DEPTH))
+    // The table writes a space in a path as an octal escape.
+    let mount_points = table.lines().filter_map(|line| line.split(' ').nth(1));
+    let mount_points = mount_points.map(|path| PathBuf::from(path.replace(r"\040", " ")));
+    let is_volume =
+        |path: &PathBuf| path != Path::new("/") && !SYSTEM_DIRECTORIES.iter().any(|system| path.starts_with(system));
+    mount_points.filter(is_volume).any(|path| has_raft_state(&path, MAX_DEPTH))
 }
 
 fn has_raft_state(directory: &Path, depth: u32) -> bool {
@@ -49,6 +52,15 @@ mod tests {
         fs::write(&table, [b"\xff ", volume.path().as_os_str().as_encoded_bytes()].concat()).expect("a table");
         assert!(!lists_volume_with_raft_state(&table));
         fs::create_dir_all(volume.path().join(RAFT_LOG)).expect("a log");
+        assert!(lists_volume_with_raft_state(&table));
+    }
+
+    #[test]
+    fn finds_a_volume_whose_path_has_a_space() {
+        let root = tempfile::tempdir().expect("a directory");
+        fs::create_dir_all(root.path().join("my data").join(RAFT_LOG)).expect("a log");
+        let table = root.path().join("mounts");
+        fs::write(&table, format!(r"disk {}/my\040data ext4", root.path().display())).expect("a table");
         assert!(lists_volume_with_raft_state(&table));
     }
 }

@@ -31,6 +31,11 @@ pub async fn find_disabled_jobs(client: &Client, server: &Pod) -> anyhow::Result
             "wait for an unfinished `jobs apply` or `jobs restore`",
             "repeat that command",
         ),
+        describe(
+            |job| job.disabled && Mark::of(job) == Some(Mark::Automatic),
+            "wait for an unfinished restore",
+            "wait for it, or see `dkron-ha status`",
+        ),
         describe(Job::is_paused, "are paused", "run `dkron-ha jobs resume`"),
         describe(
             |job| Mark::of(job) == Some(Mark::Held),

@@ -4,12 +4,11 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use clap::Args;
-use kube::Client;
 
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::observe_health::SETTLE_TIME;
 use crate::cli::commands::status::fetch::{fetch_all_clusters, fetch_clusters};
-use crate::cli::commands::status::{json, overview};
+use crate::cli::commands::status::{StatusReport, json, overview};
 use crate::cli::exit::{Exit, describe_error};
 use crate::cli::terminal::output::OutputFormat;
 use crate::cli::terminal::progress::with_progress;
@@ -43,7 +42,14 @@ pub struct Status {
 impl Status {
     pub fn run(self) -> anyhow::Result<Exit> {
         self.cluster.with_client(async |client| {
-            let (mut output, exit) = self.poll(&client).await?;
+            let fetch = async || {
+                if self.all_namespaces {
+                    fetch_all_clusters(&client).await
+                } else {
+                    fetch_clusters(&client, self.set.as_deref()).await
+                }
+            };
+            let (mut output, exit) = self.poll(&fetch).await?;
             if !self.watch {
                 write!(io::stdout(), "{output}")?;
                 return Ok(exit);
@@ -54,7 +60,7 @@ impl Status {
                 writeln!(io::stdout(), "{clear}{output}")?;
                 tokio::time::sleep(WATCH_INTERVAL).await;
                 // Show errors and keep polling, because an outage is exactly when users watch.
-                output = match self.poll(&client).await {
+                output = match self.poll(&fetch).await {
                     Ok((output, _)) => output,
                     Err(error) if is_text => describe_error(&error) + "\n",
                     Err(error) => {
@@ -67,14 +73,7 @@ impl Status {
     }
 
     /// Queries the clusters, and returns the output and the exit code.
-    async fn poll(&self, client: &Client) -> anyhow::Result<(String, Exit)> {
-        let fetch = async || {
-            if self.all_namespaces {
-                fetch_all_clusters(client).await
-            } else {
-                fetch_clusters(client, self.set.as_deref()).await
-            }
-        };
+    async fn poll(&self, fetch: &impl AsyncFn() -> anyhow::Result<StatusReport>) -> anyhow::Result<(String, Exit)> {
         let mut report = with_progress("Querying servers", fetch()).await?;
         // `--watch` needs no second look, because it refreshes anyway.
         if !self.watch && report.clusters.iter().any(|cluster| cluster.observed.may_be_changing()) {

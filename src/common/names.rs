@@ -1,7 +1,7 @@
 //! The labels, annotations, environment variables, ports, paths and object names that are part of dkron-ha's interface.
 //!
 //! Every name that appears in user manifests, or that two components must agree on, is defined here once.
-//! `docs/reference.md` and `docs/interfaces.md` document the names, and a test checks that none is missing.
+//! `docs/reference.md` and `docs/internals/interfaces.md` list the names, and a test checks that none is missing.
 
 /// The prefix of dkron-ha's labels and annotations.
 pub const DOMAIN: &str = "dkron-ha.io";

@@ -8,6 +8,9 @@
 //! 2. [`plan`] decides what to apply, delete and report. It does no I/O.
 //! 3. `act` sends those changes to the API server.
 //!
+//! A namespace is reconciled when a watch shows a change, and every few minutes, because users' own Services are not
+//! watched. A failed reconcile is retried with a growing delay.
+//!
 //! A new controller continues where the previous one stopped. It only remembers when each cluster last had a running
 //! server, to record each outage once and to delay the Event about it.
 //!

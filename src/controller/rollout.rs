@@ -7,6 +7,9 @@
 //! Each decision uses only the StatefulSet and its pods' readiness, revision and label `dkron-ha.io/leader`. Nothing is
 //! remembered between steps, so a controller restart, another template change, a new leader or scaling needs no special
 //! handling.
+//!
+//! The pods of a failed node still count as ready for 40 to 50 s. If another server is deleted in that time, its
+//! wrapper delays its shutdown to keep the quorum.
 
 mod server;
 

@@ -1,7 +1,7 @@
 //! Builds the Kubernetes objects that `dkron-ha manifests` prints. Does no I/O, and its output is deterministic.
 //!
-//! The objects come from the YAML files in `deploy/`, which are compiled in. `docs/interfaces.md` explains what each
-//! object is for, and why each permission is needed.
+//! The objects come from the YAML files in `deploy/`, which are compiled in. `docs/permissions.md` explains why
+//! each permission is needed.
 
 mod accounts;
 mod arguments;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use rustix::process::WaitStatus;
 
-/// Why the wrapper, or a process that it started, has exited. `docs/wrapper.md` explains the codes to users.
+/// Why the wrapper, or a process that it started, has exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// The exit code of the wrapper's child process, or 0 after a successful subcommand of the wrapper.

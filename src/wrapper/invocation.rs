@@ -21,7 +21,7 @@ Usage:
   dkron-ha-init --version --after-join        internal: a probe that waits for a new agent to join
   dkron-ha-init --help | --version
 
-See docs/wrapper.md for environment variables, exit codes and probes.
+See docs/scripts.md for how it treats a start script.
 ";
 
 #[derive(Debug, PartialEq, Eq)]

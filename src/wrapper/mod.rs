@@ -60,7 +60,7 @@ use invocation::{HELP, Invocation};
 
 const VERSION: &str = concat!("dkron-ha-init ", env!("CARGO_PKG_VERSION"), "\n");
 
-/// Runs the wrapper. `arguments` starts with the program name. `docs/wrapper.md` lists the exit codes.
+/// Runs the wrapper. `arguments` starts with the program name. `docs/internals/wrapper.md` lists the exit codes.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let exit = match Invocation::parse_with_program(arguments) {
         Ok(Invocation::Install(destination)) => match install::install(&destination) {

@@ -1,5 +1,5 @@
 //! Selects the log messages that become notices. A notice is a message that the wrapper queues for the sidecar to
-//! publish as a Kubernetes Event. `docs/wrapper.md` explains each Event.
+//! publish as a Kubernetes Event. `docs/monitoring.md` explains each Event.
 
 use std::time::Duration;
 

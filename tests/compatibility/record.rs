@@ -10,10 +10,10 @@ use crate::observe::Build;
 use crate::read;
 
 /// The pages that `dkron-ha explain` prints from.
-const EXPLAINED_PAGES: [&str; 3] = ["codes.md", "monitoring.md", "wrapper.md"];
+const EXPLAINED_PAGES: [&str; 2] = ["codes.md", "monitoring.md"];
 
 /// The pages that list a release's names.
-const NAMING_PAGES: [&str; 4] = ["reference.md", "interfaces.md", "wrapper.md", "monitoring.md"];
+const NAMING_PAGES: [&str; 4] = ["reference.md", "internals/interfaces.md", "internals/wrapper.md", "monitoring.md"];
 
 /// The name of each recorded example from `wrapper.md`, and the heading above it.
 const JSON_EXAMPLES: [[&str; 2]; 6] = [
@@ -79,7 +79,7 @@ fn record_manual(release: &Build) {
     write_list("annotations.txt", annotations);
     write_list("metrics.txt", first_column(&manual, "| metric |"));
     write_list("event-reasons.txt", first_column(&manual, "| reason |"));
-    let wrapper = page(release, "wrapper.md");
+    let wrapper = page(release, "internals/wrapper.md");
     for [name, heading] in JSON_EXAMPLES {
         let section = wrapper.split_once(&format!("# {heading}\n")).map(|(_, section)| section);
         let example = section.and_then(|section| section.split_once("```json\n")?.1.split("```").next());

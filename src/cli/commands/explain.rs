@@ -10,23 +10,13 @@ use crate::cli::terminal::text_wrap::{printable, wrap};
 use crate::common::diagnostics;
 
 const CODES_PAGE: &str = include_str!("../../../docs/codes.md");
+const MONITORING_PAGE: &str = include_str!("../../../docs/monitoring.md");
 const RECOVERY_PAGE: &str = include_str!("../../../docs/recovery.md");
 
 /// Only the alert itself knows its namespace and its pod.
 const FIRST_STEP: &str = "First step: Run the commands in the alert's description. Add the same -n to any command below that is about your cluster.";
 
 const RETIRED_TEXT: &str = "Only dkron-ha 0.8.0 and older report this. Upgrade to 0.9.0, and restart the dkron pods.";
-
-/// The pages with the tables of Event reasons and of alerts.
-const PAGES_WITH_NAMES: [Page; 2] = [
-    Page { file: "monitoring.md", text: include_str!("../../../docs/monitoring.md") },
-    Page { file: "wrapper.md", text: include_str!("../../../docs/wrapper.md") },
-];
-
-struct Page {
-    file: &'static str,
-    text: &'static str,
-}
 
 /// Explain an error code, the reason of an Event, or an alert
 ///
@@ -101,16 +91,14 @@ fn find_code_section(code: &str) -> Option<String> {
 
 /// Finds the row of `name`, in any case, in the tables that start with `header`, and returns its sentences.
 fn find_row(header: &str, name: &str) -> Option<String> {
-    PAGES_WITH_NAMES.iter().find_map(|Page { file, text }| {
-        let tables = text.split("\n\n").filter(|block| block.starts_with(header));
-        tables.flat_map(str::lines).find_map(|row| {
-            let mut cells = row.trim_matches('|').split('|').map(str::trim);
-            let found =
-                cells.next()?.split(", ").map(|it| it.trim_matches('`')).find(|it| it.eq_ignore_ascii_case(name))?;
-            let sentences: Vec<_> = cells.filter(|cell| cell.ends_with('.')).collect();
-            let meaning = sentences.join(" ").replace("](#", &format!("]({file}#"));
-            (!meaning.is_empty()).then(|| format!("{found}: {meaning}"))
-        })
+    let tables = MONITORING_PAGE.split("\n\n").filter(|block| block.starts_with(header));
+    tables.flat_map(str::lines).find_map(|row| {
+        let mut cells = row.trim_matches('|').split('|').map(str::trim);
+        let mut names = cells.next()?.split(", ").map(|it| it.trim_matches('`'));
+        let found = names.find(|it| it.eq_ignore_ascii_case(name))?;
+        let sentences: Vec<_> = cells.filter(|cell| cell.ends_with('.')).collect();
+        let meaning = sentences.join(" ").replace("](#", "](monitoring.md#");
+        (!meaning.is_empty()).then(|| format!("{found}: {meaning}"))
     })
 }
 

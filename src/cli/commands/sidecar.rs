@@ -14,6 +14,7 @@ use crate::webhook::server::Shutdown;
 /// Keeps the pod's dkron-ha.io/leader label up to date, publishes Events and backs up the jobs, until SIGTERM or
 /// SIGINT. It is configured by the pod's environment variables, and uses the token in the Secret dkron-ha-token.
 #[derive(Debug, Args)]
+#[command(after_long_help = include_str!("../../../docs/help/label.txt"))]
 pub struct Label {
     #[command(flatten)]
     log: LogFlags,

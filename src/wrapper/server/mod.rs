@@ -4,7 +4,7 @@
 //! random source, so `tests/simulation` can drive the same code through thousands of failures. Run that simulation
 //! after changing any rule.
 //!
-//! The rules follow five principles, which `docs/lifecycle.md` explains:
+//! The rules follow five principles, which `docs/internals/lifecycle.md` explains:
 //!
 //! 1. One server bootstraps the cluster alone, and all others join it.
 //! 2. Joining never blocks: dkron starts even if the addresses that it joins do not answer.

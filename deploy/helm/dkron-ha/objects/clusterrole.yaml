@@ -1,4 +1,4 @@
-# The cluster-wide permissions of the webhook and the controller. docs/interfaces.md explains each of them.
+# The cluster-wide permissions of the webhook and the controller. docs/permissions.md explains each of them.
 # The admission policies dkron-ha-controller, dkron-ha-deletions and dkron-ha-jobs restrict the writes. Never install
 # this role without them.
 #

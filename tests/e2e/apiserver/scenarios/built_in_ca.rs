@@ -62,7 +62,7 @@ pub fn replicas_that_start_together_share_one_ca(cluster: &Cluster) -> Result<()
     })
 }
 
-/// Fails unless the webhook's ServiceAccount has exactly the permissions that `docs/interfaces.md` lists for the built-in CA.
+/// Fails unless the webhook's ServiceAccount has exactly the permissions that `docs/permissions.md` lists for the built-in CA.
 fn ensure_documented_permissions(cluster: &Cluster) -> Result<()> {
     let webhook = user_name(INSTALLATION, INSTALLATION);
     let cluster_rules = webhook_cluster_rules("get list watch patch");

@@ -34,7 +34,7 @@ fn prints_its_version(subject: &Subject) -> Result<(), Failed> {
 
 /// A new flag needs a decision: whether the wrapper leaves it alone, adapts to it, or cannot work with it.
 fn has_only_listed_flags(subject: &Subject) -> Result<(), Failed> {
-    let mut sections = include_str!("../../../../docs/interfaces.md").split("\n## ");
+    let mut sections = include_str!("../../../../docs/internals/interfaces.md").split("\n## ");
     let section = sections.find(|section| section.starts_with("dkron's settings")).ok_or("the section is missing")?;
     let listed: String = section.lines().filter_map(|row| row.split('|').nth(1)).collect();
     let help = run_cli(subject, &["agent", "--help"], &[]).stdout;
@@ -43,7 +43,7 @@ fn has_only_listed_flags(subject: &Subject) -> Result<(), Failed> {
     let flags: Vec<_> = names.filter(|name| *name != "help").collect();
     assert!(flags.contains(&"node-name"), "the help has another format: {help}");
     let unlisted: Vec<_> = flags.iter().filter(|name| !listed.contains(&format!("`{name}`"))).collect();
-    assert!(unlisted.is_empty(), "docs/interfaces.md does not say what becomes of {unlisted:?}");
+    assert!(unlisted.is_empty(), "docs/internals/interfaces.md does not say what becomes of {unlisted:?}");
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use crate::report::RowExt as _;
 
 use super::{form_cluster, seconds};
 
-/// With dkron 3 the followers keep the old address, as `docs/lifecycle.md` says.
+/// With dkron 3 the followers keep the old address, as `docs/internals/lifecycle.md` says.
 pub fn logs_its_address() -> Result<()> {
     let dkron = Dkron::primary()?;
     let elapsed = Cluster::with(ClusterSpec::new(&dkron, 3), "moved-leader", |cluster| {

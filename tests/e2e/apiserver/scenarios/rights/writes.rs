@@ -15,8 +15,8 @@ use super::{SHOP, Verdict, client_of, controller_client, dry_run, start_default_
 use crate::cluster::{CONTROLLER_TIMEOUT, Cluster};
 use crate::scenarios::rendered::manifests_objects;
 
-const INTERFACES_PAGE: &str = include_str!("../../../../../docs/interfaces.md");
-const TABLE_HEADING: &str = "### Writes that no policy restricts";
+const PERMISSIONS_PAGE: &str = include_str!("../../../../../docs/permissions.md");
+const TABLE_HEADING: &str = "## Writes that no policy restricts";
 
 /// The name of the object that is tried where a rule names none.
 const FOREIGN: &str = "foreign";
@@ -33,7 +33,7 @@ struct Write {
     name: Option<String>,
 }
 
-/// A policy refuses each write, unless `docs/interfaces.md` lists it with a reason. That page lists nothing else. The roles for
+/// A policy refuses each write, unless `docs/permissions.md` lists it with a reason. That page lists nothing else. The roles for
 /// dkron pods are tried with an account of the user, and `dkron-ha-server` also with the account of that name.
 pub fn every_write_to_a_foreign_object_is_refused_or_documented(shared: &Cluster) -> Result<()> {
     let cluster = start_default_installation(shared, "writes")?;
@@ -57,12 +57,12 @@ pub fn every_write_to_a_foreign_object_is_refused_or_documented(shared: &Cluster
                 Ok(Some(dry_run(client, &request)?).filter(is_settled))
             });
             let verdict =
-                settled.with_context(|| format!("{} is not refused, and not in docs/interfaces.md", write.title()))?;
+                settled.with_context(|| format!("{} is not refused, and not in docs/permissions.md", write.title()))?;
             allowed.extend((verdict == Verdict::Allowed).then(|| write.title()));
         }
     }
     let outdated: Vec<_> = documented.difference(&allowed).collect();
-    ensure!(outdated.is_empty(), "docs/interfaces.md lists writes that are not possible: {outdated:#?}");
+    ensure!(outdated.is_empty(), "docs/permissions.md lists writes that are not possible: {outdated:#?}");
     shared.add_summary_note(format!("{} writes from the roles; {} are allowed", writes.len(), allowed.len()));
     Ok(())
 }
@@ -150,7 +150,7 @@ impl Write {
 /// Reads the table with the columns role, verbs, resource, name and reason. A cell can list several words.
 fn documented_writes() -> Result<BTreeSet<String>> {
     let (_, section) =
-        INTERFACES_PAGE.split_once(TABLE_HEADING).context("docs/interfaces.md lacks the table of writes")?;
+        PERMISSIONS_PAGE.split_once(TABLE_HEADING).context("docs/permissions.md lacks the table of writes")?;
     let rows = section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
     let mut titles = BTreeSet::new();
     for row in rows.skip(2).map(|row| row.replace('`', "")) {

@@ -18,7 +18,7 @@ const CONFIG_FILE: &str = "dkron.yml";
 const JOB_COMMAND: &str = "echo $(uname -n) $(id) $(pwd) $(umask) $(nice) $PATH $HOME; ulimit -a; \
     grep -E '^(SigBlk|SigIgn|NoNewPrivs|CapEff)' /proc/self/status; ls /proc/self/fd; echo $(env | cut -d= -f1)";
 
-/// The variables that injection adds, besides those that start with `DKRON_HA_`. `docs/interfaces.md` lists them.
+/// The variables that injection adds, besides those that start with `DKRON_HA_`. `docs/internals/interfaces.md` lists them.
 const INJECTED_VARIABLES: [&str; 7] =
     ["POD_NAME", "POD_IP", "POD_IPS", "POD_UID", "STATEFULSET_NAME", "STATEFULSET_NAMESPACE", "INITIAL_CLUSTER_SIZE"];
 
